@@ -70,8 +70,8 @@ interface Host {
 }
 
 export class ToyRunner implements HostClusters {
-  /** The members whose next stop the operator has forced. */
-  readonly forced = new Set<number>()
+  /** The members whose next stop the operator has forced, each with the time at which that order expires. */
+  readonly forced = new Map<number, number>()
   readonly #fleet: Fleet
   readonly #cluster: ToyCluster
   readonly #isUnit: boolean
@@ -149,6 +149,12 @@ export class ToyRunner implements HostClusters {
     return this.#isUnit && !isStoppedByPeer && restartsAtMs === undefined && !this.#cluster.members[node]!.process
   }
 
+  /** Whether the `alive` hook keeps failing although the `ready` hook succeeds. */
+  doHooksDisagree(node: number): boolean {
+    const { watch } = this.#hosts[node]!
+    return watch?.ready === true && watch.failures >= ALIVE_FAILURES
+  }
+
   startUnit(node: number): void {
     const { version } = this.#cluster.members[node]!
     if (this.#isUnit && version > 0) this.#start(node, version)
@@ -193,7 +199,8 @@ export class ToyRunner implements HostClusters {
     host.wasStoppedBefore = this.isUnitStopped(node)
     host.isStoppedByPeer = true
     host.restartsAtMs = undefined
-    const isForced = this.forced.delete(node)
+    const isForced = kernel.now < (this.forced.get(node) ?? 0)
+    this.forced.delete(node)
     if (process === undefined) return undefined
     const neededMs = savingMs(process.defect)
     if (process.isStopping !== true) {

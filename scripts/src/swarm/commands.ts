@@ -206,7 +206,10 @@ export class Commands {
   #remove({ rosters: [roster] }: Status, what: 'leave' | 'exclude', peer: string): void {
     if (roster === undefined) return
     const { number, members } = roster
-    this.#site.cluster.remove(indexOfPeer(peer))
+    const { cluster, fleet } = this.#site
+    // The operator connects only to members that stay, and a command that reaches no peer removes nobody.
+    if (!cluster.listed.some(({ node }) => node !== indexOfPeer(peer) && fleet.machines[node]!.up)) return
+    cluster.remove(indexOfPeer(peer))
     if (what === 'exclude') return this.#sign({ what, group: GROUP, peer, roster: number })
     if (members.includes(peer))
       this.#sign({ what: 'roster', group: GROUP, number: number + 1, members: members.filter((one) => one !== peer) })
@@ -227,8 +230,10 @@ export class Commands {
     const { journal, runner, now } = this.#site
     const status = this.status()
     const { orders = [], end } = (status && plan.step(status, this.#sequence)) ?? {}
+    // A member that has declined a forced order is no longer exempt from law 2.
+    if (isForced) for (const peer of plan.done) runner.forced.delete(indexOfPeer(peer))
     for (const order of orders) {
-      if (isForced) runner.forced.add(indexOfPeer(order.peer))
+      if (isForced) runner.forced.set(indexOfPeer(order.peer), now + RESTART_MS)
       this.#sequence = order.sequence - 1
       const { peer, incarnation, sequence, run } = order
       const member = this.#site.fleet.machines[indexOfPeer(peer)]!

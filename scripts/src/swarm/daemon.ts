@@ -8,6 +8,7 @@ import { OwnAnnex } from '../../../node/daemon/reports/own-annex.ts'
 import { OwnProblems } from '../../../node/daemon/reports/own-problems.ts'
 import { findPostponed } from '../../../node/daemon/reports/own-reports.ts'
 import { findUnreversed } from '../../../node/daemon/reports/server-report.ts'
+import { ServerTroubles } from '../../../node/daemon/reports/server-troubles.ts'
 import { findUnitProblems } from '../../../node/daemon/reports/unit-problems.ts'
 import { fromSetting } from '../../../node/operator/problems/setting-problems.ts'
 import { RolloutProgress } from '../../../node/operator/rollout-progress.ts'
@@ -40,6 +41,7 @@ const ANNEX = {
 export interface DaemonHost {
   machine: Machine
   isUnitStopped(): boolean
+  doHooksDisagree(): boolean
   losesData(version: number): boolean
   hasRollback(version: number): boolean
 }
@@ -63,6 +65,10 @@ export class SimulatedDaemon extends Peer {
       const unit = { name: UNIT, troubles: { isStopped: host.isUnitStopped() } }
       return findUnitProblems(OBJECT, unit, this.turn?.held !== undefined, now())
     })
+    const withheldRestart = { canProbe: false, isReady: true, reason: 'the "alive" hook fails' }
+    const processOf = () => (host.doHooksDisagree() ? { withheldRestart } : undefined)
+    const troubles = new ServerTroubles({ core: this, processOf, stored: {}, store: () => undefined, now })
+    this.#problems.add(() => troubles.problems())
     const commit = ({ put }: Persist): void => {
       for (const [key, value] of put) machine.disk.set(key, value)
     }

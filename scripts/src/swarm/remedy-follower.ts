@@ -77,7 +77,7 @@ export class RemedyFollower {
   #workByHand(kind: string, node: number): void {
     const { hosts, cluster, episode } = this.#site
     if (kind === 'unreversed') return cluster.reverseDrain(node)
-    if (kind === 'unhealthy' || kind === 'rolled-back') cluster.members[node]!.wrongHooks = []
+    if (['unhealthy', 'rolled-back', 'restart-withheld'].includes(kind)) cluster.members[node]!.wrongHooks = []
     if (kind === 'postponed') hosts.startUnit(node)
     else if (kind !== 'unhealthy') hosts.start(node)
     else if (episode.service === 'unit') hosts.stopUnit(node, STEP_MS)

@@ -77,6 +77,7 @@ export class Site {
     return {
       machine: this.fleet.machines[node]!,
       isUnitStopped: () => this.runner.isUnitStopped(node),
+      doHooksDisagree: () => this.runner.doHooksDisagree(node),
       losesData: (version) => this.cluster.codes.get(version)!.losesData === true,
       hasRollback: (version) => !this.rollbacks.has(version)
     }

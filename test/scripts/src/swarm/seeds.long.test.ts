@@ -14,6 +14,8 @@ SEEDS.push(2, 20, 51, 65, 76, 240, 275)
 SEEDS.push(90, 2051)
 // 280, 1044: a unit that had exited with 0 counted as stopped by an administrator, and never took its replacement.
 SEEDS.push(280, 1044)
+// 3113: the operator counted a member as removed although the command had reached no peer.
+SEEDS.push(3113)
 
 describe('scripts/swarm: fixed episodes', function () {
   this.timeout(120_000)
