@@ -18,6 +18,8 @@ export interface Hop {
   upgrade: ClassUpgrade
   module: string
   leavesBranch?: true
+  /** After a hop that has left a branch, the versions that this hop skips. */
+  skips?: number[]
   /** If the migration is the reverse migration of a rollback, the version whose author wrote it. */
   reverses?: { entry: Parent; upgrade: ClassUpgrade }
 }
@@ -89,7 +91,11 @@ class Lineage {
     if (last === undefined) return undefined
     const { version, upgrade } = last
     const entry = this.#known.rivals.find(({ hash }) => hash === last.entry.hash)
-    if (entry === undefined) return this.pathFrom(last.entry.hash)
+    if (entry === undefined)
+      return this.pathFrom(last.entry.hash)?.map((hop) => {
+        const skips = this.#schema.between(this.#object, hop.from, hop.to)
+        return skips.length === 0 ? hop : { ...hop, skips }
+      })
     const rest = this.pathFromBranch(branch.slice(0, -1))
     const server = findServer(upgrade)
     if (rest === undefined || server?.undo !== undefined || server?.finish === true) return undefined

@@ -246,9 +246,9 @@ export class PreviousSources {
 
   /** Returns undefined if the migration is a command, or if a branch has no rollback. */
   async #provideStep(hop: Hop): Promise<WayStep | undefined> {
-    const { from, to, entry, leavesBranch } = hop
+    const { from, to, entry, leavesBranch, skips } = hop
     const source = leavesBranch ? undefined : await this.#findModule(hop, hop.module)
-    if (source !== undefined) return { from, to, module: source }
+    if (source !== undefined) return { from, to, module: source, ...(skips && { skips }) }
     const found = leavesBranch ? await readReverse(hop) : { module: hop.module, files: await readBundle(entry) }
     if (found === undefined) return undefined
     const { module, files } = found
@@ -259,6 +259,7 @@ export class PreviousSources {
       to,
       module: this.#extract(files, module, below, TRANSFORM_DECLARATION),
       isPacked: true,
+      ...(skips && { skips }),
       ...(leavesBranch && { leavesBranch })
     }
   }

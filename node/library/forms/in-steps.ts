@@ -20,6 +20,8 @@ export interface MigrationStep {
   isPacked?: boolean
   /** Whether the step is the rollback of a version on an abandoned branch of a fork. @default false */
   leavesBranch?: boolean
+  /** The versions between `from` and `to`. A peer that comes from another branch of a fork does not know all of them. */
+  skips?: readonly number[]
 }
 
 const unwrap = (link: LinkState): LinkState =>
@@ -44,11 +46,16 @@ function selectAdapters(context: TransformContext, step: MigrationStep, spare: L
   const { from, to, leavesBranch } = step
   if (leavesBranch === true) return { future: null, past: withoutStorage(from), skipped: [] }
   const find = (version: number) => context.skipped.find((one) => one.version === version)
-  const past = from === context.from ? context.past : find(from)?.past
+  const pastOf = (version: number): LinkState => {
+    const past = version === context.from ? context.past : find(version)?.past
+    return past === undefined || past === spare ? withoutStorage(version) : past
+  }
   return {
     future: to === context.to ? context.future : (find(to)?.future ?? null),
-    past: past === undefined || past === spare ? withoutStorage(from) : past,
-    skipped: context.skipped.filter(({ version }) => version > from && version < to)
+    past: pastOf(from),
+    skipped:
+      step.skips?.map((version) => find(version) ?? { version, future: null, past: pastOf(version) }) ??
+      context.skipped.filter(({ version }) => version > from && version < to)
   }
 }
 

@@ -2,4 +2,5 @@
 import { CLASS } from './services.ts'
 import { describeStates, SINGLES } from './table.ts'
 
-describeStates(CLASS, SINGLES)
+// In this pair, the peer on the other branch reuses a migration that skips a version.
+describeStates(CLASS, [...SINGLES, ['rollback aborted', 'forked']])
