@@ -26,6 +26,7 @@ import { createNode, Libp2pTransport } from './network/transport.ts'
 import { protocolOf } from './network/wire.ts'
 import type { History } from './operator/history.ts'
 import type { PeerStatus, Status } from './operator/status.ts'
+import type { StrayWriteWarnings } from './operator/stray-writes.ts'
 import { unreadable } from './os/system-errors.ts'
 
 export interface ClientInit {
@@ -192,6 +193,7 @@ class LightClient implements Client {
   #rosters: ReadonlyMap<string, Rosters> | undefined
   #rostersAt = Number.NEGATIVE_INFINITY
   #requestedRosters: Promise<void> | undefined
+  #strayWrites: Promise<StrayWriteWarnings> | undefined
 
   constructor(
     wires: Wires,
@@ -220,9 +222,19 @@ class LightClient implements Client {
     const { to } = request
     const needsRosters = typeof to === 'object' && 'group' in to && to.roster !== undefined
     // Only the first call waits for the status or the rosters. Later calls use the cached values while those are refreshed.
-    if (this.#status !== undefined && (!needsRosters || this.#rosters !== undefined)) return this.#router.call(request)
+    if (this.#status !== undefined && (!needsRosters || this.#rosters !== undefined)) return this.#route(request)
     const requested = [this.#refreshStatus(), ...(needsRosters ? [this.#refreshRosters()] : [])]
-    return Promise.all(requested).then(() => this.#router.call(request))
+    return Promise.all(requested).then(() => this.#route(request))
+  }
+
+  #route(request: CallRequest): Promise<Value> {
+    const status = this.#status
+    if (request.to === undefined && status !== undefined) {
+      // Imported lazily, because the command line never needs it.
+      this.#strayWrites ??= import('./operator/stray-writes.ts').then((module) => new module.StrayWriteWarnings(this))
+      void this.#strayWrites.then((warnings) => warnings.check(status, request))
+    }
+    return this.#router.call(request)
   }
 
   object<Class = any>(className: string, version: number, target: CallTarget = {}): Declared<Class> {
@@ -341,6 +353,7 @@ class LightClient implements Client {
 
   async close(): Promise<void> {
     await this.#calls.close()
+    await (await this.#strayWrites)?.settled()
     await this.#control?.close()
     await this.#end()
   }

@@ -268,6 +268,25 @@ describe('the gateway of a peer that runs the class', function () {
     assert.equal((await shop.upstart('call', 'Cart', 'get', 'typed', '--at', '1')).error, '')
   })
 
+  it('N30: `createClient` warns once about a write without a target, even if it is closed at once', async () => {
+    const warned: string[] = []
+    const collect = ({ message }: Error) => void warned.push(message)
+    process.on('warning', collect)
+    try {
+      const client = await createClient({ root: shop.fleet.keys.rootBytes, peers: shop.home.addresses })
+      await client.object('Pool', 1, { to: { group: 'g0' } }).put('aimed')
+      for (const method of ['get', 'put', 'put']) await client.object('Cart', 1)[method]('unaimed')
+      await client.close()
+      await new Promise(setImmediate)
+    } finally {
+      process.off('warning', collect)
+    }
+    assert.deepEqual(
+      warned.map((text) => text.split(',')[0]),
+      ['Cart.put was called without a target']
+    )
+  })
+
   it('N30: the peer logs one warning for the writes of `context.object` without a target', async () => {
     const logged = () =>
       shop.home.stderr.filter((line) => line.includes('without a target')).map((line) => JSON.parse(line))
