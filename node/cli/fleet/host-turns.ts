@@ -112,7 +112,7 @@ export async function takeTurn(
   const { outcome = 'failed', reason, exitCode, error } = result
   if (['done', 'rebooting', 'leader'].includes(outcome)) return result
   const cause = error?.message ?? reason ?? `systemctl exited with ${exitCode}`
-  if (outcome !== 'time is over')
+  if (outcome !== 'time is over' && outcome !== 'waits for you')
     throw new Refusal('HostFailed', `${host.name} could not ${action}: ${cause}`, {
       fix: `look at "ssh ${host.ssh} journalctl -u upstart-peer", and run this command again`
     })

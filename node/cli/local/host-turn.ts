@@ -6,6 +6,7 @@ import { errorMessage } from '../../../src/error-codes.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { type LocalRequest, MAX_TURN_TEXT, type TurnBasis } from '../../../src/overlay/protocol/turn.ts'
 import { formatCommand, upstart } from '../../../src/remedy.ts'
+import { shortened } from '../../../src/waiting-times.ts'
 import {
   hasReportFile,
   type RequestFile,
@@ -33,6 +34,8 @@ const PROCESS_POLL_MS = 1_000
 const ABSENT_MS = 3_000
 /** How long a running peer may take to read a request. It may still be starting. */
 const SILENT_MS = 20_000
+/** After a boot, a service may crash for a while until what it depends on has started. */
+const CRASHING_MS = 60_000
 
 export interface TurnWish extends Omit<LocalRequest, 'id'> {
   data: string
@@ -216,19 +219,25 @@ async function awaitTurn(request: RequestFile, wish: TurnWish, isOver: () => boo
 /**
  * Waits until the peer has ended a turn, which it does when its objects have been ready for their minimum time.
  * @param id undefined for any turn
- * @returns undefined if the turn is over, and otherwise what it was still waiting for when the time was up
+ * @returns undefined if the turn is over, and otherwise what it was still waiting for. `crashing` names an object whose
+ * crashes make further waiting pointless.
  */
 export async function awaitTurnEnd(
   { data, waitMs, waiting, signal }: Pick<TurnWish, 'data' | 'waitMs' | 'waiting' | 'signal'>,
   id: string | undefined
-): Promise<string | undefined> {
+): Promise<{ reason: string; crashing?: string } | undefined> {
+  let seen: { since: number; crashes: number } | undefined
   for (const deadline = performance.now() + waitMs; ; await delay(POLL_MS)) {
     const report = readTurnReport(data)
     const held = id === undefined || report?.held?.id === id ? report?.held : undefined
     const work = id === undefined ? findWork(data) : undefined
     if (work === undefined && held === undefined && (report !== undefined || !hasReportFile(data))) return undefined
     const reason = work === undefined ? held?.reason || 'waits for the peer' : `waits for the ${work.purpose}`
-    if (performance.now() >= deadline || signal?.aborted === true) return reason
+    if (performance.now() >= deadline || signal?.aborted === true) return { reason }
+    const crashing = work === undefined ? report?.crashing : undefined
+    if (crashing && seen && crashing.crashes > seen.crashes && performance.now() - seen.since >= shortened(CRASHING_MS))
+      return { reason: `${crashing.object} has crashed ${crashing.crashes} times in a row`, crashing: crashing.object }
+    seen = crashing && { since: seen?.since ?? performance.now(), crashes: crashing.crashes }
     waiting(reason)
   }
 }

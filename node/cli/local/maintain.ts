@@ -214,8 +214,16 @@ function describeUnfinished(facts: object, reason: string, { data }: Waits): Ans
 async function finish(waits: Waits, id: string | undefined, facts: object, options: MaintainOptions): Promise<Answer> {
   if (options.wait === false)
     return { json: { outcome: 'done', ...facts }, text: 'this host keeps its turn until its services are ready' }
-  const reason = await awaitTurnEnd(waits, id)
-  if (reason === undefined) return { json: { outcome: 'done', ...facts }, text: 'the turn of this host is over' }
+  const obstacle = await awaitTurnEnd(waits, id)
+  if (obstacle === undefined) return { json: { outcome: 'done', ...facts }, text: 'the turn of this host is over' }
+  const { reason, crashing } = obstacle
+  if (crashing !== undefined)
+    return {
+      json: { outcome: 'waits for you', ...facts, reason },
+      text: `waits for you: ${reason}. The host keeps its turn until its services are ready`,
+      next: [formatCommand(upstart`logs ${crashing} --data ${waits.data}`)],
+      code: EXIT_CODES['waits for you']
+    }
   return {
     json: { outcome: 'time is over', ...facts, reason },
     text: `time is over: the turn of this host has not ended after ${formatDuration(options.for)} (${reason}). The host keeps it until its services are ready`,

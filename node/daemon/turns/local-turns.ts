@@ -2,6 +2,7 @@
 
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
+import { crashesOf } from '../../../src/overlay/protocol/recorded-kill.ts'
 import type { LocalRequest } from '../../../src/overlay/protocol/turn.ts'
 import { GRANTS_FILE } from '../../agent/grants.ts'
 import { ReportFile } from '../../operator/report-file.ts'
@@ -45,12 +46,19 @@ export class LocalTurns {
   /** Called after each step of the core has become durable. A command goes ahead on this report, so it is built at once. */
   onSettled(): void {
     const { turn, isAway } = this.#init.core
-    const report = { ...turn, seen: this.#seen, isAway }
+    const report = { ...turn, seen: this.#seen, isAway, crashing: turn?.held && this.#findCrashing() }
     void this.#file.update(() => report)
   }
 
   close(): void {
     this.#file.close()
+  }
+
+  #findCrashing(): TurnReport['crashing'] {
+    return [...this.#init.core.objects]
+      .map(([object, one]) => ({ object, crashes: crashesOf(one.record()) ?? 0 }))
+      .sort((a, b) => b.crashes - a.crashes)
+      .find(({ crashes }) => crashes > 0)
   }
 
   /**

@@ -39,6 +39,8 @@ export interface TurnReport extends Partial<LocalTurnState> {
   readonly seen?: string | undefined
   /** The peer has left its fleet, so it runs nothing. */
   readonly isAway?: boolean
+  /** During a turn, the object that has crashed most often in a row. */
+  readonly crashing?: { object: string; crashes: number } | undefined
 }
 
 /** systemd creates this file when it runs in a container. */

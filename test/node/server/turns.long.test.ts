@@ -27,7 +27,8 @@ describe('restarts and maintenance of a cluster (SPEC X21 to X24; real peers)', 
   const maintain = (member: number, ...words: string[]): Promise<Record<string, unknown>> =>
     new Promise((resolve, reject) => {
       const args = [UPSTART, 'maintain', '--json', '--data', dataOf(member), ...words]
-      execFile(process.execPath, args, { cwd: fleet.directory }, (error, out, said) =>
+      const env = { ...process.env, UPSTART_TEST_SPEED: '20' }
+      execFile(process.execPath, args, { cwd: fleet.directory, env }, (error, out, said) =>
         out === '' ? reject(new Error(said)) : resolve({ code: error?.code ?? 0, ...JSON.parse(out) })
       )
     })
@@ -94,6 +95,17 @@ describe('restarts and maintenance of a cluster (SPEC X21 to X24; real peers)', 
     assert.deepEqual([backup.note, turnOf(0)?.purpose, turnOf(0)?.basis], [undefined, 'backup', 'permit'])
     backup.end()
     await cluster.until('the turn of the backup is over', () => turnOf(0) === undefined)
+  })
+
+  it('X24: the command stops waiting for a server that keeps crashing after the work, and the turn goes on', async () => {
+    await cluster.start(1, { command: '! test -e $C/broken && exec ./server.sh' })
+    const { pid } = (await readServerReport(dataOf(0)))!.servers['Toy']!
+    cluster.set('broken')
+    const { code, reason } = await maintain(0, '--for', '1m', '--', 'sh', '-c', `kill -9 ${pid}; sleep 1`)
+    assert.deepEqual([code, turnOf(0)?.purpose], [5, 'maintenance'])
+    assert.match(String(reason), /^Toy has crashed \d+ times in a row$/)
+    cluster.set('broken', false)
+    assert.equal((await maintain(0, '--wait'))['outcome'], 'done')
   })
 
   it('X23: if the first unready member does not recover, the others restart only with --force', async () => {
