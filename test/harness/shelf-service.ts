@@ -99,7 +99,10 @@ export class ShelfService {
     removeDirectory(this.at('up/v2/service/node_modules'))
     await this.install('release-2', 'up/v2/service')
     const definition = await readFile(this.at('up/v2/upgrade.ts'), 'utf8')
-    await writeFile(this.at('up/v2/upgrade.ts'), definition.replace("// transform: './t", "transform: './t"))
+    await writeFile(
+      this.at('up/v2/upgrade.ts'),
+      definition.replace("// transform: './t", "transform: './t").replace("'subtype'", "'./past-shelf.ts'")
+    )
     const packed = await this.upstart('pack up/v2 --parent v1.upgrade --sign me -o v2.upgrade')
     assert.match(packed, /undo\/bundle\.tar/)
   }

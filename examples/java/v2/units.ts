@@ -38,5 +38,7 @@ export async function translate(
     translated = new Request(request.url, { method: 'PUT', body: program.fromCents(client.toCents(price)) })
   }
   const response = await adapter.next(translated)
-  return response.ok ? new Response(client.fromCents(program.toCents(await response.text()))) : response
+  if (response.status !== 200 || request.method === 'HEAD') return response
+  // The prices are plain text. For JSON, `nextJson` takes care of the status and the headers.
+  return new Response(client.fromCents(program.toCents(await response.text())), response)
 }

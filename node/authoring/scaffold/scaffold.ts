@@ -150,7 +150,7 @@ export function simulatedClasses(
   running: readonly Running[],
   programs: readonly RunningProgram[]
 ): GeneratedClasses {
-  const classes = [...running.map(formatClassUpgrade), ...programs.map(formatProgramUpgrade)]
+  const classes = [...running.map(formatClassUpgrade), ...programs.map((one) => formatProgramUpgrade(one, true))]
   const sources: Sources = classes.length === 0 ? {} : { 'transform.ts': TRANSFORM }
   for (const { name, ways } of [...running, ...programs]) Object.assign(sources, waySources(fileNameOf(name), ways))
   for (const one of programs) {
@@ -224,7 +224,16 @@ ${permissionFields(permissions)}${scheduleField(permissions)}
     }`
 }
 
-export function formatProgramUpgrade({ name, program, ways, ...permissions }: RunningProgram): string {
+/** @param isSubtype whether old clients reach the new program without an adapter */
+export function formatProgramUpgrade(
+  { name, program, ways, ...permissions }: RunningProgram,
+  isSubtype = false
+): string {
+  const adapter = `'./past-${fileNameOf(name)}.ts'`
+  const past = isSubtype
+    ? `// Old clients reach the new program directly, and its responses may gain fields. To translate for them, write ${adapter} here.
+      past: 'subtype'`
+    : `past: ${adapter}`
   const { command, files, exclude, environment, directory, methods, calls, health, http, listen } = program
   const { early, writesWithin, failureStatuses, healthPath, interchangeable } = program
   const code = { command, files: unlessEmpty(files), directory, exclude, environment }
@@ -247,7 +256,7 @@ ${fields.replace(/,\n$/, '')}
       // transform: './transform.ts',
       // undo: './undo/transform.ts',${waysField(fileNameOf(name), ways)}
       future: './future-${fileNameOf(name)}.ts',
-      past: './past-${fileNameOf(name)}.ts',
+      ${past},
 ${permissionFields(permissions)}${scheduleField(permissions)}
     }`
 }
@@ -275,8 +284,9 @@ function programSimulation(
   delegate: number
 ): string {
   const named = Object.entries(methods).filter(([method]) => method !== HTTP_METHOD)
-  if (!http)
-    return `import { adapterOf } from 'upstart-peer'\n\n${adapterText(`${when}${name}`, named, roleText(when, delegate))} {}\n`
+  const role =
+    roleText(when, delegate) + (when === 'Past' ? ' It is used only if "past" in upgrade.ts names this file.' : '')
+  if (!http) return `import { adapterOf } from 'upstart-peer'\n\n${adapterText(`${when}${name}`, named, role)} {}\n`
   const passed = named.map(
     ([method]) => `
   ${method}(...args: Value[]): Promise<Value> {
@@ -290,10 +300,12 @@ ${named.map(([method, one]) => `    ${method}: ${formatDeclaration(one)}`).join(
   } as const`
   return `import { HttpSimulation } from 'upstart-peer/http'${named.length === 0 ? '' : "\nimport type { Value } from 'upstart-peer'"}
 
-/** ${roleText(when, delegate)} */
+/** ${role} */
 export default class ${when}${name} extends HttpSimulation {${named.length === 0 ? '' : statics}
   /** \`next\` sends the request to the program of version ${delegate}. */
   async fetch(request: Request): Promise<Response> {
+    // To convert the JSON responses of a route:
+    // if (new URL(request.url).pathname === '/items') return await this.nextJson(request, (json: { items: unknown }) => json.items)
     return await this.next(request)
   }${passed.join('')}
 }

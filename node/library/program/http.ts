@@ -4,6 +4,7 @@ import type { SimulationContext, Value } from '../../../src/versions/author-api.
 import { type Body, bytesOf, type HttpRequest, type HttpResponse } from '../../http1/message.ts'
 import type { Respond } from '../../http1/request-connection.ts'
 import { forward, HttpTunnels, type Step } from '../../http1/tunnel.ts'
+import { fetchConverted } from './converted-json.ts'
 import { bodyOf, wholeIfOneChunk } from './fetch-bodies.ts'
 import { replaceResponseJson } from './json-response.ts'
 import { PassedResponse } from './passed-response.ts'
@@ -13,7 +14,7 @@ export { bodyOf }
 
 /**
  * An adapter that handles the HTTP requests of one version. Implement `fetch`, and call `next` to send a request to the
- * adjacent version. Bodies are streams. A small body can be read all at once with `await response.json()`.
+ * adjacent version. Bodies are streams. To convert a JSON response, call `nextJson` instead.
  *
  * @example
  * export default class PastNotes extends HttpSimulation {
@@ -51,6 +52,16 @@ export abstract class HttpSimulation {
       return new PassedResponse(answer)
     }
     return new PassedResponse(await forward(asked, (step) => this.context.delegate.http(step), { inner: true }))
+  }
+
+  /**
+   * Like `next`, but replaces the JSON body of a successful response with the result of `convert`. The status and the headers
+   * are kept, except for the headers that describe the original bytes. `convert` may edit the headers. Errors, redirects, 304s,
+   * empty bodies and other content types are not converted. Integers beyond 2⁵³ are bigints, so they keep all their digits.
+   * @throws TypeError if a body with a JSON content type is not JSON, or if `convert` returns nothing
+   */
+  nextJson<Json>(request: Request, convert: (json: Json, headers: Headers) => unknown): Promise<Response> {
+    return fetchConverted((asked) => this.next(asked), request, convert)
   }
 
   /**

@@ -86,6 +86,7 @@ describe('the rollback of a published service', function () {
     removeDirectory(at('up/v2/service/node_modules'))
     await installPackage('json-server-1', 'json-server', at('up/v2/service'))
     await edit('up/v2/upgrade.ts', "// transform: './t", "transform: './t")
+    await edit('up/v2/upgrade.ts', "'subtype'", "'./past-blog.ts'")
     // Otherwise release 1 reloads its own file while it writes, and loses concurrent writes. In this mode it needs the
     // directory `public`.
     await edit('up/v2/upgrade.ts', 'exec node_modules', 'NODE_ENV=production exec node_modules')

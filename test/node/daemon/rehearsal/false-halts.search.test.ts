@@ -150,6 +150,7 @@ const SERVICES: Record<string, Service> = {
       await cp(join(ROOT, 'test/fixtures/json-server'), site.at('up/v2'), { recursive: true })
       removeDirectory(site.at('up/v2/service/node_modules'))
       await installPackage('json-server-1', 'json-server', site.at('up/v2/service'))
+      await site.edit('up/v2/upgrade.ts', "'subtype'", "'./past-blog.ts'")
       // Release 1 gives a new post a random id instead of the next number, and no adapter can hide that.
       await site.edit('up/v2/upgrade.ts', "// transform: './t", "changes: ['POST /posts id'], transform: './t")
       // Otherwise release 1 reloads its own file while it writes. In this mode it needs the directory `public`.
