@@ -61,6 +61,14 @@ function readTable(text: string): unknown {
   return { delimiter, heading: hasHeading ? records.shift() : undefined, rows: records }
 }
 
+/** A rehearsal compares its responses again after each run, and pages are slow to parse. The player bounds the kept bodies. */
+const pages = new WeakMap<Buffer, Page>()
+
+function pageIn(bytes: Buffer, text: string): Page {
+  if (!pages.has(bytes)) pages.set(bytes, readPage(text))
+  return pages.get(bytes)!
+}
+
 /** @param isLegacy whether to read pages as XML and all other text as lines, as release 0.3.0 did */
 export function contentOf(sample: Sample, { body, headers }: Observation, isLegacy: boolean): Content {
   const { bytes = Buffer.of(), digest } = body!
@@ -73,7 +81,8 @@ export function contentOf(sample: Sample, { body, headers }: Observation, isLega
   const json = parseJson(text)
   if (json !== undefined) return structure(json)
   if (!isLegacy) {
-    if (type.includes('html') && text.includes('<')) return { format: 'page', value: summary, page: readPage(text) }
+    if (type.includes('html') && text.includes('<'))
+      return { format: 'page', value: summary, page: pageIn(bytes, text) }
     if (/csv|tab-separated/.test(type)) return structure(readTable(text))
     if (/css|javascript/.test(type)) return { format: 'asset', value: summary }
   }

@@ -8,11 +8,16 @@ import { type Keys, surplusOf, type Variation } from './variation.ts'
 /** New markup may split a phrase into at most this many parts. */
 const MAX_PARTS = 8
 
-const keyOf = ({ role, text }: PageValue): string => `${role}\n${role === '' ? text.replaceAll(' ', '') : text}`
+const keyOf = ({ key }: PageValue): string => key
 const byPath = (values: readonly PageValue[]) => Map.groupBy(values, ({ path }) => path)
 
-export const keysOfPage = ({ values }: Page): Keys =>
-  new Map([...byPath(values)].map(([path, some]) => [path, some.map(keyOf)]))
+const knownKeys = new WeakMap<Page, Keys>()
+
+export function keysOfPage(page: Page): Keys {
+  if (!knownKeys.has(page))
+    knownKeys.set(page, new Map([...byPath(page.values)].map(([path, some]) => [path, some.map(keyOf)])))
+  return knownKeys.get(page)!
+}
 
 /** Matches values at the same path first, so that a value that occurs several times is missed in the right place. */
 function unmatched(before: readonly PageValue[], after: readonly PageValue[]): [PageValue[], PageValue[]] {
@@ -73,6 +78,8 @@ export interface PageChanges {
   /** What the new page probably shows instead of the first of them. */
   instead: PageValue | undefined
   hasOtherTemplate: boolean
+  /** Whether a difference in the template was ignored, because the old version's template varies too. */
+  isTemplateIgnored: boolean
 }
 
 /** @param old the pages that the old version returned for one request */
@@ -81,6 +88,20 @@ export function comparePages(old: readonly Page[], after: Page, variation: Varia
   const steady = new Set(
     [...byPath(before.values)].flatMap(([path, some]) => some.filter((_, at) => variation.isSteady(runs, path, at)))
   )
+  const isInPlace = ({ values }: Page): boolean =>
+    values.length === before.values.length &&
+    before.values.every((one, at) => one.key === values[at]!.key || !steady.has(one))
+  const aspects: ((page: Page) => unknown)[] = [
+    isInPlace,
+    (one) => one.template,
+    (one) => one.attributes,
+    (one) => one.scripts
+  ]
+  const areSteady = aspects
+    .filter((of) => of(after) !== of(before))
+    .map((of) => old.every((one) => of(one) === of(before)))
+  const template = { hasOtherTemplate: areSteady.includes(true), isTemplateIgnored: areSteady.includes(false) }
+  if (isInPlace(after)) return { missing: [], instead: undefined, ...template }
   const expected = before.values.filter((one) => steady.has(one))
   const [gone, come] = unmatched(expected, after.values)
   const split = new Set([...findSplit(gone, come), ...findSplit(come, gone)])
@@ -93,17 +114,12 @@ export function comparePages(old: readonly Page[], after: Page, variation: Varia
     for (const path of shuffled.keys()) variation.add(path)
     missing = moved.filter(({ path }) => !shuffled.has(path))
   }
-  const aspects: ((page: Page) => unknown)[] = [
-    ({ template }) => template,
-    ({ scripts }) => scripts,
-    ({ values }) => values.map((one, at) => (steady.has(before.values[at]!) ? one.text : '')).join('\n')
-  ]
   const [first] = missing
   const opposite =
     first && byPath(after.values).get(first.path)?.[byPath(before.values).get(first.path)!.indexOf(first)]
   return {
     missing,
     instead: opposite?.text === first?.text ? come.find(({ path }) => path === first?.path) : opposite,
-    hasOtherTemplate: aspects.some((of) => of(after) !== of(before) && old.every((one) => of(one) === of(before)))
+    ...template
   }
 }

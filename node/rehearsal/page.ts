@@ -1,4 +1,5 @@
 /** Reads an HTML page, and separates the values that a user sees or submits from the template around them. */
+import { hash } from 'node:crypto'
 import { Parser } from 'htmlparser2'
 import { withoutId } from './samples.ts'
 
@@ -8,14 +9,18 @@ export interface PageValue {
   /** What the value is for, such as the control that submits it. It is empty for visible text. */
   role: string
   text: string
+  /** Two values are equal if their keys are. */
+  key: string
   /** The table row or list item that contains the value. All values of a row share this object. */
   row: { path: string } | undefined
 }
 
 export interface Page {
   values: PageValue[]
-  /** The elements and their styles, and the wording of labels and navigation. */
+  /** A digest of the elements, and of the wording of labels and navigation. */
   template: string
+  /** Digests of the attributes that are not values, and of the inline scripts. */
+  attributes: string
   scripts: string
 }
 
@@ -42,13 +47,14 @@ const LABELS = new Set(['nav', 'label', 'button', 'legend', 'thead'])
 /** A footer inside these elements is not the footer of the page. */
 const CONTENT = new Set(['main', 'article', 'section', 'form', 'table', 'li'])
 const ROWS = new Set(['tr', 'li', 'article'])
+const VALUE_ATTRIBUTES = new Set(['a href', 'form action', 'input value', 'option value'])
 const BUTTONS = new Set(['submit', 'button', 'reset', 'image'])
 /** Templates put such punctuation between values, so "Tea (250 g)" adds a value to "Tea", whereas "not paid" changes "paid". */
 const SEPARATOR = /[,;:.!?](?: |$)|[()|·•›»]|(?:^| )[-–—/](?: (?!\d)|$)/
 
 /** Collects a page from the parser's events. It builds no tree, so deep nesting cannot exhaust the stack. */
 class PageReader {
-  readonly page: Page = { values: [], template: '', scripts: '' }
+  readonly page: Page = { values: [], template: '', attributes: '', scripts: '' }
   readonly #open: Element[] = []
   #text = ''
 
@@ -72,8 +78,9 @@ class PageReader {
     }
     if (name === 'select' || name === 'textarea') element.control = element
     this.#open.push(element)
-    const { class: classes, style, src, href } = attributes
-    this.page.template += `<${[name, classes, style, src, name === 'link' ? href : '']}>`
+    this.page.template += `<${name}>`
+    for (const [key, value] of Object.entries(attributes))
+      if (!VALUE_ATTRIBUTES.has(`${name} ${key}`)) this.page.attributes += ` ${key}=${value}`
     this.#readAttributes(element)
   }
 
@@ -141,12 +148,15 @@ class PageReader {
   }
 
   #add(role: string, text: string, path: string): void {
-    this.page.values.push({ path, role, text, row: this.#open.at(-1)?.row })
+    const key = `${role}\n${role === '' ? text.replaceAll(' ', '') : text}`
+    this.page.values.push({ path, role, text, key, row: this.#open.at(-1)?.row })
   }
 }
 
 export function readPage(html: string): Page {
   const reader = new PageReader()
   new Parser(reader).end(html)
-  return reader.page
+  const { page } = reader
+  for (const part of ['template', 'attributes', 'scripts'] as const) page[part] = hash('sha256', page[part])
+  return page
 }

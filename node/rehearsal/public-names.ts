@@ -15,7 +15,7 @@ const PART = /[^\s/:.[\]*$#+]+/g
 /** The comparison itself puts these words into names, and a framework's templates need not be part of the code. */
 const OWN_WORDS = new Set(
   `header location link content type error rows heading delimiter html head title body main div span p a href ul ol li table
-  tbody tr td th form action input select option textarea button name script`.split(/\s+/)
+  tbody tr td th form action input select option textarea button name script template`.split(/\s+/)
 )
 
 const wordsIn = (text: string): string[] => text.toLowerCase().match(WORD) ?? []

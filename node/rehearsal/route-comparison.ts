@@ -45,6 +45,7 @@ export interface RouteInit {
 type Change = Omit<FieldDifference, 'isAdded'>
 
 const VARIES: RouteGap = { cause: 'varies', reason: 'the values also vary without an upgrade' }
+const TEMPLATE: RouteGap = { ...VARIES, element: 'template' }
 const REGROUPED: RouteGap = { cause: 'varies', reason: 'the order of the values also varies without an upgrade' }
 const TOO_LARGE: RouteGap = { cause: 'format', reason: 'the body is too large' }
 const SCRIPTS: RouteGap = {
@@ -163,7 +164,8 @@ export class RouteComparison {
   }
 
   #comparePages(sample: Sample, old: readonly Page[], after: Page): Difference | undefined {
-    const { missing, instead, hasOtherTemplate } = comparePages(old, after, this.#variation)
+    const { missing, instead, hasOtherTemplate, isTemplateIgnored } = comparePages(old, after, this.#variation)
+    if (isTemplateIgnored) this.#gaps.add(TEMPLATE)
     if (old[0]!.scripts !== after.scripts) this.#gaps.add(SCRIPTS)
     const changes = missing.map(({ path, text }) => ({ path, was: keyOf(text), now: instead && keyOf(instead.text) }))
     return toDifference(sample, changes) ?? (hasOtherTemplate ? toNote(sample) : undefined)

@@ -39,6 +39,7 @@ export class Variation {
       for (const path of new Set([...first!.keys(), ...other.keys()])) {
         const [was, now] = [first!.get(path) ?? [], other.get(path) ?? []]
         if (was.length !== now.length) this.#resized.add(path)
+        else if (was.every((one, at) => one === now[at])) continue
         for (const value of [...surplusOf(was, now, String), ...surplusOf(now, was, String)])
           this.#unsteady.set(path, (this.#unsteady.get(path) ?? new Set<string>()).add(value))
       }

@@ -157,6 +157,7 @@ export default defineUpgrade({ version: 1, description: 'tools', classes: {
     for (const name of ['sum.py', 'well.py', 'list.py', 'lib/serving.py'])
       assert.equal(await readFile(join(directory, 'tools/v2', name), 'utf8'), `# ${name}\n`)
     assert.match(await readFile(join(directory, 'tools/v2/upgrade.ts'), 'utf8'), /health: \['python3', '.\/well.py'\]/)
+    assert.equal((await readFile(join(directory, 'tools/v2/upgrade.ts'), 'utf8')).match(/past: 'subtype'/g)?.length, 2)
     const { warnings, classes } = await json('pack tools/v2 --parent tools.upgrade')
     assert.equal(classes.length, 2)
     assert.equal(warnings.length, 2, `that they have no transform function: ${warnings}`)

@@ -44,6 +44,7 @@ const table = (...rows: string[]) =>
 describe('the comparison of pages', () => {
   for (const [what, was, now] of [
     ['a new link and a script', '<p>Tea', '<p>Tea | <a href="/b">More</a><script src="b.js"></script>'],
+    ['another attribute', '<p data-id=1>Tea', '<p data-id=2>Tea'],
     ['a new column', table('Tea 5', 'Milk 7'), table('Tea 9 5', 'Milk 9 7')],
     ['cards instead of a table', '<table><tr><th>Price<tr><td>5</table>', '<div class="card">5</div>'],
     ['markup within a phrase', '<p>Price: 5 EUR', '<p><i>Price</i> <b>5</b>&nbsp;EUR'],
@@ -220,6 +221,6 @@ describe('one change at a random place in a response with varying values', () =>
         if (chosen.varies) assert.ok(gaps.some((one) => one?.endsWith(place({ ...chosen, value: '' }, x % row.length))))
         else assert.equal(halts.length, 1)
       })
-      fc.assert(property, { seed: 1, numRuns: 150 })
+      fc.assert(property, { numRuns: 150 })
     })
 })
