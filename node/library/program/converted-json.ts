@@ -1,4 +1,5 @@
 /** Converts the JSON body of a response for an adapter, and keeps the rest of the response correct (SPEC Y10). */
+import type { gunzip } from 'node:zlib'
 import { BytesBody } from '../../http1/message.ts'
 import { PassedResponse } from './passed-response.ts'
 
@@ -24,7 +25,7 @@ async function decompress(body: Uint8Array, encodings: string): Promise<Uint8Arr
   for (const name of (encodings.toLowerCase().match(/[^\s,]+/g) ?? []).toReversed()) {
     if (name === 'identity') continue
     if (!Object.hasOwn(DECODERS, name)) throw new TypeError(`the response has the unknown content encoding "${name}"`)
-    const decode = process.getBuiltinModule('node:zlib')[DECODERS[name as keyof typeof DECODERS]]
+    const decode: typeof gunzip = process.getBuiltinModule('node:zlib')[DECODERS[name as keyof typeof DECODERS]]
     bytes = await new Promise<Uint8Array>((resolve, reject) =>
       decode(bytes, { maxOutputLength: MAX_DECODED_BYTES }, (error, result) =>
         error ? reject(error) : resolve(result)
