@@ -168,7 +168,8 @@ export class HttpRoutes {
     const missing = versions.filter((one) => one.version > hosted.record().highest && one.version <= version)
     const text = `${object} runs version ${running} here and does not serve ${version} yet`
     const canStart = missing.every(({ upgrade }) => upgrade.future !== null) && hosted.futureReason === ''
-    return canStart ? waiting(text, SIMULATE_MS) : unavailable(`${text}: ${hosted.futureReason || hosted.reason}`)
+    const reason = hosted.futureReason || hosted.reason
+    return canStart ? waiting(text, SIMULATE_MS) : unavailable(reason === '' ? text : `${text}: ${reason}`)
   }
 
   /** Returns true if a simulation object translates requests between the requested version and the running version. */
