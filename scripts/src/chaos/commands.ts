@@ -11,6 +11,7 @@ import { createClient } from '../../../node/client.ts'
 import type { Status } from '../../../node/operator/status.ts'
 import { PACKAGE_DIRECTORY, RELEASE } from '../../../node/startup/package.ts'
 import { type CommandResult, judgeCommand } from './command-law.ts'
+import { NODE_FLAGS } from './episode.ts'
 import { holdsWithin } from './patience.ts'
 import type { Trace } from './trace.ts'
 
@@ -54,7 +55,7 @@ export class Commands {
   spawn(args: string[], environment: NodeJS.ProcessEnv, lines = Number.POSITIVE_INFINITY): Promise<CommandResult> {
     return this.#judge(args, async (result) => {
       const program = join(PACKAGE_DIRECTORY, 'node/bin/upstart.js')
-      const child = spawn(process.execPath, [program, ...args], {
+      const child = spawn(process.execPath, [...NODE_FLAGS, program, ...args], {
         env: { ...process.env, ...environment },
         stdio: ['ignore', 'pipe', 'pipe']
       })

@@ -10,6 +10,8 @@ const [SETTLING_LOOKS, MOVING_LOOKS] = [3, 12]
 /** A fleet is stuck after this long without progress. That is fifteen minutes of the product's waiting times. */
 const STUCK_MS = 90_000
 const MAX_REMEDIES = 15
+/** These problems never end by themselves, so the operator does not wait for that. */
+const LASTING = new Set(['unreachable', 'pause', 'restored'])
 
 export interface Look {
   /** Why the clients do not find the fleet healthy, or undefined if they do. */
@@ -42,11 +44,12 @@ export async function heal(fleet: Recovery): Promise<Breach | undefined> {
     for (const one of builds) seen.add(one)
     const quietMs = fleet.now() - progressMs
     looks += 1
-    if (looks < (look.continuesByItself ? MOVING_LOOKS : SETTLING_LOOKS)) continue
+    const isSettled = looks >= (look.continuesByItself ? MOVING_LOOKS : SETTLING_LOOKS)
+    const due = current.filter(({ kind }) => isSettled || (looks > 1 && LASTING.has(kind)))
     // A remedy for an outdated problem could hide that the problem does not end by itself.
-    if (followed < MAX_REMEDIES && (await fleet.follow(current)))
+    if (followed < MAX_REMEDIES && (await fleet.follow(due)))
       [progressMs, looks, followed] = [fleet.now(), 0, followed + 1]
-    else if (quietMs >= STUCK_MS) return describeFailure(look)
+    else if (isSettled && quietMs >= STUCK_MS) return describeFailure(look)
   }
 }
 

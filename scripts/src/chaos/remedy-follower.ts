@@ -109,7 +109,7 @@ export class RemedyFollower {
     if (kind === 'restored') return rmSync(join(host.name, 'restored.json'), { force: true })
     if (kind === 'retired' || kind === 'listener')
       return await hosts.moveClients({ Notes: newestOf(status, 'Notes'), Files: newestOf(status, 'Files') })
-    if (kind === 'unhealthy' || kind === 'rolled-back') toy.setWrongHooks(host.name, [])
+    if (kind === 'unhealthy' || kind === 'rolled-back' || kind === 'restart-withheld') toy.setWrongHooks(host.name, [])
     // A peer that starts gets the current members as its bootstrap addresses.
     return await (kind === 'unhealthy' || kind === 'bootstrap' ? hosts.restart(host) : hosts.start(host))
   }

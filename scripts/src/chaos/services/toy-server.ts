@@ -16,8 +16,6 @@ import type { Code } from '../episode.ts'
 import { listWrongHooks, type Sighting, ToyFiles, type ToySettings } from './toy-files.ts'
 
 const LOOK_MS = 200
-/** The peer restarts a server whose `alive` hook has failed this often, which is not a planned stop. */
-const FAILED_PROBES = 3
 
 const files = new ToyFiles(process.env['TOY_DIRECTORY']!)
 const build = Number(process.env['TOY_BUILD'])
@@ -28,9 +26,8 @@ const { name, port } = readSettings().members[index]!
 const own: ToyProcess = { startedAtMs: Date.now(), defect: readCode(build).defect }
 const journal = new Socket().setNoDelay()
 let wasServing = false
-let failedProbes = 0
 
-const record = (what: Sighting['what'], more: { note?: string; isExempt?: boolean } = {}): void =>
+const record = (what: Sighting['what'], more: { note?: string } = {}): void =>
   void journal.write(`${JSON.stringify({ atMs: Date.now(), member: name, what, ...more })}\n`)
 
 function describeSituation(): Situation {
@@ -58,7 +55,6 @@ function look(): Situation {
 function respondToHook(hook: HookName, of: number, situation: Situation): string {
   const wrong = listWrongHooks(readCode(of), readSettings().members[index]!.wrongHooks)
   const { outcome, effect } = runHook(hook, index, wrong, situation)
-  if (hook === 'alive') failedProbes = outcome === 'succeeds' ? 0 : failedProbes + 1
   if (effect === 'drain') record('drain', { note: `beforeStop of build ${of} ${outcome}` })
   if (effect !== undefined) setDrain(effect === 'drain' ? situation.nowMs : undefined)
   return outcome
@@ -86,7 +82,7 @@ function serve(): void {
   process.on('SIGTERM', () => {
     if (own.isStopping) return
     look()
-    record('stop', { isExempt: failedProbes >= FAILED_PROBES })
+    record('stop')
     own.isStopping = true
     look()
     setTimeout(() => process.exit(0), savingMs(own.defect))

@@ -7,7 +7,7 @@ import { drawEpisode } from '../../../../scripts/src/chaos/episode.ts'
 import { runEpisode } from '../../../../scripts/src/chaos/search.ts'
 
 /** These seeds pass whatever the timing. Add a seed here when the fault that it has found is fixed. */
-const SEEDS = [89]
+const SEEDS = [892035264, 892035269, 89]
 
 describe('scripts/chaos --operator', () => {
   for (const seed of SEEDS)
@@ -21,5 +21,5 @@ describe('scripts/chaos --operator', () => {
       const trace = readFileSync(join(directory, 'trace.txt'), 'utf8')
       for (const event of ['begins', 'has ended'])
         assert.ok(trace.includes(`a planned stop ${event} {"purpose":"upgrade","object":"Toy"`), event)
-    }).timeout(300_000)
+    }).timeout(900_000)
 })
