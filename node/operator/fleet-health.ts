@@ -33,7 +33,7 @@ const ENOUGH_CALLS = 100
 
 /** Returns the most severe symptom of an object on one peer, or undefined if the object is healthy. */
 export function findCase(
-  { peer, health, traffic }: Pick<PeerStatus, 'peer' | 'health' | 'traffic'>,
+  { peer, health, traffic, conditions }: Pick<PeerStatus, 'peer' | 'health' | 'traffic' | 'conditions'>,
   object: string,
   record: PeerStatus['objects'][string]
 ): Case | undefined {
@@ -46,6 +46,11 @@ export function findCase(
   const failures = reason === '' || record.why !== undefined ? '' : `: ${reason}`
   if (isDown(record) && reason !== '') return { peer, symptom: 'down', reason: `does not serve${because}` }
   if (crashes !== undefined) return { peer, symptom: 'crashing', reason: `crashed ${crashes} times in a row${because}` }
+  // The record of a paused server names the pause instead of its fault, which only the annex still shows.
+  if (record.why?.kind === 'pause' && !record.serving && conditions?.[object] !== undefined) {
+    const fault = conditions[object] === 'stopped' ? 'has no process' : 'is not ready'
+    return { peer, symptom: 'down', reason: `does not serve: its server ${fault}` }
+  }
   // Earlier releases report call counts only in the record, and only when a guard needs them.
   const { recent = calls?.now, baseline = calls?.before, usual } = traffic?.[object] ?? {}
   if (recent !== undefined && baseline !== undefined && failsMore(recent, baseline)) {

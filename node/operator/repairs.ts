@@ -54,7 +54,8 @@ export function findRepairObstacle(status: Fleet, member: PeerStatus, object: st
       if (skipsPermit(status, other, name) && record.why?.kind !== 'ready')
         return `${nameOf(other)} is not ready, and runs an earlier release`
       // The other member's own repair comes first, unless each of the two is in the other's way.
-      if (own !== 'stalled' && awaitsRepair(status, other, name)) continue
+      const isInItsWay = own === 'stalled' || (condition === 'stalled' && record.serving)
+      if (!isInItsWay && awaitsRepair(status, other, name)) continue
       if (condition === 'stalled') return `${nameOf(other)} has not recovered`
       if (condition === 'stopped') return `${name} of ${nameOf(other)} has no process`
       if (condition === 'unready' && member.objects[object]!.serving) return `${nameOf(other)} is not ready`

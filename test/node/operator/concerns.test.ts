@@ -61,6 +61,14 @@ describe('concerns', () => {
       (_, one) => Object.assign(one, { serving: false, reason: 'out of memory' }),
       /not serve: out of memory/
     ],
+    [
+      'is not ready while a pause holds its next version',
+      (peer, one) => {
+        peer.conditions = { IntSet: 'unready' }
+        Object.assign(one, { serving: false, phase: 'waiting', reason: 'paused', why: { kind: 'pause', peers: [] } })
+      },
+      /not serve: its server is not ready/
+    ],
     ['died in a row', (_, one) => Object.assign(one, { crashes: 4 }), /crashed 4 /],
     [
       'fails more calls than before',
@@ -83,6 +91,19 @@ describe('concerns', () => {
       assert.match(worst.cause!, cause)
       assert.match(headline().text, /^ColorSet 2 .* 1 of the 2 /)
     })
+
+  it('a drained member that keeps the permit and an unready member block the repairs of each other', () => {
+    status.log.push({ ...status.log[1]!, version: 3, hash: 'c'.repeat(64), replaces: [status.log[1]!.hash] })
+    for (const [at, peer] of status.peers.entries()) {
+      Object.assign(peer, { group: 'db', conditions: { IntSet: at === 0 ? 'stalled' : 'unready' } })
+      Object.assign(records()[at]!, { phase: 'waiting', target: 3, serving: at === 0 })
+    }
+    const blocked = () => withProblems(status).fleetProblems!.filter(({ kind }) => kind === 'repair-blocked')
+    assert.equal(blocked().length, 2)
+    // The holder's own repair does not wait for a member that is merely unready.
+    records()[0]!.serving = false
+    assert.equal(blocked().length, 0)
+  })
 
   it('restarts of an earlier version, and restarts on a departed peer, are ignored', () => {
     status.peers[1]!.health = { IntSet: { version: 1, restarts: 20 } }
