@@ -55,6 +55,7 @@ export interface HostTurn {
   readonly basis: TurnBasis | 'nested'
   /** Changes the purpose of the turn. The turn for a reboot outlasts its command. */
   setPurpose(purpose: 'maintenance' | 'reboot'): void
+  awaitsReboot(): boolean
   /** Whether the request still stands, which it does not after `maintain --end`. */
   stands(): boolean
   /** Lets this command exit although its work may not be done, so the turn continues. */
@@ -94,6 +95,7 @@ function turnOf(data: string, id: string, basis: HostTurn['basis'], lock?: { clo
       const request = own()
       if (request !== undefined) writeRequest(data, { ...request, purpose })
     },
+    awaitsReboot: () => own()?.purpose === 'reboot',
     stands: () => own() !== undefined,
     keep: () => lock?.close(),
     end: () => {

@@ -161,13 +161,14 @@ async function work(turn: HostTurn, words: readonly string[], waits: Waits, opti
   // The outer command looks for a shutdown when all of its work is done.
   const look = turn.basis === 'nested' ? () => undefined : findShutdown
   const earlier = look()
+  const isOuterReboot = turn.basis === 'nested' && turn.awaitsReboot()
   if (options.reboot === true) turn.setPurpose('reboot')
   const { code, hasFailed, unfinished } = await runCommand(words, turn, waits, options)
   const shutdown = look()
   // A reboot that somebody else has scheduled may be days away, and would block the group until then.
   const isDue = shutdown !== undefined && (shutdown.state === 'begun' || shutdown.text !== earlier?.text)
   if (isDue) turn.setPurpose('reboot')
-  else if (options.reboot === true && hasFailed) turn.setPurpose('maintenance')
+  else if (options.reboot === true && hasFailed && !isOuterReboot) turn.setPurpose('maintenance')
   const facts = { ran: true, exitCode: code, basis: turn.basis }
   let answer: Answer
   if (unfinished !== undefined && !isDue) {
@@ -182,7 +183,10 @@ async function work(turn: HostTurn, words: readonly string[], waits: Waits, opti
     if (shutdown !== undefined) answer = withNotes(answer, [`${shutdown.text}, and this host holds no permit for it`])
   } else if (turn.basis === 'nested' && (options.reboot !== true || hasFailed))
     answer = describeDone(facts, 'the turn of this host continues')
-  else answer = describeReboot(facts, isDue ? shutdown.text : 'this host is rebooting', waits)
+  else {
+    const guess = code === 0 || hasFailed ? 'this host is rebooting' : 'the command was killed, possibly by a reboot'
+    answer = describeReboot(facts, isDue ? shutdown.text : guess, waits)
+  }
   if (!hasFailed) return answer
   const text = `${basename(words[0]!)} failed with exit code ${code}; ${answer.text}`
   return { json: { ...answer.json, outcome: 'failed' }, text, code }

@@ -75,7 +75,12 @@ describe('restarts and maintenance of a cluster (SPEC X21 to X24; real peers)', 
     )
     assert.equal(readFileSync(join(fleet.directory, 'work'), 'utf8'), 'in\nout\nin\nout\n')
 
-    assert.equal((await maintain(2, '--reboot', '--reason', 'kernel', '--', 'true'))['outcome'], 'rebooting')
+    // Neither a nested reboot that fails nor the death of the command shows that the host will stay up.
+    const reboot = `'${process.execPath}' '${UPSTART}' maintain --data ${dataOf(2)} --reboot -- false; kill $$`
+    assert.partialDeepStrictEqual(await maintain(2, '--reboot', '--reason', 'kernel', '--', 'sh', '-c', reboot), {
+      outcome: 'rebooting',
+      reason: 'the command was killed, possibly by a reboot'
+    })
     await fleet.peers.pop()!.close()
     await cluster.until('the host is missed', () => fleet.peers[0]!.status().peers.some(({ missed }) => missed))
     assert.deepEqual(fleet.peers[0]!.status().concerns, [])
