@@ -7,6 +7,7 @@ import { join } from 'node:path'
 import { buildSync } from 'esbuild'
 import type { ClusterQuirks } from '../../../../sim/toy/quirks.ts'
 import type { Code, Service } from '../episode.ts'
+import { slowdown } from '../patience.ts'
 
 /** The check never generates a key with this prefix, so only real clients reveal a defect. */
 export const KEY_PREFIX = 'client-'
@@ -26,10 +27,11 @@ export interface Sources {
   files: Record<string, string>
 }
 
+/** An upgrade has to start its processes between two crashes, and no setting makes that faster on an overloaded machine. */
 const formatCrash = ({ defect }: Code): string =>
   defect === undefined
     ? ''
-    : `if (key.startsWith('${KEY_PREFIX}')) setTimeout(() => process.exit(1), ${defect.afterMs})`
+    : `if (key.startsWith('${KEY_PREFIX}')) setTimeout(() => process.exit(1), ${Math.round(defect.afterMs * slowdown())})`
 
 const formatTransform = (condition: string): string => `import type { TransformContext } from 'upstart-peer'
 export default function transform(context: TransformContext): void {
