@@ -6,6 +6,7 @@ import { LonePeer, OBJECT } from '../lone-peer.ts'
 import { B, C, ClusterMember } from './cluster-member.ts'
 import {
   conditionOf,
+  crash,
   crashRepeatedly,
   DOWN_MS,
   force,
@@ -103,6 +104,17 @@ describe('an outage: running is not down (SPEC X5, X23)', () => {
     member.probe(true)
     assert.deepEqual([turnOf(member)?.basis, member.shown.serving], ['down', false])
     stayReady(member)
+  })
+
+  it('X5: a server that has crashed takes its pending replacement instead of starting the faulty version again', () => {
+    const member = new ClusterMember()
+    const faulty = member.upgrade()
+    member.fellows({ denies: true })
+    member.release({}, [faulty])
+    member.prepare()
+    crash(member)
+    member.answerAll('abandon', 'warm', 'transform', 'prove', 'serve')
+    assert.deepEqual([member.shown.version, member.peer.outage?.basis], [3, 'down'])
   })
 
   it('X5: a unit skips the permit only once its control group is known to be empty', () => {
