@@ -15,8 +15,8 @@ SEEDS.push(90, 2051)
 // 280, 1044: a unit that had exited with 0 counted as stopped by an administrator, and never took its replacement.
 SEEDS.push(280, 1044)
 // 3113: the operator counted a member as removed although the command had reached no peer.
-// 3336: a member that crashed late never took its replacement, and each crash cost the permit's holder its quorum.
-SEEDS.push(3113, 3336)
+// 3336, 4007: a member that crashed late never took its replacement, and each crash cost the permit's holder its quorum.
+SEEDS.push(3113, 3336, 4007)
 
 describe('scripts/swarm: fixed episodes', function () {
   this.timeout(120_000)
