@@ -118,8 +118,9 @@ export class TurnRequests {
   #reviewHang(hosted: HostedObject, now: number): void {
     const [{ object }, hang, { departure, incarnation }] = [hosted.state, hosted.server?.readiness?.hang, this.#host]
     const request = this.#requests.find((one) => one.object === object)
-    const isDue =
-      hang !== undefined && hosted.isServing && !departure.isRequested && (!hang.isRefused || needsRepair(hosted, now))
+    // A drain may be why the server is not ready, and a server whose `beforeStop` has not agreed stops only on an operator's order.
+    const mayRepair = hosted.state.handedOver === undefined && needsRepair(hosted, now)
+    const isDue = hang !== undefined && hosted.isServing && !departure.isRequested && (!hang.isRefused || mayRepair)
     // A drain that has begun is completed even if the hook succeeds again, because there may be no way to reverse it.
     const isDraining = request === this.#active?.request && hosted.isUp
     if (isDue && request === undefined)

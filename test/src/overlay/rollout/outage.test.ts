@@ -221,6 +221,16 @@ describe('an outage: a failing "alive" hook (SPEC X2)', () => {
     member.exchange()
     completeRestart(member)
   })
+
+  it('X2: a server that a failed "beforeStop" may have drained does not stop without an order', () => {
+    const member = new ClusterMember({ beforeStop: true })
+    hang(member, true)
+    member.answer('hand-over', { ok: false, reason: 'no' })
+    hang(member, false)
+    member.passes(3_600_000)
+    member.exchange()
+    assert.deepEqual([member.pending, conditionOf(member)], [[], 'stalled'])
+  })
 })
 
 describe('an outage: a drain that takes long (SPEC X7)', () => {
