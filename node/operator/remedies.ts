@@ -77,8 +77,14 @@ export function offerAcceptance(status: Status, version: number, accepted: reado
   }
   // The plain command covers the findings of all peers, so it is offered only after those that have ids are decided.
   if (open.length > 0 || earlier === undefined) return options
-  const when = `if all that ${nameIn(status, earlier.peer.peer)} found is intended (release 0.3.0 cannot accept single findings)`
-  return [option('accept', when, step('accept it on all peers', upstart`accept ${version} --wait`))]
+  const name = nameIn(status, earlier.peer.peer)
+  const found = new Set(halting.flatMap(({ result }) => (result.totals === undefined ? result.findings : [])))
+  if (found.size === 1) {
+    const accept = step('accept it, which ends the rehearsals of this version', upstart`accept ${version} --wait`)
+    return [option('accept', `if what ${name} found is intended`, accept)]
+  }
+  const update = step(`update upstart-peer on ${name}, because release 0.3.0 cannot accept single findings`)
+  return [option('retry', 'if the findings are intended', update, step('rehearse again', upstart`retry ${version}`))]
 }
 
 /** @param peer a peer whose rehearsal has halted the version */

@@ -90,11 +90,11 @@ const ID_HASH_LENGTH = 8
 
 /**
  * Returns the id by which an operator accepts a finding, such as `Shop:fails:GET:/checkout`. It is the same on every peer, and
- * needs no quotes in a shell. Columns are part of a table's subject, so that accepting a dropped column accepts no lost row.
+ * needs no quotes in a shell. It names the fields of stored data, so that accepting a dropped column accepts no other loss.
  */
 export function findingId(service: string, { kind, after, subject, fields, unit }: Finding): string {
   const what = `${after === 'rollback' ? 'rollback-' : ''}${kind.replace(' ', '-')}`
-  const columns = unit === 'row' ? fields.toSorted() : []
+  const columns = RANKS[kind] === 'data' ? fields.toSorted() : []
   const parts = [service, what, ...(unit === 'row' || unit === 'entry' ? [unit === 'row' ? 'table' : 'prefix'] : [])]
   parts.push(...(unit === 'row' ? [subject] : subject.split(' ')), ...columns)
   return formatId(parts)

@@ -59,7 +59,8 @@ function statusDifference({ sample, old: [was], now }: Pair): Difference | undef
   if (was!.outcome === 'success') return { kind: now.outcome === 'success' ? 'status' : 'fails', ...found }
   if (now.outcome === 'success') return { kind: 'succeeds', ...found }
   // The new version may well handle a request better that made the old version fail.
-  return was!.status.startsWith('5') ? undefined : { kind: 'status', ...found }
+  if (was!.status.startsWith('5')) return undefined
+  return { kind: now.status.startsWith('5') ? 'fails' : 'status', ...found }
 }
 
 const describeDifference = ({ kind, sample, was, now }: Difference): string =>

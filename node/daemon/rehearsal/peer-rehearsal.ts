@@ -28,7 +28,14 @@ import { neededBytes } from './needed-space.ts'
 import type { RehearsalJob } from './rehearsal-main.ts'
 import { NICENESS, RehearsalProcess, removeRehearsal } from './rehearsal-process.ts'
 import type { CollectedWrites, RequestSample } from './request-sample.ts'
-import { describeInterrupted, describeReport, type Interruption, type Rehearsed, type Subject } from './results.ts'
+import {
+  describeInterrupted,
+  describeReport,
+  type Interruption,
+  type Rehearsed,
+  type Subject,
+  withEarlierFindings
+} from './results.ts'
 import { StarvationWatch } from './starvation.ts'
 
 const MIB = 1024 * 1024
@@ -109,15 +116,18 @@ interface Run {
   /** Whether the run has a low CPU priority. */
   isYielding: boolean
   /** The last report that the process sent while it was running. */
-  interim?: RehearsalReport
+  interim?: RehearsalReport | undefined
+  /** The last report of the run before this one. */
+  earlier: RehearsalReport | undefined
 }
 
 /** Resolves when the processes of the rehearsal have exited and its copies are deleted. */
 export async function rehearseOnPeer(init: PeerRehearsalInit): Promise<Rehearsed> {
   const begun = performance.now()
-  for (let isYielding = true; ; isYielding = false) {
-    const rehearsed = await runOnce(init, { begun, isYielding })
+  for (let run: Run = { begun, isYielding: true, earlier: undefined }; ; ) {
+    const rehearsed = await runOnce(init, run)
     if (rehearsed !== STARVED) return rehearsed
+    run = { begun, isYielding: false, earlier: run.interim }
     init.log('the host is too busy for a rehearsal at a low priority, so it starts again at the normal priority')
   }
 }
@@ -136,7 +146,7 @@ async function runOnce(init: PeerRehearsalInit, run: Run): Promise<Rehearsed | t
   } catch (error) {
     const cause: unknown = signal.aborted ? signal.reason : error
     if (cause === STARVED) return STARVED
-    return describeInterrupted(subject, explainEnd(cause), run.interim)
+    return describeInterrupted(subject, explainEnd(cause), run.interim ?? run.earlier)
   } finally {
     // Other peers wait for the result only until the time limit, so a slow removal must not delay it.
     const leftMs = Math.max(0, Math.floor(run.begun + init.limitMs - performance.now()))
@@ -185,7 +195,7 @@ async function compare(
   // The process imports its code while the snapshot is taken.
   const child = await RehearsalProcess.start(host.directory, isYielding)
   child.onInterim((report) => {
-    run.interim = report
+    run.interim = withEarlierFindings(report, run.earlier)
   })
   signal.addEventListener('abort', () => child.kill(), { once: true })
   using _ = isYielding ? new StarvationWatch(STARVING_SHARE * limitMs).follow(child.pid, onStarved) : undefined
@@ -216,7 +226,7 @@ async function compare(
   const outcome = await child.outcome.finally(() => clearTimeout(timer))
   signal.throwIfAborted()
   if ('error' in outcome) throw new Error(outcome.error)
-  return describeReport(subject, outcome.report, limits)
+  return describeReport(subject, withEarlierFindings(outcome.report, run.earlier), limits)
 }
 
 type Paths = [snapshot: string, work: string, code: string]

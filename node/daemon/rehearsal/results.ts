@@ -147,6 +147,14 @@ function observe(report: RehearsalReport): Observed {
   }
 }
 
+/** Adds what an abandoned run has found to the report of a later run, unless that run has met no obstacle and so knows better. */
+export function withEarlierFindings(report: RehearsalReport, earlier: RehearsalReport | undefined): RehearsalReport {
+  if (earlier === undefined || !report.coverage.notCompared.some(({ cause }) => cause in OBSTACLES)) return report
+  const known = new Set(report.findings.map((one) => findingId('', one)))
+  const missed = earlier.findings.filter((one) => !known.has(findingId('', one)))
+  return { ...report, findings: [...report.findings, ...missed] }
+}
+
 /** @param limits what the peer left out before the comparison began, and why */
 export const describeReport = (subject: Subject, report: RehearsalReport, limits: string[]): Rehearsed =>
   conclude(subject, { ...observe(report), skipped: [...limits, ...report.skipped] })

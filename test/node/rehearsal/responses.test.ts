@@ -138,7 +138,7 @@ describe('the comparison of responses', () => {
       ).map(({ kind, halts }) => [kind, halts])
     assert.deepEqual(kinds([200], 404), [['fails', true]])
     assert.deepEqual(kinds([409], 201), [['succeeds', false]])
-    assert.deepEqual(kinds([400], 500), [['status', true]])
+    assert.deepEqual(kinds([400], 500), [['fails', true]])
     assert.deepEqual(kinds([404], 404), [], 'error messages may be reworded')
     assert.deepEqual(kinds([200, 503], 503), [], 'the old version fails at times')
   })

@@ -116,7 +116,11 @@ describe('upstart accept --only, with a migration that truncates amounts', funct
       peers.map(({ rehearsals }) => rehearsals!['Journal']!.scope),
       ['all', 'all']
     )
-    assert.deepEqual(await listCommands(), ['accept 2 --wait'])
+    assert.deepEqual(
+      await listCommands(),
+      [],
+      'the plain command would accept the loss together with the other findings'
+    )
     assert.match(await site.upstart('accept 2 --wait --settle 1m'), /runs on 2 of 2 peers/)
   })
 })

@@ -1,6 +1,6 @@
 /** The ranks and ids of findings, and what remains of a rehearsal that was interrupted. */
 import assert from 'node:assert/strict'
-import { describeInterrupted, describeReport } from '../../../../node/daemon/rehearsal/results.ts'
+import { describeInterrupted, describeReport, withEarlierFindings } from '../../../../node/daemon/rehearsal/results.ts'
 import { applyDeclarations, type Finding, findingId } from '../../../../node/rehearsal/findings.ts'
 import { emptyLeg, type RehearsalReport } from '../../../../node/rehearsal/report.ts'
 import { findingIdSchema } from '../../../../src/upgrade/peer-rehearsal.ts'
@@ -43,7 +43,8 @@ describe('the result of a rehearsal on a peer', () => {
       { fields: ['b'] },
       { after: 'rollback' },
       { unit: 'file' },
-      { unit: 'entry' }
+      { unit: 'entry' },
+      { unit: 'entry', fields: ['price'] }
     ]
     const ids = ['a', ...subjects].flatMap((subject) =>
       changes.map((change) => findingIdSchema.parse(findingId('Shop', { ...LOST, subject, ...change })))
@@ -58,6 +59,14 @@ describe('the result of a rehearsal on a peer', () => {
       )
     assert.deepEqual(ranks(reportOf([LOST], 'time')), ['data', 'unknown'])
     assert.deepEqual(ranks(reportOf([])), [])
+  })
+
+  it('keeps the findings of a starved run, unless the second run is complete', () => {
+    const [first, second] = [reportOf([LOST]), reportOf([])]
+    assert.deepEqual(withEarlierFindings(second, first).findings, [])
+    second.coverage.notCompared.push({ kind: 'data', name: '', cause: 'time', reason: 'the time was over' })
+    assert.deepEqual(withEarlierFindings(second, first).findings, [LOST])
+    assert.deepEqual(withEarlierFindings({ ...second, findings: [LOST] }, first).findings, [LOST])
   })
 
   it('applies the declaration of a path to its operations', () => {
