@@ -64,24 +64,25 @@ export default class Notes {
   }
 }
 
+/** Each key is a file, because a rehearsal counts files. It would notice a lost line only if it had sampled a request for the list. */
 function writeProgram({ build, code }: SourcesInit): Sources {
   // An import would also load the lazy exports of these modules, which doubles the cost of a start.
-  const program = `const { appendFileSync, readFileSync } = process.getBuiltinModule('node:fs')
+  const program = `const { mkdirSync, readdirSync, writeFileSync } = process.getBuiltinModule('node:fs')
 const { createServer } = process.getBuiltinModule('node:http')
-const path = process.env.UPSTART_STATE + '/writes'
-appendFileSync(path, '')
+const path = process.env.UPSTART_STATE + '/keys/'
+mkdirSync(path, { recursive: true })
 createServer((request, response) => {
   const [, route, key = ''] = request.url.split('/')
-  if (route === 'put') appendFileSync(path, key + '\\n')
+  if (route === 'put') writeFileSync(path + key, key)
   ${formatCrash(code)}
   response.setHeader('content-type', 'application/json')
-  response.end(JSON.stringify(route === 'list' ? readFileSync(path, 'utf8').split('\\n') : route === 'build' ? ${build} : null))
+  response.end(JSON.stringify(route === 'list' ? readdirSync(path).sort() : route === 'build' ? ${build} : null))
 }).listen(process.env.UPSTART_SOCKET)
 `
-  const copyWith = (filter: string) => ({
-    command: ['sh', '-c', `${filter} < "$UPSTART_OLD_STATE/writes" > "$UPSTART_NEW_STATE/writes"`]
+  const copyAnd = (last: string) => ({
+    command: ['sh', '-c', `cd "$UPSTART_NEW_STATE" && cp -R "$UPSTART_OLD_STATE/keys" . && ${last}`]
   })
-  const migration = code.losesData && { transform: copyWith(`sed /${FRAGILE_KEY}/d`), undo: copyWith('cat') }
+  const migration = code.losesData && { transform: copyAnd(`rm -f keys/${FRAGILE_KEY}`), undo: copyAnd('true') }
   const object = { command: ['node', './files.mjs'], http: true }
   return {
     fields: { object, ...(build > 1 && { past: 'subtype', changes: ['GET /build'] }), ...migration },
