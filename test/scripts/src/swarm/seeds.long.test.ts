@@ -16,7 +16,8 @@ SEEDS.push(90, 2051)
 SEEDS.push(280, 1044)
 // 3113: the operator counted a member as removed although the command had reached no peer.
 // 3336, 4007: a member that crashed late never took its replacement, and each crash cost the permit's holder its quorum.
-SEEDS.push(3113, 3336, 4007)
+// 4408: a command on an empty host noticed its turn a second late, after the first installation.
+SEEDS.push(3113, 3336, 4007, 4408)
 
 describe('scripts/swarm: fixed episodes', function () {
   this.timeout(120_000)
