@@ -93,9 +93,11 @@ export class Rehearsals {
     const isUntried = facts.others().countBetween(-1, 1).run === 0
     const held = isUntried && (isDone || !isLeading) ? this.#hold(state.object, target, plan, now) : undefined
     if (held !== undefined || isDone) return held
-    // A peer that goes ahead because the canaries are late is the first to run the version, so it rehearses like a canary.
-    if (!isLeading && !isUntried && !plan.wish.hasForm) return undefined
-    const scope = isLeading || isUntried ? this.#fullScope(state.current.entry, target) : 'conversions'
+    // A peer that goes ahead because the canaries are late is the first to run the version, so it rehearses like a canary. So does
+    // a peer whose canaries have rehearsed nothing, because the version was their first installation.
+    const isFirst = isLeading || isUntried || !this.#isRehearsed(state.object, target)
+    if (!isFirst && !plan.wish.hasForm) return undefined
+    const scope = isFirst ? this.#fullScope(state.current.entry, target) : 'conversions'
     return this.#ask(state.object, plan, { step: 'run', scope }, REHEARSING)
   }
 
@@ -136,6 +138,12 @@ export class Rehearsals {
     }
     owner.persistState(state)
     this.#publish()
+  }
+
+  /** Whether another peer is known to have rehearsed the version. A peer publishes only its newest result. */
+  #isRehearsed(object: string, { version }: LineageVersion): boolean {
+    const versionAt = (peer: string) => this.#view.annexes.get(peer)?.annex.rehearsals?.[object]?.version ?? 0
+    return this.#view.all().some(({ record: { peer } }) => peer !== this.#context.self && versionAt(peer) >= version)
   }
 
   #isWaived(entry: string): boolean {

@@ -18,6 +18,8 @@ SEEDS.push(280, 1044)
 // 3336, 4007: a member that crashed late never took its replacement, and each crash cost the permit's holder its quorum.
 // 4408: a command on an empty host noticed its turn a second late, after the first installation.
 SEEDS.push(3113, 3336, 4007, 4408)
+// 4079: the canaries had no data, so nobody rehearsed a migration that loses data.
+SEEDS.push(4079)
 
 describe('scripts/swarm: fixed episodes', function () {
   this.timeout(120_000)

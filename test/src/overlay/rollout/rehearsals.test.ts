@@ -88,6 +88,15 @@ class RehearsingPeer extends LonePeer {
     const objects = { [OBJECT]: { ...idle, version, serving: true, ...said } }
     this.hear('peer-b', { counter: ++this.#counter, objects })
   }
+
+  otherHasRehearsed(version: number): void {
+    const rehearsals = { [OBJECT]: { version, scope: 'all' as const, findings: [], notes: [], skipped: [] } }
+    const annex = this.world
+      .authorityOf(() => undefined)
+      .sealAnnex({ peer: 'peer-b', incarnation: 1, counter: ++this.#counter, rehearsals })
+    const message = { kind: 'delta' as const, entries: [], statements: [], records: [], annexes: [annex], more: false }
+    this.step({ type: 'message', from: 'peer-n', message })
+  }
 }
 
 const REHEARSES: Partial<ObjectRecord> = { phase: 'waiting', target: 2, why: { kind: 'rehearsal', peers: [] } }
@@ -198,9 +207,18 @@ describe('a peer that rehearses before it upgrades', () => {
       peer.release(LATE, { ...WISH, hasForm })
       peer.passes(LIMIT_MS)
       assert.deepEqual([peer.pending, peer.shown.why], [[], { kind: 'otherRehearsal', peers: ['peer-b'] }])
+      peer.otherHasRehearsed(2)
       peer.other({ version: 2 })
       assert.deepEqual(peer.pending, [next])
     }
+  })
+
+  it('rehearses in the place of a canary that had no data to migrate', () => {
+    const peer = new RehearsingPeer()
+    peer.inject(LATE)
+    peer.other({ version: 2 })
+    peer.read()
+    assert.deepEqual(peer.pending, ['all'])
   })
 
   it('rehearses in the place of a canary that has died during its rehearsal', () => {
@@ -225,6 +243,7 @@ describe('a peer that rehearses before it upgrades', () => {
     const peer = new RehearsingPeer()
     peer.inject(LATE)
     peer.other({ version: 2 })
+    peer.otherHasRehearsed(2)
     peer.read({ ...WISH, peers: 'all' })
     assert.deepEqual(peer.pending, ['all'])
   })
