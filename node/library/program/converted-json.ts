@@ -1,5 +1,5 @@
 /** Converts the JSON body of a response for an adapter, and keeps the rest of the response correct (SPEC Y10). */
-import type { gunzip } from 'node:zlib'
+import type { CompressCallback } from 'node:zlib'
 import { BytesBody } from '../../http1/message.ts'
 import { PassedResponse } from './passed-response.ts'
 
@@ -16,6 +16,7 @@ const DECODERS = {
   br: 'brotliDecompress',
   zstd: 'zstdDecompress'
 } as const
+type Decoder = (bytes: Uint8Array, options: { maxOutputLength: number }, done: CompressCallback) => void
 const MAX_DECODED_BYTES = 256 * 1024 * 1024
 const UTF8 = new TextDecoder('utf-8', { fatal: true })
 
@@ -25,7 +26,7 @@ async function decompress(body: Uint8Array, encodings: string): Promise<Uint8Arr
   for (const name of (encodings.toLowerCase().match(/[^\s,]+/g) ?? []).toReversed()) {
     if (name === 'identity') continue
     if (!Object.hasOwn(DECODERS, name)) throw new TypeError(`the response has the unknown content encoding "${name}"`)
-    const decode: typeof gunzip = process.getBuiltinModule('node:zlib')[DECODERS[name as keyof typeof DECODERS]]
+    const decode: Decoder = process.getBuiltinModule('node:zlib')[DECODERS[name as keyof typeof DECODERS]]
     bytes = await new Promise<Uint8Array>((resolve, reject) =>
       decode(bytes, { maxOutputLength: MAX_DECODED_BYTES }, (error, result) =>
         error ? reject(error) : resolve(result)
