@@ -12,6 +12,9 @@ export interface Content {
   format: 'structure' | 'lines' | 'page' | 'asset'
   value: unknown
   page?: Page
+  /** For each XML element, its own values and those of its children, at the same paths as in `value`. */
+  items?: unknown[]
+  hasHeading?: boolean
 }
 
 /** Returns the contents of the tags by their names. @param isJoined whether a tag's attributes and text are one value */
@@ -29,6 +32,35 @@ function readTags(text: string, isJoined: boolean): Record<string, string[]> {
   new Parser({ onopentag, ontext, onclosetag }, { xmlMode: true }).end(text)
   const groups = [...Map.groupBy(parts, ({ name }) => name)]
   return Object.fromEntries(groups.map(([name, some]) => [name, some.flatMap((one) => one.text.trim() || [])]))
+}
+
+function readItems(text: string): unknown[] {
+  const items: unknown[] = []
+  const open: { text: string; attributes: [string, string][]; children: [string, string][] }[] = []
+  const onopentag = (name: string, given: Record<string, string>): void => {
+    open.push({
+      text: '',
+      attributes: Object.entries(given).map(([key, one]) => [`${name}.${key}`, one]),
+      children: []
+    })
+  }
+  const ontext = (more: string): void => {
+    if (open.length > 0) open.at(-1)!.text += more
+  }
+  const onclosetag = (name: string): void => {
+    const element = open.pop()
+    if (element === undefined) return
+    const own: [string, string][] = [...element.attributes, [name, element.text]]
+    open.at(-1)?.children.push(...own)
+    const filled = [...own, ...element.children].filter(([, one]) => one.trim() !== '')
+    const fields = [...Map.groupBy(filled, ([key]) => key)].map(([key, some]) => [
+      key,
+      some.map(([, one]) => one.trim())
+    ])
+    if (fields.length > 0) items.push(Object.fromEntries(fields))
+  }
+  new Parser({ onopentag, ontext, onclosetag }, { xmlMode: true }).end(text)
+  return items
 }
 
 /** Splits CSV into rows and cells (RFC 4180). */
@@ -49,16 +81,19 @@ function splitTable(text: string, delimiter: string): string[][] {
 }
 
 /** Names the cells by the first row if it looks like a heading, and otherwise by their position. */
-function readTable(text: string): unknown {
+function readTable(text: string, expectsHeading = false): Content {
   const line = text.split('\n', 1)[0]!
   const [delimiter] = [',', ';', '\t'].sort((a, b) => line.split(b).length - line.split(a).length)
   const rows = splitTable(text.replace(/^\uFEFF/, ''), delimiter!)
   const names = (rows[0] ?? []).map((cell) => cell.replaceAll(/\W+/g, '_'))
-  const hasHeading = new Set(names).size === names.length && names.every((name) => withoutId(name) === name)
+  const firstAt = new Map(names.map((name, at) => [name, at] as const).reverse())
+  const areNames = names.map((name, at) => withoutId(name) === name && firstAt.get(name) === at)
+  const hasHeading = rows.length > 0 && (expectsHeading || areNames.every(Boolean))
   const records = rows.map((row) =>
-    Object.fromEntries(row.map((cell, at) => [(hasHeading && names[at]) || `column${at + 1}`, cell]))
+    Object.fromEntries(row.map((cell, at) => [(hasHeading && areNames[at] && names[at]) || `column${at + 1}`, cell]))
   )
-  return { delimiter, heading: hasHeading ? records.shift() : undefined, rows: records }
+  const value = { delimiter, heading: hasHeading ? records.shift() : undefined, rows: records }
+  return { format: 'structure', value, hasHeading }
 }
 
 /** A rehearsal compares its responses again after each run, and pages are slow to parse. The player bounds the kept bodies. */
@@ -69,8 +104,11 @@ function pageIn(bytes: Buffer, text: string): Page {
   return pages.get(bytes)!
 }
 
-/** @param isLegacy whether to read pages as XML and all other text as lines, as release 0.3.0 did */
-export function contentOf(sample: Sample, { body, headers }: Observation, isLegacy: boolean): Content {
+/**
+ * @param isLegacy whether to read pages as XML and all other text as lines, as release 0.3.0 did
+ * @param old the content to compare with, so that both tables are read in the same way
+ */
+export function contentOf(sample: Sample, { body, headers }: Observation, isLegacy: boolean, old?: Content): Content {
   const { bytes = Buffer.of(), digest } = body!
   const structure = (value: unknown): Content => ({ format: 'structure', value })
   if (isCall(sample)) return structure(Encoded.from(bytes).value ?? null)
@@ -83,11 +121,12 @@ export function contentOf(sample: Sample, { body, headers }: Observation, isLega
   if (!isLegacy) {
     if (type.includes('html') && text.includes('<'))
       return { format: 'page', value: summary, page: pageIn(bytes, text) }
-    if (/csv|tab-separated/.test(type)) return structure(readTable(text))
+    if (/csv|tab-separated/.test(type)) return readTable(text, old?.hasHeading)
     if (/css|javascript/.test(type)) return { format: 'asset', value: summary }
   }
   const tags = /html|xml/.test(type) ? readTags(text, isLegacy) : {}
-  return Object.keys(tags).length > 0 ? structure(tags) : { format: 'lines', value: text.split('\n') }
+  if (Object.keys(tags).length === 0) return { format: 'lines', value: text.split('\n') }
+  return isLegacy ? structure(tags) : { ...structure(tags), items: readItems(text) }
 }
 
 /** Such links name a page's assets, which belong to its template. */

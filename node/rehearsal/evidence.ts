@@ -42,7 +42,6 @@ const UNANSWERED: Why = {
   cause: 'scope',
   reason: 'requests timed out, got no response, or led to a call to another object'
 }
-const TOO_DEEP: Why = { cause: 'error', reason: 'a response is too large or too deeply nested' }
 
 /** Whether the new version needs something that the old version does not need, and that isolation may withhold. */
 export const mayLackNeeds = ({ old, next, isIsolated }: EvidencePlan): boolean =>
@@ -115,13 +114,8 @@ export class Evidence {
   #compareOnce(observed: Observed): Comparison | Why {
     const rounds = [observed.round, ...Object.values(this.old).flat(), ...Object.values(this.repeated)]
     const sizes = rounds.map(({ size }) => size).join()
-    try {
-      if (observed.cached?.sizes !== sizes) observed.cached = { sizes, comparison: this.#compare(observed) }
-      return observed.cached.comparison
-    } catch (error) {
-      if (error instanceof RangeError) return TOO_DEEP
-      throw error
-    }
+    if (observed.cached?.sizes !== sizes) observed.cached = { sizes, comparison: this.#compare(observed) }
+    return observed.cached.comparison
   }
 
   #excuseFor({ kind }: Finding, { after, phase }: Observed): string | undefined {

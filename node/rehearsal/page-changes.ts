@@ -2,7 +2,7 @@
  * Compares two HTML pages. Each value of the old page must still be somewhere on the new page, so the template is free to move
  * values and to add others.
  */
-import type { Page, PageValue } from './page.ts'
+import { isAmount, type Page, type PageValue } from './page.ts'
 import { type Keys, surplusOf, type Variation } from './variation.ts'
 
 /** New markup may split a phrase into at most this many parts. */
@@ -65,11 +65,17 @@ function findStrayed(steady: readonly PageValue[], before: Page, after: Page): P
   })
 }
 
-/** Returns the numbers outside of lists that have changed places, while the template and all words have stayed. */
+/** Returns the numbers that have changed places within a row or outside of lists, while the template and the words there have stayed. */
 function findSwapped(steady: ReadonlySet<PageValue>, before: Page, after: Page): PageValue[] {
   if (before.template !== after.template || before.values.length !== after.values.length) return []
-  const moved = before.values.filter((one, at) => steady.has(one) && keyOf(one) !== keyOf(after.values[at]!))
-  return moved.every(({ row, role, text }) => row === undefined && role === '' && /^\P{L}*\d/u.test(text)) ? moved : []
+  const opposite = new Map(before.values.map((one, at) => [one, after.values[at]!]))
+  const groups = [...Map.groupBy(steady, ({ row }) => row).values()]
+  const replacing = (some: PageValue[]) => some.map((one) => opposite.get(one)!)
+  return surplusOf(groups, groups.map(replacing), (some) => some.map(keyOf).join()).flatMap((some) => {
+    const moved = some.filter((one) => one.key !== opposite.get(one)!.key)
+    const areAmounts = moved.every(({ role, text }) => role === '' && isAmount(text))
+    return areAmounts && surplusOf(moved, replacing(moved), keyOf).length === 0 ? moved : []
+  })
 }
 
 export interface PageChanges {
@@ -105,15 +111,15 @@ export function comparePages(old: readonly Page[], after: Page, variation: Varia
   const expected = before.values.filter((one) => steady.has(one))
   const [gone, come] = unmatched(expected, after.values)
   const split = new Set([...findSplit(gone, come), ...findSplit(come, gone)])
-  const whole = expected.filter((one) => !split.has(one))
-  const movedIn = (page: Page) => [...findStrayed(whole, before, page), ...findSwapped(steady, before, page)]
-  let missing = gone.filter((one) => !split.has(one))
-  if (missing.length === 0) {
-    const moved = movedIn(after)
-    const shuffled = byPath(moved.length === 0 ? [] : old.slice(1).flatMap(movedIn))
-    for (const path of shuffled.keys()) variation.add(path)
-    missing = moved.filter(({ path }) => !shuffled.has(path))
-  }
+  const lost = gone.filter((one) => !split.has(one))
+  // The author may declare the changed paths, so the other values must still belong together.
+  const changed = byPath(lost)
+  const whole = expected.filter((one) => !split.has(one) && !changed.has(one.path))
+  const movedIn = (page: Page) => [...findStrayed(whole, before, page), ...findSwapped(new Set(whole), before, page)]
+  const moved = movedIn(after)
+  const shuffled = byPath(moved.length === 0 ? [] : old.slice(1).flatMap(movedIn))
+  for (const path of shuffled.keys()) variation.add(path)
+  const missing = [...lost, ...moved.filter(({ path }) => !shuffled.has(path))]
   const [first] = missing
   const opposite =
     first && byPath(after.values).get(first.path)?.[byPath(before.values).get(first.path)!.indexOf(first)]

@@ -36,6 +36,7 @@ interface Element {
   cells: number
   isUnseen: boolean
   isLabel: boolean
+  isHeading: boolean
   isContent: boolean
   isFooter: boolean
 }
@@ -50,20 +51,32 @@ const ROWS = new Set(['tr', 'li', 'article'])
 const VALUE_ATTRIBUTES = new Set(['a href', 'form action', 'input value', 'option value'])
 const BUTTONS = new Set(['submit', 'button', 'reset', 'image'])
 /** Templates put such punctuation between values, so "Tea (250 g)" adds a value to "Tea", whereas "not paid" changes "paid". */
-const SEPARATOR = /[,;:.!?](?: |$)|[()|·•›»]|(?:^| )[-–—/](?: (?!\d)|$)/
+const SEPARATOR = /([,;:.!?](?: |$)|[()|·•›»]|(?:^| )[-–—/](?: (?!\d)|$))/
+/** A dash before an amount is a sign, unless it stands apart between two values, as in "Tea - €5". */
+const SIGN = /(?:^|[:(]) *[-–] *$| [-–]$/u
+const SIGN_CONTEXT = 16
+const INLINE = new Set('a abbr b bdi code data em font i mark output small span strong sub sup u'.split(' '))
+
+/** Whether a text begins with a number, which may follow a currency. */
+export const isAmount = (text: string): boolean => /^[^\p{L}\d]*(?:(?:[A-Z]{3}|[A-Z]{1,2}\$)[ -]*)?\d/u.test(text)
 
 /** Collects a page from the parser's events. It builds no tree, so deep nesting cannot exhaust the stack. */
 class PageReader {
   readonly page: Page = { values: [], template: '', attributes: '', scripts: '' }
   readonly #open: Element[] = []
+  readonly #headings: PageValue[] = []
+  readonly #dataRows = new Set<PageValue['row']>()
   #text = ''
+  /** The end of the visible text in the current block. */
+  #line = ''
 
   onopentag(name: string, attributes: Attributes): void {
     this.#endText()
     const parent = this.#open.at(-1)
     const step = parent !== undefined && (name === 'td' || name === 'th') ? `${name}[${++parent.cells}]` : name
     const steps = [...(parent?.steps ?? []), step].slice(-PATH_STEPS)
-    const isHeading = name === 'th' && attributes['scope'] !== 'row' && !steps.includes('tbody')
+    if (!INLINE.has(name)) this.#line = ''
+    if (name === 'td') this.#dataRows.add(parent?.row)
     const element: Element = {
       name,
       attributes,
@@ -72,7 +85,8 @@ class PageReader {
       control: parent?.control,
       cells: 0,
       isUnseen: parent?.isUnseen || UNSEEN.has(name) || 'hidden' in attributes,
-      isLabel: parent?.isLabel || LABELS.has(name) || isHeading,
+      isLabel: parent?.isLabel || LABELS.has(name) || attributes['scope'] === 'col',
+      isHeading: parent?.isHeading || (name === 'th' && attributes['scope'] !== 'row'),
       isContent: parent?.isContent || CONTENT.has(name),
       isFooter: parent?.isFooter || (name === 'footer' && !parent?.isContent)
     }
@@ -88,13 +102,19 @@ class PageReader {
     this.#text += text
   }
 
-  onclosetag(): void {
+  onclosetag(name: string): void {
     this.#endText()
+    if (!INLINE.has(name)) this.#line = ''
     this.#open.pop()
   }
 
   onend(): void {
     this.#endText()
+    // Only the whole row shows whether a `th` labels a column or names a record.
+    const headings = this.#headings.filter(({ row }) => !this.#dataRows.has(row))
+    const labels = new Set(headings.filter(({ role, text }) => role === 'href' || (role === '' && !/\d/.test(text))))
+    this.page.template += headings.map(({ text }) => text).join()
+    this.page.values = this.page.values.filter((one) => !labels.has(one))
   }
 
   #readAttributes(element: Element): void {
@@ -140,16 +160,20 @@ class PageReader {
 
   #addVisible(text: string): void {
     const { isUnseen, isFooter, isLabel, steps = ['body'] } = this.#open.at(-1) ?? {}
-    for (const part of text.replaceAll(/\s+/g, ' ').split(SEPARATOR)) {
+    for (const [at, part] of text.replaceAll(/\s+/g, ' ').split(SEPARATOR).entries()) {
       const phrase = part.trim()
-      if (isUnseen || isFooter || (isLabel && !/\d/.test(phrase))) this.page.template += phrase
-      else if (phrase !== '') this.#add('', phrase, steps.join('.'))
+      const isSeparator = at % 2 === 1
+      const sign = SIGN.test(this.#line) && isAmount(phrase) ? '-' : ''
+      if (!isUnseen) this.#line = (this.#line + part).slice(-SIGN_CONTEXT)
+      if (isSeparator || isUnseen || isFooter || (isLabel && !/\d/.test(phrase))) this.page.template += phrase
+      else if (phrase !== '') this.#add('', sign + phrase, steps.join('.'))
     }
   }
 
   #add(role: string, text: string, path: string): void {
     const key = `${role}\n${role === '' ? text.replaceAll(' ', '') : text}`
     this.page.values.push({ path, role, text, key, row: this.#open.at(-1)?.row })
+    if (this.#open.at(-1)?.isHeading) this.#headings.push(this.page.values.at(-1)!)
   }
 }
 

@@ -23,6 +23,8 @@ export interface Observation {
   body?: { digest: string; bytes: Buffer | undefined }
   /** The headers that are compared. */
   headers?: { [Name in 'content-type' | 'location' | 'link']?: string | undefined }
+  /** Whether the request first got 304, and was then repeated without its conditions. */
+  isUnmodified?: boolean
   cookies?: readonly string[]
 }
 
@@ -101,7 +103,8 @@ export class Player {
       if (seen?.status !== '304') return seen
     }
     // A 304 stands for the complete response, which the other version may send instead if its validators differ.
-    return await this.#ask(process, { ...sample, headers: sample.headers.filter((one) => !isCondition(one)) })
+    const complete = await this.#ask(process, { ...sample, headers: sample.headers.filter((one) => !isCondition(one)) })
+    return this.#isLegacy ? complete : complete && { ...complete, isUnmodified: true }
   }
 
   async #ask(process: Target['process'], sample: RecordedRequest): Promise<Observation | undefined> {

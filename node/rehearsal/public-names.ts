@@ -18,6 +18,9 @@ const OWN_WORDS = new Set(
   tbody tr td th form action input select option textarea button name script template`.split(/\s+/)
 )
 
+/** The comparison numbers the cells of tables. A masked number would stand for every column. */
+const POSITION = /((?<=^|\.)t[dh]\[\d{1,3}\]|(?<=^rows\[\]\.|^heading\.)column\d{1,2}$)/
+
 const wordsIn = (text: string): string[] => text.toLowerCase().match(WORD) ?? []
 
 /** Returns the words that do not occur in the code. The smallest files are searched first, because packages are large. */
@@ -50,6 +53,11 @@ export async function withPublicNames(
   const isPublic = (part: string, least: number) =>
     part.length >= least && /\p{L}/u.test(part) && !wordsIn(part).some((word) => unknown.has(word))
   const mask = (name: string, least: number) => name.replaceAll(PART, (part) => (isPublic(part, least) ? part : '*'))
+  const maskField = (field: string) =>
+    field
+      .split(POSITION)
+      .map((part, at) => (at % 2 === 1 ? part : mask(part, 1)))
+      .join('')
   return findings.map((finding) => {
     if (!isNamed(finding)) return finding
     const { subject, fields, unit } = finding
@@ -57,7 +65,7 @@ export async function withPublicNames(
     return {
       ...finding,
       subject: subject.slice(0, pathAt) + mask(subject.slice(pathAt), unit === 'request' ? 2 : 1),
-      fields: [...new Set(fields.map((field) => mask(field, 1)))]
+      fields: [...new Set(fields.map(maskField))]
     }
   })
 }

@@ -4,7 +4,7 @@
  */
 import { keyOf } from '../../src/spec/deep-equality.ts'
 import { Encoded } from '../encoding/encoded-value.ts'
-import { namedPaths, shortened } from './fields.ts'
+import { namedPaths, ROOT, shortened } from './fields.ts'
 import { excused, type Finding, MAX_EXAMPLES, type Moment } from './findings.ts'
 import type { Observation, Round } from './player.ts'
 import type { Gap } from './report.ts'
@@ -70,14 +70,23 @@ const describeDifference = ({ kind, sample, was, now }: Difference): string =>
 
 const samplesOf = (differences: readonly Difference[]): Sample[] => [...new Set(differences.map((one) => one.sample))]
 
-function toFinding(differences: readonly Difference[], subject: string, of: number, after: Moment): Finding {
+function toFinding(
+  differences: readonly Difference[],
+  subject: string,
+  of: number,
+  after: Moment,
+  isLegacy: boolean
+): Finding {
   const { kind, sample } = differences[0]!
   const paths = differences.flatMap((one) => one.paths)
+  const fields = namedPaths(paths)
+  // Declaring the named fields must not excuse a difference that has no name.
+  if (!isLegacy && fields.length > 0 && fields.length < new Set(paths).size) fields.push(ROOT)
   const finding: Finding = {
     kind,
     after,
     subject,
-    fields: namedPaths(paths),
+    fields,
     count: samplesOf(differences).length,
     of,
     unit: isCall(sample) ? 'call' : 'request',
@@ -101,7 +110,10 @@ export function compareRounds({ old, now, after, subtypes, noise, isLegacy = fal
     const differences = [...some.map(statusDifference), ...successes.flatMap((one) => comparison.differencesOf(one))]
     const found = differences.filter((one) => one !== undefined)
     for (const group of Map.groupBy(found, ({ kind }) => kind).values())
-      result.findings.push({ finding: toFinding(group, route, some.length, after), samples: samplesOf(group) })
+      result.findings.push({
+        finding: toFinding(group, route, some.length, after, isLegacy),
+        samples: samplesOf(group)
+      })
     const { gaps } = comparison
     if (some.length < all.length) gaps.push(UNSTEADY_STATUS)
     if (some.some(isReworded)) gaps.push(REWORDED)

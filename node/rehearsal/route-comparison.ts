@@ -48,6 +48,12 @@ const VARIES: RouteGap = { cause: 'varies', reason: 'the values also vary withou
 const TEMPLATE: RouteGap = { ...VARIES, element: 'template' }
 const REGROUPED: RouteGap = { cause: 'varies', reason: 'the order of the values also varies without an upgrade' }
 const TOO_LARGE: RouteGap = { cause: 'format', reason: 'the body is too large' }
+const TOO_DEEP: RouteGap = { cause: 'error', reason: 'a response is too large or too deeply nested' }
+const UNMODIFIED: RouteGap = {
+  element: 'header',
+  cause: 'scope',
+  reason: "only the new version responds with 304, and a rehearsal cannot tell whether the client's copy is current"
+}
 const SCRIPTS: RouteGap = {
   element: 'script',
   cause: 'format',
@@ -76,6 +82,25 @@ function toDifference(sample: Sample, changes: readonly Change[]): Difference | 
   return { kind: 'response', sample, paths, was: shortened(was), now: shortened(now) + place }
 }
 
+/** Returns the paths of the empty objects that have gained their first fields. */
+function findFilled(before: Columns, after: Columns, added: readonly Change[]): string[] {
+  const isEmpty = (one: unknown) => scalarKey(one) === scalarKey({})
+  return [...before.keys()].filter((path) => {
+    const [was, now] = [before.get(path)!, after.get(path) ?? []]
+    if (!was.some(isEmpty)) return false
+    const hasGained = added.some((one) => (path === ROOT ? !one.path.startsWith('[') : one.path.startsWith(`${path}.`)))
+    return hasGained && surplusOf(was, now, scalarKey).every(isEmpty) && surplusOf(now, was, scalarKey).length === 0
+  })
+}
+
+function arrangementOf({ value, items }: Content, ignored: ReadonlySet<string>, isOrdered: boolean): string {
+  const parts = isOrdered || items === undefined ? [value] : items
+  return parts
+    .map((one) => canonicalText(one, ignored, isOrdered))
+    .sort()
+    .join('')
+}
+
 const toNote = (sample: Sample): Difference => ({ kind: 'presentation', sample, paths: [], was: '', now: '' })
 
 /** Learns what varies from all of the route's responses, and then compares them one by one. Read `gaps` last. */
@@ -94,7 +119,7 @@ export class RouteComparison {
       const runs = successesOf(pair)
       if (!init.isLegacy) this.#variation.learn(runs.map(headerValuesOf))
       if (isKept(pair) && runs.some(({ body }) => body!.digest !== runs[0]!.body!.digest))
-        this.#variation.learn(this.#oldContents(pair).map((one) => this.#keysOf(one)))
+        this.#withinLimits(() => this.#variation.learn(this.#oldContents(pair).map((one) => this.#keysOf(one))))
     }
   }
 
@@ -108,7 +133,20 @@ export class RouteComparison {
   }
 
   differencesOf(pair: Pair): Difference[] {
-    return [this.#compareBodies(pair), this.#compareHeaders(pair)].filter((one) => one !== undefined)
+    if (pair.now.isUnmodified && !pair.old.some((one) => one.isUnmodified)) this.#gaps.add(UNMODIFIED)
+    return [this.#withinLimits(() => this.#compareBodies(pair)), this.#compareHeaders(pair)].filter(
+      (one) => one !== undefined
+    )
+  }
+
+  /** A body that exhausts the stack is a gap, and must not hide what the other responses show. */
+  #withinLimits<Result>(read: () => Result): Result | undefined {
+    try {
+      return read()
+    } catch (error) {
+      if (!(error instanceof RangeError)) throw error
+      return void this.#gaps.add(TOO_DEEP)
+    }
   }
 
   #contentOf(sample: Sample, response: Observation): Content {
@@ -153,7 +191,8 @@ export class RouteComparison {
     const { sample, now } = pair
     if (pair.old[0]!.body!.digest === now.body!.digest) return undefined
     if (!isKept(pair)) return void this.#gaps.add(TOO_LARGE)
-    const [old, after] = [this.#oldContents(pair), this.#contentOf(sample, now)]
+    const old = this.#oldContents(pair)
+    const after = contentOf(sample, now, this.#init.isLegacy, old[0])
     if (old[0]!.format === 'asset' && after.format === 'asset') return toNote(sample)
     if (old[0]!.page === undefined || after.page === undefined) return this.#compareValues(sample, old, after)
     return this.#comparePages(
@@ -175,17 +214,34 @@ export class RouteComparison {
     const [before, after, { noise }] = [old[0]!.value, now.value, this]
     const columns = differingColumns(columnsOf(before), columnsOf(after))
     const added = this.#init.subtypes.includes(sample.version) ? columns.filter(({ isAdded }) => isAdded) : []
-    const ignored = new Set([...noise, ...added.map(({ path }) => path)])
+    const filled =
+      this.#init.isLegacy || added.length === 0 ? [] : findFilled(columnsOf(before), columnsOf(after), added)
+    const ignored = new Set([...noise, ...filled, ...added.map(({ path }) => path)])
     const changes: Change[] = columns.filter(({ path }) => !ignored.has(path))
     if (!this.#init.isLegacy && noise.size > 0) {
       const [runs, keys] = [old.map((one) => this.#keysOf(one)), this.#keysOf(now)]
       for (const path of noise) changes.push(...this.#compareSteady(runs, keys, path))
     }
-    if (changes.length > 0) return toDifference(sample, changes)
+    const changed = toDifference(sample, changes)
+    if (changed !== undefined && this.#init.isLegacy) return changed
+    // The author may declare the changed paths, so the other values must still belong together.
+    for (const { path } of changes) ignored.add(path)
+    const moved = this.#compareArrangement(sample, old, now, ignored)
+    if (changed === undefined) return moved
+    return { ...changed, paths: [...changed.paths, ...(moved?.paths ?? [])] }
+  }
+
+  #compareArrangement(
+    sample: Sample,
+    old: readonly Content[],
+    now: Content,
+    ignored: ReadonlySet<string>
+  ): Difference | undefined {
+    const [before, after] = [old[0]!.value, now.value]
     for (const isOrdered of [false, true]) {
-      const [was, ...rest] = old.map(({ value }) => canonicalText(value, ignored, isOrdered))
+      const [was, ...rest] = old.map((one) => arrangementOf(one, ignored, isOrdered))
       if (rest.some((one) => one !== was)) return void this.#gaps.add(REGROUPED)
-      if (canonicalText(after, ignored, isOrdered) === was) continue
+      if (arrangementOf(now, ignored, isOrdered) === was) continue
       const paths = isOrdered ? this.#unsortedIn(columnsOf(before), columnsOf(after)) : [ROOT]
       const shown = { was: shortened(keyOf(before)), now: shortened(keyOf(after)) }
       return { kind: isOrdered ? 'order' : 'response', sample, paths, ...shown }

@@ -44,6 +44,8 @@ const table = (...rows: string[]) =>
 describe('the comparison of pages', () => {
   for (const [what, was, now] of [
     ['a new link and a script', '<p>Tea', '<p>Tea | <a href="/b">More</a><script src="b.js"></script>'],
+    ['parentheses', '<p>Balance: 5.00', '<p>Balance: (5.00)'],
+    ['a dash between values', '<p>Tea - €5', '<p>Tea<p>€5'],
     ['another attribute', '<p data-id=1>Tea', '<p data-id=2>Tea'],
     ['a new column', table('Tea 5', 'Milk 7'), table('Tea 9 5', 'Milk 9 7')],
     ['cards instead of a table', '<table><tr><th>Price<tr><td>5</table>', '<div class="card">5</div>'],
@@ -64,6 +66,12 @@ describe('the comparison of pages', () => {
       ))
 
   for (const [what, was, now, fields] of [
+    ['a lost sign before markup', '<p>-<b>5</b>', '<p><b>5</b>', 'p.b'],
+    ['a lost sign before a currency', '<p>- €5', '<p>€5', 'p'],
+    ['swapped cells', table('Tea 5 90'), table('Tea 90 5'), 'table.tr.td[2] table.tr.td[3]'],
+    ['swapped amounts', '<p>A<p>EUR 5<p>B<p>EUR 90', '<p>A<p>EUR 90<p>B<p>EUR 5', 'p'],
+    ['the heading of a row', '<table><tr><th>Zoë<td>5', '<table><tr><th>Zo?<td>5', 'table.tr.th[1]'],
+    ['a move next to a change', table('A 5 x', 'B 7 x'), table('A 7 y', 'B 5 y'), 'table.tr.td[3] table.tr.td[2]'],
     ['a negated value', '<p>paid', '<p>not paid', 'p'],
     ['a wrong value in new markup', '<p>5 EUR', '<div><b>500</b> EUR', 'p'],
     ['a missing row', table('Tea', 'Tea'), table('Tea'), 'table.tr.td[1]'],
@@ -109,6 +117,39 @@ describe('the comparison of pages', () => {
 })
 
 describe('the comparison of other responses', () => {
+  for (const [what, type, was, now, halts] of [
+    [
+      'swapped prices',
+      'xml',
+      '<i><n>A</n><p>5</p></i><i><n>B</n><p>9</p></i>',
+      '<i><n>A</n><p>9</p></i><i><n>B</n><p>5</p></i>',
+      ['']
+    ],
+    ['a new element', 'xml', '<i><n>A</n></i>', '<i><n>A</n><p>9</p></i>', []],
+    ['a move next to a change', 'json', '{"v":1,"l":[[1,2],[3,4]]}', '{"v":2,"l":[[1,4],[3,2]]}', ['v $']],
+    ['a first field', 'json', '{"m":{}}', '{"m":{"a":1}}', []],
+    ['a new column with a year', 'csv', 'a,b\n1,2', 'a,2024 total,b\n1,3,2', []]
+  ] as const)
+    it(`judges ${what} in the ${type} of a subtype`, () =>
+      assert.deepEqual(
+        compare([response(was, `text/${type}`)], response(now, `text/${type}`), { subtypes: [1] }).halts,
+        halts
+      ))
+
+  it('names a wrong body next to a header', () =>
+    assert.deepEqual(compare([response('a', 'text/plain')], response('b', 'text/x')).halts, ['header.content-type $']))
+
+  it('shows the positions of cells, but no other numbers', async () => {
+    const [finding] = compare([response('a')], response('b')).findings
+    const [named] = await withPublicNames([{ ...finding!, fields: ['tr.td[2]', 'rows[].column3', 'zoe[7]'] }], [])
+    assert.deepEqual(named!.fields, ['tr.td[2]', 'rows[].column3', '*[*]'])
+  })
+
+  it('keeps other differences if a body is too deeply nested', () => {
+    const { halts, gaps } = compare([response('[]', 'text/json')], response('['.repeat(20_000) + ']'.repeat(20_000)))
+    assert.deepEqual([halts, gaps], [['header.content-type'], [undefined]])
+  })
+
   it('lets a subtype add a column to CSV, and any version change a style sheet', () => {
     const [was, now] = ['name,price\r\n"a,""b",5\r\n', 'name,size,price\r\n"a,""b",1,5\r\n'].map((one) =>
       response(one, 'text/csv')
@@ -159,6 +200,10 @@ describe('the comparison of other responses', () => {
     const play = async (isLegacy: boolean) =>
       (await new Player([], {}, isLegacy).play(target as unknown as Target, [sample])).get(sample)!
     assert.equal(String((await play(false)).body!.bytes), 'a')
+    const unmodified = await play(false)
+    assert.deepEqual(compare([unmodified], unmodified).gaps, [])
+    status = 200
+    assert.deepEqual(compare([await play(false)], unmodified).gaps, ['header'])
     status = 500
     assert.deepEqual([(await play(false)).status, (await play(true)).status], ['500', '200'])
   })
