@@ -73,6 +73,8 @@ export interface Client {
   /** Fetches an upgrade by the hash of its entry, and verifies its pieces. */
   upgrade(hash: string): Promise<UpgradeParts>
   injectStatement(bytes: Uint8Array): Promise<string>
+  /** Sends a document that `upstart accept --only` has signed. Peers of release 0.3.0 or older refuse it. */
+  injectAcceptance(bytes: Uint8Array): Promise<string>
   injectRoot(bytes: Uint8Array): Promise<string>
   /** Returns the keys that the fleet currently trusts. It starts from the given root and applies any newer roots that a peer has. */
   trust(): Promise<Trust>
@@ -319,6 +321,10 @@ class LightClient implements Client {
 
   async injectStatement(bytes: Uint8Array): Promise<string> {
     return await this.#ask((control) => control.injectStatement(bytes))
+  }
+
+  async injectAcceptance(bytes: Uint8Array): Promise<string> {
+    return await this.#ask((control) => control.injectAcceptance(bytes))
   }
 
   async injectRoot(bytes: Uint8Array): Promise<string> {

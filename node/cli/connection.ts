@@ -12,6 +12,7 @@ export type Connection = Pick<
   | 'history'
   | 'injectUpgrade'
   | 'injectStatement'
+  | 'injectAcceptance'
   | 'upgrade'
   | 'injectRoot'
   | 'trust'
@@ -112,15 +113,24 @@ export const dialAddresses = ({ peer, addresses }: Contact): string[] =>
  * Refuses a document that is valid only under an earlier root (SPEC T14). Every peer would reject it, so it is not sent at all.
  * @throws Refusal UnderThreshold if its keys still have their role and only further signatures are missing, and otherwise Lapsed
  */
-export function refuseLapsed(trust: Trust, kind: 'entry' | 'statement', bytes: Uint8Array): void {
-  if (trust.covers(kind, bytes)) return
+export function refuseLapsed(trust: Trust, kind: 'entry' | 'statement' | 'acceptance', bytes: Uint8Array): void {
+  if (
+    kind === 'acceptance' ? !trust.openAcceptance(new TextDecoder().decode(bytes)).isLapsed : trust.covers(kind, bytes)
+  )
+    return
   const refusal = refusalByNewestRoot(trust, kind, bytes)
   if (refusal?.code === 'UnderThreshold') throw refusal
   throw new Refusal(
     'Lapsed',
     `the ${kind} is signed by keys of an earlier root, and root ${trust.root.version} does not vouch for it`,
     {
-      fix: `${kind === 'entry' ? 'pack the upgrade' : 'create the statement'} again, and sign it with keys from root ${trust.root.version}`
+      fix: `${kind === 'entry' ? 'pack the upgrade' : `create the ${kind}`} again, and sign it with keys from root ${trust.root.version}`
     }
   )
+}
+
+/** @throws Refusal if peers with these roots would refuse the document */
+export function checkDocument(trust: Trust, kind: 'statement' | 'acceptance', bytes: Uint8Array): void {
+  if (kind === 'statement') trust.openStatement(bytes)
+  refuseLapsed(trust, kind, bytes)
 }

@@ -157,8 +157,8 @@ export class EventLoop {
     })
   }
 
-  /** Passes an operator's log entry, statement or trust root to the core, and resolves when it is durable. @throws Refusal */
-  inject(topic: Topic | 'root', bytes: Uint8Array): Promise<string> {
+  /** Passes an operator's log entry, statement, acceptance or root to the core, and resolves when it is durable. @throws Refusal */
+  inject(topic: Topic | 'root' | 'acceptance', bytes: Uint8Array): Promise<string> {
     return this.#ask((request) => ({ type: 'inject', request, topic, bytes }))
   }
 

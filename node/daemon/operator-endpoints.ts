@@ -154,6 +154,7 @@ export class OperatorEndpoints {
       injectEntry: (bytes, client) => submissions.entry(bytes, client),
       injectPiece: (bundle, index, bytes, client) => submissions.piece(bundle, index, bytes, client),
       injectStatement: (bytes) => submissions.statement(bytes),
+      injectAcceptance: (bytes) => loop.inject('acceptance', bytes),
       injectRoot: (bytes) => loop.inject('root', bytes),
       signed: (from) => signedIn(core).slice(from),
       entry: (hash) => heldEntry(core, hash),

@@ -67,7 +67,8 @@ function peerInit({ options, snapshot, network, key, entitlement, sandbox }: Res
       countsTraffic: true,
       appliesMinReady: true,
       takesTurns: true,
-      repairsInTurn: true
+      repairsInTurn: true,
+      takesAcceptances: true
     },
     addresses: network.addresses(),
     ...entitlement,

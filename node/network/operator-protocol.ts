@@ -47,6 +47,7 @@ export interface ControlHandlers {
   /** Resolves when the piece is durable. */
   injectPiece(bundle: string, index: number, bytes: Uint8Array, client: ControlClient): Promise<void>
   injectStatement(bytes: Uint8Array): Promise<string>
+  injectAcceptance(bytes: Uint8Array): Promise<string>
   injectRoot(bytes: Uint8Array): Promise<string>
   /** Returns the trust roots newer than version `after`, in ascending order. */
   roots(after: number): readonly Uint8Array[]
@@ -66,9 +67,9 @@ export interface ControlHandlers {
 }
 export type EntryAnswer = { accepted: string } | { need: number[] }
 
-/** An upgrade or statement, and the ids of the keys that signed it. */
+/** An upgrade, statement or acceptance, and the ids of the keys that signed it. */
 export interface SignedItem {
-  what: StatementBody['what'] | 'upgrade'
+  what: StatementBody['what'] | 'upgrade' | 'accept'
   hash: string
   keys: string[]
 }
@@ -108,6 +109,7 @@ const requestSchema = z.discriminatedUnion('op', [
     bytes: bytesSchema(MAX_PIECE_BYTES)
   }),
   z.strictObject({ op: z.literal('inject-statement'), bytes: bytesSchema(MAX_STATEMENT_BYTES) }),
+  z.strictObject({ op: z.literal('inject-acceptance'), bytes: bytesSchema(MAX_STATEMENT_BYTES) }),
   z.strictObject({ op: z.literal('inject-root'), bytes: bytesSchema(MAX_ROOT_BYTES) }),
   z.strictObject({ op: z.literal('roots'), after: z.int().min(1) }),
   z.strictObject({ op: z.literal('signed'), from: z.int().min(0) }),
@@ -261,6 +263,8 @@ async function answerTo(request: ControlRequest, handlers: ControlHandlers, clie
       return { answer: 'stored' }
     case 'inject-statement':
       return { answer: 'accepted', text: await handlers.injectStatement(request.bytes) }
+    case 'inject-acceptance':
+      return { answer: 'accepted', text: await handlers.injectAcceptance(request.bytes) }
     case 'inject-root':
       return { answer: 'accepted', text: await handlers.injectRoot(request.bytes) }
     // No ticket is required. The roots are public, and clients need them to verify everything else.
@@ -329,6 +333,10 @@ export class Control extends RequestWire<Reply> {
 
   async injectStatement(statement: Uint8Array): Promise<string> {
     return expected(await this.#request({ op: 'inject-statement', bytes: statement }), 'accepted').text
+  }
+
+  async injectAcceptance(bytes: Uint8Array): Promise<string> {
+    return expected(await this.#request({ op: 'inject-acceptance', bytes }), 'accepted').text
   }
 
   async injectRoot(root: Uint8Array): Promise<string> {

@@ -54,15 +54,30 @@ export interface FleetEvent {
   lastedMs?: number
 }
 
+/** The findings that an operator has accepted with `upstart accept --only`. */
+export interface AcceptedFindings {
+  kind: 'acceptance'
+  /** When this peer received the acceptance, or null if it no longer remembers. */
+  at: string | null
+  hash: string
+  keys: string[]
+  /** The hash of the upgrade. */
+  entry: string
+  ids: string[]
+  note: string
+}
+
 export interface History {
   peer: string
   /** The items, oldest first. */
   items: HistoryItem[]
   /** The problems, crashes and ends of roll-outs, oldest first. Peers of earlier releases omit this field. */
   events?: FleetEvent[]
+  /** The acceptances of single findings, oldest first. The field is omitted if there are none. */
+  acceptances?: AcceptedFindings[]
 }
 
-export function historyOf({ id, log, statements, roots, history }: Peer): History {
+export function historyOf({ id, log, statements, acceptances, roots, history }: Peer): History {
   const receivedAt = (hash: string): string | null => timeOf(history.receivedAt(hash))
   const entries = [...log.entries()].map(
     ({ version, hash, manifest, bytes }): HistoryItem => ({
@@ -98,7 +113,18 @@ export function historyOf({ id, log, statements, roots, history }: Peer): Histor
   const items = [...rotations, ...entries, ...stated, ...upgrades].sort((a, b) =>
     (a.at ?? '').localeCompare(b.at ?? '')
   )
-  return { peer: id, items }
+  const accepted = acceptances.map(
+    ({ hash, keys, body: { target: entry, ids, note } }): AcceptedFindings => ({
+      kind: 'acceptance',
+      at: receivedAt(hash),
+      hash,
+      keys: [...keys],
+      entry,
+      ids,
+      note
+    })
+  )
+  return { peer: id, items, ...(accepted.length > 0 && { acceptances: accepted }) }
 }
 
 /** Selects the statements to report. @param sorted all statements, oldest first */
@@ -113,14 +139,16 @@ function reported(sorted: readonly Statement[]): Statement[] {
   return [...older.slice(first), ...sorted.slice(-MAX_STATEMENTS)]
 }
 
-/** Returns all stored entries, followed by all statements in sequence order. The order is stable, so the list can be paginated. */
-export function signedIn({ log, statements }: Peer): SignedItem[] {
+/** Returns all stored entries, and then the statements and acceptances by sequence. The order is stable, for pagination. */
+export function signedIn({ log, statements, acceptances }: Peer): SignedItem[] {
   const entries = [...log.entries()].map(({ hash, bytes }) => ({
     what: 'upgrade' as const,
     hash,
     keys: signersOf(bytes)
   }))
-  const stated = [...statements.all()].sort((a, b) => a.body.sequence - b.body.sequence || (a.hash < b.hash ? -1 : 1))
+  const stated = [...statements.all(), ...acceptances].sort(
+    (a, b) => a.body.sequence - b.body.sequence || (a.hash < b.hash ? -1 : 1)
+  )
   return [...entries, ...stated.map(({ hash, keys, body }) => ({ what: body.what, hash, keys: [...keys] }))]
 }
 

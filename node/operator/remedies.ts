@@ -48,7 +48,7 @@ const MAX_ACCEPTANCES = 6
 export function acceptFindings(version: number, findings: readonly RankedFinding[], isAll: boolean): Remedy {
   const isSerious = ({ rank }: RankedFinding): boolean => rank in ACCEPTED_ALONE
   const others = findings.filter((one) => !isSerious(one))
-  const groups = [...findings.filter(isSerious).map((one) => [one]), ...(others.length === 0 ? [] : [others])]
+  const groups = [...findings.filter(isSerious).map((one) => [one]), ...splitBySize(others)]
   return groups.map((group, at) => {
     const ids = group.map(({ id }) => id)
     const command =
@@ -62,6 +62,18 @@ export function acceptFindings(version: number, findings: readonly RankedFinding
       step(when ? 'accept it' : 'accept them', command)
     )
   })
+}
+
+/** The share of an acceptance for its ids. The rest is left for the note and the signatures. */
+const ID_BYTES = 1_600
+
+function splitBySize(findings: readonly RankedFinding[]): RankedFinding[][] {
+  let bytes = 0
+  const groups = Map.groupBy(findings, ({ id }) => {
+    bytes += JSON.stringify(id).length + 1
+    return Math.floor(bytes / ID_BYTES)
+  })
+  return [...groups.values()]
 }
 
 /** Returns the options that accept what halts a version. @param accepted the ids that the status does not yet show as accepted */

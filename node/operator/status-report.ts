@@ -304,7 +304,7 @@ function peerStatus(
   const self = record.peer === peer.id
   const isConnected = self || peer.neighbours.isConnected(record.peer)
   const { duplicates, name, formerName, health, faults, finish, listeners = [], reportsAll } = peer.annexOf(record.peer)
-  const { takesTurns, repairsInTurn, conditions, turn, restarts } = peer.annexOf(record.peer)
+  const { takesTurns, repairsInTurn, takesAcceptances, conditions, turn, restarts } = peer.annexOf(record.peer)
   const { ports, previousStates, appliesMinReady, backupAt } = peer.annexOf(record.peer)
   const failed = isConnected ? undefined : failureOf(record, failure(record.peer))
   return {
@@ -341,6 +341,7 @@ function peerStatus(
     incarnation: record.incarnation,
     ...(takesTurns === undefined ? {} : { takesTurns }),
     ...(repairsInTurn && { repairsInTurn }),
+    ...(takesAcceptances && { takesAcceptances }),
     ...(conditions && { conditions }),
     ...(turn === undefined ? {} : { turn }),
     ...(restarts === undefined ? {} : { restarts }),

@@ -136,6 +136,8 @@ export interface PeerStatus {
   takesTurns?: boolean
   /** Whether an unready server takes the permit for its repair. Peers of release 0.3.0 or older do not, and omit this field. */
   repairsInTurn?: boolean
+  /** Whether the peer supports `accept --only`. Omitted if that peer or the reporting peer runs release 0.3.0 or older. */
+  takesAcceptances?: boolean
   /** The servers that have no process, that run without being ready, or whose planned stop will not end without an operator. */
   conditions?: Readonly<Record<string, 'stopped' | 'unready' | 'stalled'>>
   /** The restart, maintenance or backup that the peer is carrying out or waiting for. It stays visible while the host reboots. */

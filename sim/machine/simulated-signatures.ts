@@ -16,6 +16,7 @@ import { StatementIndex } from '../../src/statements/statement-index.ts'
 import type { Ticket } from '../../src/trust/ticket.ts'
 import { SharedLogs } from '../../src/upgrade/log.ts'
 import { type Entry, MIN_PIECE_BYTES } from '../../src/upgrade/manifest.ts'
+import type { Acceptance, AcceptanceBody } from '../../src/upgrade/peer-rehearsal.ts'
 import type { Needs } from '../../src/upgrade/permissions.ts'
 import { hash53, hash64, hashFraction } from '../names.ts'
 import { matches } from '../network/topology.ts'
@@ -97,6 +98,18 @@ class SimulatedTrust implements Trusted {
   openStatement(bytes: Uint8Array): Statement {
     return this.#open('statement', bytes) as Statement
   }
+  openAcceptance(text: string): Acceptance {
+    const made = this.#world.acceptances.get(text)
+    if (made === undefined || made.under > this.root.version)
+      throw new Refusal('UnknownKey', `the acceptance is not signed by keys that root ${this.root.version} lists`)
+    return {
+      hash: hash64(text),
+      keys: [hash64('operator')],
+      body: made.body,
+      text,
+      isLapsed: made.under < this.root.version
+    }
+  }
 
   covers(kind: 'entry' | 'statement', bytes: Uint8Array): boolean {
     // As in the production code, everything is covered until the first key rotation.
@@ -134,6 +147,8 @@ export class SigningWorld {
   /** Whether peers need tickets (A1). This must be set before the first peer is created. */
   isPrivate = false
   readonly #tickets = new Map<string, Ticket>()
+  /** The acceptances by their text, each with the version of the root whose keys signed it. No simulated root vouches for one. */
+  readonly acceptances = new Map<string, { body: AcceptanceBody; under: number }>()
   readonly bundles = new Map<string, SimulatedBundle>()
   /** The code of custom schedules, by bundle hash. */
   readonly schedules = new Map<string, ScheduleCode>()
@@ -257,6 +272,12 @@ export class SigningWorld {
     this.made.add(statement)
     this.#sign('statement', bytes, statement)
     return statement
+  }
+
+  makeAcceptance(body: AcceptanceBody): Uint8Array {
+    const text = JSON.stringify(body)
+    this.acceptances.set(text, { body, under: this.roots.length })
+    return new TextEncoder().encode(text)
   }
 
   /** Evaluates a custom schedule using the scenario's code (S63). */

@@ -11,6 +11,7 @@ import type { SmallMap } from '../small-map.ts'
 import type { StatementSet } from '../statements/statement-set.ts'
 import type { UpgradeLog } from '../upgrade/log.ts'
 import type { Entry } from '../upgrade/manifest.ts'
+import type { Acceptance } from '../upgrade/peer-rehearsal.ts'
 import type { LineageVersion, Schema } from '../upgrade/version-schema.ts'
 import type { PieceTransfer } from './bundles/transfer.ts'
 import { Components } from './components.ts'
@@ -88,6 +89,9 @@ export class Peer {
   }
   get statements(): StatementSet {
     return this.#context.statements
+  }
+  get acceptances(): readonly Acceptance[] {
+    return this.#host.acceptances?.all ?? []
   }
   get view(): View {
     return this.#gossip.view
@@ -664,6 +668,7 @@ export class Peer {
   #restore(snapshot: ReadonlyMap<string, unknown>): void {
     this.#gossip.roots.restore(keptBytes(snapshot, 'root/'))
     this.#gossip.ingest.restore(keptBytes(snapshot, 'entry/'), entriesUnder(snapshot, 'statement/'))
+    this.#host.acceptances?.restore(snapshot)
     // Discard the resulting writes, because the restored data is already durable.
     this.#context.outbox.drain()
   }

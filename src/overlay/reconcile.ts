@@ -24,6 +24,7 @@ interface Component {
 }
 
 const readsOthers = ({ context, host }: Components): boolean => context.group !== null || host.observesPeers
+const takesAcceptances = ({ host }: Components): boolean => host.acceptances !== undefined
 
 /**
  * The components, and the changes that wake each of them. `protocol/changes.ts` describes the changes. A component mostly
@@ -37,6 +38,11 @@ const BY_NAME = {
   admission: {
     wokenBy: ['signed', 'root'],
     tick: ({ context }, now) => context.admission.tick(now)
+  },
+  acceptances: {
+    wokenBy: ['signed', 'root'],
+    wokenIf: { view: takesAcceptances },
+    tick: ({ host }, now) => host.acceptances?.tick(now)
   },
   leavers: {
     wokenBy: ['signed'],

@@ -1,5 +1,5 @@
 /**
- * Handles the entries, statements and roots that an operator submits to this peer (SPEC T5, T10, O12). Each submission is
+ * Handles the entries, statements, acceptances and roots that an operator submits to this peer (SPEC T5, T10, O12). Each submission is
  * validated, gets a response, and is sent to the fleet at once if it is accepted.
  */
 
@@ -20,7 +20,8 @@ export function acceptSubmission(peer: Components, event: Injection, onLogChange
     outbox.answer(event.request, text)
     return
   }
-  if (event.topic !== 'root') outbox.send({ type: 'publish', topic: event.topic, bytes: event.bytes })
+  if (event.topic === 'entry' || event.topic === 'statement')
+    outbox.send({ type: 'publish', topic: event.topic, bytes: event.bytes })
   outbox.answer(event.request, text)
   antiEntropy.wake(time)
   for (const neighbour of neighbours) antiEntropy.sendSummary(neighbour)
@@ -38,6 +39,8 @@ function inject(peer: Components, { topic, bytes }: Injection, onLogChange: () =
       return injectEntry(peer, bytes, onLogChange)
     case 'statement':
       return injectStatement(peer, bytes)
+    case 'acceptance':
+      return injectAcceptance(peer, bytes)
     case 'root':
       return peer.gossip.roots.inject(bytes)
   }
@@ -61,6 +64,15 @@ function injectStatement({ context, gossip }: Components, bytes: Uint8Array): st
   const result = gossip.ingest.injectStatement(bytes)
   if (result instanceof Refusal) return result
   return `${result.body.what} ${result.hash.slice(0, 12)} ${becomes(context.statements.size > known)}`
+}
+
+function injectAcceptance({ host: { acceptances } }: Components, bytes: Uint8Array): string | Refusal {
+  if (acceptances === undefined)
+    return new Refusal('Usage', 'this peer takes no acceptances', { fix: 'send the request to another peer' })
+  const { revision } = acceptances
+  const result = acceptances.receive(new TextDecoder().decode(bytes))
+  if (result instanceof Refusal) return result
+  return `acceptance ${result.hash.slice(0, 12)} ${becomes(acceptances.revision > revision)}`
 }
 
 /** A repeated submission changes nothing, and the response says so. */

@@ -12,7 +12,7 @@ import { rolesFor } from './trust.ts'
 
 /** An entry or a statement, with the ids of the keys that signed it. */
 export interface SignedBy {
-  readonly what: StatementBody['what'] | 'upgrade'
+  readonly what: StatementBody['what'] | 'upgrade' | 'accept'
   readonly hash: string
   readonly keys: readonly string[]
 }

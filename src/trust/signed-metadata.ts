@@ -1,5 +1,5 @@
 /**
- * Parses, encodes and signs entries, statements and tickets (SPEC U4 to U6, A2). Whether the signatures are sufficient is
+ * Parses, encodes and signs entries, statements, acceptances and tickets (SPEC U4 to U6, A2). Whether the signatures are sufficient is
  * decided in `trust.ts`.
  *
  * Each document is TUF `targets` metadata with an empty target list and one custom field, so any TUF tool can display and
@@ -12,6 +12,7 @@ import { Refusal } from '../errors.ts'
 import { hashSchema } from '../names.ts'
 import { MAX_STATEMENT_BYTES, type StatementBody, statementBodySchema } from '../statements/statement.ts'
 import { MAX_ENTRY_BYTES, type Manifest, manifestSchema } from '../upgrade/manifest.ts'
+import { type AcceptanceBody, acceptanceBodySchema, MAX_ACCEPTANCE_BYTES } from '../upgrade/peer-rehearsal.ts'
 import { checkKnownKinds } from '../upgrade/schedule-checks.ts'
 import type { Signer } from './keys.ts'
 import { MAX_TICKET_BYTES, type TicketBody, ticketBodySchema } from './ticket.ts'
@@ -23,6 +24,7 @@ export const MAX_SIGNATURES = 32
 export const UPGRADE_FIELD = 'x-upstart-upgrade'
 export const STATEMENT_FIELD = 'x-upstart-statement'
 export const TICKET_FIELD = 'x-upstart-ticket'
+const ACCEPTANCE_FIELD = 'x-upstart-acceptance'
 
 export const expiresSchema = z
   .string()
@@ -77,6 +79,11 @@ const ticketSchema = z.strictObject({
       (signed) => signed.version === signed[TICKET_FIELD].number,
       'the version must equal the number of the ticket'
     )
+})
+
+const acceptanceSchema = z.strictObject({
+  signatures: signaturesSchema,
+  signed: z.strictObject({ ...targetsFields, [ACCEPTANCE_FIELD]: acceptanceBodySchema })
 })
 
 /** Signed metadata that matches its schema. Its signatures have not been verified. */
@@ -143,6 +150,12 @@ export function parseTicket(bytes: Uint8Array): Envelope<TicketBody> {
   return envelope(document, document.signed[TICKET_FIELD], MAX_TICKET_BYTES, 'ticket')
 }
 
+/** Validates the structure and encoding of an acceptance, but not its signatures. */
+export function parseAcceptance(bytes: Uint8Array): Envelope<AcceptanceBody> {
+  const document = parseAs(acceptanceSchema, decode(bytes, MAX_STATEMENT_BYTES, 'acceptance'), 'acceptance')
+  return envelope(document, document.signed[ACCEPTANCE_FIELD], MAX_ACCEPTANCE_BYTES, 'acceptance')
+}
+
 /** Validates the structure and encoding of a request that an operator signs for a single peer, but not its signatures. */
 export function parseRequest<Body>(
   bytes: Uint8Array,
@@ -203,11 +216,16 @@ export function signTicket(body: TicketBody, expiresMs: number, signers: readonl
   return signedWith(parseTicket(unsigned(body.number, TICKET_FIELD, body, expiresMs)), signers)
 }
 
-export type DocumentKind = 'entry' | 'statement' | 'ticket'
+export function signAcceptance(body: AcceptanceBody, expiresMs: number, signers: readonly Signer[]): Uint8Array {
+  return signedWith(parseAcceptance(unsigned(1, ACCEPTANCE_FIELD, body, expiresMs)), signers)
+}
+
+export type DocumentKind = 'entry' | 'statement' | 'acceptance' | 'ticket'
 
 const PARSERS: Record<DocumentKind, (bytes: Uint8Array) => Envelope<unknown>> = {
   entry: parseToSign,
   statement: parseStatement,
+  acceptance: parseAcceptance,
   ticket: parseTicket
 }
 
@@ -216,6 +234,7 @@ export function documentKind(bytes: Uint8Array): DocumentKind {
   const value = decode(bytes, MAX_ENTRY_BYTES, 'file') as { signed?: Record<string, unknown> } | null
   if (value?.signed?.[UPGRADE_FIELD] !== undefined) return 'entry'
   if (value?.signed?.[STATEMENT_FIELD] !== undefined) return 'statement'
+  if (value?.signed?.[ACCEPTANCE_FIELD] !== undefined) return 'acceptance'
   if (value?.signed?.[TICKET_FIELD] !== undefined) return 'ticket'
   throw new Refusal('Malformed', 'this file is not an upgrade entry, a statement or a ticket', {
     fix: 'create such a file with "upstart pack", "upstart roster" or "upstart admit"'

@@ -9,6 +9,7 @@ import { decode, encode, sha256 } from '../canonical-json.ts'
 import { attempt, Refusal } from '../errors.ts'
 import type { Statement, StatementBody } from '../statements/statement.ts'
 import type { Entry } from '../upgrade/manifest.ts'
+import type { Acceptance } from '../upgrade/peer-rehearsal.ts'
 import {
   checkNext,
   checkSignatures,
@@ -21,7 +22,7 @@ import {
   parseRoot,
   type RoleName
 } from './root.ts'
-import { type Envelope, parseEntry, parseStatement, parseTicket } from './signed-metadata.ts'
+import { type Envelope, parseAcceptance, parseEntry, parseStatement, parseTicket } from './signed-metadata.ts'
 import type { Ticket } from './ticket.ts'
 
 /** The size of the cache of verified entries, and of the cache of verified statements. */
@@ -35,7 +36,8 @@ export const MAX_ROOTS_BYTES = 256 * MAX_ROOT_BYTES
 const CONTROLS: ReadonlySet<StatementBody['what']> = new Set(['pause', 'resume', 'approve'])
 
 /** Returns the roles that may sign a statement or release an upgrade. Any one of these roles is sufficient. */
-export function rolesFor(what: StatementBody['what'] | 'upgrade'): RoleName[] {
+export function rolesFor(what: StatementBody['what'] | 'upgrade' | 'accept'): RoleName[] {
+  if (what === 'accept') return rolesFor('approve')
   if (what === 'upgrade') return ['targets']
   if (what === 'revoke') return ['admission']
   return CONTROLS.has(what) ? ['operator', 'control'] : ['operator']
@@ -56,6 +58,7 @@ export interface Trust {
   /** Verifies an entry. It is accepted if any root in the chain accepts its signatures, even if it has lapsed since. */
   openEntry(bytes: Uint8Array): Entry
   openStatement(bytes: Uint8Array): Statement
+  openAcceptance(text: string): Acceptance
   /**
    * Whether a document may be accepted and forwarded. That is the case if the newest root accepts its signatures, or if a root
    * vouches for it.
@@ -172,6 +175,14 @@ class RootChain implements Trust {
     return ticket
   }
 
+  openAcceptance(text: string): Acceptance {
+    const found = parseAcceptance(new TextEncoder().encode(text))
+    const { hash, keys, content: body, bytes } = found
+    this.#checkFleet(body.fleet, 'acceptance')
+    const isLapsed = !this.#isCovered(rolesFor(body.what), found, 'acceptance')
+    return { hash, keys, body, text: new TextDecoder().decode(bytes), isLapsed }
+  }
+
   withRoot(bytes: Uint8Array): Trust {
     const next = parseRoot(bytes)
     const { version } = next
@@ -238,11 +249,11 @@ class RootChain implements Trust {
 /** Returns the reason why the newest root does not accept the signatures of a document, or undefined if it accepts them. */
 export function refusalByNewestRoot(
   { root }: Trust,
-  topic: 'entry' | 'statement',
+  topic: 'entry' | 'statement' | 'acceptance',
   bytes: Uint8Array
 ): Refusal | undefined {
   if (topic === 'entry') return refusalBy(root, rolesFor('upgrade'), parseEntry(bytes).metadata, topic)
-  const { content, metadata } = parseStatement(bytes)
+  const { content, metadata } = topic === 'statement' ? parseStatement(bytes) : parseAcceptance(bytes)
   return refusalBy(root, rolesFor(content.what), metadata, topic)
 }
 

@@ -5,7 +5,7 @@
 import { z } from 'zod'
 import { sha256 } from '../canonical-json.ts'
 import { shortenAtWord } from '../format.ts'
-import { countSchema, versionSchema } from '../names.ts'
+import { countSchema, hashSchema, versionSchema } from '../names.ts'
 
 /** What the author of a version asks peers to rehearse. The daemon reads it from the version's bundle. */
 export interface RehearsalWish {
@@ -120,21 +120,45 @@ export function isAccepted(statements: Approvals, entryHash: string, level: Find
   return isApproved('data') || (level === 'responses' && isApproved('responses'))
 }
 
-const findingTarget = (entryHash: string, id: string): string => sha256(`accept only ${id} ${entryHash}`)
+/** Whether an `approve` statement accepts the findings about an entry. */
+export const isAcceptance = ({ target }: { target: string }, entryHash: string): boolean =>
+  FINDING_LEVELS.some((level) => acceptanceTarget(entryHash, level) === target)
 
-/**
- * Returns the statement that `upstart accept --only` signs for one finding. No earlier release looks for its target, so those
- * peers relay it and do nothing else. The note repeats the id for readers of the history, and peers ignore it.
- */
-export const acceptanceOf = (entryHash: string, id: string, note = '') =>
-  ({ what: 'approve', target: findingTarget(entryHash, id), note: `only ${id}${note && `; ${note}`}` }) as const
+/** An acceptance has to fit into an annex, together with its signatures. */
+export const MAX_ACCEPTANCE_BYTES = 3 * 1024
+/** The number of acceptances that a peer stores. */
+export const MAX_ACCEPTANCES = 64
 
-/** Whether an `approve` statement accepts some or all findings about an entry. */
-export function isAcceptance({ target, note = '' }: { target: string; note?: string }, entryHash: string): boolean {
-  const id = /^only ([^;]+)/.exec(note)?.[1]
-  if (id !== undefined && findingTarget(entryHash, id) === target) return true
-  return FINDING_LEVELS.some((level) => acceptanceTarget(entryHash, level) === target)
+/** What `upstart accept --only` signs. It is no statement, because earlier releases treat unknown statements as forgeries. */
+export const acceptanceBodySchema = z.strictObject({
+  format: z.literal(1),
+  what: z.literal('accept'),
+  fleet: hashSchema,
+  sequence: z.int().min(1),
+  /** The hash of the upgrade's entry. */
+  target: hashSchema,
+  ids: z.array(findingIdSchema).min(1),
+  note: z.string().max(300)
+})
+
+export type AcceptanceBody = z.infer<typeof acceptanceBodySchema>
+
+/** A verified acceptance of single findings. */
+export interface Acceptance {
+  readonly hash: string
+  readonly keys: readonly string[]
+  readonly body: AcceptanceBody
+  /** The signed document. */
+  readonly text: string
+  /** Whether only an earlier root accepts its signatures, and no root vouches for it. */
+  readonly isLapsed: boolean
 }
 
-export const isFindingAccepted = (statements: Approvals, entryHash: string, { id, level }: HaltingFinding): boolean =>
-  statements.approved(findingTarget(entryHash, id)) || isAccepted(statements, entryHash, level)
+/** What operators have accepted, as a whole or one finding at a time. */
+export interface Accepted {
+  readonly statements: Approvals
+  readonly acceptances?: { has(entryHash: string, id: string): boolean } | undefined
+}
+
+export const isFindingAccepted = (known: Accepted, entryHash: string, { id, level }: HaltingFinding): boolean =>
+  known.acceptances?.has(entryHash, id) === true || isAccepted(known.statements, entryHash, level)

@@ -64,6 +64,7 @@ describe('client', () => {
     })
     const handlers: ControlHandlers = {
       admit: () => undefined,
+      injectAcceptance: () => assert.fail('nothing was accepted'),
       forceRestart: () => assert.fail('no restart was ordered'),
       status: () => status(served),
       history: () => ({

@@ -9,6 +9,7 @@ import {
   type DocumentKind,
   documentKind,
   type Envelope,
+  parseAcceptance,
   parseEntry,
   parseStatement,
   parseTicket
@@ -69,7 +70,7 @@ function openDocument(
 ): { envelope: Envelope<{ fleet: string }>; roles: RoleName[] } {
   if (kind === 'entry') return { envelope: parseEntry(bytes), roles: ['targets'] }
   if (kind === 'ticket') return { envelope: parseTicket(bytes), roles: ['admission'] }
-  const envelope = parseStatement(bytes)
+  const envelope = kind === 'acceptance' ? parseAcceptance(bytes) : parseStatement(bytes)
   return { envelope, roles: rolesFor(envelope.content.what) }
 }
 

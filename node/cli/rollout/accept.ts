@@ -3,12 +3,7 @@ import { Refusal } from '../../../src/errors.ts'
 import { formatCount } from '../../../src/format.ts'
 import { shortHash } from '../../../src/names.ts'
 import { advise, formatCommand, type Remedy, upstart } from '../../../src/remedy.ts'
-import {
-  acceptanceOf,
-  acceptanceTarget,
-  findingIdSchema,
-  type RankedFinding
-} from '../../../src/upgrade/peer-rehearsal.ts'
+import { acceptanceTarget, findingIdSchema, type RankedFinding } from '../../../src/upgrade/peer-rehearsal.ts'
 import { nameOf } from '../../operator/peer-status.ts'
 import {
   countUnlisted,
@@ -26,7 +21,7 @@ import { describeHalts } from '../fleet/rehearsal-verdict.ts'
 import { conflict } from '../options.ts'
 import { remedyLines } from '../remedy-text.ts'
 import { type WaitOptions, wait } from '../watching/wait.ts'
-import { settledAnswer } from './command-effect.ts'
+import { checkTakesAcceptances, settledAnswer } from './command-effect.ts'
 import {
   type Content,
   findEntryHash,
@@ -76,29 +71,25 @@ function acceptAll({ status, hash, version }: Subject, { describe }: Making): Co
   return command
 }
 
-/** Peers keep statements forever, so nothing is sent if an id is certainly mistyped. */
-function acceptSome(
-  { status, hash, version }: Subject,
-  ids: string[],
-  note: string,
-  making: Making
-): Content | Settled {
+/** An acceptance cannot be withdrawn, so nothing is sent if an id is certainly mistyped. */
+function acceptSome({ status, hash, version }: Subject, ids: string[], making: Making): Content | Settled {
+  checkTakesAcceptances(status)
   const rehearsals = listRehearsals(status, version)
   const known = rehearsals.flatMap(({ result }) => result.ranked ?? [])
   const unknown = ids.filter((id) => !known.some((one) => one.id === id))
   const isCut = rehearsals.some(
     ({ result: { totals, ranked = [] } }) => totals !== undefined && ranked.length < totals.open + totals.accepted
   )
-  const first = acceptanceOf(hash, ids[0]!, note)
+  const command = { what: 'accept', target: hash, ids } as const
   if (unknown.length > 0 && !isCut) {
     const offered = offerAcceptance(status, version)
     const none = `no known peer reports the finding ${unknown.join(' or ')} about version ${version || shortHash(hash)}`
-    return { settled: settledAnswer(first, { none, ...(offered.length > 0 && { remedy: offered }) })! }
+    return { settled: settledAnswer(command, { none, ...(offered.length > 0 && { remedy: offered }) })! }
   }
   const fresh = ids.filter((id) => unknown.includes(id) || known.some((one) => one.id === id && one.accepted !== true))
   if (fresh.length === 0)
     return {
-      settled: settledAnswer(first, { already: `these findings about version ${version} are already accepted` })!
+      settled: settledAnswer(command, { already: `these findings about version ${version} are already accepted` })!
     }
   const listed = listOpenFindings(rehearsals).filter(({ id }) => fresh.includes(id))
   const others = fresh.filter((id) => !listed.some((one) => one.id === id)).map((id) => `  ${id}`)
@@ -106,8 +97,7 @@ function acceptSome(
   making.describe([title, ...listed.map(describeFinding), ...others].join('\n'))
   if (unknown.length > 0)
     making.note(`the status omits some findings, so ${formatCount(unknown.length, 'id')} could not be checked`)
-  for (const id of fresh.slice(1)) making.also(acceptanceOf(hash, id, note))
-  return acceptanceOf(hash, fresh[0]!, note)
+  return { ...command, ids: fresh }
 }
 
 function checkOptions({ only = [], out, wait: isWaiting }: AcceptOptions): void {
@@ -116,12 +106,7 @@ function checkOptions({ only = [], out, wait: isWaiting }: AcceptOptions): void 
     throw new Refusal('Usage', `--only ${JSON.stringify(malformed)}: this is not the id of a finding`, {
       fix: advise('inspect', 'see the ids', upstart`status`)
     })
-  if (out === undefined) return
-  if (isWaiting === true) throw conflict('--wait follows the roll-out, but --out sends nothing')
-  if (only.length > 1)
-    throw new Refusal('Usage', 'each finding needs a statement of its own, but --out writes only one', {
-      fix: 'run the command once for each id'
-    })
+  if (out !== undefined && isWaiting === true) throw conflict('--wait follows the roll-out, but --out sends nothing')
 }
 
 export async function accept(
@@ -136,7 +121,7 @@ export async function accept(
   const made = await makeStatement(connect, options, async (ask, making) => {
     const [hash, status] = [await findEntryHash(upgrade, ask), await ask()]
     subject = { status, hash, version: status.log.find((one) => one.hash === hash)?.version ?? 0 }
-    return ids === undefined ? acceptAll(subject, making) : acceptSome(subject, ids, options.note, making)
+    return ids === undefined ? acceptAll(subject, making) : acceptSome(subject, ids, making)
   })
   const isSent = made.json['injected'] === true
   if (!isSent && made.json['already'] !== true) return made

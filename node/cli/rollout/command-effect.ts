@@ -5,12 +5,14 @@
  */
 
 import type { z } from 'zod'
+import { Refusal } from '../../../src/errors.ts'
 import { shortHash } from '../../../src/names.ts'
-import { advise, formatRemedy, type Remedy, upstart } from '../../../src/remedy.ts'
+import { advise, formatRemedy, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import type { statementBodySchema } from '../../../src/statements/statement.ts'
+import type { AcceptanceBody } from '../../../src/upgrade/peer-rehearsal.ts'
 import { isAcceptance } from '../../../src/upgrade/peer-rehearsal.ts'
 import { finishTarget } from '../../../src/upgrade/server.ts'
-import { isGone, nameOf } from '../../operator/peer-status.ts'
+import { isGone, nameIn, nameOf } from '../../operator/peer-status.ts'
 import type { LoggedUpgrade, Status } from '../../operator/status.ts'
 import { endOf } from '../../operator/upgrade-end.ts'
 import { replaceVersion } from '../../operator/version-remedies.ts'
@@ -18,12 +20,11 @@ import type { Answer } from '../command-output.ts'
 import { findEnd } from './version-obstacles.ts'
 
 /** A statement without the fields that all statements share. If `note` is omitted, the value of `--note` is used. */
-export type Content =
-  z.input<typeof statementBodySchema> extends infer Body
-    ? Body extends unknown
-      ? Omit<Body, 'format' | 'fleet' | 'sequence' | 'note'> & { note?: string }
-      : never
+export type Content = z.input<typeof statementBodySchema> | AcceptanceBody extends infer Body
+  ? Body extends unknown
+    ? Omit<Body, 'format' | 'fleet' | 'sequence' | 'note'> & { note?: string }
     : never
+  : never
 
 /**
  * The reason why a command is not sent, as a clause. `already` means that it has already taken effect, and `none` means that it
@@ -66,9 +67,11 @@ export function predictEffect(command: Content, status: Status): CommandEffect {
 export const findFinished = (command: Content, { log }: Pick<Status, 'log'>): LoggedUpgrade | undefined =>
   command.what === 'approve' ? log.find(({ hash }) => finishTarget(hash) === command.target) : undefined
 
-/** Like `findFinished`, but for the `approve` that `upstart accept` sends. */
+/** Like `findFinished`, but for what `upstart accept` sends. */
 export const findAccepted = (command: Content, { log }: Pick<Status, 'log'>): LoggedUpgrade | undefined =>
-  command.what === 'approve' ? log.find(({ hash }) => isAcceptance(command, hash)) : undefined
+  log.find(({ hash }) =>
+    command.what === 'accept' ? command.target === hash : command.what === 'approve' && isAcceptance(command, hash)
+  )
 
 function effectUnlessEnded(status: Status, { hash }: LoggedUpgrade): CommandEffect {
   const end = findEnd(status, hash)
@@ -210,4 +213,16 @@ export function settledAnswer(command: Content, { already, none, remedy }: Comma
   const text = `${reason}; nothing was sent${fix}`
   if (already !== undefined) return { json: { ...json, already: true }, text }
   return { json: { ...json, injected: false }, text: `no effect: ${text}`, code: NO_EFFECT }
+}
+
+/** @throws Refusal if the contacted peer runs a release that knows neither the ids of findings nor their acceptance */
+export function checkTakesAcceptances(status: Status): void {
+  if (status.peers.some(({ peer, takesAcceptances }) => peer === status.peer && takesAcceptances)) return
+  const problem = `${nameIn(status, status.peer)} runs an earlier release, which cannot accept single findings`
+  throw new Refusal('Usage', problem, {
+    fix: [
+      option('proceed', 'if another peer is updated', step('pass its address with --peer')),
+      option('repair', 'if none is', step('update a peer on its host', upstart`host update`))
+    ]
+  })
 }

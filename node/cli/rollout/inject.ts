@@ -8,7 +8,7 @@ import { attempt, Refusal, toRefusal } from '../../../src/errors.ts'
 import { renewRoot } from '../../../src/overlay/protocol/alarms.ts'
 import { advise, upstart } from '../../../src/remedy.ts'
 import { isRoot, parseRoot } from '../../../src/trust/root.ts'
-import { documentKind, type Envelope, parseStatement } from '../../../src/trust/signed-metadata.ts'
+import { documentKind, type Envelope, parseAcceptance, parseStatement } from '../../../src/trust/signed-metadata.ts'
 import { openTrust, type Trust } from '../../../src/trust/trust.ts'
 import { type Entry, MAX_ENTRY_BYTES, type Manifest } from '../../../src/upgrade/manifest.ts'
 import { checkKnownKinds } from '../../../src/upgrade/schedule-checks.ts'
@@ -20,12 +20,13 @@ import {
   type Connect,
   type Connection,
   type ConnectionOptions,
+  checkDocument,
   connected,
   refuseLapsed,
   withConnection
 } from '../connection.ts'
 import { isDocument, outOption, readBounded, readRoot, withFleet } from '../options.ts'
-import { findFinished, predictEffect, settledAnswer } from './command-effect.ts'
+import { checkTakesAcceptances, findFinished, predictEffect, settledAnswer } from './command-effect.ts'
 import { describeServers } from './server-summary.ts'
 import { findEntryHash } from './statement.ts'
 
@@ -113,25 +114,28 @@ async function injectDocument(connect: Connect, path: string, options: Connectio
     throw new Refusal('Usage', `${path}: this is a log entry without its bundle`, {
       fix: 'specify the upgrade file instead'
     })
-  const fetchTrust = checkOffline(() => ofFile(path, () => openTrust(rootBytes).openStatement(bytes)))
-  const { hash, content } = parseStatement(bytes)
+  const kind = documentKind(bytes) === 'acceptance' ? 'acceptance' : 'statement'
+  const open = (trust: Trust) =>
+    kind === 'acceptance' ? trust.openAcceptance(new TextDecoder().decode(bytes)) : trust.openStatement(bytes)
+  const fetchTrust = checkOffline(() => ofFile(path, () => open(openTrust(rootBytes))))
+  const { hash, content } = kind === 'acceptance' ? parseAcceptance(bytes) : parseStatement(bytes)
   return await connected(connect, rootBytes, options.peer, async (connection) => {
     const trust = await fetchTrust(connection)
-    ofFile(path, () => trust.openStatement(bytes))
-    ofFile(path, () => refuseLapsed(trust, 'statement', bytes))
+    ofFile(path, () => checkDocument(trust, kind, bytes))
     const status = await connection.status().catch(toRefusal)
+    if (kind === 'acceptance' && !(status instanceof Refusal)) checkTakesAcceptances(status)
     const settled = status instanceof Refusal ? undefined : settledAnswer(content, predictEffect(content, status))
     if (settled !== undefined) {
       const { statement: _, ...json } = settled.json
-      const unsent = { ...settled, json: { kind: 'statement', hash, answer: settled.text, ...json } }
+      const unsent = { ...settled, json: { kind, hash, answer: settled.text, ...json } }
       return json['already'] === true ? withObstacles(unsent, await findObstacles(connection, content, status)) : unsent
     }
-    const answer = await connection.injectStatement(bytes)
+    const answer = await connection[kind === 'acceptance' ? 'injectAcceptance' : 'injectStatement'](bytes)
     const already = findPhrase(answer, 'alreadyKnown') ? { already: true } : {}
     const finished = status instanceof Refusal ? undefined : findFinished(content, status)
     const sent = {
-      json: { kind: 'statement', what: content.what, hash, answer, ...already },
-      text: `${answer}${finished === undefined ? '' : `; it finishes version ${finished.version}`}; statement ${hash}`
+      json: { kind, what: content.what, hash, answer, ...already },
+      text: `${answer}${finished === undefined ? '' : `; it finishes version ${finished.version}`}; ${kind} ${hash}`
     }
     return withObstacles(sent, await findObstacles(connection, content, status))
   })

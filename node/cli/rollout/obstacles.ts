@@ -110,6 +110,7 @@ export async function findObstacles(
 ): Promise<Obstacle[]> {
   if (status instanceof Refusal) return [unchecked('whether the command will take effect', status)]
   switch (command.what) {
+    case 'accept':
     case 'approve':
     case 'hasten':
     case 'retry':

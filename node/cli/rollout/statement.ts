@@ -1,7 +1,7 @@
 /**
  * The shared implementation of commands that produce a statement, which is a signed operator command (SPEC C7). The statement
  * is signed with the keys of `--sign`. It is then sent to a peer (`--peer`), or written to a file (`--out`) so that others can
- * add signatures.
+ * add signatures. The acceptance of single findings is a document of another type, which is made in the same way.
  */
 
 import { randomInt } from 'node:crypto'
@@ -14,12 +14,13 @@ import { advise, formatRemedy, option, type Remedy, step, upstart } from '../../
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { describeStatement } from '../../../src/statements/describe.ts'
 import { type StatementBody, statementBodySchema } from '../../../src/statements/statement.ts'
-import { parseStatement, signStatement } from '../../../src/trust/signed-metadata.ts'
+import { parseAcceptance, parseStatement, signAcceptance, signStatement } from '../../../src/trust/signed-metadata.ts'
 import { openTrust, type Trust } from '../../../src/trust/trust.ts'
+import { type AcceptanceBody, acceptanceBodySchema } from '../../../src/upgrade/peer-rehearsal.ts'
 import { type KeyNames, keyNamesFor } from '../../keys/key-names.ts'
 import type { Status } from '../../operator/status.ts'
 import { type Answer, type Terminal, withAction, withNotes } from '../command-output.ts'
-import { type Connect, type Connection, type ConnectionOptions, connected, refuseLapsed } from '../connection.ts'
+import { type Connect, type Connection, type ConnectionOptions, checkDocument, connected } from '../connection.ts'
 import {
   expiry,
   outOption,
@@ -55,8 +56,6 @@ export interface Making {
   follows(text: string): void
   /** Replaces the usual description of the statement after it has been sent. */
   describe(text: string): void
-  /** Signs and sends a further statement along with the command's own. The command must refuse `--out`, which holds only one. */
-  also(content: Content): void
 }
 
 /** The result to print instead of making a statement that would change nothing. */
@@ -134,47 +133,44 @@ export function chooseSigningTime({ at }: Status, notes: string[]): number {
 }
 
 interface Signed {
-  body: StatementBody
+  body: StatementBody | AcceptanceBody
   bytes: Uint8Array
   hash: string
 }
 
 /** @throws Refusal */
 function sign(
-  fields: object,
+  fields: Content,
   { expires: time }: StatementOptions,
   now: number,
   signers: Parameters<typeof signStatement>[2]
 ): Signed {
-  const body = statementBodySchema.safeParse(fields)
+  const body = (fields.what === 'accept' ? acceptanceBodySchema : statementBodySchema).safeParse(fields)
   if (!body.success) throw new Refusal('Usage', `the statement is not valid: ${explain(body.error)}`)
   const expires = expiry(time, now)
   if (body.data.what === 'pause' && expires <= now)
     throw new Refusal('Usage', `--expires ${time}: this time is in the past, so nothing would be paused`, {
       fix: 'specify a later time'
     })
+  if (body.data.what === 'accept') {
+    const bytes = signAcceptance(body.data, expires, signers)
+    return { body: body.data, bytes, hash: parseAcceptance(bytes).hash }
+  }
   const bytes = signStatement(body.data, expires, signers)
   return { body: body.data, bytes, hash: parseStatement(bytes).hash }
 }
 
-/** If only other people's signatures are missing, writes the statements to files, so that they can add them. @throws Refusal */
-async function checkSignatures(trust: Trust, statements: readonly Signed[]): Promise<void> {
-  const refusal = attempt(() => {
-    for (const { bytes } of statements) {
-      trust.openStatement(bytes)
-      refuseLapsed(trust, 'statement', bytes)
-    }
-  })
+/** If only other people's signatures are missing, writes the document to a file, so that they can add them. @throws Refusal */
+async function checkSignatures(trust: Trust, { body, bytes, hash }: Signed): Promise<void> {
+  const refusal = attempt(() => checkDocument(trust, body.what === 'accept' ? 'acceptance' : 'statement', bytes))
   if (!(refusal instanceof Refusal)) return
   if (refusal.code !== 'UnderThreshold') throw refusal
-  const pathOf = ({ body, hash }: Signed): string => `${body.what}-${shortHash(hash)}.json`
-  for (const one of statements) await writeWhole(pathOf(one), one.bytes)
-  const steps = statements
-    .map(pathOf)
-    .flatMap((path) => [
-      step('have another key holder sign it', upstart`sign ${path} --key KEYFILE`),
-      step('send it', upstart`inject ${path}`)
-    ])
+  const path = `${body.what}-${shortHash(hash)}.json`
+  await writeWhole(path, bytes)
+  const steps = [
+    step('have another key holder sign it', upstart`sign ${path} --key KEYFILE`),
+    step('send it', upstart`inject ${path}`)
+  ]
   throw new Refusal('UnderThreshold', `${refusal.problem}, so it was not sent`, {
     fix: [option('proceed', null, ...steps)]
   })
@@ -184,7 +180,6 @@ async function checkSignatures(trust: Trust, statements: readonly Signed[]): Pro
 class Remarks {
   readonly notes: string[] = []
   readonly consequences: string[] = []
-  readonly further: Content[] = []
   description: string | undefined
   readonly #remedy: Remedy = []
 
@@ -194,7 +189,6 @@ class Remarks {
       this.#remedy.push(...(remedy ?? []))
     },
     follows: (text) => void this.consequences.push(text),
-    also: (content) => void this.further.push(content),
     describe: (text) => {
       this.description = text
     }
@@ -244,12 +238,9 @@ export async function makeStatement(
     const { findObstacles, withObstacles } = await import('./obstacles.ts')
     const warn = async (answer: Answer) => withObstacles(answer, await findObstacles(connection!, said, await ask()))
     if (settled !== undefined) return settled.json['already'] === true ? await warn(settled) : settled
-    const common = { format: 1, fleet: openTrust(rootBytes).fleet, note: options.note }
-    const sequence = sequenceAt(now)
-    const signed = [said, ...remarks.further].map((one, at) =>
-      sign({ ...common, sequence: sequence + at, ...one }, options, now, signers)
-    )
-    const { body, bytes, hash } = signed[0]!
+    const common = { format: 1, fleet: openTrust(rootBytes).fleet, sequence: sequenceAt(now), note: options.note }
+    const signed = sign({ ...common, ...said }, options, now, signers)
+    const { body, bytes, hash } = signed
     const json = { what: body.what, hash, statement: body }
     if (options.out !== undefined) {
       await writeWhole(options.out, bytes)
@@ -263,11 +254,13 @@ export async function makeStatement(
         fix: advise('remove-peer', 'take the peer out instead', upstart`leave ${body.peer}`)
       })
     await checkSignatures(trust, signed)
-    const answer = await connection!.injectStatement(bytes)
-    for (const one of signed.slice(1)) await connection!.injectStatement(one.bytes)
+    const answer = await connection![body.what === 'accept' ? 'injectAcceptance' : 'injectStatement'](bytes)
     const { log } = await ask()
     const versionOf = (target: string) => log.find((one) => one.hash === target)?.version
-    const what = describeStatement(body, versionOf, findFinished(said, { log })?.version)
+    const what =
+      body.what === 'accept'
+        ? `accept ${body.ids.join(', ')}`
+        : describeStatement(body, versionOf, findFinished(said, { log })?.version)
     const parts = [withoutHash(answer), ...remarks.consequences, `statement ${shortHash(hash)}`]
     const text = remarks.description ?? `${what}: ${parts.join('; ')}`
     return await warn(remarks.addTo({ json: { ...json, injected: true, answer }, text }))

@@ -9,7 +9,7 @@ import { describeStatement } from '../../../src/statements/describe.ts'
 import type { StatementBody } from '../../../src/statements/statement.ts'
 import { isAcceptance } from '../../../src/upgrade/peer-rehearsal.ts'
 import { type KeyNames, keyNamesFor, signersText } from '../../keys/key-names.ts'
-import type { HistoryItem } from '../../operator/history.ts'
+import type { AcceptedFindings, HistoryItem } from '../../operator/history.ts'
 import type { Status } from '../../operator/status.ts'
 import { cut, heightCut, inOneLine, wrapped } from '../../os/text-layout.ts'
 import { type Answer, Exit, failureOf, jsonLine, printable, type Terminal, withAction } from '../command-output.ts'
@@ -99,8 +99,13 @@ async function history(
   options: ConnectionOptions & { last: number },
   columns: number
 ): Promise<Answer> {
-  const { peer, items, events = [] } = await withConnection(connect, options, (connection) => connection.history())
-  const all = [...items, ...events].sort((a, b) => (a.at ?? '').localeCompare(b.at ?? ''))
+  const {
+    peer,
+    items,
+    events = [],
+    acceptances
+  } = await withConnection(connect, options, (connection) => connection.history())
+  const all = [...items, ...(acceptances ?? []), ...events].sort((a, b) => (a.at ?? '').localeCompare(b.at ?? ''))
   const newest = all.slice(-options.last)
   const names = await keyNamesFor(options)
   const versions = new Map(items.flatMap((item) => (item.kind === 'entry' ? [[item.hash, item.version] as const] : [])))
@@ -112,7 +117,12 @@ async function history(
   const older = all.length - newest.length
   if (older > 0) lines.unshift(`… ${older} older; --last ${all.length} shows them`)
   // The lists are cut separately, so that events never displace the items that existing programs read.
-  const json = { peer, items: items.slice(-options.last), events: events.slice(-options.last) }
+  const json = {
+    peer,
+    items: items.slice(-options.last),
+    events: events.slice(-options.last),
+    ...(acceptances && { acceptances: acceptances.slice(-options.last) })
+  }
   return { json, text: lines.join('\n') || 'nothing has happened yet' }
 }
 
@@ -126,7 +136,11 @@ function describeAcceptance(body: StatementBody, versions: ReadonlyMap<string, n
   return accepted && `the findings of the rehearsals of upgrade ${accepted[1]} are accepted`
 }
 
-function itemText(item: HistoryItem, versions: ReadonlyMap<string, number>, names: KeyNames): string {
+function itemText(
+  item: HistoryItem | AcceptedFindings,
+  versions: ReadonlyMap<string, number>,
+  names: KeyNames
+): string {
   switch (item.kind) {
     case 'entry':
       return `entry ${item.version} ${shortHash(item.hash)}: ${item.description.split('\n')[0]}${keysText(item.keys, names)}`
@@ -136,6 +150,11 @@ function itemText(item: HistoryItem, versions: ReadonlyMap<string, number>, name
         describeAcceptance(item.statement, versions) ??
         describeStatement(item.statement, (hash) => versions.get(hash), item.finishes)
       return `${shortHash(item.hash)}: ${text}${note === '' ? '' : ` (${note})`}${keysText(item.keys, names)}`
+    }
+    case 'acceptance': {
+      const upgrade = versions.get(item.entry) ?? shortHash(item.entry)
+      const scope = `only ${item.ids.join(', ')}${item.note && `; ${item.note}`}`
+      return `${shortHash(item.hash)}: the findings of the rehearsals of upgrade ${upgrade} are accepted (${scope})${keysText(item.keys, names)}`
     }
     case 'root':
       return `root ${item.version} ${shortHash(item.hash)}${keysText(item.keys, names)}`

@@ -19,9 +19,11 @@ import type { PeerRecord } from '../../../src/overlay/protocol/record.ts'
 import { authority, seal } from '../../../src/overlay/protocol/record-signing.ts'
 import { parseRoot } from '../../../src/trust/root.ts'
 import {
+  parseAcceptance,
   parseEntry,
   parseStatement,
   parseTicket,
+  signAcceptance,
   signEntry,
   signStatement,
   signTicket
@@ -104,6 +106,7 @@ const statements = [
   signStatement({ ...said, what: 'pause', target: null, of: { labels: { zone: 'a' } } }, FAR, [operator]),
   signStatement({ ...said, what: 'revoke', peer: other.peer, upTo: 1 }, FAR, [admission])
 ]
+const acceptance = signAcceptance({ ...said, what: 'accept', target: trust.fleet, ids: ['A:lost:x'] }, FAR, [operator])
 const head = { version: 1, hash: 'cd'.repeat(32) }
 const line = {
   object: 'IntSet',
@@ -266,6 +269,7 @@ export async function targets(): Promise<Target[]> {
       rarity: 4
     },
     { name: 'entries', inputs: [entry], form: JSON_TEXT, take: (input) => void parseEntry(input) },
+    { name: 'acceptances', inputs: [acceptance], form: JSON_TEXT, take: (input) => void parseAcceptance(input) },
     { name: 'statements', inputs: statements, form: JSON_TEXT, take: (input) => void parseStatement(input) },
     {
       name: 'tickets',

@@ -19,7 +19,7 @@ import { rollbackSchedule } from '../../../src/schedule/rollback-schedule.ts'
 import type { Schedule } from '../../../src/schedule/schedule.ts'
 import { encodeRestartOrder } from '../../../src/statements/restart-order.ts'
 import type { Entry } from '../../../src/upgrade/manifest.ts'
-import { acceptanceOf, acceptanceTarget } from '../../../src/upgrade/peer-rehearsal.ts'
+import { acceptanceTarget } from '../../../src/upgrade/peer-rehearsal.ts'
 import { finishTarget } from '../../../src/upgrade/server.ts'
 import { FINDING_IDS, type SimulatedDaemon } from './daemon.ts'
 import type { Site } from './site.ts'
@@ -146,8 +146,7 @@ export class Commands {
         if (listRehearsals(status, version).every(({ result }) => result.level === undefined)) return
         if (only?.includes(FINDING_IDS.data) !== false) announcedLosses.add(version)
         if (only === undefined) return this.#sign({ what: 'approve', target: acceptanceTarget(target, 'data') })
-        for (const id of only) this.#sign(acceptanceOf(target, id))
-        return
+        return this.#acceptOnly(target, only)
       case 'finish':
         if (servers.some(({ finish }) => finish) && isRunBy(version))
           this.#sign({ what: 'approve', target: finishTarget(target) })
@@ -250,6 +249,13 @@ export class Commands {
     if (end === undefined && now < untilMs) return
     journal.note(`restart ends: ${end?.outcome ?? 'time is over'} ${end?.reason ?? ''}`)
     this.#restart = undefined
+  }
+
+  #acceptOnly(target: string, ids: string[]): void {
+    const { world } = this.#site.fleet
+    const common = { format: 1, fleet: world.fleet, sequence: ++this.#sequence, note: '' } as const
+    const bytes = world.makeAcceptance({ ...common, what: 'accept', target, ids })
+    this.entrance?.step({ type: 'inject', request: -1, topic: 'acceptance', bytes })
   }
 
   #sign(said: Said, lastsMs = Number.POSITIVE_INFINITY): void {

@@ -35,7 +35,8 @@ const ANNEX = {
   countsTraffic: true,
   appliesMinReady: true,
   takesTurns: true,
-  repairsInTurn: true
+  repairsInTurn: true,
+  takesAcceptances: true
 } as const
 
 export interface DaemonHost {

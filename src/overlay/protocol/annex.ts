@@ -2,12 +2,13 @@
  * The annex is a signed document that a peer publishes in addition to its record (SPEC O29). The record has a strict schema,
  * but an annex may contain unknown fields. Peers forward it byte for byte, so later releases can add fields.
  *
- * Its size is limited. The safety fields and the peer's own fields are always included. The reports (`annex-reports.ts`) and the
- * traffic figures share the remaining space, in that order.
+ * Its size is limited. The safety fields and the peer's own fields are always included. The acceptances, the reports
+ * (`annex-reports.ts`) and the traffic figures share the remaining space, in that order.
  */
 
 import { z } from 'zod'
 import { countSchema as count, peerIdSchema, peerNameSchema, versionSchema } from '../../names.ts'
+import { MAX_ACCEPTANCE_BYTES, MAX_ACCEPTANCES } from '../../upgrade/peer-rehearsal.ts'
 import { reportFields } from './annex-reports.ts'
 import { addressesSchema, byObjectSchema, lenient } from './record.ts'
 import { fitTraffic, trafficSchema } from './traffic-report.ts'
@@ -74,7 +75,9 @@ const peerFields = {
   /** Whether the peer takes turns for restarts and maintenance. Earlier releases do not, and lack this field. */
   takesTurns: lenient(z.boolean()),
   /** Whether an unready server takes the permit unless it is forced. Releases up to 0.3.0 skip the permit, and lack this field. */
-  repairsInTurn: lenient(z.boolean())
+  repairsInTurn: lenient(z.boolean()),
+  /** Whether the peer reads the acceptances of single findings. Releases up to 0.3.0 do not, and lack this field. */
+  takesAcceptances: lenient(z.boolean())
 }
 
 /** The figures that guards read. If an object's figures are omitted, guards use the counts in the record instead (SPEC S52). */
@@ -84,15 +87,25 @@ const trafficFields = {
   countsTraffic: lenient(z.boolean())
 }
 
+export const [HELD_HASH_LENGTH, MAX_OFFERED] = [8, 2]
+
+/** The abbreviated hashes of the peer's acceptances for unfinished versions, and some documents that other peers lack (SPEC L24). */
+const acceptances = lenient(
+  z.object({
+    held: z.array(z.string().length(HELD_HASH_LENGTH)).max(MAX_ACCEPTANCES),
+    offered: z.array(z.string().max(MAX_ACCEPTANCE_BYTES)).max(MAX_OFFERED)
+  })
+)
+
 /** The fields that this release understands. */
-const fields = { ...safetyFields, ...peerFields, ...reportFields, ...trafficFields }
+const fields = { ...safetyFields, ...peerFields, acceptances, ...reportFields, ...trafficFields }
 
 export const annexSchema = z.object({ peer: peerIdSchema, incarnation: count, counter: count, ...fields })
 
 export type AnnexFields = { readonly [Name in keyof typeof fields]?: Readonly<z.infer<(typeof fields)[Name]>> }
 
 /** The fields that the daemon may set with an `annex` event. */
-export type DriverFields = Omit<AnnexFields, keyof typeof safetyFields>
+export type DriverFields = Omit<AnnexFields, keyof typeof safetyFields | 'acceptances'>
 
 /** `incarnation` and `counter` are copied from the record that the annex was first sent with. Neither ever decreases. */
 export interface Annex extends AnnexFields {
@@ -120,7 +133,7 @@ export const NO_FIELDS: AnnexFields = Object.freeze({})
 
 /** Applies a change to the fields. Returns `known` itself if nothing changed, and `NO_FIELDS` if no field is left. */
 export function changedFields(known: AnnexFields, change: AnnexFields): AnnexFields {
-  const bounded = fitTraffic(fitReports({ ...known, ...change }), MAX_ANNEX_BYTES - ENVELOPE_BYTES)
+  const bounded = fitTraffic(fitReports(fitAcceptances({ ...known, ...change })), MAX_ANNEX_BYTES - ENVELOPE_BYTES)
   const said = Object.entries(bounded).filter(([, value]) => value !== undefined)
   const fields: AnnexFields = said.length === 0 ? NO_FIELDS : Object.fromEntries(said)
   return JSON.stringify(fields) === JSON.stringify(known) ? known : fields
@@ -134,14 +147,22 @@ const REPORTS = Object.keys(reportFields) as (keyof typeof reportFields)[]
 
 export const jsonBytes = (value: unknown): number => new TextEncoder().encode(JSON.stringify(value)).byteLength
 
+/** Returns the number of bytes that are left for the contents of these reports. */
+function measureRoom(fields: AnnexFields, reports: readonly string[]): number {
+  // The names of the reports need space too, and the two flags become one character longer when they turn false.
+  const emptied = Object.fromEntries(reports.map((name) => [name, []]))
+  const essential = { ...fields, ...emptied, traffic: undefined, reportsAll: false, countsTraffic: false }
+  return MAX_ANNEX_BYTES - ENVELOPE_BYTES - jsonBytes(essential)
+}
+
+const fitAcceptances = (fields: AnnexFields): AnnexFields =>
+  fields.acceptances === undefined || measureRoom(fields, REPORTS) >= 0 ? fields : { ...fields, acceptances: undefined }
+
 /** Omits the reports that do not fit, starting with the least important. If any is omitted, `reportsAll` becomes false. */
 function fitReports(fields: AnnexFields): AnnexFields {
   const present = REPORTS.filter((name) => fields[name] !== undefined)
   if (present.length === 0) return fields
-  // The names of the reports need space too, and the two flags become one character longer when they turn false.
-  const emptied = Object.fromEntries(present.map((name) => [name, []]))
-  const essential = { ...fields, ...emptied, traffic: undefined, reportsAll: false, countsTraffic: false }
-  let left = Math.min(MAX_REPORT_BYTES, MAX_ANNEX_BYTES - ENVELOPE_BYTES - jsonBytes(essential))
+  let left = Math.min(MAX_REPORT_BYTES, measureRoom(fields, present))
   let isComplete = true
   const fits = (item: unknown): boolean => {
     const bytes = jsonBytes(item) + 1

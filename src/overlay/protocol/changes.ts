@@ -4,7 +4,7 @@
  */
 export type Change =
   // ---- signed data
-  /** An entry or a statement was stored. */
+  /** An entry, a statement or an acceptance was stored. */
   | 'signed'
   | 'root'
   // ---- this peer

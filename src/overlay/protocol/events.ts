@@ -18,7 +18,13 @@ import type { StatementIndex } from '../../statements/statement-index.ts'
 import type { Ticket } from '../../trust/ticket.ts'
 import type { Head, SharedLogs } from '../../upgrade/log.ts'
 import type { Entry } from '../../upgrade/manifest.ts'
-import type { RehearsalLists, RehearsalResult, RehearsalScope, RehearsalWish } from '../../upgrade/peer-rehearsal.ts'
+import type {
+  Acceptance,
+  RehearsalLists,
+  RehearsalResult,
+  RehearsalScope,
+  RehearsalWish
+} from '../../upgrade/peer-rehearsal.ts'
 import type { AlarmName, AlarmSubject } from './alarms.ts'
 import type { Annex, DriverFields, SignedAnnex } from './annex.ts'
 import type { Message } from './messages.ts'
@@ -47,6 +53,7 @@ export interface Trusted {
   /** Verifies and parses an entry that any known root covers. Use `covers` to find out whether it is still valid. */
   openEntry(bytes: Uint8Array): Entry
   openStatement(bytes: Uint8Array): Statement
+  openAcceptance(text: string): Acceptance
   /** Whether peers need a ticket to take part (SPEC A1). */
   readonly isPrivate: boolean
   /** Verifies and parses a ticket that the newest root covers. The ticket may have expired. */
@@ -194,7 +201,7 @@ export type Event =
   /** An entry or a statement arrived by broadcast. */
   | { type: 'published'; from: string; topic: Topic; bytes: Uint8Array }
   /** An operator submits an entry, a statement or a root. The core responds with an `answer` that has the same request number. */
-  | { type: 'inject'; request: number; topic: Topic | 'root'; bytes: Uint8Array }
+  | { type: 'inject'; request: number; topic: Topic | 'root' | 'acceptance'; bytes: Uint8Array }
   /** A call or a response carried a log head or a digest of statements that may be newer than this peer's. */
   | { type: 'head-seen'; from: string; head: Head; statements: string }
   /** A call arrived for a newer version than the object serves. */

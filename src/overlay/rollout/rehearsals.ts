@@ -27,6 +27,7 @@ import type { Effect, EventOf } from '../protocol/events.ts'
 import { fail, type ObjectState } from '../protocol/lifecycle.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { isWrittenOff } from '../protocol/record.ts'
+import type { Acceptances } from './acceptances.ts'
 import { areFindingsAccepted } from './target.ts'
 
 /** A peer waits this much longer for other peers than their rehearsals may take, which covers their cleanup and the gossip. */
@@ -67,16 +68,23 @@ interface Plan {
 export class Rehearsals {
   readonly #context: PeerContext
   readonly #view: View
+  readonly #accepted: Pick<PeerContext, 'statements'> & { acceptances: Acceptances | undefined }
   readonly #plans = new Map<string, Plan>()
   #requests = 0
   /** For each object, the list of failures that its published result reflects. */
   readonly #published = new Map<string, ObjectState['failures']>()
-  /** The number of statements that the published results reflect. */
-  #publishedStatements = 0
+  /** The revision that the published results reflect. */
+  #publishedRevision = 0
 
-  constructor(context: PeerContext, view: View) {
+  constructor(context: PeerContext, view: View, acceptances: Acceptances | undefined) {
     this.#context = context
     this.#view = view
+    this.#accepted = { statements: context.statements, acceptances }
+  }
+
+  /** Rises with each statement and each acceptance. */
+  get #revision(): number {
+    return this.#accepted.statements.size + (this.#accepted.acceptances?.revision ?? 0)
   }
 
   /** Starts the rehearsal if one is due. Returns what the upgrade waits for, or undefined if it may continue. */
@@ -103,7 +111,7 @@ export class Rehearsals {
 
   /** Cancels a rehearsal that the object no longer waits for. It is called after each of the object's steps. */
   review({ object, phase, rehearsal, failures }: ObjectState): void {
-    const mayBeAccepted = failures.length > 0 && this.#publishedStatements !== this.#context.statements.size
+    const mayBeAccepted = failures.length > 0 && this.#publishedRevision !== this.#revision
     if (rehearsal !== undefined && (mayBeAccepted || this.#published.get(object) !== failures)) this.#publish()
     const plan = this.#plans.get(object)
     if (plan === undefined) return
@@ -127,7 +135,7 @@ export class Rehearsals {
     const { entry } = rehearsal
     const { level, version } = rehearsal.result
     let state: ObjectState = { ...owner.state, rehearsal }
-    if (level !== undefined && !areFindingsAccepted(statements, state, entry, level)) {
+    if (level !== undefined && !areFindingsAccepted(this.#accepted, state, entry, level)) {
       const { result, open } = this.#judge(rehearsal, true)
       const isIncomplete = open.length > 0 && open.every(({ rank }) => rank === 'unknown')
       const outcome = `${isIncomplete ? 'is incomplete' : 'found'}: ${result.findings.join('; ')}`
@@ -208,7 +216,7 @@ export class Rehearsals {
     if (lists === undefined) return { result: halts ? result : overridden, open: [], accepted: [], notCompared: [] }
     const { findings, notCompared } = lists
     const { open = [], accepted = [] } = Object.groupBy(findings, (one) =>
-      isFindingAccepted(this.#context.statements, entry, one) ? 'accepted' : 'open'
+      isFindingAccepted(this.#accepted, entry, one) ? 'accepted' : 'open'
     )
     const counts = result.counts && { ...result.counts }
     for (const { rank } of accepted) if (counts !== undefined && rank !== 'unknown') counts[rank] -= 1
@@ -218,7 +226,7 @@ export class Rehearsals {
   }
 
   #publish(): void {
-    this.#publishedStatements = this.#context.statements.size
+    this.#publishedRevision = this.#revision
     const judged = this.#context.hosted.flatMap(({ state: { object, rehearsal, failures } }) => {
       if (rehearsal === undefined) return []
       this.#published.set(object, failures)

@@ -20,6 +20,7 @@ import type { ObjectState } from '../protocol/lifecycle.ts'
 import type { Outbox } from '../protocol/outbox.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { isWrittenOff, type PeerRecord } from '../protocol/record.ts'
+import { Acceptances } from './acceptances.ts'
 import { AdoptedClasses } from './adoptions.ts'
 import { Callees } from './callees.ts'
 import { CustomSchedules } from './custom-schedules.ts'
@@ -52,6 +53,7 @@ export class ObjectHost {
   readonly permit: OwnPermit
   readonly outage: Outage
   readonly adopted: AdoptedClasses
+  readonly acceptances: Acceptances | undefined
   readonly rehearsals: Rehearsals | undefined
   readonly pieces: PieceTransfer
   readonly history: PeerHistory
@@ -88,7 +90,8 @@ export class ObjectHost {
     this.permit = new OwnPermit(context, view, membership, snapshot.get('permit'))
     this.outage = new Outage(this, snapshot.get(OUTAGE))
     this.adopted = new AdoptedClasses(context.outbox, context.log, context.init.adopt, snapshot)
-    this.rehearsals = context.init.rehearses === true ? new Rehearsals(context, view) : undefined
+    this.acceptances = context.annex.takesAcceptances === true ? new Acceptances(context, gossip) : undefined
+    this.rehearsals = context.init.rehearses === true ? new Rehearsals(context, view, this.acceptances) : undefined
     this.#histories = storedHistories(snapshot)
   }
 

@@ -10,7 +10,7 @@ import type { Statement } from '../../statements/statement.ts'
 import type { StatementSet } from '../../statements/statement-set.ts'
 import type { UpgradeLog } from '../../upgrade/log.ts'
 import type { Entry } from '../../upgrade/manifest.ts'
-import { type FindingLevel, isAccepted, isFindingAccepted } from '../../upgrade/peer-rehearsal.ts'
+import { type Accepted, type FindingLevel, isAccepted, isFindingAccepted } from '../../upgrade/peer-rehearsal.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
 import type { Failure, ObjectState } from '../protocol/lifecycle.ts'
 import { type AdoptedClasses, adoptedVersion } from './adoptions.ts'
@@ -24,7 +24,7 @@ export type Choice = { target: LineageVersion; inMs?: number } | { target: undef
  */
 const LEAST_WAIT_MS = 60_000
 
-interface Knowledge {
+interface Knowledge extends Accepted {
   log: UpgradeLog
   statements: StatementSet
   self: string
@@ -70,20 +70,21 @@ export function forbidden(knowledge: Knowledge, entry: string): string | undefin
 
 /** Whether an operator has accepted all that the rehearsal of an entry found, either as a whole or one finding at a time. */
 export function areFindingsAccepted(
-  statements: Knowledge['statements'],
+  accepted: Accepted,
   { rehearsal }: ObjectState,
   entry: string,
   level: FindingLevel
 ): boolean {
-  if (isAccepted(statements, entry, level)) return true
+  if (isAccepted(accepted.statements, entry, level)) return true
   const findings = (rehearsal?.entry === entry && rehearsal.lists?.findings) || []
-  return findings.length > 0 && findings.every((one) => isFindingAccepted(statements, entry, one))
+  return findings.length > 0 && findings.every((one) => isFindingAccepted(accepted, entry, one))
 }
 
 /** Returns the failure of this entry, unless a retry or an acceptance has cleared it since. */
-export function failureOf({ statements, self }: Knowledge, state: ObjectState, entry: string): Failure | undefined {
+export function failureOf(knowledge: Knowledge, state: ObjectState, entry: string): Failure | undefined {
+  const { statements, self } = knowledge
   const failure = state.failures.find((one) => one.entry === entry)
-  if (failure?.finding !== undefined && areFindingsAccepted(statements, state, entry, failure.finding)) return undefined
+  if (failure?.finding !== undefined && areFindingsAccepted(knowledge, state, entry, failure.finding)) return undefined
   return failure === undefined || failure.retries < statements.retries(entry, self) ? undefined : failure
 }
 

@@ -126,7 +126,7 @@ export class CoreConnection {
   }
 
   /** @throws Refusal */
-  inject(topic: 'entry' | 'statement' | 'root', bytes: Uint8Array): string {
+  inject(topic: 'entry' | 'statement' | 'root' | 'acceptance', bytes: Uint8Array): string {
     const effects = this.step({ type: 'inject', request: 1, topic, bytes })
     const { ok, refusal, text } = effects.find((one) => one.type === 'answer')!
     if (ok) return text
@@ -175,6 +175,7 @@ export class CoreConnection {
     signed: async () => signedIn(this.peer),
     trust: async () => openTrust(encodeRoots(this.peer.roots.trust as Trust)),
     injectStatement: async (bytes) => this.inject('statement', bytes),
+    injectAcceptance: async (bytes) => this.inject('acceptance', bytes),
     injectRoot: async (bytes) => this.inject('root', bytes),
     injectUpgrade: async (file) => {
       if (typeof file === 'string' || file instanceof Uint8Array) throw new Error('commands open the file themselves')

@@ -139,6 +139,7 @@ export class FakeFleet {
       this.injected.push(JSON.stringify(body))
       return 'accepted'
     },
+    injectAcceptance: () => Promise.reject(new Error('this fleet takes no acceptances')),
     injectRoot: async (bytes) => {
       this.trust = this.trust!.withRoot(bytes)
       this.injected.push(`root ${this.trust.root.version}`)

@@ -76,7 +76,7 @@ export class LonePeer {
   }
 
   /** Injects signed bytes. Returns the peer's response, with the name of the refusal first if there is one. */
-  submit(topic: 'entry' | 'statement' | 'root', bytes: Uint8Array): string {
+  submit(topic: 'entry' | 'statement' | 'root' | 'acceptance', bytes: Uint8Array): string {
     const effects = this.step({ type: 'inject', request: 1, topic, bytes })
     const { ok, refusal, text } = effects.find((one) => one.type === 'answer')!
     return ok ? text : `${refusal}: ${text}`

@@ -12,6 +12,7 @@ import type { Condition, Schedule } from '../../../src/schedule/schedule.ts'
 import type { Statement, StatementBody } from '../../../src/statements/statement.ts'
 import type { Ticket } from '../../../src/trust/ticket.ts'
 import { type ClassUpgrade, type Entry, MIN_PIECE_BYTES } from '../../../src/upgrade/manifest.ts'
+import type { AcceptanceBody } from '../../../src/upgrade/peer-rehearsal.ts'
 import type { Needs } from '../../../src/upgrade/permissions.ts'
 
 export const hash64 = (text: string): string => createHash('sha256').update(text).digest('hex')
@@ -50,6 +51,7 @@ export class Signers {
   /** Whether peers need tickets; set before the first peer is made. */
   isPrivate = false
   readonly #tickets = new Map<string, Ticket>()
+  readonly #acceptances = new Map<string, { body: AcceptanceBody; root: number }>()
   readonly #signed = new WeakMap<Uint8Array, { what: Signed; kind: string; root: number }>()
 
   constructor() {
@@ -127,6 +129,15 @@ export class Signers {
     return statement
   }
 
+  /** No later root vouches for it. */
+  makeAcceptance(target: string, ids: string[]): Uint8Array {
+    const sequence = this.#acceptances.size + 1
+    const body: AcceptanceBody = { format: 1, what: 'accept', fleet: this.fleet, sequence, target, ids, note: '' }
+    const text = JSON.stringify(body)
+    this.#acceptances.set(text, { body, root: this.roots.length })
+    return new TextEncoder().encode(text)
+  }
+
   sealRecord(record: PeerRecord): SignedRecord {
     // This detects a peer that modifies a record after signing it.
     return this.#sign('record', (bytes) => signedRecord(structuredClone(record), bytes, hash53))
@@ -187,6 +198,12 @@ export class Signers {
       },
       openEntry: (bytes) => open('entry', bytes) as Entry,
       openStatement: (bytes) => open('statement', bytes) as Statement,
+      openAcceptance: (text) => {
+        const made = this.#acceptances.get(text)
+        if (made === undefined || made.root > newest.version)
+          throw new Refusal('UnknownKey', 'the acceptance is not signed by known keys')
+        return { hash: hash64(text), keys: [], body: made.body, text, isLapsed: made.root < newest.version }
+      },
       openTicket: (text) => {
         const ticket = this.#tickets.get(text)
         if (ticket === undefined) throw new Refusal('WrongSignature', `"${text}" is no ticket of these signers`)

@@ -93,18 +93,14 @@ describe('upstart accept --only, with a migration that truncates amounts', funct
     assert.match(await site.upstart('history'), /upgrade 2 are accepted \(only Journal:response:/)
   })
 
-  it('is stored by release 0.3.0, which still rehearses and halts', async () => {
-    await site.upstart((await listCommands())[0]!.replace(' --wait', ''))
+  it('is ignored by release 0.3.0, which still rehearses and halts', async () => {
+    await site.upstart((await listCommands())[0]!.replace('--wait', '--out acceptance.json'))
+    const atOld = `--peer ${site.fleet.daemons[1]!.addresses[0]}`
+    for (const command of ['inject acceptance.json', 'accept 2 --only Journal:lost:any'])
+      assert.match(await site.upstart(`${command} ${atOld}`, 2), /old \S+ runs an earlier release/)
+    await site.upstart('inject acceptance.json')
     await site.until('a runs version 2', ({ objects }) => objects['Journal']!.version === 2)
     const old = await site.fleet.client(site.fleet.daemons[1]!.addresses)
-    const countAccepted = async (client = old) =>
-      (await client.history()).items.filter((one) => one.kind === 'statement' && one.statement.what === 'approve')
-        .length
-    await until(
-      'the old peer has the statements',
-      async () => (await countAccepted()) === (await countAccepted(site.client)),
-      BOUND_MS
-    )
     await site.upstart('release old')
     await site.until('the old peer halts', (status) => listHalting(status, 2)[0]?.peer.name === 'old')
     const { alarms, peers } = await old.status()
@@ -122,5 +118,16 @@ describe('upstart accept --only, with a migration that truncates amounts', funct
       'the plain command would accept the loss together with the other findings'
     )
     assert.match(await site.upstart('accept 2 --wait --settle 1m'), /runs on 2 of 2 peers/)
+  })
+
+  it('reaches a late peer, whose data directory release 0.3.0 can still open', async () => {
+    await site.upstart('pause')
+    const late = await site.start('late')
+    const client = await site.fleet.client(late.addresses)
+    await until('it has both acceptances', async () => (await client.history()).acceptances?.length === 2, BOUND_MS)
+    await site.fleet.processes.stop(late, 'SIGTERM')
+    const downgraded = await site.start('late', [], join(release.old.release, 'node/bin/upstart-peer.js'))
+    const { peer, alarms } = await (await site.fleet.client(downgraded.addresses)).status()
+    assert.deepEqual([peer, alarms], [late.peer, []])
   })
 })

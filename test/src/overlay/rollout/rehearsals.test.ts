@@ -6,7 +6,6 @@ import { statusIn } from '../../../../src/overlay/protocol/version-status.ts'
 import type { Condition, Schedule } from '../../../../src/schedule/schedule.ts'
 import type { Entry } from '../../../../src/upgrade/manifest.ts'
 import {
-  acceptanceOf,
   acceptanceTarget,
   type FindingLevel,
   type HaltingFinding,
@@ -36,7 +35,7 @@ class RehearsingPeer extends LonePeer {
     const asked: Asked[] = []
     const onStep = (_: unknown, effects: readonly Effect[]) =>
       void asked.push(...effects.filter((one) => one.type === 'rehearsal'))
-    super({ rehearses: true }, undefined, { onStep })
+    super({ rehearses: true, annex: { takesAcceptances: true } }, undefined, { onStep })
     this.asked = asked
     this.installed()
   }
@@ -79,6 +78,10 @@ class RehearsingPeer extends LonePeer {
 
   accept({ hash }: Entry, level: FindingLevel): void {
     this.state({ what: 'approve', target: acceptanceTarget(hash, level) })
+  }
+
+  acceptOnly(entry: string, ...ids: string[]): void {
+    assert.match(this.submit('acceptance', this.world.makeAcceptance(entry, ids)), /is accepted/)
   }
 
   other(said: Partial<ObjectRecord>): void {
@@ -257,13 +260,13 @@ describe('L24: the acceptance of single findings', () => {
     const peer = new RehearsingPeer()
     const { hash } = peer.release()
     peer.find(LOST, FOOTER)
-    peer.state(acceptanceOf(hash, LOST.id))
+    peer.acceptOnly(hash, LOST.id)
     const { level, findings, counts } = peer.peer.annexOf('peer-a').rehearsals![OBJECT]!
     assert.deepEqual([level, findings, counts!.data, counts!.values], ['responses', [FOOTER.text], 0, 1])
     peer.restart()
     peer.answerAll('clean', 'start')
     assert.deepEqual([peer.pending, peer.shown.failed.length], [[], 1])
-    peer.state(acceptanceOf(hash, FOOTER.id))
+    peer.acceptOnly(hash, FOOTER.id)
     peer.read()
     assert.deepEqual([peer.pending, peer.shown.failed], [['warm'], []])
   })
@@ -271,7 +274,7 @@ describe('L24: the acceptance of single findings', () => {
   it('leaves a later peer to rehearse in full, and to halt only for another finding', () => {
     for (const found of [[LOST], [LOST, FOOTER]]) {
       const peer = new RehearsingPeer()
-      peer.state(acceptanceOf(peer.inject(FREELY).hash, LOST.id))
+      peer.acceptOnly(peer.inject(FREELY).hash, LOST.id)
       peer.read()
       assert.deepEqual(peer.pending, ['all'])
       peer.find(...found)
@@ -284,9 +287,9 @@ describe('L24: the acceptance of single findings', () => {
     const entry = peer.release()
     peer.find(LOST, FOOTER)
     peer.accept(entry, 'responses')
-    peer.state(acceptanceOf(peer.world.entries[0]!.hash, LOST.id))
+    peer.acceptOnly(peer.world.entries[0]!.hash, LOST.id)
     assert.deepEqual(peer.pending, [])
-    peer.state(acceptanceOf(entry.hash, LOST.id))
+    peer.acceptOnly(entry.hash, LOST.id)
     assert.deepEqual(peer.pending, ['read'])
   })
 
@@ -297,9 +300,9 @@ describe('L24: the acceptance of single findings', () => {
     const listOpen = () =>
       annexSchema.shape.findings.parse(peer.peer.annexOf('peer-a').findings)!.filter(({ accepted }) => !accepted)
     assert.deepEqual([listOpen()[0]!.text, listOpen().length < 100], [LOST.text, true])
-    for (let left = 100; left > 0; left--) {
+    for (let left = 100; left > 0; left -= 2) {
       assert.deepEqual([peer.pending, peer.peer.annexOf('peer-a').rehearsals![OBJECT]!.totals!.open], [[], left])
-      peer.state(acceptanceOf(hash, listOpen()[0]!.id))
+      peer.acceptOnly(hash, listOpen()[0]!.id, listOpen()[1]!.id)
     }
     assert.deepEqual(peer.pending, ['read'])
   })
