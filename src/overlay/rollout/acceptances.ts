@@ -68,7 +68,11 @@ export class Acceptances {
     if (known?.isLapsed === false) return known
     if (known === undefined && !this.#makeRoom())
       return new Refusal('Oversize', `this peer already holds ${MAX_ACCEPTANCES} acceptances for unfinished versions`, {
-        fix: advise('accept', 'accept all findings at once', upstart`accept ${opened.body.target}`)
+        fix: advise(
+          'replace',
+          'declare the intended changes in a new version, and abort this one',
+          upstart`abort ${opened.body.target}`
+        )
       })
     this.#byHash.set(opened.hash, opened)
     this.revision += 1
