@@ -57,6 +57,7 @@ const MAX_PREFIXES = 1000
 const TRANSIENT: Why = { cause: 'scope', reason: 'logs, caches and temporary files are left out' }
 const IRREGULAR: Why = { cause: 'format', reason: 'only regular files with UTF-8 names are read' }
 const NO_CONTENT: Why = { cause: 'format', reason: 'such a virtual table is only an index, or needs an extension' }
+const DEFINITION: Why = { cause: 'scope', reason: 'only the tables of a database are compared' }
 export const DAMAGED: Why = { cause: 'error', reason: 'the database is damaged' }
 
 export const objectFiles = (state: string): string => filesOf(state, 'object')
@@ -122,9 +123,12 @@ function countRows(database: DatabaseSync, name: string): CountedTable {
   return { ...table, unit: 'row', count: count!, filled, unique: listUnique(database, table) }
 }
 
-/** @param gaps receives the tables that cannot be counted */
+/** @param gaps receives the views, the triggers, and the tables that cannot be counted */
 function countTables(path: string, gaps: Gap[]): CountedTable[] {
   using database = openCopy(path)
+  const definitions = "SELECT DISTINCT type FROM sqlite_schema WHERE type IN ('view', 'trigger')"
+  for (const { type } of database.prepare(definitions).all())
+    gaps.push({ ...ALL_DATA, element: `${type}s`, ...DEFINITION })
   const query =
     "SELECT name, type FROM pragma_table_list WHERE schema = 'main' AND name NOT GLOB 'sqlite_*' ORDER BY name"
   const listed = database.prepare(query).all() as { name: string; type: string }[]

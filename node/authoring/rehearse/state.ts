@@ -69,7 +69,9 @@ export async function findState(
   throw new Refusal(
     'Usage',
     `${directory} holds neither a peer's data (peer.sqlite) nor one object's state (${STATE_FILE})`,
-    { fix: 'pass the data directory of a stopped peer, or a copy of the directory DATA/objects/OBJECT/ATTEMPT' }
+    {
+      fix: 'pass a backup, the data directory of a stopped peer, or a copy of the directory DATA/objects/OBJECT/ATTEMPT'
+    }
   )
 }
 

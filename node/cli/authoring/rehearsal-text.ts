@@ -35,8 +35,8 @@ function serverStepLines({ from, ok, transformMs }: Rehearsal, server: Rehearsed
   ]
 }
 
-/** @param evidence what the rehearsal of the upgrade and its rollback compared */
-export function rehearsalText(one: Rehearsal, evidence = one.evidence): string {
+/** @param upgrade the result of the upgrade, if `one` is the result of its rollback */
+export function rehearsalText(one: Rehearsal, upgrade = one): string {
   const lines = [
     one.from === 0 ? `${one.object}: version ${one.to}, installed` : `${one.object}: version ${one.from} → ${one.to}`,
     ...(one.server === undefined ? stepLines(one) : serverStepLines(one, one.server)),
@@ -52,9 +52,9 @@ export function rehearsalText(one: Rehearsal, evidence = one.evidence): string {
   if (one.requests !== null) lines.push(`  requests    ${requestsText(one)}`)
   lines.push(...one.findings.flatMap(findingLines))
   const { failure } = one
-  if (failure === null) lines.push(`  ${describeVerdict(one, evidence)}`)
+  if (failure === null) lines.push(`  ${describeVerdict(one, upgrade)}`)
   else lines.push(`  FAILED: ${failure.step}: ${failure.reason}`, ...failure.said.map((line) => `    ${line}`))
-  if (one.rollback !== null) lines.push('rollback:', rehearsalText(one.rollback, evidence))
+  if (one.rollback !== null) lines.push('rollback:', rehearsalText(one.rollback, one))
   else if (one.noRollback !== null) lines.push(`  no rollback: ${one.noRollback}`)
   return lines.join('\n')
 }
@@ -130,8 +130,10 @@ function versionsText({ served, retired }: Rehearsal): string {
 
 function describeVerdict(
   { converted, server, observed, requests, findings }: Rehearsal,
-  evidence: Evidence | undefined
+  { evidence, failure }: Rehearsal
 ): string {
+  // The rollback does not repeat a loss that the upgrade reports, and its verdict is the last line of the output.
+  if (failure !== null) return 'the rollback showed no further fault, but the upgrade failed (see above)'
   if (server !== undefined)
     return 'no step failed; the server was not started, so this does not show that it can open the data or join its cluster'
   if (evidence?.obstacle != null) return 'no step failed, but some of the stored data could not be compared'
@@ -153,6 +155,8 @@ function describeVerdict(
   const gaps = evidence?.coverage.notCompared ?? []
   if (hasResponses || (converted?.entries ?? 0) > 0)
     return gaps.length === 0 ? 'it went well' : 'it went well, apart from what was ignored or skipped'
+  if (evidence?.coverage.different.some(isStored) === true)
+    return 'no step failed, but some of the stored data differs, and no responses were compared'
   if (rollback === true && rows + entries + files > 0)
     return `no step failed and no ${gaps.some(isStored) ? 'compared ' : ''}data was lost, but no responses were compared`
   return 'no step failed, but no values or responses were compared'

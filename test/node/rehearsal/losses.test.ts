@@ -4,7 +4,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
-import { joinOutcomes, placeOf } from '../../../node/rehearsal/coverage.ts'
+import { describeGaps, joinOutcomes, placeOf } from '../../../node/rehearsal/coverage.ts'
 import { applyDeclarations, declarationFor, type Finding, summarize } from '../../../node/rehearsal/findings.ts'
 import { type Inventory, objectFiles, takeInventory } from '../../../node/rehearsal/inventory.ts'
 import {
@@ -185,6 +185,16 @@ describe('the comparison of stored data', () => {
       'cache/ scope',
       'words format'
     ])
+  })
+
+  it('lists views and triggers as not compared, if a database has any', () => {
+    const sql = `${ROWS} CREATE VIEW zips AS SELECT zip FROM bills;
+      CREATE TRIGGER untag AFTER DELETE ON bills BEGIN DELETE FROM tags; END`
+    const plain = state({ sql: ROWS })
+    assert.deepEqual(describeGaps(compareCounts(state({ sql }), plain).gaps), [
+      'the stored views, the stored triggers, because only the tables of a database are compared'
+    ])
+    assert.deepEqual(compareCounts(plain, plain).gaps, [])
   })
 
   it('compares entries by prefix, and files by directory', () => {
