@@ -138,7 +138,9 @@ export class Outage {
 
   /** Returns the reason under which the peer's record shows an object as down, or undefined if the outage does not change the record. */
   absenceOf(object: OutageObject): Reason | undefined {
-    if (!this.affects(object) || isSwitching(object)) return undefined
+    // A backup does not wait for an object that was down, but still pauses it once it is up.
+    const isPaused = this.isHostAtWork && this.record!.work === 'backup' && object.isUp
+    if (!(this.affects(object) || isPaused) || isSwitching(object)) return undefined
     const [{ purpose, work }, { permit, context }] = [this.record!, this.#host]
     // The guards of every release read the kind `ready` as a normal start, and not as a fault.
     if (!object.isUp) {
