@@ -59,14 +59,15 @@ export function needsReplacement(status: Known, upgrade: LoggedUpgrade): boolean
       servers.some((one) => one.object === object) &&
       versions.some((one) => one.version === version && one.run > one.well)
   )
-  const isUnfinished = servers.some(({ object }) =>
+  // A member that flaps may be ready at this moment, but its outage is stalled all the time.
+  const isStuck = servers.some(({ object }) =>
     findMembers(status, object).some(
-      (one) => one.objects[object]!.version === version && isFinishing(status, one.peer, object)
+      (one) =>
+        one.objects[object]!.version === version &&
+        (isFinishing(status, one.peer, object) || one.conditions?.[object] === 'stalled')
     )
   )
-  return (
-    aborted || isClusterUnready || isUnfinished || listRecords(status, upgrade).some((one) => one.version < version)
-  )
+  return aborted || isClusterUnready || isStuck || listRecords(status, upgrade).some((one) => one.version < version)
 }
 
 /** Whether it is pointless to wait for a version. */

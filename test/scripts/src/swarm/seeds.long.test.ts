@@ -19,7 +19,9 @@ SEEDS.push(280, 1044)
 // 4408: a command on an empty host noticed its turn a second late, after the first installation.
 SEEDS.push(3113, 3336, 4007, 4408)
 // 4079: the canaries had no data, so nobody rehearsed a migration that loses data.
-SEEDS.push(4079)
+// 5220, 5504: the remedy for a member that flapped at an older version did not replace that version.
+// 5453: a server came back during a backup that had begun without the permit, and counted as up.
+SEEDS.push(4079, 5220, 5504, 5453)
 
 describe('scripts/swarm: fixed episodes', function () {
   this.timeout(120_000)
