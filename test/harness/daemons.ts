@@ -60,6 +60,10 @@ export class Daemons {
   readonly #directory: string
   readonly #root: string
   readonly #commands = new Map<Daemon, readonly string[]>()
+  /** Every process that was started, including those that are not up yet. */
+  readonly #children: ChildProcess[] = []
+  /** How often `end` has been called. */
+  #ends = 0
   /** The daemons that are expected to exit. */
   readonly #ending = new Set<ChildProcess>()
   readonly #ended = Promise.withResolvers<never>()
@@ -81,8 +85,10 @@ export class Daemons {
 
   /** Starts several peers, each on a port that it can reuse after a restart. All peers except the first know only the first. */
   async spawnAll(inits: readonly DaemonInit[], onStart: () => void = () => undefined): Promise<void> {
+    const ends = this.#ends
     const start = async (init: DaemonInit): Promise<Daemon> => {
       const listen = ['--listen', `/ip4/127.0.0.1/tcp/${await freePort()}`]
+      if (this.#ends !== ends) throw new Error(`the fleet was stopped before ${init.name} had started`)
       const bootstrap = this.all.slice(0, 1).flatMap(({ addresses }) => addresses)
       const daemon = await this.spawn({ ...init, bootstrap, flags: [...(init.flags ?? []), ...listen] })
       onStart()
@@ -147,8 +153,10 @@ export class Daemons {
 
   /** @param signal with SIGTERM, each daemon shuts down cleanly, along with its child processes */
   async end(signal: 'SIGTERM' | 'SIGKILL' = 'SIGKILL'): Promise<void> {
-    for (const { process: child } of this.all) this.#ending.add(child)
-    const left = this.all.map(({ process: child }) => child).filter((child) => !hasEnded(child))
+    this.#ends += 1
+    const children = new Set([...this.#children, ...this.all.map(({ process: child }) => child)])
+    for (const child of children) this.#ending.add(child)
+    const left = [...children].filter((child) => !hasEnded(child))
     await Promise.all(
       left.map(async (child) => {
         const exit = once(child, 'exit')
@@ -171,6 +179,7 @@ export class Daemons {
       env['NODE_COMPILE_CACHE'] = join(SHARED, 'daemons')
     const child = spawn(command!, args, { cwd: this.#directory, stdio: ['ignore', 'pipe', 'pipe'], env })
     running.add(child)
+    this.#children.push(child)
     createInterface({ input: child.stderr! }).on('line', (line) => stderr.push(line))
     const exit = once(child, 'exit').then(([code, signal]): never => {
       running.delete(child)
