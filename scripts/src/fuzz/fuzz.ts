@@ -29,7 +29,9 @@ export async function fuzz(
     const target = random.pick(all)
     if (!random.chance(1 / (target.rarity ?? 1))) continue
     done += 1
-    await one(target, inputFor(target, random, mutations), tallies.get(target.name)!)
+    const tally = tallies.get(target.name)!
+    // A rare target gets only a few inputs, and the first one shows that it can accept anything at all.
+    await one(target, tally.inputs === 0 ? target.inputs[0]! : inputFor(target, random, mutations), tally)
     if (done % 20_000 === 0) told(done)
   }
   for (const target of all) target.end?.()
