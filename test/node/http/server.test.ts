@@ -215,6 +215,7 @@ describe('the HTTP API of a peer', function () {
     const core = {
       log: { head: {}, fork: [], entries: () => [], schema: { versions: () => [] } },
       statements: { all: () => [] },
+      acceptances: [],
       roots: { trust: { root: {}, roots: [] } },
       history: { upgrades: [] }
     }
