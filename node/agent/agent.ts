@@ -13,6 +13,7 @@ import { findSharingUnits, GRANTS_FILE, type Grant, readGrant } from './grants.t
 import { withInstallationLock } from './installation-lock.ts'
 import { hasExitedByItself } from './own-exit.ts'
 import { type Installation, type Packages, parseRequest, type Request, readMessages, writeMessage } from './requests.ts'
+import { findLaterChanges } from './running-version.ts'
 import { output, type System } from './system.ts'
 import {
   checkProgram,
@@ -30,6 +31,7 @@ import {
 const CONCURRENT: ReadonlySet<Request['op']> = new Set([
   'inspect',
   'compare',
+  'compare-running',
   'journal',
   'find-directory',
   'start',
@@ -138,6 +140,10 @@ class Session {
         return await this.#apt.prepareRollback(request.packages, request.after, { unit, ...grant })
       case 'compare':
         return await this.#compare(unit, request)
+      case 'compare-running': {
+        const differences = await this.#compare(unit, request)
+        return differences.length > 0 ? differences : await findLaterChanges(system, unit, request)
+      }
       case 'install':
         return await withInstallationLock(system, () => this.#install(unit, request, grant))
       case 'find-directory': {

@@ -78,6 +78,7 @@ const FIELDS = {
   prepare: INSTALLATION,
   'prepare-rollback': { packages: isPackages, after: isPackages },
   compare: INSTALLATION,
+  'compare-running': INSTALLATION,
   install: INSTALLATION,
   'find-directory': { directory: matching(DIRECTORY_ID) },
   'open-directory': { directory: matching(DIRECTORY_ID) },

@@ -105,7 +105,7 @@ export async function checkUnprivileged(system: System, unit: string): Promise<v
   if (step !== undefined) refuse(`refers to ${DIRECTORIES} in ${step}`)
 }
 
-const dropInOf = (system: System, unit: string): string =>
+export const dropInOf = (system: System, unit: string): string =>
   join(system.root, 'etc/systemd/system', `${unit}.d`, 'upstart-peer.conf')
 
 /** Returns an empty string if the unit has no drop-in. */

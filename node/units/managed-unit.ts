@@ -4,7 +4,8 @@
  * that each exit counts once, although every exit replaces the runner that watches the unit.
  */
 import { setTimeout as delay } from 'node:timers/promises'
-import type { FieldsOf, Operation } from '../agent/requests.ts'
+import { z } from 'zod'
+import type { FieldsOf, Installation, Operation } from '../agent/requests.ts'
 import { within } from '../host-protocol/deadlines.ts'
 import { NotStarted } from '../host-protocol/host.ts'
 import type { Log } from '../host-protocol/log-throttle.ts'
@@ -103,6 +104,23 @@ export class ManagedUnit {
 
   async inspect(): Promise<UnitState> {
     return unitStateSchema.parse(await this.request('inspect', {}))
+  }
+
+  /**
+   * Returns why the server has to restart in order to run an installation. The list is empty only if the unit is running, and
+   * was started after exactly these packages and this command had been installed.
+   * @throws NotStarted if the agent cannot be reached
+   */
+  async findRestartReasons(installation: Installation): Promise<string[]> {
+    const state = await this.inspect()
+    if (!isRunning(state)) return [describeDown(this.name, state)]
+    try {
+      return z.array(z.string()).parse(await this.request('compare-running', installation))
+    } catch (error) {
+      if (error instanceof AgentLost) throw error
+      // The agent of release 0.3.0 does not know this operation.
+      return [`the agent cannot tell what ${this.name} is running: ${(error as Error).message}`]
+    }
   }
 
   /** Reports whether the unit has a process while the peer waits to replace a runner, since systemd may start the unit at any time. */

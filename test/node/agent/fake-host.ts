@@ -56,15 +56,37 @@ export class FakeHost {
   /** What systemd has logged about the unit. */
   readonly #logged: string[] = []
   #runs = 0
+  #now = 0
   #loadedDropIn = ''
 
   readonly #code: AgentCode
 
   constructor(code: AgentCode = { serve, serveHooks }) {
     this.#code = code
-    for (const path of ['etc', 'run', 'var/lib/dpkg/updates']) mkdirSync(this.path(path), { recursive: true })
+    for (const path of ['etc', 'run', 'var/lib/dpkg/updates', 'var/lib/dpkg/info'])
+      mkdirSync(this.path(path), { recursive: true })
     writeFileSync(this.path('var/lib/dpkg/status'), 'Package: db\nVersion: 1\n')
     this.grant({ [UNIT]: { packages: ['db'] } })
+    this.unpack('db', '1')
+    this.#markStart()
+  }
+
+  /** Installs a package without restarting the unit. */
+  unpack(name: string, version: string): void {
+    const list = this.path(`var/lib/dpkg/info/${name}.list`)
+    this.installed.set(name, { version, status: 'installed' })
+    writeFileSync(list, '')
+    utimesSync(list, 0, this.#tick())
+  }
+
+  #markStart(): void {
+    this.unit['InactiveExitTimestamp'] = `Mon ${this.#tick().toISOString().replace('T', ' ').replace('Z', '000 UTC')}`
+  }
+
+  /** Returns a time that is later than all earlier events. */
+  #tick(): Date {
+    this.#now = Math.max(this.#now, Date.now()) + 2
+    return new Date(this.#now)
   }
 
   path(path: string): string {
@@ -118,6 +140,7 @@ export class FakeHost {
   start(restarts = 0): void {
     if (this.unit['ActiveState'] === 'active') return
     this.#runs += 1
+    this.#markStart()
     this.#log('started')
     Object.assign(this.unit, { ActiveState: 'active', SubState: 'running', Result: 'success' })
     Object.assign(this.unit, {
@@ -206,7 +229,7 @@ export class FakeHost {
     if (args.includes('--simulate')) return ok(`Inst ${name} [0] (${version} local-deb [amd64])\n${this.plan}`)
     if (args.includes('--download-only')) return ok()
     if (existsSync(this.path('var/lib/dpkg/updates/0000'))) return failed('E: dpkg was interrupted')
-    this.installed.set(name, { version, status: 'installed' })
+    this.unpack(name, version)
     this.events.push(`install ${version}`)
     utimesSync(this.path('var/lib/dpkg/status'), 0, this.events.length)
     // The scripts of a package start its unit.

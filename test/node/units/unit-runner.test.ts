@@ -413,6 +413,19 @@ describe('a server under its own unit', function () {
     assert.deepEqual(host.events, ['stop', 'start 2'])
   })
 
+  it('X36: a server needs no restart only if it was started after its packages were installed', async () => {
+    const reasons = () => unit.findRestartReasons({ packages: { db: '2' }, directory: null, command: null })
+    assert.deepEqual(await reasons(), ['db is 1 instead of 2'])
+    host.unpack('db', '2')
+    assert.deepEqual(await reasons(), [`db was installed after ${UNIT} started`])
+    host.end()
+    assert.match((await reasons()).join(), /is stopped/)
+    host.start()
+    assert.deepEqual(await reasons(), [])
+    host.unit['InactiveExitTimestamp'] = ''
+    assert.match((await reasons()).join(), /does not tell/)
+  })
+
   it('X36: running packages that cannot be downloaded are reported before any upgrade, until they are back', async () => {
     host.listed = ['2']
     await takeOver()
