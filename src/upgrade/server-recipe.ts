@@ -259,3 +259,9 @@ export function describeServer(
   if (name !== undefined) constraints.push({ kind: 'unit', name, ...(packages === undefined ? {} : { packages }) })
   return constraints
 }
+
+/**
+ * What `init` writes for a hook that only the author can write. `deploy` refuses a hook that is exactly this string. Release 0.3.0
+ * wrote the same string, so it must not change.
+ */
+export const PLACEHOLDER_HOOK = 'echo write the ready hook; false'
