@@ -13,6 +13,7 @@ export interface Readiness {
   /** Set if the server was ready before, and has now stayed ready for one of the durations in `minReady`. */
   readyMs?: number
   hasNoProcess?: true
+  run?: string
   /** Why the `alive` hook calls for a restart. */
   hang?: string
 }

@@ -217,7 +217,8 @@ export class ServerProcess implements ObjectProcess {
     const report = (readiness: Readiness): void => {
       this.isReady = readiness.ready
       if (readiness.ready) ports.release()
-      this.#readiness = readiness
+      const run = this.#channel.runId
+      this.#readiness = { ...readiness, ...(run && { run }) }
       this.#report()
     }
     const { startMs, minReady } = this.#channel.facts

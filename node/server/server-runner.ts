@@ -47,6 +47,8 @@ export interface ServerRunner {
   stop(): Promise<string | undefined>
   /** Whether the last probe found no process of the server. It is omitted if the runner ends together with its server. */
   readonly hasNoProcess?: boolean
+  /** Identifies the run that the last probe has seen, if the server can outlive its runner. */
+  readonly runId?: string | undefined
   /** Keeps reporting whether a server that has exited has a process, until the next runner is launched. */
   watchAfterExit?(report: (hasNoProcess: boolean) => void): void
 }

@@ -185,6 +185,10 @@ export class UnitRunner implements ServerRunner {
     throw this.#leftStopped()
   }
 
+  get runId(): string | undefined {
+    return this.#seen?.state.InvocationID
+  }
+
   watchAfterExit(report: (hasNoProcess: boolean) => void): void {
     void this.#unit.watchAfterExit(report, this.#times.inactiveMs)
   }

@@ -299,6 +299,8 @@ export type Event =
       pid?: number
       /** The control group of the server's unit is known to be empty. */
       hasNoProcess?: boolean
+      /** Identifies the present run of the server's unit, also across reboots. */
+      run?: string
       /** Why the `alive` hook calls for a restart. The event is also sent when this changes. */
       hang?: string
     }

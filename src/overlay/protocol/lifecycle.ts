@@ -100,9 +100,9 @@ export interface ObjectState {
   stayedReady?: number
   /**
    * The version whose `beforeStop` hook has run against the current version and has not been reversed (X7). `isReported` means that
-   * the outage has ended all the same, and that the status says so.
+   * the outage has ended all the same, and that the status says so. `run` is the run of the server's unit that was drained.
    */
-  handedOver?: { version: number; entry: string; hasAgreed?: true; isReported?: true }
+  handedOver?: { version: number; entry: string; run?: string; hasAgreed?: true; isReported?: true }
   /** The hashes of the entries whose versions have run on the data and restrict downgrades, oldest first (X8). */
   restricted?: string[]
   /** The last rollback of a server that this object applied to its existing data (X8). */

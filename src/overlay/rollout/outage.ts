@@ -312,7 +312,8 @@ export class Outage {
     const { hook, entry } = next!
     const object = this.objects.find((one) => nameOf(one) === hook.object)!
     // An `afterAbort` hook that is already due stays due, unless this version brings its own.
-    const mark = { version: hook.version, entry }
+    const run = object.server?.readiness?.last?.run
+    const mark = { version: hook.version, entry, ...(run && { run }) }
     if (hook.command === 'hand-over' && (!this.canReverse(object) || this.canReverse(object, mark)))
       this.#markDrained(object, mark)
     return this.run(object, hook)
@@ -415,7 +416,9 @@ export class Outage {
     const claim: Claim = { id: '', kind: 'restart', objects: [object], limit: this.#host.turnLimit }
     const admission = this.admit(claim, now)
     if (typeof admission === 'string') {
-      if (object.obstacle(0) === undefined) this.#start({ start: () => this.restart(object) }, claim, now)
+      // Only a probe tells whether the drained process is still the one that runs.
+      const isSeen = object.state.handedOver!.run === undefined || object.server?.readiness?.last !== undefined
+      if (isSeen && object.obstacle(0) === undefined) this.#start({ start: () => this.restart(object) }, claim, now)
       return NEVER
     }
     memory.wish = claim

@@ -127,7 +127,9 @@ export class ServerMember {
     if (readiness.last?.hasNoProcess && event.hasNoProcess !== true) owner.decision.endPostponement()
     readiness.onProbed(event, now)
     if (event.overdue && owner.isServing && !isOld) outage.onFault(owner, `it is not ready: ${event.reason}`)
-    if (event.hasNoProcess === true) outage.onProcessEnded(owner)
+    // A unit can restart unseen, as it does in a reboot.
+    const isNewRun = event.run !== undefined && event.run !== (owner.state.handedOver?.run ?? event.run)
+    if (event.hasNoProcess === true || isNewRun) outage.onProcessEnded(owner)
   }
 
   /** @param fault why the server exited, or an empty string if the peer stopped it */

@@ -31,6 +31,8 @@ export class ClusterMember extends LonePeer {
   #roster = 1
   /** The minimum ready time that the host reports with each probe. */
   minReady: MinReady | undefined
+  /** The run of the unit that the host reports with each probe. */
+  unitRun: string | undefined
 
   /** Version 1 is installed and ready on all members. */
   constructor({ afterAbort, ...recipe }: Recipe = {}, unit?: string) {
@@ -98,6 +100,7 @@ export class ClusterMember extends LonePeer {
       ready,
       overdue: false,
       reason: '',
+      run: this.unitRun,
       ...times
     })
     this.exchange()

@@ -441,6 +441,22 @@ describe('an outage: the ways out (SPEC X21)', () => {
     assert.deepEqual([member.pending, member.holdsPermit], [['after-abort'], true])
   })
 
+  it('X7: a drained unit restarts after a restart of its peer, but not a second time after a reboot', () => {
+    const pendingAfter = (run: string) => {
+      const member = new ClusterMember({ beforeStop: true }, UNIT)
+      member.unitRun = 'first'
+      member.probe(true)
+      request(member)
+      member.answer('hand-over')
+      member.reboot()
+      request(member, null)
+      member.unitRun = run
+      member.probe(true)
+      return member.pending
+    }
+    assert.deepEqual([pendingAfter('first'), pendingAfter('second')], [['drain'], []])
+  })
+
   it('X21, P12: a permit that a new roster cannot confirm is exchanged for a new one, so that a drained unit can restart', () => {
     const member = new ClusterMember({ beforeStop: true }, UNIT)
     request(member)
