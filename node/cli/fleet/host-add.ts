@@ -12,6 +12,7 @@ import { type Answer, EXIT_CODES } from '../command-output.ts'
 import { HostAdmission } from './host-admission.ts'
 import { applySettings, awaitListeners, setOnAllHosts } from './host-set.ts'
 import { type HostOptions, HostSetup, isElsewhere, remoteOf } from './host-setup.ts'
+import { onAllHosts } from './host-turns.ts'
 import type { Invocation } from './steps.ts'
 
 export interface AddOptions extends HostOptions, ManageOptions {
@@ -54,6 +55,7 @@ export async function addHosts(
     throw new Refusal('Usage', 'each host belongs to exactly one group', { fix: 'pass only --group NAME' })
   steps.signingFor('operator')
   // All hosts are examined before any is changed, so that a typo in the last destination leaves the first host untouched.
+  // They are examined one by one, because ssh may ask the user about each host's key.
   const candidates: Candidate[] = []
   for (const destination of new Set(destinations))
     candidates.push(await examine(setup, new RemoteHost(destination), group))
@@ -63,6 +65,7 @@ export async function addHosts(
   const grants = new Map<Candidate, Map<string, Grant>>()
   for (const candidate of candidates) grants.set(candidate, await planGrants(candidate, units, options))
 
+  await onAllHosts(candidates, (candidate) => install(setup, candidate))
   const admission = new HostAdmission(setup)
   const states = new Map<FleetHost, HostState>()
   for (const candidate of candidates) states.set(await prepare(setup, admission, candidate), candidate.state)
@@ -70,7 +73,8 @@ export async function addHosts(
   const hosts = [...states.keys()]
   // The IDs of all new peers are known now, so each peer can list the others as its bootstrap peers. Nothing waits for a new peer
   // yet, because its servers may be unable to form a quorum until the remaining hosts are up.
-  for (const [host, state] of states) if (!state.isActive) await start(setup, host, state)
+  const stopped = [...states].filter(([, { isActive }]) => !isActive)
+  await onAllHosts(stopped, ([host, state]) => start(setup, host, state))
   const restarted = await applySettings(setup, new Map([...states].filter(([, { isActive }]) => isActive)))
   for (const [host, state] of states) {
     if (state.isActive && !state.isEnabled) await remoteOf(host).start()
@@ -159,9 +163,9 @@ async function grantUnits(setup: HostSetup, candidate: Candidate, grants: Readon
     )
 }
 
-/** Installs upstart-peer on a host, issues its ticket, and records the host in the context file. */
-async function prepare(setup: HostSetup, admission: HostAdmission, candidate: Candidate): Promise<FleetHost> {
-  const { remote, name, group, listed } = candidate
+/** Gives a host upstart-peer, the fleet's root and a key. */
+async function install(setup: HostSetup, candidate: Candidate): Promise<void> {
+  const { remote, name } = candidate
   // If the peer has run before, its release is left unchanged, because changing it requires the precautions that `host update`
   // takes.
   const isInstalled = candidate.state.hasStore ? false : await setup.install({ name }, remote, candidate.state)
@@ -169,6 +173,11 @@ async function prepare(setup: HostSetup, admission: HostAdmission, candidate: Ca
   const { state } = candidate
   await setup.provideRoot(remote, state)
   state.peer ??= await remote.createKey()
+}
+
+/** Issues the ticket of a host, and records the host in the context file. */
+async function prepare(setup: HostSetup, admission: HostAdmission, candidate: Candidate): Promise<FleetHost> {
+  const { remote, state, name, group, listed } = candidate
   const known = listed?.ssh === remote.ssh.destination && state.hasStore ? listed.address : undefined
   const address = `${await setup.addressFor(remote, state, known)}/p2p/${state.peer}`
   const host = { name, address, group, ssh: remote.ssh.destination }

@@ -62,6 +62,8 @@ export class HostSetup {
   readonly formerAddresses = new Set<string>()
   /** Caches the checksum of each archive that this command has used, keyed by path. */
   readonly #checksums = new Map<string, string>()
+  /** The builds of archives that this command has begun, keyed by path. */
+  readonly #builds = new Map<string, Promise<unknown>>()
 
   /** @throws Refusal `Usage` if an option is invalid, or if there is no context file. */
   static async create(invocation: Invocation, options: HostOptions): Promise<HostSetup> {
@@ -210,7 +212,7 @@ export class HostSetup {
     this.say(host, `installing ${archive}`)
     const { name, release, packageError } = await remote.install(archive, checksum)
     Object.assign(state, { release, needsRestart: true })
-    this.steps.say(`  ${name}`)
+    this.steps.say(`  ${host.name} has ${name}`)
     if (packageError !== undefined)
       this.notes.push(`bubblewrap and libatomic could not be installed on ${host.name}: ${oneLine(packageError)}`)
     return true
@@ -227,8 +229,16 @@ export class HostSetup {
         }
       )
     const out = this.context.pathOf(`upstart-peer-${architecture}.tar.gz`)
-    if (this.#checksums.has(out) || (existsSync(out) && !isRebuilt)) return out
-    await this.steps.runBriefly(['host', 'archive', '--arch', architecture, '-o', out])
+    if (!this.#builds.has(out) && (isRebuilt || !existsSync(out))) {
+      // Two builds would both write the package's `dist` directory, so they run one after the other.
+      const args = ['host', 'archive', '--arch', architecture, '-o', out]
+      const earlier = Promise.all(this.#builds.values())
+      this.#builds.set(
+        out,
+        earlier.then(() => this.steps.runBriefly(args))
+      )
+    }
+    await this.#builds.get(out)
     return out
   }
 
@@ -362,14 +372,17 @@ export class HostSetup {
     const obstacle = await this.steps.waitUntilClear(this.options.for, async () => {
       status = await this.statusOf(host)
       if (status instanceof Refusal) return `${host.name} does not respond: ${status.problem}`
-      if (status.joined === false) return `${host.name} has not joined the fleet`
+      if (status.joined === false) return `${host.name} has not joined the fleet yet`
       const [name, object] =
         Object.entries(status.objects).find(([, { version, serving }]) => version > 0 && !serving) ?? []
       return isServing && object !== undefined
         ? `${name} does not serve on ${host.name}${object.reason === '' ? '' : `: ${object.reason}`}`
         : undefined
     })
-    if (obstacle === undefined) return status as Status
+    if (obstacle === undefined) {
+      this.steps.say(`  ${host.name} ${isServing ? 'serves' : 'has joined'}`)
+      return status as Status
+    }
     throw new Refusal('NotJoined', obstacle, {
       fix: `check that TCP port ${/\/tcp\/(\d+)/.exec(host.address)?.[1]} can be reached from this machine and from the other hosts, look at "ssh ${host.ssh} journalctl -u upstart-peer", and run this command again`
     })

@@ -12,6 +12,7 @@ import { advise, option, step, upstart } from '../../../src/remedy.ts'
 import { exactDuration } from '../../../src/schedule/duration.ts'
 import type { FleetHost } from '../../fleet/context-file.ts'
 import type { HostState, TurnAction, TurnResult } from '../../fleet/remote-host.ts'
+import { forEachConcurrently } from '../../fleet/ticket-survey.ts'
 import { isGone, isSwitching, nameOf } from '../../operator/peer-status.ts'
 import type { Status } from '../../operator/status.ts'
 import { type HostSetup, remoteOf } from './host-setup.ts'
@@ -51,6 +52,23 @@ export async function visitInOrder(
     setup.say(host, 'postponed, because it runs the leader')
     queue.push({ host, postponed: postponed + 1 })
   }
+}
+
+/** Does work that stops no service on several hosts at once. After a failure it starts on no further host, and lets the others finish. */
+export async function onAllHosts<Host, Result>(
+  hosts: readonly Host[],
+  work: (host: Host) => Promise<Result>
+): Promise<Result[]> {
+  const [results, errors] = [[] as Result[], [] as unknown[]]
+  await forEachConcurrently([...hosts.entries()], async ([index, host]) => {
+    try {
+      if (errors.length === 0) results[index] = await work(host)
+    } catch (error) {
+      errors.push(error)
+    }
+  })
+  if (errors.length > 0) throw errors[0]
+  return results
 }
 
 /** Whether both the running peer and the installed `upstart` command can take turns. A peer that is down needs no turn. */
@@ -124,7 +142,7 @@ export async function takeTurn(
 }
 
 /** Shows what the host's turn is waiting for, until the work has settled. */
-async function withProgress<Result>(setup: HostSetup, host: FleetHost, work: Promise<Result>): Promise<Result> {
+export async function withProgress<Result>(setup: HostSetup, host: FleetHost, work: Promise<Result>): Promise<Result> {
   const finished = new AbortController()
   const report = async (): Promise<void> => {
     while (await delay(PROGRESS_MS, true, { signal: finished.signal }).catch(() => false)) {
@@ -138,7 +156,7 @@ async function withProgress<Result>(setup: HostSetup, host: FleetHost, work: Pro
   return result
 }
 
-const notStopped = ({ name }: FleetHost, obstacle: string): Refusal =>
+export const notStopped = ({ name }: FleetHost, obstacle: string): Refusal =>
   new Refusal('StillNeeded', `${name} was not stopped, because ${obstacle}`, {
     fix: [
       option('repair', null, step('find the cause', upstart`status`), step('run this command again')),
