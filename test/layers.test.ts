@@ -48,6 +48,7 @@ const LAYERS = {
     'node/server',
     'node/agent',
     'node/units',
+    'node/patching',
     'node/attempt',
     'node/rehearsal',
     'node/config',

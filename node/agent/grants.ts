@@ -21,7 +21,9 @@ export function isGrant(value: unknown): value is Grant {
   return Array.isArray(packages) && packages.every((one) => isName(one, PACKAGE_NAME)) && isName(hookUser, ACCOUNT_NAME)
 }
 
-function readGrants(system: System): Record<string, unknown> {
+type Place = Pick<System, 'root' | 'owner'>
+
+function readGrants(system: Place): Record<string, unknown> {
   const path = join(system.root, GRANTS_FILE)
   const grants = existsSync(path) ? parseJson(readTrusted(path, system.owner)) : {}
   if (!isRecord(grants)) throw new Error(`${GRANTS_FILE} is not a JSON object`)
@@ -35,7 +37,7 @@ export function findSharingUnits(system: System, unit: string, { packages }: Gra
 }
 
 /** The file is read for each request, so a change takes effect at once. @throws Error unless the file lists the unit */
-export function readGrant(system: System, unit: string): Grant {
+export function readGrant(system: Place, unit: string): Grant {
   const grants = readGrants(system)
   if (!Object.hasOwn(grants, unit))
     throw new Error(
@@ -45,6 +47,9 @@ export function readGrant(system: System, unit: string): Grant {
   if (!isGrant(grant)) throw new Error(`the entry of ${unit} in ${GRANTS_FILE} is not valid`)
   return grant
 }
+
+export const listGrants = (system: Place): Map<string, Grant> =>
+  new Map(Object.keys(readGrants(system)).map((unit) => [unit, readGrant(system, unit)]))
 
 function readTrusted(path: string, owner: number): string {
   const descriptor = openSync(path, constants.O_RDONLY | constants.O_NOFOLLOW)

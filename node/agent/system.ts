@@ -28,7 +28,7 @@ export interface Account {
 }
 
 /** Nothing in the environment comes from the peer. The variables keep apt and its plugins from asking or restarting other units. */
-const ENVIRONMENT = {
+export const ENVIRONMENT = {
   PATH: '/usr/sbin:/usr/bin:/sbin:/bin',
   LC_ALL: 'C.UTF-8',
   DEBIAN_FRONTEND: 'noninteractive',

@@ -18,11 +18,12 @@ export const INSTALLER = '/opt/upstart-peer/install'
 
 const readDeployFile = (name: string): Buffer => readFileSync(join(PACKAGE_DIRECTORY, 'scripts/deploy', name))
 
-/** Returns a script that calls one function of `remote.sh`. */
-const scriptOf = (call: readonly string[]): string => `${readDeployFile('remote.sh')}\n${quoteWords(call)}`
+/** Returns a script that calls one function of `remote.sh`, or of the files that extend it. */
+export const scriptOf = (call: readonly string[], ...files: string[]): string =>
+  [...['remote.sh', ...files].map(readDeployFile), quoteWords(call)].join('\n')
 
 /** The values that a step has reported, by name. */
-class Facts extends Map<string, Buffer> {
+export class Facts extends Map<string, Buffer> {
   constructor(output: string) {
     const lines = [...output.matchAll(/^upstart-fact (\w+) (\S*)$/gm)]
     super(lines.map(([, name, value]) => [name!, Buffer.from(value!, 'base64')]))

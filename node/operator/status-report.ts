@@ -305,7 +305,7 @@ function peerStatus(
   const isConnected = self || peer.neighbours.isConnected(record.peer)
   const { duplicates, name, formerName, health, faults, finish, listeners = [], reportsAll } = peer.annexOf(record.peer)
   const { takesTurns, repairsInTurn, takesAcceptances, conditions, turn, restarts } = peer.annexOf(record.peer)
-  const { ports, previousStates, appliesMinReady, backupAt } = peer.annexOf(record.peer)
+  const { ports, previousStates, appliesMinReady, backupAt, rebootNeed } = peer.annexOf(record.peer)
   const failed = isConnected ? undefined : failureOf(record, failure(record.peer))
   return {
     peer: record.peer,
@@ -332,6 +332,7 @@ function peerStatus(
     health: { ...health },
     finish: { ...finish },
     lastBackupAt: backupAt === undefined ? null : new Date(backupAt * 1000).toISOString(),
+    ...(rebootNeed === undefined ? {} : { rebootNeed }),
     ...readRehearsals(peer.annexOf(record.peer)),
     ...(previousStates === undefined ? {} : { previousStates: [...previousStates] }),
     traffic: peerTraffic(peer, record),

@@ -155,6 +155,8 @@ export interface PeerStatus {
   rehearsals?: Record<string, RehearsalResult & { ranked?: RankedFinding[]; notCompared?: string[] }>
   /** For each object whose rehearsal would not fit on the peer's disk, the free space that it needs in MiB. */
   rehearsalNeedsMib?: Record<string, number>
+  /** Why the peer's host needs a reboot. Only a peer that runs under systemd reports this. */
+  rebootNeed?: string
   /** The states from before hand-written migrations that the peer still keeps. Omitted if there are none. */
   previousStates?: ReportedPreviousState[]
   /** When the peer's last good backup was made, or null if it reports none. Releases up to 0.2.0 omit this field. */

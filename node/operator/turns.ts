@@ -1,9 +1,11 @@
 /** Interprets the turns in a status (SPEC X21): which stops are planned, and how a turn is described to operators. */
 
+import { formatSome } from '../../src/format.ts'
 import { hasBegun, type Turn } from '../../src/overlay/protocol/turn.ts'
-import { formatOption } from '../../src/remedy.ts'
+import { advise, formatOption, formatRemedy, upstart } from '../../src/remedy.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
 import { shortened } from '../../src/waiting-times.ts'
+import { oneLine } from '../os/text-layout.ts'
 import { removePeer } from './peer-remedies.ts'
 import { isGone, nameOf } from './peer-status.ts'
 import type { PeerStatus, Status } from './status.ts'
@@ -40,5 +42,14 @@ export function describeTurns({ peers, rosters, at }: Pick<Status, 'peers' | 'ro
       line,
       `     ${formatOption(removePeer({ rosters, peers }, peer.peer, 'only if that host never comes back'))}`
     ]
+  })
+}
+
+/** A pending reboot is no problem that should wake anybody, so the status only mentions it (SPEC C91). */
+export function describeRebootNeeds({ peers }: Pick<Status, 'peers'>): string[] {
+  const due = peers.filter((peer) => peer.rebootNeed !== undefined && peer.turn === undefined && !isGone(peer))
+  return [...Map.groupBy(due, ({ rebootNeed }) => rebootNeed!)].map(([need, some]) => {
+    const remedy = formatRemedy(advise('repair', 'run', upstart`host patch`))
+    return `note: ${formatSome(some.map(nameOf))} ${some.length === 1 ? 'needs' : 'need'} a reboot, because ${oneLine(need)}; ${remedy}`
   })
 }

@@ -6,7 +6,7 @@ const DEPLOY = join(import.meta.dirname, '../../scripts/deploy')
 
 describe('the shell scripts that run on hosts', () => {
   it('C64: pass shellcheck', function () {
-    const { error, status, stdout } = spawnSync('shellcheck', ['install', 'remote.sh'], {
+    const { error, status, stdout } = spawnSync('shellcheck', ['install', 'remote.sh', 'remote-patch.sh'], {
       cwd: DEPLOY,
       encoding: 'utf8'
     })

@@ -11,6 +11,7 @@ import { collect, outOption, rootOption, waitOption, wholeNumber, withFleet, wit
 import type { DeployOptions } from './deploy.ts'
 import type { NewFleetOptions } from './fleet-new.ts'
 import type { AddOptions } from './host-add.ts'
+import type { PatchOptions } from './host-patch.ts'
 import type { RemoveOptions } from './host-remove.ts'
 import type { ReplaceOptions } from './host-replace.ts'
 import type { HostOptions } from './host-setup.ts'
@@ -189,7 +190,23 @@ function hostCommands(program: Command, invocation: Invocation): void {
     terminal,
     async (options, names) => (await import('./host-reboot.ts')).rebootHosts(invocation, names, options)
   )
+  patchCommand(host, invocation)
   archiveCommand(host, invocation)
+}
+
+function patchCommand(host: Command, invocation: Invocation): void {
+  withAction<PatchOptions>(
+    hostCommand(
+      host,
+      'patch',
+      'install the updates of all apt packages that no recipe names, and reboot or restart services as needed, on one host at a time'
+    )
+      .argument('[host...]', 'names of hosts (default: all)')
+      .option('--dry-run', 'only refresh the package lists, and show what each host would get')
+      .option('--no-reboot', 'report the need for a reboot instead of rebooting'),
+    invocation.terminal,
+    async (options, names) => (await import('./host-patch.ts')).patchHosts(invocation, names, options)
+  )
 }
 
 function archiveCommand(host: Command, invocation: Invocation): void {

@@ -95,6 +95,19 @@ export const FLEET_ENTRIES = {
     },
     answer: { rebooted: 'names of the hosts, in the order in which they were rebooted' }
   },
+  'host patch': {
+    summary: 'install system updates, one host at a time',
+    examples: {
+      'host patch': 'patch all hosts, with the leader last',
+      'host patch --dry-run': 'show the updates, and the services that still use replaced libraries'
+    },
+    answer: {
+      hosts:
+        '`name` and `state`; what was done (`installed`, `restarted`, `rebooted`); and what is left (`updates`, `forRecipes`, `keptBack`, `replaced`, `rebootNeed`, `isInterrupted`)',
+      notes: '',
+      remedy: 'the advice in the notes, as a list of options'
+    }
+  },
   'host archive': {
     summary: 'build the archive that is installed on hosts',
     examples: {

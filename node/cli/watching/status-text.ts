@@ -13,7 +13,7 @@ import { remedyForPause } from '../../operator/remedies.ts'
 import { Activities, compareNames, figureOf } from '../../operator/rollout-activity.ts'
 import { lacksRollback } from '../../operator/service-summary.ts'
 import type { Status } from '../../operator/status.ts'
-import { describeTurns } from '../../operator/turns.ts'
+import { describeRebootNeeds, describeTurns } from '../../operator/turns.ts'
 import { unobservedIn } from '../../operator/unobserved.ts'
 import { inOneLine, wrapped, wrappedTable } from '../../os/text-layout.ts'
 import { remedyLines } from '../remedy-text.ts'
@@ -77,7 +77,7 @@ function problemLines(status: Status, columns: number, { verbose, names = NO_NAM
       labelled('?   ', one.text),
       ...remedyLines(remedyOf(one), columns, INDENT)
     ]),
-    ...describeTurns(status).map((line) => wrapped(line, columns))
+    ...[...describeTurns(status), ...describeRebootNeeds(status)].map((line) => wrapped(line, columns))
   ]
 }
 

@@ -1,7 +1,9 @@
 /** Connects the sources of problems and reports that need the higher layers of the daemon, so that every peer can show them (SPEC C50). */
 
+import { errorMessage } from '../../../src/error-codes.ts'
 import { splitReason } from '../../../src/errors.ts'
 import type { LostPeer } from '../../../src/overlay/protocol/annex.ts'
+import { MAX_FAULT_TEXT } from '../../../src/overlay/protocol/annex.ts'
 import { targetOf } from '../../../src/overlay/protocol/lifecycle.ts'
 import { advise } from '../../../src/remedy.ts'
 import type { ServerHost } from '../../host/server-host.ts'
@@ -9,6 +11,7 @@ import { findBackupProblem, readBackupRecord } from '../../operator/backup-recor
 import { entranceOf } from '../../operator/entrances.ts'
 import type { OwnProblem } from '../../operator/problems/kinds.ts'
 import { findMissingListeners } from '../../operator/problems/missing-listeners.ts'
+import { findRebootNeed } from '../../os/reboot-need.ts'
 import { describeRestore } from '../../store/data-directory.ts'
 import type { Monitors } from '../monitors.ts'
 import type { ObjectsAndCalls } from '../objects-and-calls.ts'
@@ -25,6 +28,7 @@ const LOST_PEERS = 'lost-peers'
 
 /** Bundles count as a problem once they use this percentage of their quota. */
 const NEARLY_FULL_PERCENT = 90
+const REBOOT_NEED_MS = 60_000
 
 type Below = Pick<Resources, 'snapshot' | 'options' | 'bundles'> &
   Pick<RunningCore, 'core' | 'upcalls' | 'now'> &
@@ -36,6 +40,8 @@ export function connectReports(below: Below): LostPeers {
   const { snapshot, core, upcalls, now, annex, problems } = below
   watchData(below)
   watchObjects(below)
+  // Only systemd sets this variable. A peer on a developer's machine has no business reporting that machine's updates.
+  if (process.env['NOTIFY_SOCKET']) watchRebootNeed(below)
 
   const deaf = new DeafNeighbours(core, now)
   upcalls.on('message', (from, message) => deaf.onMessage(from, message))
@@ -69,6 +75,21 @@ function watchData({ options: { data, bundleQuotaMib }, bundles, now, annex, pro
     return percent >= NEARLY_FULL_PERCENT
       ? [{ kind: 'bundles', subject: {}, severity: 'poor', facts: { percent } }]
       : []
+  })
+}
+
+function watchRebootNeed({ annex, now, options: { log } }: Below): void {
+  let [readAt, rebootNeed] = [Number.NEGATIVE_INFINITY, undefined as string | undefined]
+  annex.addFields(() => {
+    if (Math.abs(now() - readAt) < REBOOT_NEED_MS) return { rebootNeed }
+    const isFirst = readAt < 0
+    readAt = now()
+    try {
+      rebootNeed = findRebootNeed()?.slice(0, MAX_FAULT_TEXT)
+    } catch (error) {
+      if (isFirst) log.warn({ reason: errorMessage(error) }, 'cannot tell whether this host needs a reboot')
+    }
+    return { rebootNeed }
   })
 }
 

@@ -10,7 +10,9 @@ import { fileCalls, MISSING_LIBRARY } from '../../files/file-calls.ts'
 import { HeldFile } from '../../files/held-directory.ts'
 import { removeFile } from '../../files/removed-trees.ts'
 import { trySandbox } from '../../host/sandbox.ts'
+import { readBoot } from '../../os/reboot-need.ts'
 import { obstacle } from '../../os/system-errors.ts'
+import { LOCAL_SYSTEM } from '../../os/system-query.ts'
 import { ownDirectory, ownerOf, storeFile } from '../../store/data-directory.ts'
 import { readBackupRecord } from '../backup-record.ts'
 import { roomIn } from '../disk-space.ts'
@@ -22,6 +24,7 @@ import { databaseFindings } from './database-checks.ts'
 import { bad, concerning, distinct, type Finding, good, poor, settingFinding } from './finding.ts'
 import { reportFindings } from './object-checks.ts'
 import { serverFindings } from './server-checks.ts'
+import { updateFindings } from './update-checks.ts'
 
 const GIB = 2 ** 30
 const SYNCS = 16
@@ -58,6 +61,7 @@ export async function hostFindings(data: string, asked?: string): Promise<Findin
     checkSyncSpeed(data),
     ...checkCopyLibrary(),
     ...databaseFindings(data),
+    ...updateFindings({ ...LOCAL_SYSTEM, boot: readBoot(), owner: 0, isRoot: process.getuid?.() === 0 }),
     await checkSandbox()
   ])
 }

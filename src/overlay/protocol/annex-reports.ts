@@ -106,6 +106,8 @@ export const reportFields = {
   previousStates: lenient(z.array(previousStateSchema).max(MAX_PREVIOUS_STATES)),
   ports: lenient(z.array(portSchema).max(MAX_PORTS)),
   operators: lenient(z.array(operatorTicketSchema).max(MAX_OPERATOR_TICKETS)),
+  /** Why the peer's host needs a reboot. */
+  rebootNeed: lenient(z.string().max(MAX_FAULT_TEXT)),
   /** For each object whose rehearsal would not fit on the disk, the free space that it needs in MiB. */
   rehearsalNeedsMib: lenient(byObjectSchema(count)),
   /** The lists behind `rehearsals`. They are reports of their own, so that a long list never displaces a result. */

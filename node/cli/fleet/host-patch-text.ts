@@ -1,0 +1,101 @@
+/** The plan and the result of `host patch` (SPEC C90). */
+
+import { basename } from 'node:path'
+import { formatCount, formatSome } from '../../../src/format.ts'
+import { formatRemedy, option, step, upstart } from '../../../src/remedy.ts'
+import { table } from '../../os/text-layout.ts'
+import type { Update } from '../../patching/apt-updates.ts'
+import type { Survey } from '../../patching/patch-steps.ts'
+import { type Answer, noteLines } from '../command-output.ts'
+
+const STATES = {
+  'nothing to do': 'had nothing to do',
+  'not patched': 'was not changed',
+  unknown: 'may still be installing or rebooting',
+  'partly patched': 'is partly patched',
+  'not ready': 'has its updates, but its services have not been seen ready',
+  patched: 'is patched'
+} as const
+
+/** What was done on a host, and what its last survey has found. */
+export interface HostPatch extends Survey {
+  name: string
+  state: keyof typeof STATES
+  installed: string[]
+  restarted: string[]
+  rebooted: boolean
+}
+
+export const hasWork = ({ updates, isInterrupted, replaced, rebootNeed }: Survey, mayReboot: boolean): boolean =>
+  updates.length > 0 || isInterrupted || Object.keys(replaced).length > 0 || (mayReboot && rebootNeed !== null)
+
+const describeReplaced = ({ replaced }: Survey): string[] =>
+  Object.entries(replaced).map(
+    ([unit, paths]) => `${unit} still uses the replaced ${formatSome(paths.map((path) => basename(path)))}`
+  )
+
+/** Prefixes each distinct text with the hosts to which it applies. */
+function byHosts(patches: readonly HostPatch[], describe: (patch: HostPatch) => string[]): string[] {
+  const texts = patches.flatMap((patch) => describe(patch).map((text) => ({ text, name: patch.name })))
+  return [...Map.groupBy(texts, ({ text }) => text)].map(
+    ([text, all]) => `${all.map(({ name }) => name).join(', ')}: ${text}`
+  )
+}
+
+export function describePlan(patches: readonly HostPatch[], mayReboot: boolean): string {
+  const describe = (patch: HostPatch): string => {
+    const { updates, isInterrupted, rebootNeed } = patch
+    if (!hasWork(patch, mayReboot)) return 'nothing to do'
+    const rows = updates.map(({ name, from, to }) => [name, from ?? '(new)', '→', to])
+    return [
+      formatCount(updates.length, 'update'),
+      ...(rows.length === 0 ? [] : table(rows).split('\n')),
+      ...(isInterrupted ? ['an interrupted installation has to be completed'] : []),
+      ...describeReplaced(patch),
+      ...(mayReboot && rebootNeed !== null ? [`a reboot is due, because ${rebootNeed}`] : [])
+    ].join('\n  ')
+  }
+  return byHosts(patches, (patch) => [describe(patch)]).join('\n')
+}
+
+export function describeStates(patches: readonly HostPatch[]): string {
+  const lines = patches.map(({ name, state, installed, restarted, rebooted }) => {
+    const done = [
+      ...(installed.length > 0 ? [`installed ${formatCount(installed.length, 'package')}`] : []),
+      ...(restarted.length > 0 ? [`restarted ${restarted.join(', ')}`] : []),
+      ...(rebooted ? ['rebooted'] : [])
+    ]
+    return `${name} ${STATES[state]}${done.length > 0 ? `: it ${done.join(' and ')}` : ''}`
+  })
+  return lines.join('\n')
+}
+
+const withVersions = (updates: readonly Update[]): string => updates.map(({ name, to }) => `${name} ${to}`).join(', ')
+
+/** Returns the result of a run, or of a dry run, with notes on everything that it leaves undone. */
+export function describePatch(
+  patches: readonly HostPatch[],
+  { dryRun = false, reboot }: { dryRun?: boolean; reboot: boolean }
+): Answer {
+  const notes = byHosts(patches, (patch) => {
+    const { updates, forRecipes, keptBack, rebootNeed } = patch
+    return [
+      forRecipes.length > 0 && `these updates are left to their recipe: ${withVersions(forRecipes)}`,
+      keptBack.length > 0 &&
+        `apt keeps back these updates, because of a hold or of their dependencies: ${withVersions(keptBack)}`,
+      rebootNeed !== null && !(dryRun && reboot) && `a reboot is still needed, because ${rebootNeed}`,
+      !dryRun && updates.length > 0 && `these updates are still due: ${withVersions(updates)}`,
+      ...(dryRun ? [] : describeReplaced(patch))
+    ].filter((note) => note !== false)
+  })
+  const deployment = option(
+    'repair',
+    "to update a recipe's packages",
+    step('write their versions into the next recipe', upstart`init DIR --running --latest`),
+    step('deploy it', upstart`deploy DIR`)
+  )
+  const remedy = patches.some(({ forRecipes }) => forRecipes.length > 0) ? [deployment] : []
+  if (remedy.length > 0) notes.push(formatRemedy(remedy))
+  const text = dryRun ? describePlan(patches, reboot) : describeStates(patches)
+  return { json: { hosts: patches, notes, remedy }, text: [text, ...noteLines(notes)].join('\n') }
+}

@@ -1,0 +1,214 @@
+/**
+ * Implements `host patch` (SPEC C90), which installs the updates of one host at a time, each in one turn of its group, and stops at
+ * the first failure. The command keeps no state: every run asks the hosts what is left to do.
+ */
+
+import { randomUUID } from 'node:crypto'
+import { Refusal, toRefusal } from '../../../src/errors.ts'
+import { advise, ITS_HOST, option, step, upstart } from '../../../src/remedy.ts'
+import { exactDuration } from '../../../src/schedule/duration.ts'
+import { findUnit } from '../../../src/upgrade/server.ts'
+import type { FleetHost } from '../../fleet/context-file.ts'
+import { PATCH_LOG, type PatchJob, RemotePatch } from '../../fleet/remote-patch.ts'
+import type { Answer } from '../command-output.ts'
+import { toUnreachable } from '../connection.ts'
+import { describePatch, describePlan, describeStates, type HostPatch, hasWork } from './host-patch-text.ts'
+import { type HostOptions, HostSetup } from './host-setup.ts'
+import { notStopped, onAllHosts, takeTurn, visitInOrder, withProgress } from './host-turns.ts'
+import type { Invocation } from './steps.ts'
+
+export interface PatchOptions extends HostOptions {
+  dryRun?: boolean
+  reboot: boolean
+}
+
+export async function patchHosts(
+  invocation: Invocation,
+  names: readonly string[],
+  options: PatchOptions
+): Promise<Answer> {
+  const setup = await HostSetup.create(invocation, options)
+  const hosts = setup.selectHosts(names)
+  const runs = hosts.map((host) => new HostRun(setup, host, options))
+  await onAllHosts(runs, (run) => run.examine())
+  const owned = await findRecipePackages(setup)
+  const patches = await onAllHosts(runs, (run) => run.survey(owned))
+  if (options.dryRun === true) return describePatch(patches, options)
+  const due = runs.filter(({ patch }) => hasWork(patch, options.reboot))
+  if (due.length > 0) setup.steps.say(describePlan(patches, options.reboot))
+  try {
+    await onAllHosts(due, (run) => run.download(owned))
+    // A host on which an earlier run has failed goes first, so that a bad update does not spread with each attempt.
+    const unfinished = runs.filter(({ isUnfinished }) => isUnfinished)
+    for (const run of unfinished) await (due.includes(run) ? run.takeTurn(false) : run.awaitServices())
+    const rest = new Map(due.filter((run) => !unfinished.includes(run)).map((run) => [run.host, run]))
+    await visitInOrder(setup, [...rest.keys()], (host, mayPostpone) => rest.get(host)!.takeTurn(mayPostpone))
+    for (const run of runs) if (run.patch.state === 'not ready') await run.awaitServices()
+  } catch (error) {
+    const { code, problem, remedy, fix } = toRefusal(error)
+    setup.steps.say(describeStates(patches))
+    const states = Object.entries(Object.groupBy(patches, ({ state }) => state))
+    const summary = states.map(([state, some]) => `${state}: ${some.map(({ name }) => name).join(', ')}`).join('; ')
+    throw new Refusal(code, `patching has stopped (${summary}). ${problem}`, { fix: remedy ?? fix, cause: error })
+  }
+  return describePatch(patches, options)
+}
+
+/** Returns the packages that the recipes name, in every version that a peer runs or may still install. */
+function findRecipePackages(setup: HostSetup): Promise<string[]> {
+  return setup.steps.connected(setup.addressesWithout(), async (connection) => {
+    const { log, peers } = await connection.status()
+    const running = peers.flatMap(({ objects }) => Object.values(objects).map(({ version }) => version))
+    const [names, superseded] = [new Set<string>(), new Set<string>()]
+    for (const { hash, version, aborted } of log.toReversed())
+      for (const one of (await connection.upgrade(hash)).envelope.content.classes) {
+        if (running.includes(version) || !(aborted || superseded.has(one.to)))
+          for (const name of Object.keys(findUnit(one)?.packages ?? {})) names.add(name)
+        if (running.includes(version)) superseded.add(one.to)
+      }
+    return [...names]
+  })
+}
+
+/** Takes one host through the command. At every moment, `patch.state` says in which state a failure would leave the host. */
+class HostRun {
+  readonly host: FleetHost
+  patch!: HostPatch
+  /** Whether an earlier run has left this host with a broken installation, or in its turn. */
+  isUnfinished = false
+  readonly #setup: HostSetup
+  readonly #options: PatchOptions
+  readonly #remote: RemotePatch
+  #isEnabled = true
+
+  constructor(setup: HostSetup, host: FleetHost, options: PatchOptions) {
+    this.host = host
+    this.#setup = setup
+    this.#options = options
+    this.#remote = new RemotePatch(host.ssh!)
+  }
+
+  /** @throws Refusal if the host cannot be patched. */
+  async examine(): Promise<void> {
+    const [setup, { host }] = [this.#setup, this]
+    const { hasApt, hasPatcher, isRunning } = await this.#remote.readJob()
+    if (!hasApt)
+      throw new Refusal('Usage', `${host.name} does not have apt, so no host was patched`, {
+        fix: advise(
+          'repair',
+          'run its package manager in a turn',
+          upstart`maintain -- dnf --assumeyes upgrade`,
+          ITS_HOST
+        )
+      })
+    this.#isEnabled = (await setup.inspectListed(host)).isEnabled
+    if (!hasPatcher)
+      throw new Refusal('Usage', `${host.name} has an earlier release of upstart-peer, so no host was patched`, {
+        fix: advise('repair', 'update the hosts first', upstart`host update`)
+      })
+    if (!isRunning) return
+    setup.say(host, 'waiting for the updates that an earlier command has started')
+    await this.#awaitJob()
+  }
+
+  async survey(owned: readonly string[]): Promise<HostPatch> {
+    const [setup, { host }] = [this.#setup, this]
+    setup.say(host, 'looking for updates')
+    const survey = await this.#remote.survey(owned, true)
+    const state = hasWork(survey, this.#options.reboot) ? 'not patched' : 'nothing to do'
+    this.patch = { name: host.name, state, ...survey, installed: [], restarted: [], rebooted: false }
+    const status = await setup.statusOf(host)
+    const turn = status instanceof Refusal ? undefined : status.peers.find(({ self }) => self)?.turn
+    // The update may also be the reason why the peer does not respond.
+    const isSilent = status instanceof Refusal && this.#isEnabled
+    this.isUnfinished = survey.isInterrupted || isSilent || (turn !== undefined && turn.stage !== 'waiting')
+    return this.patch
+  }
+
+  async download(owned: readonly string[]): Promise<void> {
+    if (this.patch.updates.length === 0) return
+    this.#setup.say(this.host, 'downloading the updates')
+    await this.#remote.download(owned)
+  }
+
+  /** @returns False if the host was postponed, because it runs the leader. */
+  async takeTurn(mayPostpone: boolean): Promise<boolean> {
+    const [setup, { host, patch }, { force, reboot }] = [this.#setup, this, this.#options]
+    const mode = force === true ? ['--force'] : mayPostpone ? ['--unless-leader'] : []
+    // A version may have been deployed while the other hosts were patched.
+    const [id, owned] = [randomUUID(), await findRecipePackages(setup)]
+    setup.say(host, force === true ? 'patching' : 'patching when it is its turn')
+    patch.state = 'unknown'
+    const flags = ['--for', exactDuration(this.#options.for), ...mode]
+    // The job may have started although the connection was lost.
+    const lost = await this.#remote.start(id, flags, owned, reboot).catch(toUnreachable)
+    const job = await this.#awaitJob()
+    patch.state = 'not patched'
+    if (job.id !== id) throw lost ?? this.#refuse('its job did not start')
+    if (job.turn?.outcome === 'leader') return false
+    this.#recordResult(job)
+    // The services of a host that was down may need the hosts after it to form a quorum.
+    if (job.turn?.basis !== 'down') await this.awaitServices()
+    await this.#verify(owned)
+    return true
+  }
+
+  /** Waits for the end of the job and of its reboot, through any number of lost connections. */
+  async #awaitJob(): Promise<PatchJob> {
+    const [setup, { host }] = [this.#setup, this]
+    let job: PatchJob | Refusal | undefined
+    const findObstacle = async (): Promise<string | undefined> => {
+      job = await withProgress(setup, host, this.#remote.readJob(true).catch(toRefusal))
+      if (job instanceof Refusal) return `${host.name} cannot be reached, as is usual during a reboot`
+      if (job.isRunning) return `${host.name} is ${job.progress?.stage ?? 'waiting for its turn'}`
+      const isDue = job.progress?.stage === 'rebooting' && !job.hasBooted
+      return isDue ? `${host.name} has not gone down for its reboot yet` : undefined
+    }
+    // The job may spend all of the allowed time waiting for its turn.
+    const obstacle = await setup.steps.waitUntilClear(2 * this.#options.for, findObstacle)
+    if (obstacle === undefined) return job as PatchJob
+    throw job instanceof Refusal ? job : this.#refuse(`the time is over, and ${obstacle}`)
+  }
+
+  /** @throws Refusal unless the job has done all of its work. */
+  #recordResult({ progress, turn, hasBooted, log }: PatchJob): void {
+    if (progress === undefined && turn !== undefined && turn.exitCode === undefined)
+      throw notStopped(this.host, turn.error?.message ?? `its turn did not come: ${turn.reason}`)
+    const { stage, installed = [], restarted = [] } = progress ?? {}
+    const isComplete = stage === 'done' || stage === 'rebooting'
+    const state = isComplete ? 'not ready' : stage === undefined ? 'not patched' : 'partly patched'
+    Object.assign(this.patch, { state, installed, restarted, rebooted: stage === 'rebooting' })
+    if (!isComplete) throw this.#refuse(hasBooted ? `it went down while it was ${stage ?? 'waiting'}` : `\n${log}`)
+  }
+
+  async awaitServices(): Promise<void> {
+    const [setup, { host, patch }] = [this.#setup, this]
+    const after = patch.state === 'nothing to do' ? patch.state : 'patched'
+    patch.state = 'not ready'
+    if (this.#isEnabled && this.#options.force !== true) {
+      await takeTurn(setup, host, 'wait')
+      await setup.awaitPeer(host, true)
+    }
+    patch.state = after
+  }
+
+  /** Looks at the host again, so that the result reports what was observed and not what was ordered. */
+  async #verify(owned: readonly string[]): Promise<void> {
+    const { name, rebooted, rebootNeed } = Object.assign(this.patch, await this.#remote.survey(owned, false))
+    if (!rebooted || rebootNeed === null) return
+    this.patch.state = 'partly patched'
+    throw new Refusal('HostFailed', `${name} has rebooted, and still needs a reboot: ${rebootNeed}`, {
+      fix: [
+        option('repair', null, step('make its boot loader start the newest kernel, and run this command again')),
+        option('proceed', 'to keep the running kernel', step('pass --no-reboot'))
+      ]
+    })
+  }
+
+  #refuse(cause: string): Refusal {
+    const read = step('read its log', this.#remote.ssh.commandFor(`cat ${PATCH_LOG}`))
+    return new Refusal('HostFailed', `${this.host.name} did not finish its updates: ${cause}`, {
+      fix: [option('repair', null, read, step('run this command again, which continues the work'))]
+    })
+  }
+}
