@@ -99,6 +99,13 @@ export class Machine {
     await this.#rebooted
   }
 
+  async powerOff(): Promise<void> {
+    const ended = once(this.#container!, 'exit')
+    // systemd-nspawn turns this signal into an orderly shutdown.
+    this.#container!.kill('SIGTERM')
+    await ended
+  }
+
   async #start(): Promise<void> {
     const { name, directory, group } = this.#init
     const own = groupsOf(group).map((one) => join(one, name))

@@ -6,16 +6,18 @@
 import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync } from 'node:fs'
-import { copyFile, mkdtemp, readdir, rm, rmdir, writeFile } from 'node:fs/promises'
+import { copyFile, mkdtemp, readdir, rm, rmdir, symlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
+import { buildHostArchive } from '../../../node/fleet/host-archive.ts'
 import { hasCode } from '../../../src/error-codes.ts'
 import { makeFleetDirectory } from './archive.ts'
 import { makeBareImage, makeImage } from './image.ts'
 import { groupsOf, shell } from './machine.ts'
 import { downloadPackages } from './packaged-services.ts'
+import { makeArmTree, makePatchImage } from './patch-image.ts'
 import { makeContainerImage } from './podman.ts'
 import { type Order, PLACES, type Place } from './site.ts'
 import { makeUnitImage } from './unit-image.ts'
@@ -32,6 +34,9 @@ const USAGE = `scripts/hosts: runs the manual's commands on Debian hosts with sy
       hosts        Install the hosts manually, as docs/deploying.md describes. One host reboots during an upgrade.
       incidents    Run three hosts through a late IP address, a full log disk, a stolen key, a replaced disk,
                    and a switch to an earlier release and back.
+      patches      Patch the hosts of a Redis cluster, lose an ssh connection, and kill dpkg.
+      virtual      Do the same on emulated machines with a new kernel. Cut the power during dpkg and during a migration,
+                   in which an ARM64 machine takes part.
       simulator    Upgrade three hosts with faults, and compare the order and times of events with a simulated fleet.
       containers   Run the peers in containers on one machine, each with a published port.
       pods         Run the pods of scripts/deploy/kubernetes.yaml, without a cluster.
@@ -53,13 +58,22 @@ const TOOLS_FOR: Readonly<Record<Place, Readonly<Record<string, string>>>> = {
   units: { 'systemd-nspawn': 'systemd-container', ssh: 'openssh-client' },
   incidents: { 'systemd-nspawn': 'systemd-container' },
   packages: { 'systemd-nspawn': 'systemd-container' },
+  patches: { 'systemd-nspawn': 'systemd-container', ssh: 'openssh-client' },
+  virtual: {
+    'systemd-nspawn': 'systemd-container',
+    ssh: 'openssh-client',
+    cpio: 'cpio',
+    debugfs: 'e2fsprogs',
+    'qemu-system-x86_64': 'qemu-system-x86',
+    'qemu-system-aarch64': 'qemu-system-arm'
+  },
   services: { 'systemd-nspawn': 'systemd-container' },
   simulator: { 'systemd-nspawn': 'systemd-container' },
   containers: { podman: 'podman containernetworking-plugins iptables', runc: 'runc' },
   pods: { podman: 'podman containernetworking-plugins iptables', runc: 'runc', catatonit: 'catatonit' }
 }
 const EARLIER = join(import.meta.dirname, '../../../test/fixtures/releases/0.1.0-a584021c/package.tgz')
-const BOUND_MS = 2_400_000
+const BOUND_MS = 7_200_000
 /** What was killed may take a moment to go. */
 const [END_MS, LOOK_MS] = [10_000, 50]
 /** Its first process is a shell, which waits for what others leave behind. */
@@ -133,9 +147,15 @@ async function main(options: Omit<Order, 'image'>): Promise<number> {
   checkMachine(options.on)
   const directory = await mkdtemp(join(tmpdir(), 'upstart-hosts-'))
   try {
-    const isBare = ['production', 'maintenance', 'units', 'packages'].includes(options.on)
+    const isPatched = options.on === 'patches' || options.on === 'virtual'
+    const isBare = isPatched || ['production', 'maintenance', 'units', 'packages'].includes(options.on)
     const debian = isBare ? await makeBareImage(say) : await makeImage(directory, say)
-    const image = options.on === 'units' ? await makeUnitImage(debian, say) : debian
+    const image =
+      options.on === 'units' ? await makeUnitImage(debian, say) : isPatched ? await makePatchImage(debian, say) : debian
+    if (options.on === 'virtual') {
+      await symlink(await makeArmTree(say), join(directory, 'arm-tree'))
+      await buildHostArchive({ out: join(directory, 'arm.tar.gz'), architecture: 'arm64', say })
+    }
     if (options.on === 'packages') {
       say('downloading the packages of two Debian releases')
       await downloadPackages(join(directory, 'packages'), image.bare[0]!)

@@ -16,6 +16,7 @@ import { IncidentRun } from './incident-run.ts'
 import { shell } from './machine.ts'
 import { MaintenanceRun } from './maintenance-run.ts'
 import { PackageRun } from './package-run.ts'
+import { PatchRun } from './patch-run.ts'
 import { Pods } from './pods.ts'
 import { ProductionRun } from './production-run.ts'
 import { SimulatorRun } from './simulator-run.ts'
@@ -142,13 +143,14 @@ function runOf({ on }: Order): { run(): Promise<boolean>; logs(): Promise<string
   if (on === 'maintenance') return new MaintenanceRun(directory, order, say)
   if (on === 'units') return new UnitRun(directory, order, say)
   if (on === 'incidents') return new IncidentRun(directory, order, operator, say)
+  if (on === 'patches' || on === 'virtual') return new PatchRun(directory, order, say)
   if (on === 'simulator') return new SimulatorRun(directory, order, say)
   return new UpgradeRun(directory, order, on, operator)
 }
 const run = runOf(order)
 try {
   await makeNetwork()
-  if (!['production', 'maintenance', 'units', 'packages'].includes(order.on))
+  if (!['production', 'maintenance', 'units', 'packages', 'patches', 'virtual'].includes(order.on))
     await operator.found(order.on !== 'incidents')
   process.exitCode = (await run.run()) ? 0 : 1
 } catch (error) {

@@ -12,6 +12,8 @@ export const PLACES = [
   'maintenance',
   'units',
   'incidents',
+  'patches',
+  'virtual',
   'containers',
   'pods',
   'services',

@@ -1,0 +1,136 @@
+/** The last part of `scripts/hosts --on virtual`: an ARM64 machine joins, and a machine loses its power during a migration. */
+import { mkdir, writeFile } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
+import { FleetContext } from '../../../node/fleet/context-file.ts'
+import type { Status } from '../../../node/operator/status.ts'
+import { bootArmMachine } from './arm-machine.ts'
+import { requestOnce } from './single-request.ts'
+import type { SshHosts } from './ssh-hosts.ts'
+import { waitFor } from './unit-servers.ts'
+import type { VirtualMachine } from './virtual-machine.ts'
+
+const ARM = { name: 'arm-1', address: '203.0.113.9' }
+const GATEWAY = 'Cart@2=0.0.0.0:8080'
+const [ENTRIES, PAUSE_MS, MIGRATION_MS] = [300, 5_000, 45_000]
+
+const classOf = (prefix: string): string => `import type { ObjectContext } from 'upstart-peer'
+
+export default class Cart {
+  static methods = { add: 'mutator', list: 'observer' } as const
+  readonly context: ObjectContext<typeof Cart>
+  constructor(context: Cart['context']) {
+    this.context = context
+  }
+  add(names: string[]): void {
+    for (const name of names) this.context.state.put('${prefix}' + name, name)
+  }
+  list(): string[] {
+    return [...this.context.state.entries()].filter(([key]) => key.startsWith('${prefix}')).map(([, name]) => String(name))
+  }
+}
+`
+/** The migration of the peer that has the entry "slow" pauses halfway, so that the power cut hits it. */
+const migrationOf = (prefix: string, pauseMs: number): string => `import type { TransformContext } from 'upstart-peer'
+
+export default async function transform({ old, new: next }: TransformContext): Promise<void> {
+  for (const [, name] of [...old.state.entries()]) {
+    next.state.put('${prefix}' + String(name), name)
+    if (name === 'slow') await new Promise((resolve) => setTimeout(resolve, ${pauseMs}))
+  }
+}
+`
+const upgradeOf = (version: number, more: string): string => `import { defineUpgrade } from 'upstart-peer'
+
+export default defineUpgrade({ version: ${version}, description: 'carts', classes: { Cart: { object: './cart.ts'${more} } } })
+`
+
+async function writeFiles(directory: string, files: Record<string, string>): Promise<void> {
+  for (const [name, text] of Object.entries(files)) {
+    await mkdir(dirname(join(directory, name)), { recursive: true })
+    await writeFile(join(directory, name), text)
+  }
+}
+
+const call = (host: string, method: string, ...args: unknown[]): Promise<string> =>
+  requestOnce(`http://${host}:8080/call/Cart/${method}`, args)
+const readStatus = async (host: string): Promise<Status> =>
+  JSON.parse(await requestOnce(`http://${host}:7070/api/status`))
+
+async function addArmMachine(run: string, hosts: SshHosts): Promise<void> {
+  const directory = join(run, ARM.name)
+  const peer = join(directory, 'root/peer')
+  await hosts.type('Admit an ARM64 machine', [
+    `install -D -t ${peer} .upstart/root.json`,
+    `upstart admit $(upstart-peer --data ${peer}/data --root ${peer}/root.json --peer-id) -o ${peer}/ticket`,
+    `upstart host add --set gateway+=${GATEWAY}`
+  ])
+  const { addresses } = await FleetContext.read(join(hosts.home, 'upstart-fleet.yaml'))
+  const flags = [
+    ...`--data /peer/data --root /peer/root.json --ticket /peer/ticket --class Cart --gateway ${GATEWAY}`.split(' '),
+    ...addresses.flatMap((address) => ['--bootstrap', address])
+  ]
+  await bootArmMachine({ ...ARM, directory, flags, tree: join(run, 'arm-tree'), archive: join(run, 'arm.tar.gz') })
+}
+
+/** @param victim the first of the hosts */
+export async function migrateWithPowerCut(
+  directory: string,
+  hosts: SshHosts,
+  victim: VirtualMachine,
+  note: (holds: boolean, line: string) => void
+): Promise<void> {
+  const addresses = [...hosts.machines, ARM].map(({ address }) => address)
+  const [first] = addresses as [string]
+  await writeFiles(join(hosts.home, 'cart/v2'), { 'cart.ts': classOf('old/'), 'upgrade.ts': upgradeOf(2, '') })
+  await hosts.type('Add a class', ['upstart deploy cart'])
+  await addArmMachine(directory, hosts)
+  const findArm = ({ peers }: Status) => peers.find(({ labels }) => labels['cpu'] === 'aarch64')?.objects['Cart']
+  await waitFor('the start of the ARM64 machine', async () =>
+    delay(PAUSE_MS, findArm(await readStatus(first))?.serving === true)
+  )
+
+  const written = new Map(addresses.map((host) => [host, Array.from({ length: ENTRIES }, (_, at) => `entry ${at}`)]))
+  written.get(first)!.push('slow')
+  for (const [host, names] of written) await call(host, 'add', names)
+  let [isOver, failed, wasCut] = [false, 0, false]
+  const writers = [...written].map(async ([host, names]) => {
+    for (let count = 0; !isOver; count += 1, await delay(PAUSE_MS))
+      await call(host, 'add', [`write ${count}`]).then(
+        () => names.push(`write ${count}`),
+        () => failed++
+      )
+  })
+  const strike = async (): Promise<void> => {
+    while (!isOver && !wasCut)
+      wasCut = await delay(PAUSE_MS, (await readStatus(first)).objects['Cart']?.phase === 'transforming')
+    if (wasCut) await victim.cutPower()
+  }
+  await writeFiles(join(hosts.home, 'cart/v3'), {
+    'cart.ts': classOf('new/'),
+    'transform.ts': migrationOf('new/', MIGRATION_MS),
+    'undo/transform.ts': migrationOf('old/', 0),
+    'upgrade.ts': upgradeOf(3, ", transform: './transform.ts'")
+  })
+  // The first command may end, because it asks the operator to look after the unreachable host.
+  const deploy = ['for _ in $(seq 20); do upstart deploy cart && break; sleep 30; done', 'upstart wait 3']
+  const deployed = hosts.type('Migrate the class, and cut the power', deploy).finally(() => {
+    isOver = true
+  })
+  await Promise.all([deployed, strike(), ...writers])
+
+  const status = await readStatus(first)
+  const compared = status.peers.flatMap(({ rehearsals }) => rehearsals?.['Cart']?.compared ?? [])
+  note(compared.length > 0, `the rehearsal has compared ${compared[0] ?? 'nothing'}`)
+  note(findArm(status)?.version === 3, `the ARM64 machine went from version 2 to version ${findArm(status)?.version}`)
+  let lost = 0
+  for (const [host, names] of written) {
+    const stored = new Set(JSON.parse(await call(host, 'list')))
+    lost += names.filter((name) => !stored.has(name)).length
+  }
+  const total = [...written.values()].flat().length
+  note(
+    wasCut && lost === 0,
+    `${wasCut ? 'with' : 'without'} a power cut during the migration, the class has lost ${lost} of ${total} acknowledged entries; ${failed} writes failed`
+  )
+}
