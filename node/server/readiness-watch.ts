@@ -26,6 +26,8 @@ export interface ReadinessWatchInit {
   /** How long the server may take to become ready after it starts, in milliseconds. */
   startMs: number
   minReady?: MinReady | null
+  /** Whether an earlier watch has reported on this process, so that the first result is news whatever it is. */
+  isContinued?: boolean
   signal: AbortSignal
 }
 
@@ -35,7 +37,7 @@ const [SHORTEST_PAUSE_MS, LONGEST_PAUSE_MS] = [5, 1_000]
 /** The interval between probes of a ready server when no rollout is in progress, in milliseconds. */
 const QUIET_MS = 5_000
 /** How long a previously ready server may be unready before that counts as a fault, in milliseconds. Leader elections take less time. */
-const LAPSE_MS = 10_000
+export const LAPSE_MS = 10_000
 /**
  * The minimum interval between reports in which only the hook's output has changed, in milliseconds. Reports are limited
  * because each one is sent to other peers.
@@ -50,6 +52,7 @@ export async function watchReadiness({
   isRollingOut,
   startMs,
   minReady = null,
+  isContinued = false,
   signal
 }: ReadinessWatchInit): Promise<void> {
   let last: Readiness = { ready: false, overdue: false, reason: '' }
@@ -58,7 +61,7 @@ export async function watchReadiness({
   let [readySince, pendingMs] = [0, [] as number[]]
   const durationsMs = minReady === null ? [] : [minReady.firstMs, minReady.othersMs].sort((a, b) => a - b)
   const pause = (ms: number): Promise<void> => delay(ms, undefined, { ref: false })
-  while (!signal.aborted) {
+  for (let isDue = isContinued; !signal.aborted; isDue = false) {
     const { code, hasRun, text } = await probe().catch((error: Error) => ({
       code: null,
       hasRun: true,
@@ -72,7 +75,7 @@ export async function watchReadiness({
     const reason = ready ? '' : text
     const isEmpty = (!ready && hasNoProcess?.()) || undefined
     const hasChanged = ready !== last.ready || overdue !== last.overdue || isEmpty !== last.hasNoProcess
-    if (hasChanged || (reason !== last.reason && now - reportedAt >= OUTPUT_MS)) {
+    if (isDue || hasChanged || (reason !== last.reason && now - reportedAt >= OUTPUT_MS)) {
       last = {
         ready,
         overdue,

@@ -1,20 +1,23 @@
 /** The daemon's side of a hosted process that runs `server-main.ts`. Its responses are validated, like those of all hosted code. */
 
+import { dirname } from 'node:path'
 import { z } from 'zod'
 import type { Needs } from '../../src/upgrade/permissions.ts'
-import { HOOKS, type HookName } from '../../src/upgrade/server-recipe.ts'
+import { HOOKS, type HookName, type ServerProgram, serverProgramSchema } from '../../src/upgrade/server-recipe.ts'
 import type { HostedProcess } from '../host/hosted-process.ts'
 import type { ServerHost } from '../host/server-host.ts'
 import { within } from '../host-protocol/deadlines.ts'
 import { MAX_ERROR_LENGTH } from '../host-protocol/ipc.ts'
 import type { Log } from '../host-protocol/log-throttle.ts'
 import { EXIT_CAUSES, hasRun } from '../os/exit.ts'
-import { readProcessFile } from '../os/processes.ts'
+import { familyOf, readProcessFile } from '../os/processes.ts'
 import type { HookExit, HookResult } from '../runtime/server/hook.ts'
 import type { ServerFacts } from '../runtime/server/server-facts.ts'
 import type { StagedFiles } from '../runtime/server/server-files.ts'
 import type { NextStart, ServerPlan, StartVariables } from '../runtime/server/server-runtime.ts'
+import { findHostChange, type StartedServer } from './host-changes.ts'
 import type { OnExited, ServerRunner } from './server-runner.ts'
+import { contentsOf, type ServerContents } from './version-change.ts'
 
 /** One version of a server on this peer, with the directory of its data. */
 export interface ServerVersion extends ServerPlan {
@@ -59,9 +62,13 @@ const variablesSchema = z.strictObject({ file: z.string(), values: z.record(z.st
 
 export class ServerChannel implements ServerRunner {
   readonly hosted: HostedProcess
-  readonly facts: ServerFacts
+  facts: ServerFacts
+  #version: ServerVersion
+  #start: Pick<StartedServer, 'at' | 'values'> | undefined
+  #contents: (ServerContents & { recipe: ServerProgram }) | undefined
 
-  private constructor(hosted: HostedProcess, facts: ServerFacts) {
+  private constructor(hosted: HostedProcess, facts: ServerFacts, version: ServerVersion) {
+    this.#version = version
     this.hosted = hosted
     this.facts = facts
   }
@@ -91,7 +98,7 @@ export class ServerChannel implements ServerRunner {
       log,
       handlers: { exited: ([reason, isKilled]) => exited(String(reason).slice(0, MAX_ERROR_LENGTH), isKilled === true) }
     })
-    return new ServerChannel(hosted, factsSchema.parse(facts))
+    return new ServerChannel(hosted, factsSchema.parse(facts), described)
   }
 
   async stage(): Promise<StagedFiles> {
@@ -111,7 +118,51 @@ export class ServerChannel implements ServerRunner {
   /** Starts the server. Returns undefined if the server has no environment file. */
   async launch(): Promise<StartVariables | undefined> {
     const { conversation, mark = null } = this.hosted
-    return variablesSchema.parse(await conversation.request('launch', mark)) ?? undefined
+    // The recipe is needed for the next upgrade, by when this process may hang.
+    await this.readContents()
+    const at = Date.now()
+    const variables = variablesSchema.parse(await conversation.request('launch', mark)) ?? undefined
+    this.#start = { at, values: variables?.values ?? {} }
+    return variables
+  }
+
+  async readContents(): Promise<ServerContents & { recipe: ServerProgram }> {
+    if (this.#contents !== undefined) return this.#contents
+    const { packed, ...fields } = JSON.parse(z.string().parse(await this.#ask('recipe')))
+    // A later release may add fields that this one can ignore.
+    const recipe = z.object(serverProgramSchema.shape).parse(fields)
+    this.#contents = { ...contentsOf(dirname(this.#version.module), recipe, packed), recipe }
+    return this.#contents
+  }
+
+  async findsServer(): Promise<boolean> {
+    return this.#start !== undefined && (await this.#ask('pid')) !== null
+  }
+
+  async findRestartReasons(): Promise<string[]> {
+    const [{ needs, attemptDirectory }, { recipe }] = [this.#version, await this.readContents()]
+    if (process.platform !== 'linux') throw new Error('only Linux shows which files a process uses')
+    const pid = (await this.findsServer()) ? await this.findPid() : undefined
+    if (pid === undefined) return ['the server is not running']
+    const started = { ...this.#start!, recipe, pids: familyOf(pid), needed: needs?.files ?? [] }
+    const change = await findHostChange(started, attemptDirectory)
+    return change === undefined ? [] : [change]
+  }
+
+  /** The sandbox of the running server cannot read the new bundle, so the process of the new version installs the files. */
+  async switchTo(next: ServerChannel): Promise<void> {
+    const contents = await next.readContents()
+    // With packages, the files are known to be the same, and linking the packages again would briefly remove them.
+    if (contents.hasPackages !== true) await next.install()
+    await this.#ask('switch', next.#version.version, contents.recipe)
+    this.#contents = contents
+    this.#version = next.#version
+    this.facts = next.facts
+  }
+
+  #ask(...request: Parameters<HostedProcess['conversation']['request']>): Promise<unknown> {
+    const late = () => new Error('its hosted process is not responding')
+    return within(this.hosted.conversation.request(...request), MARGIN_MS, late)
   }
 
   /** Returns the id under which the host knows the server's main process, or undefined if that process is gone. */
@@ -128,8 +179,7 @@ export class ServerChannel implements ServerRunner {
   }
 
   async reload(): Promise<void> {
-    const late = () => new Error('its hosted process is not responding')
-    await within(this.hosted.conversation.request('reload'), MARGIN_MS, late)
+    await this.#ask('reload')
   }
 
   async install(): Promise<void> {

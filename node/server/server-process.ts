@@ -8,13 +8,15 @@
 import { CallError } from '../../src/errors.ts'
 import type { ServerConstraint } from '../../src/schedule/schedule.ts'
 import type { HookName } from '../../src/upgrade/server-recipe.ts'
+import { shortened } from '../../src/waiting-times.ts'
 import { NotStarted, type ObjectProcess, type Started, type Stopped } from '../host-protocol/host.ts'
 import { isHostFault } from '../os/exit.ts'
 import type { HookResult } from '../runtime/server/hook.ts'
+import type { ServerFacts } from '../runtime/server/server-facts.ts'
 import type { StagedFiles } from '../runtime/server/server-files.ts'
 import type { StartVariables } from '../runtime/server/server-runtime.ts'
 import type { HeldPorts } from './held-ports.ts'
-import { type Readiness, watchReadiness } from './readiness-watch.ts'
+import { LAPSE_MS, type Readiness, watchReadiness } from './readiness-watch.ts'
 import { openInspection, ServerChannel, type ServerVersion } from './server-channel.ts'
 import { type HookOutcome, type OnExited, runWithLimit, type ServerRunner } from './server-runner.ts'
 
@@ -42,8 +44,14 @@ export class ServerProcess implements ObjectProcess {
   readonly #killed = Promise.withResolvers<string>()
   /** Resolves with the reason if the server has to be killed when it is stopped. Otherwise it never settles. */
   readonly killedAtStop = this.#killed.promise
-  readonly #init: ServerProcessInit
+  /** The version that started the server. Later versions may have kept it running (X26). */
+  readonly launchedVersion: number
+  #init: ServerProcessInit
   readonly #channel: ServerRunner
+  /** Aborted when another version's `ready` hook takes over. */
+  #watch = new AbortController()
+  /** Why the hooks of the current version are not in place yet. Each probe tries again. */
+  #switchFailure: string | undefined
   /** Aborted when the server is told to stop, or has exited. */
   readonly #over = new AbortController()
   #prepared: Promise<StagedFiles> | undefined
@@ -59,6 +67,7 @@ export class ServerProcess implements ObjectProcess {
 
   private constructor(init: ServerProcessInit, channel: ServerRunner) {
     this.#init = init
+    this.launchedVersion = init.version
     this.#channel = channel
     this.ended = channel.hosted.ended.then(async (reason) => {
       this.#leave()
@@ -86,6 +95,17 @@ export class ServerProcess implements ObjectProcess {
   }
   get stopMs(): number {
     return this.#channel.facts.stopMs
+  }
+
+  get isOverdue(): boolean {
+    return this.#readiness.overdue
+  }
+  /** Whether the server has been launched, and has neither exited nor been told to stop. */
+  get isLaunched(): boolean {
+    return this.#launchedAt !== undefined && !this.#over.signal.aborted
+  }
+  get runner(): Pick<ServerRunner, 'readContents' | 'findsServer'> {
+    return this.#channel
   }
 
   pids(): Promise<number[]> {
@@ -157,9 +177,12 @@ export class ServerProcess implements ObjectProcess {
   async health(): Promise<void> {
     const { hooks, startMs } = this.#channel.facts
     if (this.#launchedAt === undefined || this.#over.signal.aborted || !hooks.includes('alive')) return
+    const watch = this.#watch
     const { code, hasRun, text, isSkipped } = await this.#channel
       .run('alive')
       .catch((error: Error): HookResult => ({ code: null, hasRun: false, text: error.message }))
+    // The verdict of an earlier version's hook no longer counts.
+    if (watch !== this.#watch || this.#switchFailure !== undefined) return
     this.#wasAlive ||= code === 0 && isSkipped !== true
     if (code === 0) {
       this.withheldRestart = undefined
@@ -189,7 +212,7 @@ export class ServerProcess implements ObjectProcess {
   }
 
   async #launch(): Promise<void> {
-    const { ports, server, isRollingOut, log } = this.#init
+    const { ports, server } = this.#init
     // Update the listeners first, because the new version may bind a port that the peer has held until now.
     await ports.open(server.ports ?? [], this.#channel.facts.halfClose)
     if (this.#over.signal.aborted) return
@@ -197,6 +220,12 @@ export class ServerProcess implements ObjectProcess {
     if (this.#over.signal.aborted) return
     this.#launchedAt = performance.now()
     ports.onStarted()
+    this.#watchReadiness(this.#channel.facts)
+  }
+
+  /** @param onReported is called after each report, if the watch continues that of an earlier version */
+  #watchReadiness({ startMs, minReady }: ServerFacts, onReported?: () => void): void {
+    const { ports, isRollingOut, log } = this.#init
     // The id is only shown to operators, so it is looked up concurrently with the first probe.
     const findPid = () =>
       this.#channel.findPid().then(
@@ -208,6 +237,8 @@ export class ServerProcess implements ObjectProcess {
       )
     const found = findPid()
     const probe = async (): Promise<HookResult> => {
+      if (this.#switchFailure !== undefined) await this.#switchHooks(undefined)
+      if (this.#switchFailure !== undefined) return { code: null, hasRun: false, text: this.#switchFailure }
       const [result] = await Promise.all([this.#channel.run('ready'), found])
       // A systemd unit may not have had its main process yet.
       if (this.#pid === undefined && result.code === 0 && !this.isReady) await findPid()
@@ -220,14 +251,53 @@ export class ServerProcess implements ObjectProcess {
       const run = this.#channel.runId
       this.#readiness = { ...readiness, ...(run && { run }) }
       this.#report()
+      onReported?.()
     }
-    const { startMs, minReady } = this.#channel.facts
     const hasNoProcess = (): boolean => this.#channel.hasNoProcess === true
-    void watchReadiness({ probe, hasNoProcess, report, isRollingOut, startMs, minReady, signal: this.#over.signal })
+    const [signal, isContinued] = [AbortSignal.any([this.#over.signal, this.#watch.signal]), onReported !== undefined]
+    void watchReadiness({ probe, hasNoProcess, report, isRollingOut, startMs, minReady, isContinued, signal })
+  }
+
+  /** Returns why this host has to restart the server for a version whose contents allow it to keep running. */
+  async findRestartReasons(next: ServerProcess): Promise<string[]> {
+    if (!this.isLaunched) return ['the server is not running']
+    if (this.#switchFailure !== undefined) return [this.#switchFailure]
+    return await this.#channel
+      .findRestartReasons(next.#channel)
+      .catch((error: Error) => [`the peer cannot tell what the server is running: ${error.message}`])
+  }
+
+  /**
+   * Continues as the committed version that `next` has prepared, and resolves after the first probe (X26). All members may do
+   * this at once, so a failure never stops the server. It only makes the member unready.
+   */
+  async switchTo(next: ServerProcess): Promise<void> {
+    const { facts } = next.#channel
+    const leftMs = this.isReady ? 0 : this.#launchedAt! + facts.startMs - performance.now()
+    this.#watch.abort()
+    await this.#switchHooks(next.#channel, next.#init)
+    this.#init = next.#init
+    this.#watch = new AbortController()
+    this.#hang = this.withheldRestart = undefined
+    this.#wasAlive = false
+    const reported = Promise.withResolvers<void>()
+    this.#watchReadiness({ ...facts, startMs: Math.max(leftMs, shortened(LAPSE_MS)) }, reported.resolve)
+    await Promise.race([reported.promise, this.ended])
+  }
+
+  async #switchHooks(prepared: ServerRunner | undefined, init = this.#init): Promise<void> {
+    try {
+      const next = prepared ?? (await (init.openUnit?.() ?? ServerChannel.open(init, 'server')))
+      await this.#channel.switchTo(next).finally(() => next.hosted.halt('the running server is kept'))
+      this.#switchFailure = undefined
+    } catch (error) {
+      this.#switchFailure = `the hooks of version ${init.version} could not be installed: ${(error as Error).message}`
+    }
   }
 
   /** Runs a hook of this version against the running server. */
   runHook(name: HookName): Promise<HookOutcome> {
+    if (this.#switchFailure !== undefined) return Promise.reject(new Error(this.#switchFailure))
     return runWithLimit(this.#channel, name)
   }
 

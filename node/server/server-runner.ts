@@ -7,6 +7,7 @@ import type { HookExit, HookResult } from '../runtime/server/hook.ts'
 import type { ServerFacts } from '../runtime/server/server-facts.ts'
 import type { StagedFiles } from '../runtime/server/server-files.ts'
 import type { NextStart, StartVariables } from '../runtime/server/server-runtime.ts'
+import type { ServerContents } from './version-change.ts'
 
 /** Reports that the server exited without being asked to. @param isKilled whether another program stopped or killed it */
 export type OnExited = (reason: string, isKilled: boolean) => void
@@ -39,6 +40,16 @@ export interface ServerRunner {
   /** @param running the variables of the running server, for a hook of the next version that talks to that server */
   run(name: HookName, running?: StartVariables): Promise<HookExit & HookResult>
   reload(): Promise<void>
+  readContents(): Promise<ServerContents>
+  /** Whether a server is running that hooks could be tried against, even if this runner has not launched it. */
+  findsServer(): Promise<boolean>
+  /**
+   * Returns why the state of this host requires a restart for a version whose contents do not (SPEC X26).
+   * @throws Error if that cannot be determined
+   */
+  findRestartReasons(next: this): Promise<string[]>
+  /** Takes over the hooks and settings of a committed version, and leaves the server running. It can be repeated after a failure. */
+  switchTo(next: this): Promise<void>
   /**
    * Stops the server, or what it has left behind if it has exited.
    * @returns what had to be killed and why, or undefined if nothing was killed
@@ -53,7 +64,7 @@ export interface ServerRunner {
   watchAfterExit?(report: (hasNoProcess: boolean) => void): void
 }
 
-export type HookOutcome = HookResult & Pick<ServerFacts, 'drainMs'>
+export type HookOutcome = HookExit & HookResult & Pick<ServerFacts, 'drainMs'>
 
 /** Runs a hook, and adds for how long its recipe lets it respond with "not yet". */
 export async function runWithLimit(

@@ -19,6 +19,7 @@ import type { HookExit, HookResult } from '../runtime/server/hook.ts'
 import { factsOf, type ServerFacts } from '../runtime/server/server-facts.ts'
 import type { StagedFiles } from '../runtime/server/server-files.ts'
 import type { OnExited, RunnerLifetime, ServerRunner } from '../server/server-runner.ts'
+import type { ServerContents } from '../server/version-change.ts'
 import { AgentLost } from './agent-connection.ts'
 import type { ManagedUnit } from './managed-unit.ts'
 import { readRecord, type UnitRecord, writeRecord } from './unit-record.ts'
@@ -80,10 +81,10 @@ class Lifetime implements RunnerLifetime {
 
 export class UnitRunner implements ServerRunner {
   readonly hosted = new Lifetime()
-  readonly facts: ServerFacts
+  facts: ServerFacts
   hasNoProcess = false
   readonly #unit: ManagedUnit
-  readonly #version: UnitVersion
+  #version: UnitVersion
   readonly #exited: OnExited
   readonly #times: WatchTimes
   #directory: Promise<string> | undefined
@@ -214,10 +215,39 @@ export class UnitRunner implements ServerRunner {
       await unit.request('start', {})
       unit.onStarted()
       writeRecord(attemptDirectory, installed)
+    } else if (record.version < version && (await this.#compare()).length === 0) {
+      // The peer has exited between the commit of a version that keeps the process and `switchTo`.
+      writeRecord(attemptDirectory, installed)
     }
     this.#isWatching = true
     void this.#watch()
     void this.#keepRunning()
+  }
+
+  readContents(): Promise<ServerContents> {
+    return Promise.resolve(this.#version)
+  }
+
+  async findsServer(): Promise<boolean> {
+    return (await this.#unit.inspect()).ActiveState === 'active'
+  }
+
+  async findRestartReasons(next: UnitRunner): Promise<string[]> {
+    return await this.#unit.findRestartReasons(next.#version.installation)
+  }
+
+  async switchTo(next: UnitRunner): Promise<void> {
+    const { installation, version, attemptDirectory } = next.#version
+    await next.#provideDirectory()
+    // A stop that has begun in the meantime owns the record.
+    if (!this.#isActive) return
+    writeRecord(attemptDirectory, { version, packages: installation.packages, isStoppedByPeer: false })
+    this.#version = next.#version
+    this.#directory = next.#directory
+    this.facts = next.facts
+    this.#unit.troubles.drift = undefined
+    // After a failed download, the loop is still running.
+    if (this.#unit.troubles.unkept === undefined) void this.#keepRunning()
   }
 
   /** Writes the first record. A unit that is down gets the version installed, and any other unit is left as it is. */

@@ -18,10 +18,13 @@ import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { Trust } from '../../../src/trust/trust.ts'
 import type { UpgradeDefinition } from '../../../src/upgrade/define.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
+import { HOOKS, PLACEHOLDER_HOOK } from '../../../src/upgrade/server-recipe.ts'
 import { findUpgrade, readDefinition } from '../../authoring/pack/author-modules.ts'
+import { readParents, unpackUpgrade } from '../../authoring/pack/parent-files.ts'
 import { forbidsRollback } from '../../authoring/pack/rollback-plan.ts'
 import { moveDurably } from '../../files/directories.ts'
 import { removeFile } from '../../files/removed-trees.ts'
+import { withScratchDirectory } from '../../files/temporary-directories.ts'
 import type { LoggedUpgrade, Status } from '../../operator/status.ts'
 import { replaceVersion } from '../../operator/version-remedies.ts'
 import { unreadable } from '../../os/system-errors.ts'
@@ -54,6 +57,7 @@ export interface DeployOptions extends FleetOptions {
   effort?: string
   undo: boolean
   undoOnFailure?: boolean
+  dryRun?: boolean
 }
 
 interface Sources {
@@ -170,6 +174,19 @@ function adviseDeployFlags(error: unknown, { undoOnFailure }: DeployOptions): ne
   throw new Refusal('CheckFailed', error.message.replace(/\.$/, ''), { fix, cause: error })
 }
 
+/** @throws Refusal if a server still has the hook that `init` writes when it cannot tell how to probe the server */
+function refusePlaceholders({ directory, definition: { classes, programs } }: Sources): void {
+  for (const { to, object } of classes) {
+    const recipe = programs[object]
+    if (recipe?.role !== 'server' && recipe?.role !== 'unit') continue
+    const hook = HOOKS.find((name) => recipe[name] === PLACEHOLDER_HOOK)
+    if (hook === undefined) continue
+    throw new Refusal('CheckFailed', `the "${hook}" hook of ${to} is still a placeholder, which always fails`, {
+      fix: `write that hook in the definition in ${directory} (docs/server-recipes.md)`
+    })
+  }
+}
+
 /** Returns one field of a step's result, or nothing if the step has omitted it. */
 const pick = (json: Answer['json'], name: string): Answer['json'] =>
   json[name] === undefined ? {} : { [name]: json[name] }
@@ -190,8 +207,13 @@ class Deployment {
   readonly #file: string
   readonly #hasHosts: boolean
   readonly #fork: ReturnType<typeof splitFork>
+  /** In a dry run, the temporary directory that receives every file. */
+  readonly #scratch: string | undefined
+  readonly #draft: string
+  /** The upgrade files of earlier versions that have been found or fetched. */
+  readonly #fetched = new Set<string>()
 
-  constructor(steps: Steps, options: DeployOptions, sources: Sources, fleet: Fleet) {
+  constructor(steps: Steps, options: DeployOptions, sources: Sources, fleet: Fleet, scratch?: string) {
     this.#steps = steps
     this.#options = options
     this.#sources = sources
@@ -199,6 +221,8 @@ class Deployment {
     this.#trust = fleet.trust
     this.#hasHosts = fleet.hasHosts
     this.#file = upgradePath(sources.service, sources.version)
+    this.#scratch = scratch
+    this.#draft = `${upgradePath(scratch ?? sources.service, sources.version)}.draft`
     this.#fork = chooseBranch(sources, fleet)
   }
 
@@ -209,12 +233,16 @@ class Deployment {
     const injected = this.#status.log.find((one) => one.version === version)
     if (injected !== undefined) {
       const manifest = await this.#compareWithFleet(injected)
+      if (this.#scratch !== undefined)
+        return this.#answerDryRun([], [`"deploy" would only wait for version ${version}`])
       return await this.#withVerdict(await this.#awaitOutcome(), manifest)
     }
+    refusePlaceholders(this.#sources)
     for (const warning of describeMissingRollbacks(this.#sources.definition, this.#status))
       this.#steps.say(`warning: ${warning}`)
     for (const warning of warnOfMissingSpace(this.#sources.definition, this.#status))
       this.#steps.say(`warning: ${warning}`)
+    if (this.#scratch !== undefined) return await this.#plan(this.#scratch)
     await this.#pack()
     const incomplete = await this.#sign()
     if (incomplete !== undefined) return incomplete
@@ -227,6 +255,47 @@ class Deployment {
     return { ...answer, json: { ...pick(json, 'obstacles'), ...answer.json } }
   }
 
+  /** Packs and checks the sources as usual, and describes what the peers would do with the result. */
+  async #plan(scratch: string): Promise<Answer> {
+    const { describePlan, planDeployment } = await import('./deploy-plan.ts')
+    const { json } = await this.#packDraft()
+    const files = await readParents([...this.#fetched, this.#draft])
+    const find = (hash: string) => files.find((one) => one.hash === hash)
+    const chain: Envelope<Manifest>[] = []
+    for (const { hash } of [...this.#status.log, ...this.#fork.branch, { hash: String(json['hash']) }])
+      chain.push(find(hash) ?? (await this.#readFromFleet(hash)))
+    const services = await planDeployment({
+      ...{ status: this.#status, chain, hasRollback: json['rollback'] === true },
+      rivals: files.filter((one) => !chain.includes(one)),
+      unpack: async (hash) => {
+        const file = find(hash)
+        if (file !== undefined) await unpackUpgrade(file.path, join(scratch, hash))
+        return file && join(scratch, hash)
+      }
+    })
+    return this.#answerDryRun(services, services.map(describePlan))
+  }
+
+  #answerDryRun(services: readonly object[], lines: readonly string[]): Answer {
+    const reason = 'this was a dry run, so nothing was written, signed or injected'
+    const json = { outcome: 'dry run', version: this.#sources.version, path: this.#file, reason, next: [], services }
+    return { json, text: [...lines, reason].join('\n') }
+  }
+
+  async #readFromFleet(hash: string): Promise<Envelope<Manifest>> {
+    return (await this.#steps.connected(this.#options.peer, (connection) => connection.upgrade(hash))).envelope
+  }
+
+  /** Adds the hooks that have failed their trial since this command began, but have not halted the roll-out. */
+  #withTrialWarnings(answer: Answer, { alarms }: Status): Answer {
+    const warnings = alarms
+      .filter(({ name, at }) => name === 'HookTrialFailed' && !this.#status.alarms.some((one) => one.at === at))
+      .map(({ text }) => text)
+    if (warnings.length === 0) return answer
+    const text = [...warnings.map((one) => `warning: ${one}`), answer.text].join('\n')
+    return { ...answer, json: { ...answer.json, warnings }, text }
+  }
+
   /** Adds what the peers have rehearsed, and after a success the listeners that are missing. */
   async #withVerdict(outcome: Answer, manifest: Manifest): Promise<Answer> {
     const status = await this.#steps
@@ -235,7 +304,7 @@ class Deployment {
     // The version has been deployed, so a peer that stops responding now must not make the command fail.
     if (status instanceof Refusal)
       return withNotes(outcome, [`the rehearsals and the listeners were not checked: ${status.problem}`])
-    const answer = withRehearsals(outcome, status, this.#sources.definition)
+    const answer = this.#withTrialWarnings(withRehearsals(outcome, status, this.#sources.definition), status)
     if (answer.json['outcome'] !== 'done') return answer
     const { notes, next } = adviseOnListeners(manifest, status, this.#hasHosts)
     return withNotes({ ...answer, json: { ...answer.json, next }, next }, notes)
@@ -271,7 +340,7 @@ class Deployment {
     const parents = [...earlier, ...this.#fork.branch]
     const flags: string[] = []
     for (const parent of parents) {
-      const path = upgradePath(service, parent.version)
+      const path = await this.#locate(parent.hash, upgradePath(service, parent.version))
       const failure = await this.#fetch(parent.hash, path)
       if (failure === undefined) flags.push('--parent', path)
       else if (parent === parents.at(-1)) throw failure
@@ -282,23 +351,32 @@ class Deployment {
       .find((one) => one.version === version)
       ?.replaces.filter((hash) => log.every((one) => one.hash !== hash))
     for (const hash of abandoned ?? this.#fork.rivals.map((one) => one.hash)) {
-      const failure = await this.#fetch(hash, rivalPath(service, hash))
+      const path = await this.#locate(hash, rivalPath(service, hash))
+      const failure = await this.#fetch(hash, path)
       if (failure !== undefined) throw failure
-      flags.push('--rival', rivalPath(service, hash))
+      flags.push('--rival', path)
     }
     const retired = earlier.findLast((one) => one.retired)
     return retired === undefined ? flags : [...flags, '--retired', String(retired.version)]
   }
 
-  #fetch(hash: string, path: string): Promise<Refusal | undefined> {
+  /** Returns where an earlier version's file is or will be. A dry run leaves the service's directory as it is. */
+  async #locate(hash: string, usual: string): Promise<string> {
+    if (this.#scratch === undefined || (await readIntactEntry(usual))?.hash === hash) return usual
+    return join(this.#scratch, basename(usual))
+  }
+
+  async #fetch(hash: string, path: string): Promise<Refusal | undefined> {
     const name = this.#status.log.find((one) => one.hash === hash)?.version ?? hash
-    return provideUpgrade(hash, path, {
+    const failure = await provideUpgrade(hash, path, {
       status: this.#status,
       terminal: this.#steps.terminal,
       connected: (addresses, use) => this.#steps.connected(addresses ?? this.#options.peer, use),
       note: (text) => this.#steps.say(`note: ${text}`),
       onFetch: () => this.#steps.say(`> ${formatCommand(upstart`fetch ${name} -o ${path}`)}`)
     })
+    if (failure === undefined) this.#fetched.add(path)
+    return failure
   }
 
   /**
@@ -308,8 +386,7 @@ class Deployment {
    */
   async #compareWithFleet({ hash }: LoggedUpgrade): Promise<Manifest> {
     const { service, directory, version } = this.#sources
-    const { envelope } = await this.#steps.connected(this.#options.peer, (connection) => connection.upgrade(hash))
-    const draft = `${this.#file}.draft`
+    const [envelope, draft] = [await this.#readFromFleet(hash), this.#draft]
     const flags = [...(await this.#fetchParents()), '--no-check', ...(this.#options.undo ? [] : ['--no-undo'])]
     try {
       // A version that was packed and injected by hand may lack the settings for rehearsals.
@@ -331,11 +408,7 @@ class Deployment {
     })
   }
 
-  /**
-   * Packs and checks the sources on every run. An existing file with the same contents is kept, because other people may
-   * already have signed it.
-   */
-  async #pack(): Promise<void> {
+  async #packDraft(): Promise<Answer> {
     const { directory, definition } = this.#sources
     const { strict, undo, effort } = this.#options
     // A replacement often cannot have a rollback, and nothing else gets past an aborted, failed or forked version.
@@ -352,13 +425,22 @@ class Deployment {
       ...(strict && effort === undefined ? [] : ['--effort', effort ?? 'normal']),
       ...(undo ? required : ['--no-undo'])
     ]
-    const draft = `${this.#file}.draft`
+    this.#steps.say(`> upstart ${quoteWords(['pack', directory, ...flags, '-o', this.#file])}`)
+    const answer = await this.#steps
+      .runSilently(['pack', directory, ...flags, '-o', this.#draft])
+      .catch((error: unknown) => adviseDeployFlags(error, this.#options))
+    this.#steps.sayResult(withShortHash(answer.text.replaceAll(this.#draft, this.#file), answer.json))
+    return answer
+  }
+
+  /**
+   * Packs and checks the sources on every run. An existing file with the same contents is kept, because other people may
+   * already have signed it.
+   */
+  async #pack(): Promise<void> {
+    const draft = this.#draft
     try {
-      this.#steps.say(`> upstart ${quoteWords(['pack', directory, ...flags, '-o', this.#file])}`)
-      const { text, json } = await this.#steps
-        .runSilently(['pack', directory, ...flags, '-o', draft])
-        .catch((error: unknown) => adviseDeployFlags(error, this.#options))
-      this.#steps.sayResult(withShortHash(text.replaceAll(draft, this.#file), json))
+      await this.#packDraft()
       const packed = (await readIntactEntry(draft))!.content
       const existing = await readIntactEntry(this.#file)
       if (existing !== undefined && this.#isUsable(existing) && isSameUpgrade(existing.content, packed))
@@ -492,5 +574,6 @@ export async function deploy(
     const hasHosts = invocation.context()?.hosts.some(({ ssh }) => ssh !== undefined) === true
     return { status, disputed: await listDisputed(connection, status), trust: await connection.trust(), hasHosts }
   })
-  return await new Deployment(steps, options, sources, fleet).run()
+  const run = (scratch?: string) => new Deployment(steps, options, sources, fleet, scratch).run()
+  return await (options.dryRun === true ? withScratchDirectory('dry-run', run) : run())
 }

@@ -54,6 +54,25 @@ export function fleetCommands(program: Command, invocation: Invocation): void {
       return await (await import('./fleet-new.ts')).stopPracticeFleet(context)
     }
   )
+  deployCommand(program, invocation)
+  withAction<RenewOptions>(
+    withSigning(withFleet(program.command('renew')))
+      .description('sign new tickets for all current members and for you, and deliver them through the fleet')
+      .option('--expires <time>', 'when the new tickets expire, as a duration or a time', '90d')
+      .option('--operator <file>', 'also renew the operator ticket in this file (repeatable)', collect)
+      .option(
+        '--ssh <destination>',
+        'also deliver tickets over ssh to this host, which need not be listed in the context file (repeatable)',
+        collect
+      )
+      .option('--dry-run', 'only list the tickets that would be renewed'),
+    terminal,
+    async (options) => (await import('./renew.ts')).renew(invocation, options)
+  )
+  hostCommands(program, invocation)
+}
+
+function deployCommand(program: Command, invocation: Invocation): void {
   withAction<DeployOptions>(
     withSigning(withFleet(program.command('deploy')))
       .description(
@@ -70,27 +89,13 @@ export function fleetCommands(program: Command, invocation: Invocation): void {
           'UPSTART_EFFORT'
         )
       )
+      .option('--dry-run', 'only check the version and show what the peers would do; no signing key is needed')
       .option('--no-undo', 'deploy the version without a rollback')
       .option('--undo-on-failure', 'roll the version back if it causes the roll-out to halt')
       .addOption(waitOption('30m', 'maximum time to wait for the outcome')),
-    terminal,
+    invocation.terminal,
     async (options, [directory]) => (await import('./deploy.ts')).deploy(invocation, directory, options)
   )
-  withAction<RenewOptions>(
-    withSigning(withFleet(program.command('renew')))
-      .description('sign new tickets for all current members and for you, and deliver them through the fleet')
-      .option('--expires <time>', 'when the new tickets expire, as a duration or a time', '90d')
-      .option('--operator <file>', 'also renew the operator ticket in this file (repeatable)', collect)
-      .option(
-        '--ssh <destination>',
-        'also deliver tickets over ssh to this host, which need not be listed in the context file (repeatable)',
-        collect
-      )
-      .option('--dry-run', 'only list the tickets that would be renewed'),
-    terminal,
-    async (options) => (await import('./renew.ts')).renew(invocation, options)
-  )
-  hostCommands(program, invocation)
 }
 
 const hostCommand = (host: Command, name: string, description: string, usualWait?: string): Command =>

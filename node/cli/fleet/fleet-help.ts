@@ -17,10 +17,12 @@ export const FLEET_ENTRIES = {
     summary: 'release the next version of a service',
     examples: {
       'deploy shop': 'deploy the newest version in the directory shop',
+      'deploy shop --dry-run': 'show what would change, and which members would restart',
       'deploy shop --undo-on-failure --for 2h': 'roll the version back if it causes the roll-out to halt'
     },
     answer: {
-      outcome: 'as for `upstart wait`, or `needs signatures`, `undone`, or `undoing` if the rollback is not complete',
+      outcome:
+        'as for `upstart wait`, or `dry run`, `needs signatures`, `undone`, or `undoing` if the rollback is not complete',
       version: '',
       path: 'the upgrade file',
       reason: '',
@@ -28,6 +30,9 @@ export const FLEET_ENTRIES = {
       'remedy?': 'the advice in the text, as a list of options',
       'obstacles?': 'as for `upstart inject`',
       'rehearsals?': 'for each peer and object, what was `compared`, the `findings`, and what was `skipped`',
+      'services?':
+        'with --dry-run, the plan for each `class`: its `kind`, `members` (with `peers`, `changes`, `restarts` and `triedHooks`), `order`, `rehearsal`, `rollback`, and what is `unknown`',
+      'warnings?': 'the hooks that failed their trial on the connected peer without halting the roll-out',
       'rollback?': 'the result of `upstart wait` for the rollback'
     }
   },

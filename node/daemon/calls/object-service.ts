@@ -132,7 +132,8 @@ const CATCH_UP_MS = 100
 /** A process that serves an object. */
 export interface Running {
   readonly attempt: number
-  readonly version: number
+  /** It changes when a server keeps its process for the next version. */
+  version: number
   readonly process: ObjectProcess
   /** The HTTP requests that are being passed directly to the process. */
   readonly requests: PassedRequests

@@ -77,18 +77,24 @@ export class HostedServer {
    * the data's directory.
    */
   beginAttempt(number: number, version: number, state: UpgradeAttempt | number): ServerAttempt {
-    const { directoryOf } = this.#init
+    const { directoryOf, schema, object, log } = this.#init
     const { ports = [], leader, beforeStop } = this.#constraint(version)
     return new ServerAttempt({
       number,
+      version,
+      log,
       state:
         typeof state === 'number'
           ? { inPlace: state, warm: () => this.warm(version, directoryOf(state), false) }
           : { migration: state },
       checkPorts: ({ process }) =>
         this.ports.check(ports, this.unit === undefined ? async () => (await process.pids?.()) ?? [] : undefined),
-      openHooks:
-        leader === true || beforeStop === true ? (old, staged) => this.#openHooks(version, old, staged) : undefined
+      hasStopHooks: leader === true || beforeStop === true,
+      openHooks: (one, old, staged) => this.#openHooks(one, old, staged),
+      signed: (one) => {
+        const { upgrade, entry } = schema(one).at(object, one)!
+        return { upgrade, replaces: entry.manifest.replaces }
+      }
     })
   }
 
@@ -138,7 +144,8 @@ export class HostedServer {
   /** Starts a process for the hooks that a new version runs against the old server. */
   async #openHooks(version: number, old: Running, staged: StagedFiles | undefined): Promise<ServerRunner> {
     const directory = this.#init.directoryOf(old.attempt)
-    const described = { ...(await this.#describe(version, directory)), runningVersion: old.version }
+    const runningVersion = old.process instanceof ServerProcess ? old.process.launchedVersion : old.version
+    const described = { ...(await this.#describe(version, directory)), runningVersion }
     return await openInspection(described, 'hooks', staged)
   }
 

@@ -45,7 +45,15 @@ import { RequestSample } from '../rehearsal/request-sample.ts'
 import type { HostedServer } from './hosted-server.ts'
 import type { KeptStates } from './kept-states.ts'
 import type { PreviousStates } from './previous-states.ts'
-import { type Attempt, asError, isTransient, type OldState, UpgradeAttempt, type Versions } from './upgrade-attempt.ts'
+import {
+  type Assessment,
+  type Attempt,
+  asError,
+  isTransient,
+  type OldState,
+  UpgradeAttempt,
+  type Versions
+} from './upgrade-attempt.ts'
 
 const HEALTH_MS = 10_000
 /** `status` announces the expected downtime if it is at least this many milliseconds. */
@@ -85,7 +93,9 @@ const PORT_WAIT_MS = 300_000
 type CommandOf<N extends HostCommand['command']> = Extract<HostCommand, { command: N }>
 
 /** The fields that a command adds to its `done` event if it does not throw. */
-type Outcome = Partial<Started & { ok: boolean; declined: boolean; reason: string; killed: string; drainMs: number }>
+type Outcome = Partial<
+  Started & Assessment & { ok: boolean; declined: boolean; reason: string; killed: string; drainMs: number }
+>
 
 export interface ObjectSupervisorInit extends ObjectServiceInit {
   host: Host
@@ -367,6 +377,7 @@ export class ObjectSupervisor {
 
   async #perform(hosted: Hosted, command: HostCommand): Promise<Outcome> {
     if (command.command === 'start') return await this.#start(hosted, command)
+    if (command.command === 'copy') return await this.#copy(hosted, command)
     if (command.command === 'warm') return await this.#warm(hosted, command)
     if (command.command === 'drain') return await this.#drain(hosted, command)
     if (command.command === 'prove') return await this.#prove(hosted, command)
@@ -377,11 +388,9 @@ export class ObjectSupervisor {
 
   async #change(
     hosted: Hosted,
-    command: Exclude<HostCommand, CommandOf<'start' | 'warm' | 'drain' | 'prove'> | HookCommand>
+    command: Exclude<HostCommand, CommandOf<'start' | 'copy' | 'warm' | 'drain' | 'prove'> | HookCommand>
   ): Promise<void> {
     switch (command.command) {
-      case 'copy':
-        return await this.#attempt(hosted, command).copy(hosted.service.running, command.future)
       case 'transform':
         return await this.#transform(hosted, command)
       case 'serve':
@@ -444,18 +453,26 @@ export class ObjectSupervisor {
     return (!isConfined || needs?.network === true) && !this.#isServer(object, version)
   }
 
+  async #copy(hosted: Hosted, command: CommandOf<'copy'>): Promise<Outcome> {
+    const attempt = this.#attempt(hosted, command)
+    await attempt.copy(hosted.service.running, command.future)
+    return (await attempt.assess?.(hosted.service.running)) ?? {}
+  }
+
   async #warm(hosted: Hosted, command: CommandOf<'warm'>): Promise<Outcome> {
     const { version, past, future } = command
     const versions = { past, current: version, future: future.filter((one) => one > version) }
-    const leftMs = await this.#attempt(hosted, command).warm(hosted.service.running, versions, future)
+    const attempt = this.#attempt(hosted, command)
+    const leftMs = await attempt.warm(hosted.service.running, versions, future)
+    const assessment = (await attempt.assess?.(hosted.service.running)) ?? {}
     // Check for replaced files again. Warming may have taken minutes, and the steps during the downtime skip this check.
     const refusal = this.#refuseStart(hosted, command)
     if (refusal !== undefined) throw refusal
-    if (leftMs < NOTABLE_MS) return {}
+    if (leftMs < NOTABLE_MS) return assessment
     const left = exactDuration(1000 * Math.round(leftMs / 1000))
     const reason = `the state changes as fast as it can be copied, so the object will stop for about ${left}`
     this.#init.outward(hosted.name).log(reason, {})
-    return { reason }
+    return { ...assessment, reason }
   }
 
   async #drain({ name, service, next, server }: Hosted, { boundMs, restarts }: CommandOf<'drain'>): Promise<Outcome> {
@@ -484,9 +501,10 @@ export class ObjectSupervisor {
     return typeof killed === 'string' ? { killed } : {}
   }
 
-  async #serve(hosted: Hosted, { attempt, version }: CommandOf<'serve'>): Promise<void> {
+  async #serve(hosted: Hosted, { attempt, version, keepsProcess }: CommandOf<'serve'>): Promise<void> {
     const next = hosted.next?.number === attempt ? hosted.next : undefined
     if (next !== undefined) hosted.next = undefined
+    if (keepsProcess === true) return await next!.switchOver!(hosted.service.running)
     void next?.endHooks?.()
     if (next?.process === undefined)
       throw new Error("the new version's process disappeared after passing its health check")

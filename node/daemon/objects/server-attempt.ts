@@ -7,22 +7,33 @@
  */
 import type { HookName } from '../../../src/upgrade/server-recipe.ts'
 import { NotStarted, type ObjectProcess } from '../../host-protocol/host.ts'
+import type { Log } from '../../host-protocol/log-throttle.ts'
 import type { StagedFiles } from '../../runtime/server/server-files.ts'
-import type { ServerProcess } from '../../server/server-process.ts'
+import { tryHooks } from '../../server/hook-trial.ts'
+import { ServerProcess } from '../../server/server-process.ts'
 import { type HookOutcome, runWithLimit, type ServerRunner } from '../../server/server-runner.ts'
 import { checkNextStart, checkRestart, variablesOf } from '../../server/start-checks.ts'
+import { type ComparedVersion, compareVersions } from '../../server/version-change.ts'
 import type { Running } from '../calls/object-service.ts'
-import type { Attempt, OldState, UpgradeAttempt, Versions } from './upgrade-attempt.ts'
+import type { Assessment, Attempt, OldState, UpgradeAttempt, Versions } from './upgrade-attempt.ts'
 
 export interface ServerAttemptInit {
   number: number
+  version: number
   /** Either an ordinary attempt that builds the new state, or the number of the earlier attempt whose directory is reused. */
   state: { migration: UpgradeAttempt } | { inPlace: number; warm(): Promise<ServerProcess> }
   /** Returns the reason why the new version's ports cannot be used, or undefined if they can. */
   checkPorts(old: Running): Promise<string | undefined>
-  /** Starts the process for the `leader` and `beforeStop` hooks. Undefined if the version has neither hook. */
-  openHooks: ((old: Running, staged: StagedFiles | undefined) => Promise<ServerRunner>) | undefined
+  /** Whether the version has a `leader` or a `beforeStop` hook. */
+  hasStopHooks: boolean
+  /** Starts a process in which the hooks of a version talk to the running server. */
+  openHooks(version: number, old: Running, staged: StagedFiles | undefined): Promise<ServerRunner>
+  /** Returns what the upgrade log says about a version. */
+  signed(version: number): Pick<ComparedVersion, 'upgrade' | 'replaces'>
+  log: Log
 }
+
+type Examination = Pick<Assessment, 'hookFailure'> & { restartReasons: string[] }
 
 export class ServerAttempt implements Attempt {
   readonly number: number
@@ -32,6 +43,9 @@ export class ServerAttempt implements Attempt {
   #warming: Promise<ServerProcess> | undefined
   #process: ServerProcess | undefined
   #hooks: Promise<ServerRunner> | undefined
+  #examination: Promise<Examination> | undefined
+  /** The process that was prepared when the running server was last found to need no restart. */
+  #successor: ServerProcess | undefined
   #isAbandoned = false
 
   constructor(init: ServerAttemptInit) {
@@ -67,7 +81,7 @@ export class ServerAttempt implements Attempt {
     if (obstacle !== undefined) throw new NotStarted(obstacle)
     if (old !== undefined && this.#migration !== undefined) await checkRestart(old.process)
     const staged = await this.#stageInPlace()
-    if (old !== undefined && this.#init.openHooks !== undefined) await this.#openHooks(old, staged)
+    if (old !== undefined && this.#init.hasStopHooks) await this.#openHooks(old, staged)
   }
 
   async #stageInPlace(): Promise<StagedFiles | undefined> {
@@ -92,7 +106,7 @@ export class ServerAttempt implements Attempt {
     const forget = (): void => {
       this.#hooks = undefined
     }
-    this.#hooks = this.#init.openHooks!(old, staged)
+    this.#hooks = this.#init.openHooks(this.#init.version, old, staged)
     this.#hooks.then(({ hosted }) => hosted.ended).then(forget, forget)
     return this.#hooks
   }
@@ -101,6 +115,87 @@ export class ServerAttempt implements Attempt {
   async runHook(old: Running, name: HookName): Promise<HookOutcome> {
     const channel = await this.#openHooks(old, await this.#stageInPlace())
     return await runWithLimit(channel, name, variablesOf(old.process))
+  }
+
+  async assess(old: Running | undefined): Promise<Assessment> {
+    if (old === undefined) return await this.#assessFirst()
+    const { process: running } = old
+    if (!(running instanceof ServerProcess) || !running.isLaunched) return {}
+    this.#examination ??= this.#examine(old, running)
+    const { restartReasons, ...trial } = await this.#examination
+    const next = this.#process
+    if (next === undefined || restartReasons.length > 0) return trial
+    // The host may change while the member waits, so this part is repeated.
+    const reasons = await running.findRestartReasons(next)
+    this.#successor = next
+    if (reasons.length === 0) return { ...trial, keepsProcess: true }
+    this.#init.log(`version ${this.#init.version} needs a restart`, { reason: reasons.join(', and ') })
+    return trial
+  }
+
+  /** The first version of a unit finds its server running already. */
+  async #assessFirst(): Promise<Assessment> {
+    const [next, { version, signed }] = [this.#migration?.process, this.#init]
+    if (!(next instanceof ServerProcess) || !(await next.runner.findsServer())) return {}
+    await next.prepare()
+    const change = await compareVersions(
+      undefined,
+      { ...(await next.runner.readContents()), ...signed(version) },
+      false
+    )
+    const hookFailure = await tryHooks({ ...change, run: (name) => next.runHook(name), control: undefined })
+    return hookFailure === undefined ? {} : { hookFailure }
+  }
+
+  /** Compares the versions, and tries the hooks that are new. */
+  async #examine(old: Running, running: ServerProcess): Promise<Examination> {
+    const { version, signed } = this.#init
+    const next = this.#process?.runner ?? (await this.#openHooks(old, await this.#stageInPlace()))
+    const contents = { ...(await next.readContents()), ...signed(version) }
+    const before = { ...(await running.runner.readContents()), ...signed(old.version) }
+    const migrates = this.#migration !== undefined
+    // The bundle of the running version may be damaged, which must not keep that version from being replaced.
+    const { restartReasons, ...change } = await compareVersions(before, contents, migrates).catch(
+      async (error: Error) => {
+        this.#init.log('the files of the running version cannot be read', { reason: error.message })
+        const assumed = await compareVersions({ ...before, archive: undefined }, contents, migrates)
+        return { ...assumed, restartReasons: [error.message] }
+      }
+    )
+    // A state that cannot be read counts as running.
+    const isRunning = async () => running.isLaunched && (await running.runner.findsServer().catch(() => true))
+    if (change.triedHooks.length === 0 || !(await isRunning())) return { restartReasons }
+    const control = {
+      isReady: () =>
+        running.runHook('ready').then(
+          ({ code }) => code === 0,
+          () => false
+        ),
+      isReadyFromOutside: () => this.#probeFromOutside(old),
+      isOverdue: () => running.isOverdue
+    }
+    const hookFailure = await tryHooks({ ...change, run: (name) => this.runHook(old, name), control })
+    return hookFailure === undefined || !(await isRunning()) ? { restartReasons } : { restartReasons, hookFailure }
+  }
+
+  async #probeFromOutside(old: Running): Promise<boolean> {
+    const channel = await this.#init.openHooks(old.version, old, { unpacked: null, kept: [], removed: [] })
+    try {
+      return (await channel.run('ready', variablesOf(old.process))).code === 0
+    } finally {
+      await channel.hosted.kill('its hook has finished')
+    }
+  }
+
+  async switchOver(old: Running | undefined): Promise<void> {
+    const { version, log } = this.#init
+    // If the server has just exited, the core starts the committed version.
+    if (old?.process instanceof ServerProcess) {
+      old.version = version
+      log('the server keeps running, because the version changes nothing about its process', { version })
+      await old.process.switchTo(this.#successor!)
+    }
+    await this.end()
   }
 
   async copyLast(): Promise<void> {

@@ -5,6 +5,7 @@
 import { stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import type { RefusalName } from '../../../src/errors.ts'
+import type { Done } from '../../../src/overlay/protocol/events.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
 import { AttemptDriver, importAll } from '../../attempt/attempt-driver.ts'
 import { emptyDirectory } from '../../files/removed-trees.ts'
@@ -79,12 +80,18 @@ export interface UpgradeAttemptInit {
   beforeStart?(): Promise<unknown> | undefined
 }
 
+export type Assessment = Pick<Done, 'keepsProcess' | 'hookFailure'>
+
 /** The interface through which the supervisor uses an attempt. `server-attempt.ts` contains the other implementation. */
 export type Attempt = Omit<UpgradeAttempt, 'prove'> & {
   /** For a server, it resolves with the reason if the previous version had to be killed in this step. */
   prove(versions: Versions): Promise<unknown>
   /** Stops the processes that the attempt needed only before its commit. */
   endHooks?(): Promise<void>
+  /** For a server, tries the new hooks and finds out whether the process can be kept. */
+  assess?(old: Running | undefined): Promise<Assessment>
+  /** Gives the committed version to the running server, and ends the attempt. */
+  switchOver?(old: Running | undefined): Promise<void>
 }
 
 /**

@@ -29,6 +29,7 @@ const LASTS: Readonly<Partial<Record<AlarmName, Lasts>>> = {
   NoSpace: isBundleMissing,
   DiskFailure: isBundleMissing,
   Equivocation: isRecent,
+  HookTrialFailed: isRecent,
   ServerKilled: isRecent
 }
 

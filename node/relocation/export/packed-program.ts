@@ -10,6 +10,8 @@ import { type ParseResult, parse } from '@babel/parser'
 import { Refusal } from '../../../src/errors.ts'
 import { type ObjectProgram, objectProgramSchema } from '../../../src/upgrade/program.ts'
 import { releaseOf } from '../../../src/upgrade/same-release.ts'
+import type { ServerProgram } from '../../../src/upgrade/server-recipe.ts'
+import type { UnitProgram } from '../../../src/upgrade/unit-recipe.ts'
 import { sourceParts } from '../../bundles/source-parts.ts'
 import type { PackedFiles } from '../../library/program/installation.ts'
 import type { PackedServer } from '../../runtime/server/server-runtime.ts'
@@ -55,6 +57,16 @@ export function serverIn(module: string): PackedServer {
   const server = findInModules(module, recipeOf)
   if (server === undefined) throw undescribed(module, 'a server')
   return { recipe: server.found, bundle: server.bundle }
+}
+
+/** Returns the recipe of a server and the description of its archive, whether the peer or a unit runs that server. */
+export function recipeIn(module: string): { bundle: string; recipe: ServerProgram | UnitProgram; packed: unknown } {
+  const { recipe, bundle } = serverIn(module)
+  const packedOf = (node: Node) => {
+    const { packed } = node.type === 'ObjectExpression' ? (literal(node) as { packed?: PackedFiles }) : {}
+    return packed?.archive === undefined ? undefined : packed
+  }
+  return { bundle, recipe, packed: findInModules(module, packedOf)?.found }
 }
 
 const undescribed = (module: string, what: string): Refusal =>

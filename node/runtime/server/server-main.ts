@@ -4,7 +4,7 @@
  */
 import { flushCompileCache } from 'node:module'
 import { Socket } from 'node:net'
-import type { HookName } from '../../../src/upgrade/server-recipe.ts'
+import type { HookName, ServerProgram } from '../../../src/upgrade/server-recipe.ts'
 import { IpcChannel } from '../../host-protocol/ipc.ts'
 import { namingFullDisk } from '../../os/system-errors.ts'
 import type { StagedFiles } from './server-files.ts'
@@ -48,6 +48,8 @@ const conversation: IpcChannel = new IpcChannel(new Socket({ fd: PIPE, readable:
       return launched
     },
     run: ([name, running]: [HookName, StartVariables | null]) => server.run(name, running),
+    recipe: () => server.recipe,
+    switch: ([version, recipe]: [number, ServerProgram]) => server.switchTo(version, recipe),
     pid: () => server.pid,
     reload: () => server.reload(),
     stop: async () => {

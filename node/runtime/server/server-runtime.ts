@@ -6,9 +6,9 @@
  * none of the author's commands before `launch`. An inspection process can only read the data, and it runs the pre-commit hooks
  * in a read-only view.
  */
-import { existsSync } from 'node:fs'
+import { existsSync, realpathSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { dirname, join } from 'node:path'
+import { dirname, join, relative } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { parseDuration } from '../../../src/schedule/duration.ts'
 import { HOOKS, type HookName, type ServerProgram } from '../../../src/upgrade/server-recipe.ts'
@@ -91,8 +91,8 @@ export async function readUnitModule({ module, attemptDirectory }: ServerPlan): 
 }
 
 export class ServerRuntime {
-  readonly #plan: ServerPlan
-  readonly #packed: PackedServer
+  #plan: ServerPlan
+  #packed: PackedServer
   readonly #outward: ServerOutward
   readonly #files: ServerFiles
   /** The server's working directory, which holds its files and its data. */
@@ -126,6 +126,20 @@ export class ServerRuntime {
   get facts(): ServerFacts {
     const { recipe } = this.#packed
     return factsOf(recipe, parseDuration(recipe.stop.within)!)
+  }
+
+  /** The recipe as JSON, with the archive's path relative to the version's module. A rollback has it in a subdirectory. */
+  get recipe(): string {
+    const { bundle, recipe } = this.#packed
+    const below = relative(realpathSync(dirname(this.#plan.module)), realpathSync(bundle))
+    const packed = recipe.packed && { ...recipe.packed, archive: join(below, recipe.packed.archive) }
+    return JSON.stringify({ ...recipe, packed })
+  }
+
+  /** Applies the recipe of a version that keeps the running server (SPEC X26). Another process has installed its files. */
+  switchTo(version: number, recipe: ServerProgram): void {
+    this.#plan = { ...this.#plan, version }
+    this.#packed = { ...this.#packed, recipe }
   }
 
   /** Prepares the version before the commit. @throws Error if the version definitely cannot start on this host */
@@ -166,7 +180,7 @@ export class ServerRuntime {
     makeView(this.#hookDirectory, this.#directory, staged ?? { ...NO_FILES, unpacked })
   }
 
-  /** Installs the files without starting the server, for a rehearsal. */
+  /** Installs the files without starting the server, for a rehearsal or for a server that keeps running. */
   async install(): Promise<void> {
     await this.#files.install()
   }

@@ -62,6 +62,11 @@ const OWN_ALARMS = {
       'recover those writes from the directory that the alarm names, and then delete the directory. To prevent this situation, declare the program as a server'
     )
   },
+  HookTrialFailed: {
+    meaning:
+      'A new `ready` or `leader` hook failed against the running server. The roll-out continues, for example because the version replaces another.',
+    remedy: () => advise('inspect', 'check that the members become ready with the new version', upstart`status`)
+  },
   ServerKilled: {
     meaning:
       'A server did not stop in time for a rollback or a corrected version, and was killed. It may have lost data that it had not saved. The roll-out continues, because it is a repair.',

@@ -161,7 +161,11 @@ export type HostCommand =
    * Lets the new object serve once the commit is durable. The queued calls are served first. A server is installed and started
    * at this point.
    */
-  | ({ command: 'serve' } & OfAttempt)
+  | ({
+      command: 'serve'
+      /** The running server gets the hooks of the version instead, and the command completes after their first probe (X26). */
+      keepsProcess?: true
+    } & OfAttempt)
   /** Stops the processes of `attempt` and deletes its directory. The current object is not affected. */
   | { command: 'abandon'; object: string; attempt: number; adopted?: true }
   /** Checks the future SO of `version`, and then starts it on the current object. */
@@ -182,6 +186,13 @@ export const isHook = (command: HostCommand): command is HookCommand => HOOK_COM
 export interface MinReady {
   readonly firstMs: number
   readonly othersMs: number
+}
+
+/** A new hook that has failed against the running server (SPEC X25). */
+export interface HookFailure {
+  readonly reason: string
+  /** The version is installed all the same. */
+  readonly isAdvisory?: true
 }
 
 export type Event =
@@ -264,6 +275,9 @@ export type Event =
       stale?: number[]
       /** After `drain`, present if a server had to be killed. The value says why. */
       killed?: string
+      /** After `copy` or `warm`, present if the version changes nothing about the process of the running server. */
+      keepsProcess?: true
+      hookFailure?: HookFailure
     }
   /** The unvalidated return value of a custom schedule, or the reason why it failed. */
   | { type: 'schedule-answer'; question: number; value?: unknown; failure?: string }

@@ -25,12 +25,15 @@ export type Phase =
   | { name: 'activating'; target: number; entry: string; attempt: number }
   | { name: 'returning'; target: number; entry: string; attempt: number; reason: string }
 
-/** The phases that may follow each phase. After a crash, `transforming` follows itself with a new attempt (L3). */
+/**
+ * The phases that may follow each phase. After a crash, `transforming` follows itself with a new attempt (L3). A server that keeps
+ * its process goes from `warming` straight to `activating` (X26).
+ */
 export const TRANSITIONS: Readonly<Record<PhaseName, readonly PhaseName[]>> = {
   idle: ['fetching', 'waiting'],
   fetching: ['waiting', 'fetching', 'idle'],
   waiting: ['warming', 'waiting', 'fetching', 'idle'],
-  warming: ['draining', 'transforming', 'waiting', 'returning'],
+  warming: ['draining', 'transforming', 'activating', 'waiting', 'returning'],
   draining: ['transforming', 'returning'],
   transforming: ['proving', 'transforming', 'returning'],
   proving: ['activating', 'transforming', 'returning'],
@@ -142,7 +145,8 @@ export const targetOf = (phase: Phase): number => ('target' in phase ? phase.tar
  * @param inPlace the earlier attempt whose directory a server keeps (X3). By default, the directory of this attempt is used.
  */
 export function commit(state: ObjectState, inPlace?: number): ObjectState {
-  if (state.phase.name !== 'proving') throw new Error(`${state.object} cannot commit in the phase ${state.phase.name}`)
+  if (state.phase.name !== 'proving' && (state.phase.name !== 'warming' || inPlace === undefined))
+    throw new Error(`${state.object} cannot commit in the phase ${state.phase.name}`)
   const { target, entry, attempt } = state.phase
   const next = enter(state, { name: 'activating', target, entry, attempt })
   return {

@@ -93,8 +93,11 @@ export class Decision {
     return server.trial?.hasBeenReady === false || needsRepair(this.#owner, now)
   }
 
-  /** Returns the verdict, with the claim for which a permit is needed. A permit is requested only when everything else allows the upgrade. */
-  consider(target: LineageVersion, now: number): Verdict & { wish?: Claim } {
+  /**
+   * Returns the verdict, with the claim for which a permit is needed. A permit is requested only when everything else allows the upgrade.
+   * @param attempt the attempt that is being prepared, if there is one
+   */
+  consider(target: LineageVersion, now: number, attempt?: number): Verdict & { wish?: Claim } {
     const verdict = this.judge(target, now)
     this.isWaitTimed = !verdict.go && verdict.inMs !== undefined
     if (!verdict.go) return { ...verdict, inMs: this.#timer.nextEvaluation(verdict, now) }
@@ -105,13 +108,27 @@ export class Decision {
       return { go: false, progress: verdict.progress, reason: awaited.reason, inMs }
     }
     const claim = this.claim(target, now)
-    if (claim === undefined) return verdict
+    if (claim === undefined || this.#owner.server?.assessment.keepsProcess(attempt, claim, now)) return verdict
     const obstacle = host.outage.findObstacle(claim, now)
     this.awaitsOutage = obstacle?.kind === 'turn'
     const reason = obstacle ?? host.outage.admit(claim, now)
     if (typeof reason === 'string') return reason === 'permit' ? { ...verdict, wish: claim } : verdict
     const waits = { go: false, progress: verdict.progress, reason, inMs: verdict.forMs } as const
     return obstacle === undefined ? { ...waits, wish: claim } : waits
+  }
+
+  /** Whether the steps that precede the request for a permit are due. A repair does not wait for a copy or for other members. */
+  needsPreparation({ go, wish }: Verdict & { wish?: Claim }): boolean {
+    const { server, isUp, host } = this.#owner
+    return wish === undefined ? go && server !== undefined && isUp && host.forced === undefined : !wish.isRepair
+  }
+
+  /** Returns why a prepared server waits for other members. The leader has no reason to go last if it keeps its process. */
+  awaitOthers(target: LineageVersion, attempt: number, now: number): Wait | undefined {
+    const { server } = this.#owner
+    const order = server?.orderFor(target)
+    const isKept = server?.assessment.keepsProcess(attempt, this.claim(target, now), now)
+    return isKept ? order?.awaitPreparations(now) : order?.consider(attempt, now)
   }
 
   /** Checks everything except the outage and its permit. */

@@ -229,9 +229,9 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
       case 'start':
         return this.#onStarted(event, now)
       case 'copy':
-        return this.#onCopied(event, now)
+        return this.#onCopied(this.server?.assessment.review(event) ?? event, now)
       case 'warm':
-        return this.#onWarm(event, now)
+        return this.#onWarm(this.server?.assessment.review(event) ?? event, now)
       case 'leader':
         return this.server?.order?.onLeaderHook(event, now)
       case 'finish':
@@ -341,13 +341,8 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
 
   /** Starts warming if the schedule's condition, its constraints and the permit all allow it. */
   #decide(target: LineageVersion, now: number): number {
-    const verdict = this.decision.consider(target, now)
-    // A repair does not wait for a copy or for other members.
-    const isDue =
-      verdict.wish === undefined
-        ? verdict.go && this.server !== undefined && this.isUp && this.host.forced === undefined
-        : !verdict.wish.isRepair
-    const unprepared = isDue ? this.#prepare(target, now) : undefined
+    const verdict = this.decision.consider(target, now, this.#copy?.attempt)
+    const unprepared = this.decision.needsPreparation(verdict) ? this.#prepare(target, now) : undefined
     this.wish = unprepared === undefined ? verdict.wish : undefined
     const waits = unprepared ?? (verdict.go ? undefined : verdict)
     if (waits !== undefined) {
@@ -371,8 +366,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   #prepare(target: LineageVersion, now: number): Pick<Wait, 'reason' | 'inMs'> | undefined {
     if (!this.#isCopied(target))
       return { reason: this.#inPlace.inPlace === undefined ? COPYING : CHECKING, inMs: undefined }
-    const copy = this.#copy
-    return copy === undefined ? undefined : this.server?.orderFor(target)?.consider(copy.attempt, now)
+    return this.#copy && this.decision.awaitOthers(target, this.#copy.attempt, now)
   }
 
   get #inPlace(): { inPlace?: number } {
@@ -470,6 +464,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     if (target === undefined) return this.#waitAgain()
     const [{ outage }, claim] = [this.host, this.decision.claim(target, now)]
     if (claim === undefined) return this.#stopCurrent()
+    if (this.server?.assessment.keepsProcess(event.attempt, claim, now)) return this.#commit({ keepsProcess: true })
     // The permit may have been released while the new code was imported (S5).
     if (typeof (outage.findObstacle(claim, now) ?? outage.admit(claim, now)) !== 'string') return this.#waitAgain()
     // If the host expects a long pause, its reason says how long.
@@ -585,16 +580,17 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     this.run({ command: 'prove', object: this.state.object, attempt, version, past, future, ...this.#inPlace })
   }
 
-  #commit(): void {
+  #commit(kept?: { keepsProcess: true }): void {
+    this.#preparation = UNPREPARED
     const { target, attempt } = this.#attempt()
     this.#current.onCommitted([...new Set([...this.#warmPast, ...this.pastOf(target)])])
-    if (this.server !== undefined && this.state.current !== null)
+    if (this.server !== undefined && this.state.current !== null && kept === undefined)
       this.host.outage.setTrial(this.state.object, { hasBeenReady: false, hasCrashed: false })
     const committed = { ...commit(this.state, this.#inPlace.inPlace), ...storedBaseline(this.traffic?.nextBaseline()) }
     this.persistState(this.server?.withCommit(committed) ?? committed)
     this.traffic?.onVersion()
     this.#onVersion()
-    this.run({ command: 'serve', object: this.state.object, attempt, version: target })
+    this.run({ command: 'serve', object: this.state.object, attempt, version: target, ...kept })
   }
 
   /** Handles a failed step. A failure of the version is recorded, but a failure of the node is retried later (L12). */

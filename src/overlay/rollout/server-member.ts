@@ -15,6 +15,7 @@ import type { FutureSosOwner } from './future-sos.ts'
 import type { Trial } from './outage-record.ts'
 import type { OutageObject } from './outage-work.ts'
 import type { FellowMember } from './rollout-components.ts'
+import { ServerAssessment } from './server-assessment.ts'
 import { forbidDowngrade, listRestricted } from './server-downgrade.ts'
 import { ServerFinish } from './server-finish.ts'
 import { describeOwnKill, findKillHalt, withoutRetriedKill } from './server-kill.ts'
@@ -38,10 +39,12 @@ export class ServerMember {
   isUnit = false
   /** The order of the members for the version that this member is about to install. */
   order: ServerOrder | undefined
+  readonly assessment: ServerAssessment
   readonly #owner: Owner
 
   constructor(owner: Owner) {
     this.#owner = owner
+    this.assessment = new ServerAssessment(owner)
   }
 
   /** Called when the peer starts, and after each commit. */
@@ -52,7 +55,7 @@ export class ServerMember {
     this.isUnit = findUnit(current?.upgrade) !== undefined
     this.order = undefined
     this.recipe = findServer(current?.upgrade)
-    this.readiness = this.recipe && new ServerReadiness()
+    this.readiness = this.recipe && new ServerReadiness(this.#owner.isUp ? this.readiness : undefined)
     this.finish = this.recipe && new ServerFinish(this.#owner, current!, this.recipe)
   }
 

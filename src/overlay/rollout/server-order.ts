@@ -52,7 +52,7 @@ export class ServerOrder {
   consider(attempt: number, now: number): Wait | undefined {
     const peers = this.#findEarlierMembers(now)
     const leads = this.#leads
-    if (peers.length === 0 || leads?.is === false) return this.#awaitPreparations(now)
+    if (peers.length === 0 || leads?.is === false) return this.awaitPreparations(now)
     const dueMs = leads === undefined ? 0 : leads.at + LEADER_POLL_MS - now
     if (dueMs <= 0) this.askLeader(attempt)
     if (leads === undefined) return wait('turn', {}, 'runs the "leader" hook to find out whether it is the leader')
@@ -69,7 +69,7 @@ export class ServerOrder {
    * The first member stops only after the others have fetched and checked the version. That shortens the time with mixed
    * versions, and a check that fails on any host halts the rollout before a member has stopped.
    */
-  #awaitPreparations(now: number): Wait | undefined {
+  awaitPreparations(now: number): Wait | undefined {
     const [{ host }, { object }, { version }] = [this.#owner, this.#owner.state, this.target]
     this.#preparedSince ??= now
     const leftMs = this.#preparedSince + shortened(PATIENCE_MS) - now

@@ -17,6 +17,12 @@ export class ServerReadiness {
   /** The reason why the server is not ready, if that is a fault. It is kept across restarts of the server until the server is ready. */
   #fault = ''
 
+  /** @param kept the readiness of a ready process that the version keeps. It counts until the new hook has run (X26). */
+  constructor(kept?: ServerReadiness) {
+    this.last = kept?.last && { ...kept.last, readyMs: 0 }
+    this.readySince = kept?.readySince ?? 0
+  }
+
   /**
    * Why the server is not ready. The value is a string if the cause is a fault, or a reason of the kind `ready` while the delay
    * is still normal.
@@ -29,7 +35,7 @@ export class ServerReadiness {
 
   onProbed(event: ReadinessEvent, now: number): void {
     const { ready, overdue, reason, hang } = event
-    if (ready && this.last?.ready !== true) this.readySince = now
+    if (ready && (this.last?.ready !== true || this.last.version !== event.version)) this.readySince = now
     this.last = event
     this.hang = hang === undefined ? undefined : (this.hang ?? { reason: hang })
     if (ready) this.#fault = ''

@@ -19,7 +19,7 @@ describe('a server before its commit (SPEC X1 to X3, X10; real peers)', function
     mkdirSync(join(source, 'service'), { recursive: true })
     writeFileSync(join(source, 'service/version'), String(version))
     const command = 'cat version >> data; exec sleep 3600'
-    const server = { directory: './service', command, ready: `grep -q ${version} data`, ...recipe }
+    const server = { directory: './service', command, ready: 'grep -q $(cat version) data', ...recipe }
     const upgrade = { version, description: '', classes: { Toy: { server, ...more } } }
     writeFileSync(
       join(source, 'upgrade.ts'),

@@ -72,6 +72,7 @@ export class JournalHost {
     const release = join(directory, 'node_modules/release')
     mkdirSync(release, { recursive: true })
     writeFileSync(join(directory, 'server.mjs'), PROGRAM)
+    writeFileSync(join(directory, 'version'), String(version))
     writeFileSync(join(directory, `only-in-${version}`), '')
     writeFileSync(join(directory, 'package.json'), '{ "dependencies": { "release": "*" } }')
     writeFileSync(
@@ -87,7 +88,7 @@ export class JournalHost {
     const server = {
       directory: './service',
       command: `exec node server.mjs "$((${this.inner} + 0))"`,
-      ready: `test "$(tail -1 data/events)" = "start ${version}" && ! test -e ${this.at('unready')}`,
+      ready: `test "$(tail -1 data/events)" = "start $(cat version)" && ! test -e ${this.at('unready')}`,
       stop: { signal: 'SIGINT', within: '90s' },
       // The clients half-close their connections after sending a line.
       ...('ports' in recipe ? {} : { ports: { [this.outer]: this.inner }, halfClose: true }),

@@ -47,10 +47,12 @@ echo ${version} >> data
 while :; do sleep 3600 & wait; done
 `
     writeFileSync(join(source, 'service/server.sh'), script, { mode: 0o755 })
+    // The hook is the same in all versions, because a new hook would be tried against the previous version.
+    writeFileSync(join(source, 'service/version'), String(version))
     const server = {
       directory: './service',
       command: ['./server.sh'],
-      ready: `test "$(tail -1 data)" = ${version} && ! test -e $C/unready-$UPSTART_PEER -o -e $C/unready-${version}`,
+      ready: `test "$(tail -1 data)" = $(cat version) && ! test -e $C/unready-$UPSTART_PEER -o -e $C/unready-$(cat version)`,
       stop: { signal: 'SIGINT' },
       minReady: '0s',
       ...recipe

@@ -1,0 +1,70 @@
+/** Reads the archive of a server's `directory`, and finds the scripts in it that only hooks can run (SPEC X26). */
+import { createHash } from 'node:crypto'
+import { createReadStream } from 'node:fs'
+import { basename, extname, join } from 'node:path'
+import { pipeline } from 'node:stream/promises'
+import { extract as tarExtract } from 'tar-stream'
+import type { ServerCommand } from '../../src/upgrade/server-recipe.ts'
+import { findNeededPrograms } from '../os/shell-line.ts'
+import { commandWords } from '../runtime/server/hook.ts'
+
+export interface ShippedFile {
+  /** It covers the type, the permissions and the contents. */
+  fingerprint: string
+  isScript: boolean
+  /** The searched strings that occur in the contents, or in the target of a symlink. */
+  mentions: ReadonlySet<string>
+}
+
+export type ShippedFiles = ReadonlyMap<string, ShippedFile>
+
+/** Returns the entries of an archive by their paths. It never holds a whole file in memory. */
+export async function readShipped(archive: string | undefined, searched: readonly string[]): Promise<ShippedFiles> {
+  const files = new Map<string, ShippedFile>()
+  if (archive === undefined) return files
+  const overlap = Math.max(1, ...searched.map((text) => Buffer.byteLength(text)))
+  const extract = tarExtract()
+  const reading = pipeline(createReadStream(archive), extract)
+  // An error also terminates the loop, and is reported by the loop.
+  reading.catch(() => undefined)
+  for await (const entry of extract) {
+    const { name, type, mode, linkname } = entry.header
+    const hash = createHash('sha256').update(JSON.stringify([type, mode, linkname]))
+    const mentions = new Set(searched.filter((text) => linkname?.includes(text)))
+    let [head, window] = ['', Buffer.alloc(0)]
+    for await (const chunk of entry as AsyncIterable<Buffer>) {
+      hash.update(chunk)
+      head += chunk.toString('latin1', 0, 2 - head.length)
+      window = Buffer.concat([window.subarray(-overlap), chunk])
+      for (const text of searched) if (window.includes(text)) mentions.add(text)
+    }
+    files.set(name, { fingerprint: hash.digest('hex'), isScript: head === '#!', mentions })
+  }
+  await reading
+  return files
+}
+
+/** Returns the paths of the files that a hook may execute: its programs, and the first argument of an interpreter. */
+export function listHookPrograms(hook: ServerCommand | undefined): string[] {
+  if (hook === undefined) return []
+  const named = findNeededPrograms(commandWords(hook)).map(({ name }) => name)
+  const script = Array.isArray(hook) && !hook[0]!.startsWith('.') ? hook.slice(1, 2) : []
+  return [...named.filter((name) => name.includes('/')), ...script].map((path) => join(path))
+}
+
+/** Returns the string by which other code would refer to a script. Most languages import a module without its extension. */
+export const nameInCode = (path: string): string =>
+  extname(path) === '.sh' ? basename(path) : basename(path, extname(path))
+
+/**
+ * Returns those of the hooks' programs that the server cannot be using. A script counts as used as soon as its name occurs in the
+ * server's settings or in any other used file. A binary always counts as used, because servers are often their own clients.
+ */
+export function findHookScripts(files: ShippedFiles, programs: readonly string[], settings: string): Set<string> {
+  const scripts = new Set(programs.filter((path) => files.get(path)?.isScript && !settings.includes(nameInCode(path))))
+  const used = [...files.keys()].filter((path) => !scripts.has(path))
+  for (const user of used)
+    for (const path of scripts)
+      if (files.get(user)!.mentions.has(nameInCode(path)) && scripts.delete(path)) used.push(path)
+  return scripts
+}
