@@ -1,6 +1,5 @@
 /** The daemon's side of a hosted process that runs `server-main.ts`. Its responses are validated, like those of all hosted code. */
 
-import { dirname } from 'node:path'
 import { z } from 'zod'
 import type { Needs } from '../../src/upgrade/permissions.ts'
 import { HOOKS, type HookName, type ServerProgram, serverProgramSchema } from '../../src/upgrade/server-recipe.ts'
@@ -17,7 +16,7 @@ import type { StagedFiles } from '../runtime/server/server-files.ts'
 import type { NextStart, ServerPlan, StartVariables } from '../runtime/server/server-runtime.ts'
 import { findHostChange, type StartedServer } from './host-changes.ts'
 import type { OnExited, ServerRunner } from './server-runner.ts'
-import { contentsOf, type ServerContents } from './version-change.ts'
+import { readContents, type ServerContents } from './version-change.ts'
 
 /** One version of a server on this peer, with the directory of its data. */
 export interface ServerVersion extends ServerPlan {
@@ -131,7 +130,7 @@ export class ServerChannel implements ServerRunner {
     const { packed, ...fields } = JSON.parse(z.string().parse(await this.#ask('recipe')))
     // A later release may add fields that this one can ignore.
     const recipe = z.object(serverProgramSchema.shape).parse(fields)
-    this.#contents = { ...contentsOf(dirname(this.#version.module), recipe, packed), recipe }
+    this.#contents = { ...(await readContents(this.#version.module, recipe, packed)), recipe }
     return this.#contents
   }
 

@@ -46,6 +46,8 @@ export class ServerProcess implements ObjectProcess {
   readonly killedAtStop = this.#killed.promise
   /** The version that started the server. Later versions may have kept it running (X26). */
   readonly launchedVersion: number
+  /** Resolves when the launch has succeeded or failed. */
+  launching: Promise<void> | undefined
   #init: ServerProcessInit
   readonly #channel: ServerRunner
   /** Aborted when another version's `ready` hook takes over. */
@@ -203,7 +205,7 @@ export class ServerProcess implements ObjectProcess {
   }
 
   serve(): void {
-    this.#launch().catch((error: Error) => {
+    this.launching = this.#launch().catch((error: Error) => {
       const reason = `the server could not be started: ${error.message}`
       // A resource limit is treated like a full disk: the restart waits, and the version is not blamed.
       const isOfHost = error.name === 'NoSpace' || error.name === 'NotStarted'

@@ -2,7 +2,7 @@
  * Compares two versions of a server, and decides which hooks are tried and whether the server has to restart (SPEC X25, X26).
  * Peers and `deploy --dry-run` both use this comparison. What only a host can know is added by its `ServerRunner`.
  */
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { z } from 'zod'
 import { pathSchema } from '../../src/names.ts'
@@ -11,6 +11,7 @@ import { listNeeds } from '../../src/upgrade/permissions.ts'
 import { findDowngrade } from '../../src/upgrade/server.ts'
 import { HOOKS, type ServerProgram } from '../../src/upgrade/server-recipe.ts'
 import type { UnitProgram } from '../../src/upgrade/unit-recipe.ts'
+import { readRootMark } from '../host-protocol/root-mark.ts'
 import { findHookScripts, listHookPrograms, nameInCode, readShipped } from './shipped-files.ts'
 
 /** What the bundle of one version holds for a server. */
@@ -20,6 +21,8 @@ export interface ServerContents {
   archive: string | undefined
   /** Whether the archive has package directories, which the server reads where they were unpacked. */
   hasPackages?: boolean
+  /** Whether the sandbox refuses stray writes, which depends on the release that has packed the version (SPEC H9). */
+  hasReadOnlyRoot?: boolean
 }
 
 export interface ComparedVersion extends ServerContents {
@@ -61,9 +64,19 @@ const VERSION_VARIABLE = 'UPSTART_VERSION'
 const packedSchema = z.looseObject({ archive: pathSchema, trees: z.array(z.string()) }).optional()
 
 /** @param packed the description of the archive, whose path is relative to the directory `bundle` */
-export function contentsOf(bundle: string, recipe: ServerContents['recipe'], packed: unknown): ServerContents {
+export async function readContents(
+  module: string,
+  recipe: ServerContents['recipe'],
+  packed: unknown,
+  bundle = dirname(module)
+): Promise<ServerContents> {
   const { archive, trees = [] } = packedSchema.parse(packed) ?? {}
-  return { recipe, archive: archive && join(bundle, archive), hasPackages: trees.length > 0 }
+  return {
+    recipe,
+    archive: archive && join(bundle, archive),
+    hasPackages: trees.length > 0,
+    hasReadOnlyRoot: await readRootMark(module)
+  }
 }
 
 /** @param old undefined for the first version on a host, which finds a running server only under a unit */
@@ -95,6 +108,7 @@ export async function compareVersions(
   const restartReasons = [
     ...(migrates ? ['the data is migrated'] : []),
     ...[...ofProcess, ...(hasOtherNeeds ? ['needs'] : [])].map((field) => `"${field}" changes`),
+    ...(isUnit || old.hasReadOnlyRoot === next.hasReadOnlyRoot ? [] : ['the sandbox changes']),
     ...ofServer.slice(0, 1).map((path) => `the server may use ${path}, which changes`),
     ...(readsVersion ? [`the server may read ${VERSION_VARIABLE}`] : [])
   ]

@@ -9,12 +9,16 @@ export interface HookOutcome {
 }
 
 /** How a server changes the course of a command. A `reason` makes the command fail. */
-export type Course = { durationMs?: number } & Partial<Pick<Done, 'reason' | 'again' | 'killed'>>
+export type Course = { durationMs?: number } & Partial<
+  Pick<Done, 'reason' | 'again' | 'killed' | 'keepsProcess' | 'hookFailure'>
+>
 
 export interface HostClusters {
   /** Returns a version's server recipe, or undefined if the version is not a server. */
   recipeOf(version: number): ServerVersion | undefined
   onLaunched(node: number, object: string, version: number): void
+  /** Called instead of `onLaunched` if a version keeps the running process. */
+  onKept?(node: number, version: number): void
   /** @param object the object that stopped, or undefined if the peer stopped */
   onStopped(node: number, object: string | undefined): void
   beginCommand?(node: number, command: HostCommand): Course | undefined

@@ -272,6 +272,8 @@ export class SimulatedHost {
     }
     if (course?.again === true) done.again = true
     if (course?.killed !== undefined) done.killed = course.killed
+    if (done.ok && course?.keepsProcess === true) done.keepsProcess = true
+    if (done.ok && course?.hookFailure !== undefined) done.hookFailure = course.hookFailure
     this.#context.onEvent(done)
   }
 
@@ -449,10 +451,22 @@ export class SimulatedHost {
     const committed = this.#context.committedAttempt(object)
     const isKept = committed !== undefined && !hosted.attempts.has(attempt) && this.#keepsData(command.version)
     if (committed !== attempt && !isKept) return `the attempt that is committed on disk is ${committed ?? 'none'}`
+    if (command.keepsProcess === true) return this.#keepProcess(hosted, command.version)
     if (hosted.open === null && hosted.died === attempt) return undefined
     if (hosted.open?.attempt !== attempt || hosted.open.state !== 'proven') return 'it has not passed its health check'
     hosted.open.attempt = committed!
     this.#installInPlace(hosted, committed!, command.version)
+    return undefined
+  }
+
+  #keepProcess(hosted: SimulatedObject, version: number): string | undefined {
+    const { open } = hosted
+    hosted.copied = 0
+    if (open === null) return hosted.died > 0 ? undefined : 'no object is serving'
+    if (open.state !== 'serving') return `the object is ${open.state}`
+    open.version = version
+    this.#installInPlace(hosted, open.attempt, version)
+    this.#context.clusters!.onKept!(this.#context.index, version)
     return undefined
   }
 
@@ -494,6 +508,7 @@ export class SimulatedHost {
     switch (command.command) {
       case 'start':
       case 'serve':
+        if ('keepsProcess' in command) return ''
         if (hosted.open === null || !this.#isOpenFor(hosted, command)) return 'its process exited'
         hosted.open.state = 'serving'
         this.#checkWrites(hosted, command.object)

@@ -23,6 +23,10 @@ export interface Code extends VersionQuirks {
   isBroken?: true
   /** It was written after the faults had stopped, so its hooks work on the hosts as they are now. */
   isCorrected?: true
+  /** It has the program of the version before it, with that version's defect. This is ignored if no host would notice. */
+  changesOnlyHooks?: true
+  /** The version that introduced its program. It is filled in when the version is shipped. */
+  build?: number
 }
 
 export interface Maintenance {
@@ -56,6 +60,8 @@ export interface Episode {
   /** The toy server under the peer or under its own unit, or a class. */
   service: 'server' | 'unit' | 'class'
   quirks: ClusterQuirks
+  /** The hosts that try new hooks and keep an unchanged process. The others always restart, as release 0.3.0 does. @default none */
+  assessing?: number[]
   first: Code
   steps: Step[]
 }
@@ -94,10 +100,13 @@ export function drawEpisode(seed: number): Episode {
     return { atMs, ...drawDeed(random, random.pick(kinds), setting) }
   })
   const first = random.chance(0.4) ? drawCode(random, setting) : {}
-  // Hangs are drawn last, so that the seeds in the tests keep their other steps.
+  // Hangs and assessments are drawn last, so that the seeds in the tests keep their other steps.
   while (service !== 'class' && random.chance(0.2))
     steps.push({ atMs: random.between(30_000, atMs + 1), what: 'hang-server', node: random.below(setting.members) })
-  return { seed, ...setting, first, steps: steps.sort((a, b) => a.atMs - b.atMs) }
+  const share = service === 'class' ? 0 : random.pick([1, 1, 1, 0.5, 0])
+  const assessing = Array.from({ length: setting.members + 1 }, (_, node) => node).filter(() => random.chance(share))
+  for (const step of steps) if (step.what === 'deploy' && random.chance(share / 2)) step.code.changesOnlyHooks = true
+  return { seed, ...setting, assessing, first, steps: steps.sort((a, b) => a.atMs - b.atMs) }
 }
 
 function drawCode(random: Generator, { service, quirks, members }: Setting): Code {

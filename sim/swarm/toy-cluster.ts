@@ -32,6 +32,7 @@ export interface ToyMember {
 export class ToyCluster {
   readonly quirks: ClusterQuirks
   readonly members: readonly ToyMember[]
+  readonly assessing: readonly number[]
   readonly codes = new Map<number, Code>()
   /** The versions for which a command has announced that they may lose data. */
   readonly announcedLosses = new Set<number>()
@@ -42,8 +43,9 @@ export class ToyCluster {
   readonly #judge = new StopJudge({ limit: 1, noticeMs: NOTICE_MS })
   #hasStoppedEntirely = false
 
-  constructor({ quirks, members }: Episode, journal: Journal, now: () => number) {
+  constructor({ quirks, members, assessing = [] }: Episode, journal: Journal, now: () => number) {
     this.quirks = quirks
+    this.assessing = assessing
     this.#journal = journal
     this.#now = now
     this.members = Array.from({ length: members + 1 }, (_, node) => ({
@@ -80,6 +82,33 @@ export class ToyCluster {
     member.process = { startedAtMs: this.#now(), defect }
     this.#observe(member, 'started', `version ${version}`)
     this.update()
+  }
+
+  haveSameProgram(a: number, b: number): boolean {
+    return this.codes.get(a)?.build === this.codes.get(b)?.build
+  }
+
+  /** Lets the installed program count as another version, without a restart. */
+  keep(node: number, version: number): void {
+    const member = this.members[node]!
+    if (!this.haveSameProgram(member.version, version))
+      this.#journal.report('law 3', `${peerName(node)} shows version ${version}, but runs another program`)
+    member.version = version
+    this.progressMs = this.#now()
+    this.#journal.note(`${peerName(node)} keeps its process (version ${version})`)
+  }
+
+  /** Returns the new hook of a version that fails against the running server, if there is one. */
+  tryHooks(node: number, version: number): HookName | undefined {
+    const textOf = (hook: HookName, of: number): string => {
+      const { wrongHook, isCorrected } = this.codes.get(of) ?? {}
+      return JSON.stringify([isCorrected, wrongHook?.hook === hook && wrongHook])
+    }
+    return (['ready', 'leader'] as const).find((hook) => {
+      const { outcome } = this.predict(node, hook, version)
+      const works = outcome === 'succeeds' || (hook === 'leader' && outcome === 'declines')
+      return !works && textOf(hook, version) !== textOf(hook, this.members[node]!.version)
+    })
   }
 
   /** Sends the stop signal of a planned stop. */

@@ -94,12 +94,25 @@ export class ToyRunner implements HostClusters {
       // A reboot may have started the previous version again.
       if (member.version !== version || member.process?.isStopping) this.#cluster.exit(node, 'installation')
       this.#start(node, version)
-    }
+    } else if (member.version < version && this.#cluster.haveSameProgram(member.version, version))
+      this.#cluster.keep(node, version)
     host.isStoppedByPeer = host.wasStoppedBefore = false
     host.watch = {
       ...{ version, ready: false, overdue: false, overdueAtMs: now + START_MS, readySinceMs: 0, pendingMs: [] },
       ...{ aliveAtMs: now + ALIVE_INTERVAL_MS, sparedUntilMs: now + START_MS, failures: 0 }
     }
+  }
+
+  onKept(node: number, version: number): void {
+    const [host, { now }] = [this.#hosts[node]!, this.#fleet.kernel]
+    const { ready, overdueAtMs } = host.watch!
+    this.#cluster.keep(node, version)
+    host.watch = {
+      ...{ ...host.watch!, version, ready: false, overdue: false, failures: 0, sparedUntilMs: now },
+      ...{ overdueAtMs: Math.max(ready ? 0 : overdueAtMs, now + LAPSE_MS), hangsUntilMs: undefined }
+    }
+    this.#probeReady(node, host.watch, now)
+    if (!host.watch.ready) this.#report(node, host.watch, { reason: '' })
   }
 
   onStopped(node: number, object: string | undefined): void {
@@ -119,8 +132,24 @@ export class ToyRunner implements HostClusters {
       return LEFT_STOPPED
     }
     const outcome = this.#cluster.run(node, 'check', command.version)
-    if (outcome === 'succeeds') return undefined
+    if (outcome === 'succeeds') return command.command === 'prove' ? undefined : this.#assess(node, command.version)
     return { reason: `the "check" hook ${outcome}`, ...(outcome === 'hangs' && { durationMs: HOOK_LIMIT_MS }) }
+  }
+
+  /** Tries the new hooks, and finds out whether the version can keep the process. */
+  #assess(node: number, version: number): Course | undefined {
+    const [cluster, { watch }] = [this.#cluster, this.#hosts[node]!]
+    const member = cluster.members[node]!
+    if (!cluster.assessing.includes(node) || watch === undefined || member.process === undefined) return undefined
+    const kept: Course = cluster.haveSameProgram(member.version, version) ? { keepsProcess: true } : {}
+    const hook = this.recipeOf(version)!.downgrades === true ? undefined : cluster.tryHooks(node, version)
+    if (hook === undefined) return kept
+    const reason = `the "${hook}" hook has failed its trial`
+    if (this.#fleet.world.entries[version - 1]!.manifest.replaces !== undefined)
+      return { ...kept, hookFailure: { reason, isAdvisory: true } }
+    if (!watch.ready && !watch.overdue) return { durationMs: LAPSE_MS, reason, again: true }
+    this.#fleet.machines[node]!.onFailed(version)
+    return { ...kept, durationMs: LAPSE_MS, hookFailure: { reason } }
   }
 
   #beginHook(node: number, { command, version }: HookCommand): Course | undefined {

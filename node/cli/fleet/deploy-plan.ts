@@ -17,7 +17,7 @@ import { isGone, nameOf } from '../../operator/peer-status.ts'
 import type { PeerStatus, Status } from '../../operator/status.ts'
 import { readRehearsalSettings } from '../../rehearsal/settings.ts'
 import { recipeIn } from '../../relocation/export/packed-program.ts'
-import { type ComparedVersion, compareVersions, contentsOf, type TriedHook } from '../../server/version-change.ts'
+import { type ComparedVersion, compareVersions, readContents, type TriedHook } from '../../server/version-change.ts'
 
 /** What happens on the peers that take the version from the same earlier version. */
 export interface MemberPlan {
@@ -193,8 +193,9 @@ class ServicePlanner {
   async #read({ upgrade, entry }: Version): Promise<ComparedVersion | undefined> {
     const directory = await this.#input.unpack(entry.hash)
     if (directory === undefined) return undefined
-    const { bundle, recipe, packed } = recipeIn(join(directory, upgrade.object))
-    return { ...contentsOf(bundle, recipe, packed), upgrade, replaces: entry.manifest.replaces }
+    const module = join(directory, upgrade.object)
+    const { bundle, recipe, packed } = recipeIn(module)
+    return { ...(await readContents(module, recipe, packed, bundle)), upgrade, replaces: entry.manifest.replaces }
   }
 }
 

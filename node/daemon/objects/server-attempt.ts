@@ -120,7 +120,9 @@ export class ServerAttempt implements Attempt {
   async assess(old: Running | undefined): Promise<Assessment> {
     if (old === undefined) return await this.#assessFirst()
     const { process: running } = old
-    if (!(running instanceof ServerProcess) || !running.isLaunched) return {}
+    if (!(running instanceof ServerProcess)) return {}
+    await Promise.race([running.launching, running.ended])
+    if (!running.isLaunched) return {}
     this.#examination ??= this.#examine(old, running)
     const { restartReasons, ...trial } = await this.#examination
     const next = this.#process

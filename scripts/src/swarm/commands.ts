@@ -175,7 +175,10 @@ export class Commands {
     const downgrades = rollbacks.has(version)
     const hooks = Object.fromEntries(episode.quirks.hooks.map((hook) => [hook, hook !== 'finish' || !downgrades]))
     const isClass = episode.service === 'class'
-    cluster.codes.set(version, code)
+    const kept = code.changesOnlyHooks && cluster.assessing.length > 0 ? cluster.codes.get(version - 1) : undefined
+    const { defect: own, changesOnlyHooks: _, ...hooksAndFaults } = code
+    const [defect, build] = kept === undefined ? [own, code.build ?? version] : [kept.defect, kept.build!]
+    cluster.codes.set(version, { ...hooksAndFaults, ...(defect && { defect }), build })
     if (code.isBroken) fleet.world.broken.set(version, 1)
     fleet.world.makeEntry({
       ...{ lineages: [LINEAGE], pieces: 1, future: isClass, past: isClass },

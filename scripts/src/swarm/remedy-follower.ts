@@ -63,7 +63,7 @@ export class RemedyFollower {
     if (command === null) for (const node of nodes) this.#workByHand(problem.kind, node)
     else if (program === 'systemctl' && name === 'start') for (const node of nodes) hosts.startUnit(node)
     else if (name === 'maintain' && rest.includes('--end')) for (const node of nodes) hosts.endCommand(node)
-    else if (name === 'deploy') this.#commands.deploy({ isCorrected: true })
+    else if (name === 'deploy') this.#correct()
     else if (name === 'doctor')
       // The operator corrects what `doctor` finds: peers that are down, and hooks that a change on the host has broken.
       for (const node of nodes) {
@@ -71,6 +71,16 @@ export class RemedyFollower {
         cluster.members[node]!.wrongHooks = []
       }
     else if (!PASSIVE.has(name)) this.#commands.run(name, ...rest)
+  }
+
+  /** The operator first corrects only the hooks, unless the program itself has a defect. */
+  #correct(): void {
+    const { cluster, fleet } = this.#site
+    const { defect, isCorrected } = cluster.codes.get(fleet.world.entries.length)!
+    this.#commands.deploy({
+      isCorrected: true,
+      ...((defect ?? isCorrected) === undefined && { changesOnlyHooks: true })
+    })
   }
 
   /** A step without a command has only words, so the kind of the problem says what the operator does. */

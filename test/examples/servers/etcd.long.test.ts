@@ -13,7 +13,8 @@ describe('examples/etcd: three members lose no acknowledged write', function () 
   })
 
   it('when a version with a wrong hook halts at the first member, and is aborted', async () => {
-    const typo = `{ server: { ...server, ready: server.ready + 'x' },`
+    // The hook passes its trial, because it works with the old release.
+    const typo = `{ server: { ...server, ready: server.ready + ' && curl -sS http://127.0.0.1:12379/version | grep etcdserver...3.3' },`
     const first = await abortWrongHook(site(), (text) => text.replace('{ server,', typo))
     assert.match(await ETCD.release(first, site()), /^3\.4\./)
   })

@@ -12,7 +12,8 @@ describe('examples/postgres: a server loses no acknowledged write', function () 
   })
 
   it('when version 18 has served with a wrong hook, and is aborted', async () => {
-    const typo = `server: { ...postgres(v18), ready: v18 + '/pg_isready -h 127.0.0.1 -p 15342' }`
+    // The hook passes its trial, because it works with the old release.
+    const typo = `server: { ...postgres(v18), ready: v18 + '/pg_isready -h 127.0.0.1 -p 15432 && grep -x 15 data/PG_VERSION' }`
     await abortWrongHook(site(), (text) => text.replace('server: postgres(v18)', typo))
     await assertRelease(site(), /^18\./)
   })

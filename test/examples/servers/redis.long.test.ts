@@ -50,7 +50,8 @@ describe('examples/redis: a primary and two replicas lose no acknowledged write'
   })
 
   it('when a version with a wrong hook halts at the first replica, is aborted, and cannot be undone', async () => {
-    const typo = `ready: 'redis-cli ping | grep PING', beforeStop:`
+    // The hook passes its trial, because it works with the old release.
+    const typo = `ready: 'redis-cli info | grep redis_version:7', beforeStop:`
     const first = await abortWrongHook(site(), (text) => text.replace('beforeStop:', typo))
     assert.match(await REDIS.release(first, site()), /^8\./)
     await assert.rejects(site().undo(), /cannot be undone/)

@@ -78,10 +78,13 @@ describe('a cluster of servers (SPEC X; real peers)', function () {
   })
 
   it('X6: a held member, two leaders and a broken hook cause no deadlock', async () => {
-    await cluster.start(3)
+    // Version 1 has the hook too, because a new hook would fail its trial.
+    const leader = `${LEADER} || no-such-command`
+    await cluster.start(3, { leader })
+    cluster.set(`leader-${cluster.ids[1]}`)
     const [held] = cluster.ids
     await cluster.state({ what: 'pause', target: null, of: { peer: held! } })
-    await cluster.inject(2, { leader: `test $UPSTART_PEER = ${cluster.ids[1]} || no-such-command` })
+    await cluster.inject(2, { leader })
     await cluster.until('the two others run it', () =>
       cluster.records.slice(1).every((one) => one.version === 2 && one.serving)
     )

@@ -21,8 +21,9 @@ describe('the first day with a server', function () {
   let peer: string
   before(async () => {
     process.env['UPSTART_SETTLE'] = '1s'
-    const { addresses } = await fleet.processes.spawn({ name: 'p0', group: 'g0', bootstrap: [] })
-    await fleet.processes.spawn({ name: 'p1', group: 'g0', bootstrap: addresses })
+    const flags = ['--allow', 'network']
+    const { addresses } = await fleet.processes.spawn({ name: 'p0', group: 'g0', bootstrap: [], flags })
+    await fleet.processes.spawn({ name: 'p1', group: 'g0', bootstrap: addresses, flags })
     await fleet.rosters(await fleet.client(), 2)
     peer = `--peer ${addresses[0]}`
   })

@@ -134,7 +134,9 @@ export const serverNamed = (name: string): Service => ({
     (tag, faults) => ({
       'service/run.sh': `[ -e note ] || echo ${tag}: > note\n[ ${modeOf(faults, 'service')} = sound ] && exec sleep 3600\n`,
       'service/check.sh': `[ ${modeOf(faults, 'start')} = sound ]\n`,
-      'service/ready.sh': `[ ${modeOf(faults, 'service')} = sound ] && grep -q '^${tag}:' note\n`
+      // The hook itself never changes, because its trial would keep a faulty version from starting.
+      'service/ready.sh': '. ./probe.sh\n',
+      'service/probe.sh': `[ ${modeOf(faults, 'service')} = sound ] && grep -q '^${tag}:' note\n`
     })
   )
 })

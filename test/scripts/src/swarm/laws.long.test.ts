@@ -90,6 +90,24 @@ describe('scripts/swarm: the laws of an episode', function () {
     assert.deepEqual([breaches, count('stop (restart)'), count('REMEDY')], [[], 2, 0])
   })
 
+  for (const service of ['unit', 'server'] as const)
+    it(`X26: a corrected hook frees a ${service} whose restart is stuck behind a locked account, and stops no other`, () => {
+      const episode = episodeOf(
+        service,
+        { what: 'break-hook', hook: 'ready', how: 'fails', member: null },
+        { what: 'restart' },
+        { what: 'deploy', code: { isCorrected: true, changesOnlyHooks: true }, replaces: false, isInterrupted: false }
+      )
+      const quirks = { ...episode.quirks, readiness: 'quorum', needsBootstrap: true } as const
+      const { breaches, lines } = play({ ...episode, quirks, assessing: [0, 1, 2] })
+      const count = (text: string): number => lines.filter((line) => line.includes(text)).length
+      assert.deepEqual(
+        [breaches, count('keeps its process (version 2)'), count('REMEDY')],
+        [[], 3, 0],
+        lines.join('\n')
+      )
+    })
+
   it('M82: law 3 fails if the status hides a stopped unit', () =>
     assertFound(
       episodeOf('unit', { what: 'stop-unit', node: 1, downMs: null }),

@@ -23,9 +23,15 @@ SEEDS.push(3113, 3336, 4007, 4408)
 // 5453: a server came back during a backup that had begun without the permit, and counted as up.
 SEEDS.push(4079, 5220, 5504, 5453)
 
+const ASSESSED_SEEDS = [2, 3, 10]
+
 describe('scripts/swarm: fixed episodes', function () {
   this.timeout(120_000)
+  // These faults were found with hosts that restart for every version. A trial would stop most of their wrong hooks too early.
   for (const seed of SEEDS)
+    it(`M82: the episode of seed ${seed}, with hosts that always restart`, () =>
+      assert.deepEqual(play({ ...drawEpisode(seed), assessing: [] }).breaches, []))
+  for (const seed of ASSESSED_SEEDS)
     it(`M82: scripts/swarm --operator --seed ${seed} --seeds 1`, () =>
       assert.deepEqual(play(drawEpisode(seed)).breaches, []))
 })
