@@ -42,6 +42,8 @@ export interface VersionChange {
   triedHooks: TriedHook[]
   /** Whether a failed trial only causes a warning. */
   isTrialAdvisory: boolean
+  /** Set for a rollback whose `ready` hook is new, since rollbacks have no trial. */
+  isReadyUntried?: true
 }
 
 type Field = keyof ServerProgram | keyof UnitProgram
@@ -121,7 +123,8 @@ export async function compareVersions(
     listHookPrograms(recipe[name]).some((path) => files.includes(path))
   // With other `ports`, the hooks look for the server at an address that it does not have yet.
   const isTrialAdvisory = isReplacing || fields.includes('ports')
-  return { fields, files, restartReasons, triedHooks: triable.filter(isNew), isTrialAdvisory }
+  const change = { fields, files, restartReasons, triedHooks: triable.filter(isNew), isTrialAdvisory }
+  return isNew('ready') && !triable.includes('ready') ? { ...change, isReadyUntried: true } : change
 }
 
 async function compareFiles(

@@ -98,16 +98,20 @@ export class ToyCluster {
     this.#journal.note(`${peerName(node)} keeps its process (version ${version})`)
   }
 
-  /** Returns the new hook of a version that fails against the running server, if there is one. */
-  tryHooks(node: number, version: number): HookName | undefined {
-    const textOf = (hook: HookName, of: number): string => {
+  isNewHook(node: number, hook: HookName, version: number): boolean {
+    const textOf = (of: number): string => {
       const { wrongHook, isCorrected } = this.codes.get(of) ?? {}
       return JSON.stringify([isCorrected, wrongHook?.hook === hook && wrongHook])
     }
+    return textOf(version) !== textOf(this.members[node]!.version)
+  }
+
+  /** Returns the new hook of a version that fails against the running server, if there is one. */
+  tryHooks(node: number, version: number): HookName | undefined {
     return (['ready', 'leader'] as const).find((hook) => {
       const { outcome } = this.predict(node, hook, version)
       const works = outcome === 'succeeds' || (hook === 'leader' && outcome === 'declines')
-      return !works && textOf(hook, version) !== textOf(hook, this.members[node]!.version)
+      return !works && this.isNewHook(node, hook, version)
     })
   }
 

@@ -142,7 +142,9 @@ export class ToyRunner implements HostClusters {
     const member = cluster.members[node]!
     if (!cluster.assessing.includes(node) || watch === undefined || member.process === undefined) return undefined
     const kept: Course = cluster.haveSameProgram(member.version, version) ? { keepsProcess: true } : {}
-    const hook = this.recipeOf(version)!.downgrades === true ? undefined : cluster.tryHooks(node, version)
+    if (this.recipeOf(version)!.downgrades === true)
+      return cluster.isNewHook(node, 'ready', version) ? { ...kept, isReadyUntried: true } : kept
+    const hook = cluster.tryHooks(node, version)
     if (hook === undefined) return kept
     const reason = `the "${hook}" hook has failed its trial`
     if (this.#fleet.world.entries[version - 1]!.manifest.replaces !== undefined)

@@ -33,7 +33,7 @@ export interface ServerAttemptInit {
   log: Log
 }
 
-type Examination = Pick<Assessment, 'hookFailure'> & { restartReasons: string[] }
+type Examination = Omit<Assessment, 'keepsProcess'> & { restartReasons: string[] }
 
 export class ServerAttempt implements Attempt {
   readonly number: number
@@ -164,6 +164,7 @@ export class ServerAttempt implements Attempt {
         return { ...assumed, restartReasons: [error.message] }
       }
     )
+    if (change.isReadyUntried) return { restartReasons, isReadyUntried: true }
     // A state that cannot be read counts as running.
     const isRunning = async () => running.isLaunched && (await running.runner.findsServer().catch(() => true))
     if (change.triedHooks.length === 0 || !(await isRunning())) return { restartReasons }

@@ -108,7 +108,7 @@ export class Decision {
       return { go: false, progress: verdict.progress, reason: awaited.reason, inMs }
     }
     const claim = this.claim(target, now)
-    if (claim === undefined || this.#owner.server?.assessment.keepsProcess(attempt, claim, now)) return verdict
+    if (claim === undefined || this.#owner.server?.assessment.skipsTurn(attempt, claim, now)) return verdict
     const obstacle = host.outage.findObstacle(claim, now)
     this.awaitsOutage = obstacle?.kind === 'turn'
     const reason = obstacle ?? host.outage.admit(claim, now)
@@ -127,7 +127,7 @@ export class Decision {
   awaitOthers(target: LineageVersion, attempt: number, now: number): Wait | undefined {
     const { server } = this.#owner
     const order = server?.orderFor(target)
-    const isKept = server?.assessment.keepsProcess(attempt, this.claim(target, now), now)
+    const isKept = server?.assessment.keepsProcess(attempt, this.claim(target, now))
     return isKept ? order?.awaitPreparations(now) : order?.consider(attempt, now)
   }
 

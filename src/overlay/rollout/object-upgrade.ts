@@ -464,7 +464,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     if (target === undefined) return this.#waitAgain()
     const [{ outage }, claim] = [this.host, this.decision.claim(target, now)]
     if (claim === undefined) return this.#stopCurrent()
-    if (this.server?.assessment.keepsProcess(event.attempt, claim, now)) return this.#commit({ keepsProcess: true })
+    if (this.server?.assessment.skipsTurn(event.attempt, claim, now)) return this.#commit({ keepsProcess: true })
     // The permit may have been released while the new code was imported (S5).
     if (typeof (outage.findObstacle(claim, now) ?? outage.admit(claim, now)) !== 'string') return this.#waitAgain()
     // If the host expects a long pause, its reason says how long.
@@ -473,18 +473,20 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     outage.begin(this.#workOf(target, claim, now), claim, now)
   }
 
-  #workOf(target: LineageVersion, { isForced }: Claim, now: number): Work {
+  #workOf(target: LineageVersion, claim: Claim, now: number): Work {
     const preparation = this.#preparation
     const isCurrent = (): boolean => this.#preparation === preparation
-    const hooks = this.server?.orderFor(target)?.listHooks(this.#attempt().attempt, now) ?? []
+    const { attempt } = this.#attempt()
+    const isKept = this.server?.assessment.keepsProcess(attempt, claim) === true
+    const hooks = isKept ? [] : (this.server?.orderFor(target)?.listHooks(attempt, now) ?? [])
     return {
-      request: isForced === true ? this.host.forced : undefined,
+      request: claim.isForced === true ? this.host.forced : undefined,
       hooks: hooks.map((hook) => ({ hook, entry: target.entry.hash })),
       claim: (at) =>
         isCurrent() && this.host.forced === undefined && this.#confirmTarget(at)
           ? this.decision.claim(target, at)
           : undefined,
-      start: () => this.#stopCurrent(),
+      start: () => (isKept ? this.#commit({ keepsProcess: true }) : this.#stopCurrent()),
       cancel: () => (isCurrent() ? this.#waitAgain() : undefined)
     }
   }

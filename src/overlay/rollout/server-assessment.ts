@@ -2,19 +2,20 @@
  * What the host has found out about the next version of a server while the current version runs (SPEC X25, X26): whether its
  * hooks work, and whether it can keep the running process.
  *
- * A version that keeps the process takes nothing out of service, so it needs no permit and begins no outage. Nothing here is
- * durable. After a restart of the peer, the next attempt asks the host again.
+ * A version that keeps the process takes nothing out of service, so it usually needs no permit and begins no outage. Nothing here
+ * is durable. After a restart of the peer, the next attempt asks the host again.
  */
 import type { Done } from '../protocol/events.ts'
 import type { FutureSosOwner } from './future-sos.ts'
-import type { Claim } from './outage-work.ts'
+import type { Claim, OutageObject } from './outage-work.ts'
 
-type Owner = Pick<FutureSosOwner, 'state' | 'host' | 'isServing'>
+type Owner = Pick<FutureSosOwner, 'state' | 'host' | 'isServing'> & Pick<OutageObject, 'isUp'>
 
 export class ServerAssessment {
   readonly #owner: Owner
   /** The attempt that can keep the process, according to the host's last report. */
   #keeping: number | undefined
+  #hasDoubtfulHooks = false
   #warned: number | undefined
 
   constructor(owner: Owner) {
@@ -26,6 +27,7 @@ export class ServerAssessment {
     const [{ host, state }, { attempt, version, keepsProcess, hookFailure }] = [this.#owner, event]
     if (attempt !== state.attempts) return event
     this.#keeping = keepsProcess === true ? attempt : undefined
+    this.#hasDoubtfulHooks = hookFailure !== undefined || event.isReadyUntried === true
     if (hookFailure === undefined) return event
     // A hook may work only with its own version. A member that lags behind must still be able to follow the others.
     const isProven = keepsProcess !== true && this.#isReadyElsewhere(version)
@@ -44,10 +46,17 @@ export class ServerAssessment {
     })
   }
 
-  /** Whether the version may be committed now while the server keeps running. Only a restart is sure to end a drain. */
-  keepsProcess(attempt: number | undefined, claim: Claim | undefined, now: number): boolean {
-    const { host, state, isServing } = this.#owner
-    if (attempt === undefined || attempt !== this.#keeping || claim === undefined || !isServing) return false
-    return claim.isForced !== true && state.handedOver === undefined && !host.outage.findObstacle(claim, now)
+  /** Whether the version is committed while the server keeps running. Only a restart is sure to end a drain. */
+  keepsProcess(attempt: number | undefined, claim: Claim | undefined): boolean {
+    const { state, isServing } = this.#owner
+    if (attempt === undefined || attempt !== this.#keeping || claim === undefined) return false
+    return isServing && claim.isForced !== true && state.handedOver === undefined
+  }
+
+  /** Whether that may happen now, without a permit. A doubtful hook could otherwise make all ready members unready at once. */
+  skipsTurn(attempt: number | undefined, claim: Claim, now: number): boolean {
+    const { host, isUp } = this.#owner
+    if (!this.keepsProcess(attempt, claim) || (isUp && this.#hasDoubtfulHooks)) return false
+    return host.outage.findObstacle(claim, now) === undefined
   }
 }

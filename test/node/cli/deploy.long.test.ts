@@ -1,7 +1,7 @@
 /** `upstart deploy` on a real peer. The tests follow one service through its versions, so each depends on those before it. */
 import assert from 'node:assert/strict'
-import { existsSync } from 'node:fs'
-import { mkdir, readFile, rm, writeFile } from 'node:fs/promises'
+import { existsSync, globSync } from 'node:fs'
+import { mkdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { setTimeout as delay } from 'node:timers/promises'
 import { CallError } from '../../../src/errors.ts'
 import { ContextFleet } from './context-fleet.ts'
@@ -62,6 +62,16 @@ describe('upstart deploy', function () {
     assert.deepEqual([head(), existsSync(fleet.path('shop/v2.upgrade'))], [1, false])
     assert.equal((await fleet.upstart('deploy shop --no-strict', 1)).error.name, 'CheckFailed')
     await restore()
+  })
+
+  it('C63: a dry run of a class fetches the parent without storing it, and needs no second signature', async () => {
+    await rename(fleet.path('shop/v1.upgrade'), fleet.path('aside'))
+    const { outcome, services } = await fleet.upstart('deploy shop --dry-run --effort short')
+    const [{ kind, members, rehearsal, rollback }] = services
+    assert.deepEqual([outcome, kind, rehearsal, rollback], ['dry run', 'class', 'canaries', 'yes'])
+    assert.deepEqual([members[0].peers, members[0].from, members[0].restarts], [['a'], 1, true])
+    assert.deepEqual([head(), globSync(fleet.path('shop/*.upgrade*'))], [1, []])
+    await rename(fleet.path('aside'), fleet.path('shop/v1.upgrade'))
   })
 
   it('C63: it points out a version number that disagrees with its directory', async () => {

@@ -11,6 +11,8 @@ type Fields = Partial<Pick<ServerRecipe, 'ready' | 'alive' | 'beforeStop' | 'sta
 export interface RunnerUnderTest {
   /** Resolves once a server with these fields is ready. */
   serve(fields: Fields): Promise<ServerProcess>
+  /** Prepares version 2, which differs from the running version only in these fields. */
+  prepareNext(fields: Fields): Promise<ServerProcess>
   /** Makes the server exit by itself. */
   exit(code: number): void
   /** Returns the path of a file that hooks can see. */
@@ -18,7 +20,7 @@ export interface RunnerUnderTest {
   lastReport(): Readiness | undefined
 }
 
-export function testRunnerContract({ serve, exit, path, lastReport }: RunnerUnderTest): void {
+export function testRunnerContract({ serve, prepareNext, exit, path, lastReport }: RunnerUnderTest): void {
   const unless = (name: string): string => `test ! -e '${path(name)}'`
 
   it('X30: a hook reports its exit code, its output and the limit of a drain, and a stop ends the readiness', async () => {
@@ -28,6 +30,17 @@ export function testRunnerContract({ serve, exit, path, lastReport }: RunnerUnde
     assert.match(text, /version 1/)
     assert.deepEqual([await server.stop(0), lastReport()?.ready], [{ cut: 0 }, false])
     await server.ended
+  })
+
+  it('X26: a version that keeps the process brings its hooks, and their first result is reported', async () => {
+    const server = await serve({})
+    const next = await prepareNext({ ready: `echo version $UPSTART_VERSION; test -e '${path('fine')}'` })
+    assert.deepEqual(await server.findRestartReasons(next), [])
+    await server.switchTo(next)
+    assert.deepEqual([server.isLaunched, lastReport()?.ready], [true, false])
+    assert.match(lastReport()!.reason, /version 2/)
+    writeFileSync(path('fine'), '')
+    await until('the server is ready', () => server.isReady, 50_000)
   })
 
   for (const code of [0, 3])

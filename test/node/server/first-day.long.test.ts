@@ -29,14 +29,14 @@ describe('the first day with a server', function () {
   })
   after(() => delete process.env['UPSTART_SETTLE'])
 
-  function write(version: number, probe: string, recipe = {}, ofUpgrade = ''): void {
+  function write(version: number, probe: string, recipe = {}, ofUpgrade = '', ofClass = ''): void {
     const source = join(fleet.directory, `db/v${version}`)
     mkdirSync(join(source, 'service'), { recursive: true })
     writeFileSync(join(source, 'service/server.sh'), SERVER, { mode: 0o755 })
     writeFileSync(join(source, 'service/ready.sh'), `#!/bin/sh\n${probe}\n`, { mode: 0o755 })
     const usual = { directory: './service', command: ['./server.sh'], ready: ['./ready.sh'], minReady: '0s' }
     const server = JSON.stringify({ ...usual, variables: { MODE: 'a' }, ...recipe })
-    const upgrade = `{ version: ${version}, description: '', ${ofUpgrade} classes: { Db: { server: ${server} } } }`
+    const upgrade = `{ version: ${version}, description: '', ${ofUpgrade} classes: { Db: { server: ${server}, ${ofClass} } } }`
     writeFileSync(
       join(source, 'upgrade.ts'),
       `import { defineUpgrade } from 'upstart-peer'\nexport default defineUpgrade(${upgrade})\n`
@@ -73,7 +73,6 @@ describe('the first day with a server', function () {
     assert.deepEqual([peers.length, changes, restarts, triedHooks], [2, ['ready.sh'], false, ['ready']])
     assert.deepEqual(readdirSync(join(fleet.directory, 'db')), ['v1', 'v1.upgrade', 'v2'])
     assert.equal((await run('status')).head.version, 1)
-    console.log(await operator.upstart(`deploy db --dry-run ${peer}`))
   })
 
   it('X26: a corrected hook reaches members that are all unready, and restarts none', async () => {
@@ -87,7 +86,6 @@ describe('the first day with a server', function () {
   it('X25: a hook that fails its trial changes nothing, and its output is shown', async () => {
     write(3, probeAs('ann'), { variables: { MODE: 'b' } })
     const answer = await deploy()
-    console.log(answer)
     assert.match(answer.reason, /ann is locked/)
     assertStarts('a')
   })
@@ -104,7 +102,7 @@ describe('the first day with a server', function () {
   })
 
   it('X25: the trial of a replacing version only warns', async () => {
-    write(6, 'grep c starts', { variables: { MODE: 'c' } }, 'replaces: [5],')
+    write(6, 'grep c starts', { variables: { MODE: 'c' } }, 'replaces: [5],', 'ways: { 4: null }')
     assert.equal((await assertDone(deploy('--no-undo'), 'abc')).warnings.length, 1)
   })
 })

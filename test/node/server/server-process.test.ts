@@ -62,9 +62,10 @@ for (const sandbox of ['none', 'auto'] as const)
       }
     }
 
-    const warm = (fields: Partial<ServerRecipe>) =>
+    const warm = (fields: Partial<ServerRecipe>, version = 1) =>
       ServerProcess.warm({
         ...describeVersion(fields),
+        version,
         server: { kind: 'server' },
         isCommitted: false,
         ports: new HeldPorts({ addresses: [], waitMs: 1000, counted: () => undefined }),
@@ -122,6 +123,7 @@ for (const sandbox of ['none', 'auto'] as const)
 
     describe('the contract of a runner @long', () =>
       testRunnerContract({
+        prepareNext: (fields) => warm(fields, 2),
         serve: (fields) =>
           serve({ command: 'touch up; until test -s code; do sleep 0.05; done; exit $(cat code)', ...fields }),
         exit: (code) => writeFileSync(inData('code'), String(code)),

@@ -1,7 +1,7 @@
 /** A server under its own unit, from the peer's `ServerProcess` down to a model of systemd and apt (SPEC X34 to X36). */
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
-import { mkdirSync, readFileSync, readlinkSync, writeFileSync } from 'node:fs'
+import { mkdirSync, readFileSync, readlinkSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { pack } from 'tar-stream'
 import { describeMissingRollbacks } from '../../../node/cli/rollout/server-summary.ts'
@@ -13,6 +13,7 @@ import type { Readiness } from '../../../node/server/readiness-watch.ts'
 import { ServerProcess } from '../../../node/server/server-process.ts'
 import { filesOf } from '../../../node/sqlite/object-state.ts'
 import { ManagedUnit } from '../../../node/units/managed-unit.ts'
+import { readRecord } from '../../../node/units/unit-record.ts'
 import { UnitRunner } from '../../../node/units/unit-runner.ts'
 import { defineUpgrade } from '../../../src/upgrade/define.ts'
 import { type UnitRecipe, unitProgramSchema } from '../../../src/upgrade/unit-recipe.ts'
@@ -93,6 +94,7 @@ describe('a server under its own unit', function () {
 
   testRunnerContract({
     serve: takeOver,
+    prepareNext: (fields) => warm(2, false, { packages: { db: '1' }, ...fields }),
     exit: (code) => host.end(code === 0 ? 'success' : 'exit-code', false),
     path: (name) => host.path(name),
     lastReport: () => readiness
@@ -104,6 +106,32 @@ describe('a server under its own unit', function () {
     const process = await serve(await warm(1, true))
     unit.close()
     assert.deepEqual(await process.stop(0), { cut: 0 })
+    assert.deepEqual(host.events, [])
+  })
+
+  it('X26: packages that were installed after the server started need a restart', async () => {
+    const server = await takeOver()
+    host.unpack('db', '2')
+    assert.equal((await server.findRestartReasons(await warm(2, false))).length, 1)
+  })
+
+  it('X26: a peer that exits right after the commit of a version without a restart leaves the unit alone', async () => {
+    await takeOver()
+    await restartPeer()
+    await serve(await warm(2, true, { packages: { db: '1' } }))
+    assert.deepEqual([host.events, (await readRecord(host.path('attempt')))?.version], [[], 2])
+  })
+
+  it('X26: hooks that cannot be installed make the member unready until they can, and stop nothing', async () => {
+    const server = await takeOver()
+    const next = await warm(2, false, { packages: { db: '1' } })
+    const record = join(filesOf(host.path('attempt'), 'object'), 'unit.json')
+    rmSync(record)
+    mkdirSync(record)
+    await server.switchTo(next)
+    assert.deepEqual([readiness?.ready, readiness?.overdue], [false, true])
+    rmSync(record, { recursive: true })
+    await until(() => server.isReady)
     assert.deepEqual(host.events, [])
   })
 

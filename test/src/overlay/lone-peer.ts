@@ -46,6 +46,8 @@ export class LonePeer {
   commands: HostCommand[] = []
   /** Whether new upgrades include past SOs. */
   past = true
+  /** Whether new upgrades lack a migration. */
+  keepsData = false
   /** The condition under which their future SOs start without a call. */
   simulate: Condition | undefined
   readonly #rivals: Entry[] = []
@@ -91,6 +93,7 @@ export class LonePeer {
       pieces: 1,
       future: true,
       past: this.past,
+      keepsData: this.keepsData,
       replaces,
       needs
     })

@@ -18,6 +18,7 @@ import type { Needs } from '../../../src/upgrade/permissions.ts'
 export const hash64 = (text: string): string => createHash('sha256').update(text).digest('hex')
 
 export interface EntryRequest {
+  keepsData?: boolean
   /** One class of each: Av1, Av2 … */
   lineages: string[]
   schedule: Schedule
@@ -103,7 +104,7 @@ export class Signers {
         ...made,
         calls: Object.fromEntries((calls?.[lineage] ?? []).map((callee) => [`${callee}v${version}`, version]))
       },
-      transform: isFirst ? null : 'transform.js',
+      transform: isFirst || request.keepsData ? null : 'transform.js',
       future: future && !isFirst ? simulation('future.js') : null,
       past: past && !isFirst ? simulation('past.js') : null,
       schedule: schedules?.[lineage] ?? schedule,

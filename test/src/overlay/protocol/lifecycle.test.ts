@@ -106,7 +106,8 @@ describe('the life cycle (SPEC L)', () => {
               ? state.phase.attempt
               : state.attempts + 1
           const before = state
-          state = name === 'activating' ? commit(state) : enter(state, phase(name, same))
+          const inPlace = state.phase.name === 'warming' ? (state.current?.attempt ?? 0) : undefined
+          state = name === 'activating' ? commit(state, inPlace) : enter(state, phase(name, same))
           assert.ok(state.attempts >= before.attempts)
           const fresh =
             'attempt' in state.phase &&
