@@ -21,7 +21,13 @@ import { readSeed } from './keys/operator-keys.ts'
 import { createPeerKey, localSeed, readPeerKey } from './keys/peer-key.ts'
 import { peerOfAddress } from './network/addresses.ts'
 import type { Wires } from './network/network.ts'
-import { type Control, type LockChange, openControl, type SignedItem } from './network/operator-protocol.ts'
+import {
+  type Control,
+  type LockChange,
+  type NotificationTest,
+  openControl,
+  type SignedItem
+} from './network/operator-protocol.ts'
 import { createNode, Libp2pTransport } from './network/transport.ts'
 import { protocolOf } from './network/wire.ts'
 import type { History } from './operator/history.ts'
@@ -82,6 +88,8 @@ export interface Client {
   signed(): Promise<SignedItem[]>
   /** Locks the upgrades of a peer, or releases the lock if `change` is null (SPEC S26). It is meant for programs on the peer's host. */
   lock(token: string, name: string, change: LockChange | null): Promise<string>
+  /** Makes the peer send a test notification. In an open fleet, this needs the same token as `lock`. */
+  testNotification(token: string | null): Promise<NotificationTest>
   /** Returns the number of calls by class, version, method and outcome. */
   counts(): CallCount[]
   /** Returns the number of attempts that were refused without being executed, and then retried. */
@@ -343,6 +351,10 @@ class LightClient implements Client {
 
   async signed(): Promise<SignedItem[]> {
     return await this.#ask((control) => control.signed())
+  }
+
+  async testNotification(token: string | null): Promise<NotificationTest> {
+    return await this.#ask((control) => control.testNotification(token))
   }
 
   async lock(token: string, name: string, change: LockChange | null): Promise<string> {

@@ -18,6 +18,7 @@ export type Connection = Pick<
   | 'trust'
   | 'signed'
   | 'lock'
+  | 'testNotification'
   | 'call'
   | 'close'
 >

@@ -3,6 +3,9 @@ import { Refusal } from '../../src/errors.ts'
 
 const MAX_URL_LENGTH = 2048
 
+export const NOTIFY_FORMATS = ['auto', 'json', 'slack', 'mattermost', 'discord', 'google-chat', 'teams'] as const
+export type NotifyFormat = (typeof NOTIFY_FORMATS)[number]
+
 export const isNotifyUrl = (text: string): boolean =>
   text.length <= MAX_URL_LENGTH && /^https?:\/\/\S+$/i.test(text) && URL.canParse(text)
 

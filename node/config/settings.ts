@@ -12,7 +12,7 @@ import { MAX_CLASSES } from '../../src/upgrade/manifest.ts'
 import { filePathSchema, NETWORK, OUTSIDE_NETWORK } from '../../src/upgrade/permissions.ts'
 import { LISTENER_FORM, pinnedOf, placeOf, socketProblem } from './http-address.ts'
 import { AREAS, LEVELS, levelsOf } from './log-levels.ts'
-import { isNotifyTarget } from './notify-target.ts'
+import { isNotifyTarget, NOTIFY_FORMATS } from './notify-target.ts'
 
 const HOURS_FORM = '22:00-06:00, or with a time zone 22:00-06:00 Europe/Berlin'
 
@@ -334,6 +334,13 @@ export const configurationSchema = z.strictObject({
       otherwise: 'no notifications',
       isSecret: true
     }),
+  notifyFormat: z
+    .enum(NOTIFY_FORMATS, `must be one of ${NOTIFY_FORMATS.join(', ')}`)
+    .default('auto')
+    .register(fieldHelp, {
+      value: 'FORMAT',
+      about: `the format of notifications: ${NOTIFY_FORMATS.slice(1).join(', ')}; auto recognises a chat service by its URL, and otherwise sends json`
+    }),
   /** The interval cannot exceed 10 s, because other peers report this peer as lost unless it refutes their claims in time (C52). */
   reportIntervalMs: z.preprocess(readDuration, durationBetween(100, 10_000)).default(10_000).register(fieldHelp, {
     value: 'DURATION',
@@ -450,5 +457,13 @@ export const TASKS: Readonly<Record<string, readonly FieldName[]>> = {
     'proxyWaitMs',
     'recordRequests'
   ],
-  'Monitor the peer': ['http', 'notify', 'reportIntervalMs', 'libp2pMetrics', 'logLevel', 'logArguments']
+  'Monitor the peer': [
+    'http',
+    'notify',
+    'notifyFormat',
+    'reportIntervalMs',
+    'libp2pMetrics',
+    'logLevel',
+    'logArguments'
+  ]
 }

@@ -20,6 +20,7 @@
 import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { resolve } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal } from '../../src/errors.ts'
 import { formatCommand, option, step, upstart } from '../../src/remedy.ts'
 import { openTrust } from '../../src/trust/trust.ts'
@@ -35,6 +36,7 @@ import { describeRestore, returnRequestFile } from '../store/data-directory.ts'
 import { AdoptionRequests } from './adoption/adoptions.ts'
 import type { ReturningService } from './adoption/returning-service.ts'
 import { LocalListeners } from './calls/local-listeners.ts'
+import { toExitNotice } from './exit-notice.ts'
 import { keepPeerHints } from './hint-writer.ts'
 import { createMonitors, type Monitors } from './monitors.ts'
 import { createObjectsAndCalls, type ObjectsAndCalls, STOP_MS } from './objects-and-calls.ts'
@@ -46,6 +48,9 @@ import { connectReports } from './reports/own-reports.ts'
 import { CloseStack, openResources, type PeerOptions, type Resources } from './resources.ts'
 import { createRunningCore, networkHandlers, type RunningCore } from './running-core.ts'
 import { watchTurns } from './turns/turn-watch.ts'
+
+/** After a failure, the network stays open for this long, because closing it discards the messages that have not left yet. */
+const EXIT_NOTICE_MS = 500
 
 export interface RunningPeer {
   readonly id: string
@@ -146,6 +151,7 @@ class Daemon implements StartedPeer {
   #endpoints: OperatorEndpoints | undefined
   #starting: Promise<void> | undefined
   #isBooted = false
+  #exitNoticeSent: Promise<void> | undefined
   #closed: Promise<void> | undefined
 
   constructor(parts: Parts, opened: CloseStack) {
@@ -306,7 +312,14 @@ class Daemon implements StartedPeer {
 
   /** The peer must not keep running after its core or its store has failed. */
   #onFailed(error: unknown): void {
-    this.#parts.options.log.fatal({ error }, 'the core or its store failed; the peer is shutting down')
+    const { options, loop } = this.#parts
+    options.log.fatal({ error }, 'the core or its store failed; the peer is shutting down')
+    try {
+      loop.announce(toExitNotice(error, options.data, loop.time()))
+      this.#exitNoticeSent = delay(EXIT_NOTICE_MS)
+    } catch (cause) {
+      options.log.error({ error: cause }, 'the other peers could not be told why this peer exits')
+    }
     this.#fail(error)
   }
 
@@ -345,6 +358,7 @@ class Daemon implements StartedPeer {
     loop.close()
     changes.close()
     metrics.close()
+    await this.#exitNoticeSent
     await this.#opened.close()
   }
 }

@@ -11,7 +11,7 @@ import { attempt, Refusal, receivedRefusal } from '../../src/errors.ts'
 import { type Action, type Batch, batchOf } from '../../src/overlay/batch.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
 import type { AlarmName, AlarmSubject } from '../../src/overlay/protocol/alarms.ts'
-import { type AnnexFields, MAX_FAULTS } from '../../src/overlay/protocol/annex.ts'
+import { type AnnexFields, type Fault, MAX_FAULTS } from '../../src/overlay/protocol/annex.ts'
 import type { AdoptionOrder, Effect, Event, HostCommand, Topic } from '../../src/overlay/protocol/events.ts'
 import type { Message } from '../../src/overlay/protocol/messages.ts'
 import { isExpendable } from '../../src/overlay/protocol/snapshot.ts'
@@ -97,7 +97,7 @@ export class EventLoop {
   #closed = false
   #timer: NodeJS.Timeout | undefined
   #held: HeldBatch | undefined
-  /** The message that tells other peers that this peer is holding a batch because its disk is full. */
+  /** The message that tells other peers why this peer's core no longer steps. */
   #notice: Message | undefined
   /** This peer's annex after the last batch that was stored. */
   #durableAnnex: AnnexFields = {}
@@ -245,17 +245,23 @@ export class EventLoop {
   }
 
   #hold(batch: Batch): void {
-    const { peer, network, logs } = this.#init
-    logs.overlay.error('the disk is full: objects keep serving, and everything else waits until there is free space')
+    this.#init.logs.overlay.error(
+      'the disk is full: objects keep serving, and everything else waits until there is free space'
+    )
     this.#held = new HeldBatch(batch)
     this.#rejectRequests(notStored('the command will take effect only if space is freed up before the peer stops'))
-    // Apart from the disk fault, the notice contains only durable data, so it promises nothing that a crash could undo.
-    const others = this.#durableAnnex.faults?.filter(({ kind }) => kind !== 'disk').slice(0, MAX_FAULTS - 1) ?? []
-    const fault = { kind: 'disk', grade: 'bad' as const, text: DISK_IS_FULL, fields: { full: true } }
+    this.announce({ kind: 'disk', grade: 'bad', text: DISK_IS_FULL, fields: { full: true } })
+    this.#retryLater(this.#held)
+  }
+
+  /** Tells the neighbours of a fault while nothing can be stored. The core must not be stepping. */
+  announce(fault: Fault): void {
+    const { peer, network } = this.#init
+    // Apart from the fault, the notice contains only durable data, so it promises nothing that a crash could undo.
+    const others = this.#durableAnnex.faults?.filter(({ kind }) => kind !== fault.kind).slice(0, MAX_FAULTS - 1) ?? []
     const annex = peer.signAnnex({ ...this.#durableAnnex, faults: [fault, ...others] })
     this.#notice = annex && { kind: 'delta', entries: [], statements: [], records: [], annexes: [annex], more: false }
     for (const neighbour of network.peers()) this.#sendNotice(neighbour)
-    this.#retryLater(this.#held)
   }
 
   #sendNotice(to: string): void {

@@ -11,10 +11,12 @@ import type { DaemonProgram } from '../startup/prebuilt-daemon.ts'
 import { ownDirectory } from '../store/data-directory.ts'
 import { compiledIn } from './compile-cache.ts'
 import type { StartedPeer } from './daemon.ts'
+import { refuseMissingDisk } from './missing-disk.ts'
 import {
   extendStop,
   logProblems,
   notifySystemd,
+  refuseClients,
   type StartupStage,
   startupErrorOf,
   tolerateStreamRejections
@@ -27,6 +29,7 @@ const LAST_LINES_MS = 200
 
 /** The current startup stage, which determines the exit code if startup fails. */
 let stage: StartupStage = 'configuration'
+let hasStarted = false
 
 type OnStarted = Parameters<DaemonProgram['runDaemon']>[1]
 
@@ -67,6 +70,7 @@ async function main(args: string[], onStarted: OnStarted): Promise<void> {
     case 'run': {
       stage = 'host'
       const { configuration, sources, file } = request
+      refuseMissingDisk(configuration, file)
       const read = async (): Promise<Configuration> =>
         ((await readConfiguration(args, process.env)) as typeof request).configuration
       return await run(configuration, sources, onStarted, file === undefined ? undefined : { file, read })
@@ -105,6 +109,8 @@ async function run(
   const exit = async (code: number): Promise<void> => {
     // Set the exit code first, because the process may run out of work and exit while the flush waits for a blocked reader.
     process.exitCode = code
+    const warning = code === 0 || hasStarted ? '' : await refuseClients(process.env)
+    if (warning !== '') output.write(warning)
     await output.flush(LAST_LINES_MS)
     process.exit(code)
   }
@@ -151,16 +157,18 @@ async function run(
   // The first line on stdout is for programs that start a peer. All other output is logged to stderr.
   process.stdout.write(`${JSON.stringify({ peer: started.id, addresses: started.addresses(), http: started.http })}\n`)
   notifySystemd(process.env, `peer ${started.id}`, log)
+  hasStarted = true
   onStarted(hasObjects)
 }
 
 export const runDaemon: DaemonProgram['runDaemon'] = (args, onStarted) => {
-  main(args, onStarted).catch((error: unknown) => {
+  main(args, onStarted).catch(async (error: unknown) => {
     const { text, code } = startupErrorOf(error, stage)
+    const warning = await refuseClients(process.env)
     // Exit once the message has been written, or after a timeout if the reader is stuck.
     const exit = (): never => process.exit(code)
     process.stderr.on('error', exit)
-    process.stderr.write(formatForLog(process.stderr.fd)(text), exit)
+    process.stderr.write(formatForLog(process.stderr.fd)(warning + text), exit)
     setTimeout(exit, LAST_LINES_MS)
   })
 }

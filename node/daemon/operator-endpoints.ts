@@ -149,6 +149,15 @@ export class OperatorEndpoints {
         options.log.info({ client }, "an operator has read the examples of this peer's rehearsals")
         return rehearsals.details()
       },
+      testNotification: (token) => {
+        // Anyone can connect to a peer of an open fleet, and must not be able to fill the operators' chat.
+        if (this.#below.trust.isPrivate || this.#isLocal(token ?? ''))
+          return this.#history.testNotification(this.status())
+        throw new Refusal(
+          'Unsigned',
+          "in an open fleet, only programs that can read this peer's data directory may test its notifications"
+        )
+      },
       forceRestart: (order) => this.#forceRestart(order),
       fault: (error) => options.log.error({ error }, 'could not handle a request from an operator'),
       injectEntry: (bytes, client) => submissions.entry(bytes, client),
@@ -177,11 +186,15 @@ export class OperatorEndpoints {
     post({ type: 'forced-restart', incarnation, note, order: { object, sequence, run, isReload: false, isLast: true } })
   }
 
-  /** Sets or releases an upgrade lock. The token proves that the caller can read this peer's data directory. */
+  /** Whether a token proves that the caller can read this peer's data directory. */
+  #isLocal(token: string): boolean {
+    const own = Buffer.from(localToken(this.#below.key.seed))
+    return token.length === own.length && timingSafeEqual(Buffer.from(token), own)
+  }
+
+  /** Sets or releases an upgrade lock. */
   async #lock(token: string, name: string, change: LockChange | null): Promise<string> {
-    const { key, loop } = this.#below
-    const own = Buffer.from(localToken(key.seed))
-    if (token.length === own.length && timingSafeEqual(Buffer.from(token), own)) return loop.lock(name, change)
+    if (this.#isLocal(token)) return this.#below.loop.lock(name, change)
     throw new Refusal('Unsigned', "only programs that can read this peer's data directory may lock its upgrades")
   }
 

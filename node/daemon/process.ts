@@ -7,7 +7,7 @@ import { execFile } from 'node:child_process'
 import type { Logger } from 'pino'
 import { Refusal, type RefusalName } from '../../src/errors.ts'
 import type { Problem } from '../config/setting-problems.ts'
-import { blamingDisk } from '../os/system-errors.ts'
+import { blamingDisk, obstacle } from '../os/system-errors.ts'
 
 export interface StartupError {
   /** One line with the cause and the fix, or a stack trace if the error is a bug in this program. */
@@ -79,6 +79,21 @@ export function notifySystemd(environment: NodeJS.ProcessEnv, status: string, lo
 /** Asks systemd for more time than the unit's `TimeoutStopSec`, because a server's recipe may allow it to take longer to stop. */
 export function extendStop(environment: NodeJS.ProcessEnv, ms: number, log: Logger): void {
   if (environment['NOTIFY_SOCKET']) notify(environment, log, `EXTEND_TIMEOUT_USEC=${1000 * ms}`)
+}
+
+/**
+ * Called after a failed start. systemd would go on queueing connections for a peer that may not start for hours, whereas a
+ * refusal lets a load balancer move on (SPEC J21).
+ * @returns a line for the log if the sockets stay open, and otherwise an empty string
+ */
+export async function refuseClients(environment: NodeJS.ProcessEnv): Promise<string> {
+  if (!environment['NOTIFY_SOCKET']) return ''
+  try {
+    await (await import('../os/socket-store.ts')).releaseStoredSockets(environment)
+    return ''
+  } catch (error) {
+    return `upstart-peer: systemd may keep the listeners open, so that clients wait: ${obstacle(error)}\n`
+  }
 }
 
 function notify({ NOTIFY_SOCKET, PATH }: NodeJS.ProcessEnv, log: Logger, ...notice: string[]): void {

@@ -4,6 +4,7 @@
  */
 
 import type { Socket } from 'node:net'
+import type { Crash } from '../../src/errors.ts'
 import type { FailureStatus } from '../../src/http-method.ts'
 import type { ScheduleFacts } from '../../src/schedule/custom-api.ts'
 import type { Interface } from '../../src/upgrade/manifest.ts'
@@ -221,6 +222,8 @@ export interface ObjectProcess {
   readonly interrupted?: boolean
   /** Whether the process exited because the disk was full. It is set once the process has exited. */
   readonly lackedSpace?: boolean
+  /** Whether the peer has killed the process at its memory limit. */
+  readonly crash?: Crash | undefined
   /** Returns the PIDs of this process and all of its descendants. Hosts without processes omit this method. */
   pids?(): Promise<number[]>
   /** How long the server may take to stop, in milliseconds. It is set only for servers. */

@@ -565,6 +565,9 @@ class ChildObject implements ObjectProcess {
   get interrupted(): boolean {
     return this.#hosted.interrupted
   }
+  get crash(): ObjectProcess['crash'] {
+    return this.#hosted.crash
+  }
   get lackedSpace(): boolean {
     return this.#hosted.lackedSpace
   }

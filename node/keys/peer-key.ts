@@ -1,7 +1,7 @@
 /** The identity of a peer (SPEC N1): an Ed25519 key in its data directory, readable by its owner only. */
 
 import { createHash, randomBytes } from 'node:crypto'
-import { chmod, readFile } from 'node:fs/promises'
+import { chmod, readFile, stat } from 'node:fs/promises'
 import { onCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import { peerIdOf, privateKeyFromSeed } from '../../src/trust/keys.ts'
@@ -82,6 +82,6 @@ async function readSeed(path: string): Promise<Uint8Array | undefined> {
     throw new Refusal('DamagedStore', `${path} is not a peer key: expected 64 hex digits`, { fix: RESTORE })
   }
   // If other users can read the key, the peer corrects the permissions instead of refusing to start.
-  await chmod(path, 0o600)
+  if (((await stat(path)).mode & 0o777) !== 0o600) await chmod(path, 0o600)
   return Uint8Array.from(Buffer.from(hex, 'hex'))
 }

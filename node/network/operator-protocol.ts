@@ -62,6 +62,8 @@ export interface ControlHandlers {
   findings(proof: Uint8Array, client: ControlClient): unknown[]
   /** Carries out an order of `upstart restart --force`, if the operator keys have signed it for this peer. */
   forceRestart(order: Uint8Array): void
+  /** Sends a test notification. The token, if there is one, shows that the client runs on this host. */
+  testNotification(token: string | null): Promise<NotificationTest>
   /** Called with errors other than Refusal. */
   fault(error: unknown): void
 }
@@ -72,6 +74,12 @@ export interface SignedItem {
   what: StatementBody['what'] | 'upgrade' | 'accept'
   hash: string
   keys: string[]
+}
+
+/** The result of a test notification. `unset` means that the peer has no receiver. The text never contains the URL. */
+export interface NotificationTest {
+  outcome: 'delivered' | 'failed' | 'unset'
+  text: string
 }
 
 /** Why and for how long a lock is held. */
@@ -99,6 +107,7 @@ const requestSchema = z.discriminatedUnion('op', [
   z.strictObject({ op: z.literal('ticket'), ticket: z.string().max(MAX_TICKET_BYTES) }),
   z.strictObject({ op: z.literal('status') }),
   z.strictObject({ op: z.literal('history') }),
+  z.strictObject({ op: z.literal('test-notification'), token: hashSchema.nullable() }),
   z.strictObject({ op: z.literal('findings'), proof: bytesSchema(MAX_STATEMENT_BYTES) }),
   z.strictObject({ op: z.literal('force-restart'), order: bytesSchema(MAX_STATEMENT_BYTES) }),
   z.strictObject({ op: z.literal('inject-entry'), bytes: bytesSchema(MAX_ENTRY_BYTES * 2) }),
@@ -131,6 +140,11 @@ const replySchema = z.discriminatedUnion('answer', [
   z.strictObject({ answer: z.literal('accepted'), text: z.string().max(MAX_TEXT) }),
   z.strictObject({ answer: z.literal('need'), pieces: z.array(pieceIndex).max(MAX_PIECES) }),
   z.strictObject({ answer: z.literal('stored') }),
+  z.strictObject({
+    answer: z.literal('tested'),
+    outcome: z.enum(['delivered', 'failed', 'unset']),
+    text: z.string().max(MAX_TEXT)
+  }),
   z.strictObject({
     answer: z.literal('signed'),
     items: z
@@ -249,6 +263,9 @@ async function answerTo(request: ControlRequest, handlers: ControlHandlers, clie
     case 'history':
       handlers.admit(client)
       return { answer: 'history', history: await handlers.history() }
+    case 'test-notification':
+      handlers.admit(client)
+      return { answer: 'tested', ...(await handlers.testNotification(request.token)) }
     case 'findings':
       return { answer: 'findings', findings: handlers.findings(request.proof, client) }
     case 'force-restart':
@@ -312,6 +329,11 @@ export class Control extends RequestWire<Reply> {
 
   async history(): Promise<unknown> {
     return expected(await this.#request({ op: 'history' }), 'history').history
+  }
+
+  async testNotification(token: string | null): Promise<NotificationTest> {
+    const { outcome, text } = expected(await this.#request({ op: 'test-notification', token }), 'tested')
+    return { outcome, text }
   }
 
   async findings(proof: Uint8Array): Promise<unknown[]> {

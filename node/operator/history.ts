@@ -35,13 +35,27 @@ export type HistoryItem = {
  * no keys of entries.
  */
 export interface FleetEvent {
-  /** When this peer noticed it. */
+  /** When this peer noticed it, or when the turn began. */
   at: string
-  /** A problem `began`, `worsened` or `ended`. A process `crashed`. A roll-out was `completed`, `aborted` or `replaced`. */
-  event: 'began' | 'worsened' | 'ended' | 'crashed' | 'completed' | 'aborted' | 'replaced'
+  /**
+   * A problem `began`, `worsened` or `ended`. A process `crashed`. A roll-out was `completed`, `aborted` or `replaced`. A peer
+   * took a `turn`, or was `restarted`, `rebooted` or `updated`.
+   */
+  event:
+    | 'began'
+    | 'worsened'
+    | 'ended'
+    | 'crashed'
+    | 'completed'
+    | 'aborted'
+    | 'replaced'
+    | 'turn'
+    | 'restarted'
+    | 'rebooted'
+    | 'updated'
   /** Identifies the problem or the roll-out. It is the same at every peer. */
   id: string
-  /** The kind of the problem, or `crash` or `rollout`. */
+  /** The kind of the problem, the purpose of the turn, or `crash`, `rollout` or `peer`. */
   kind: string
   /** The worst severity that the problem has had so far, or null if the event is not about a problem. */
   severity: 'bad' | 'poor' | 'asks' | null
@@ -71,7 +85,7 @@ export interface History {
   peer: string
   /** The items, oldest first. */
   items: HistoryItem[]
-  /** The problems, crashes and ends of roll-outs, oldest first. Peers of earlier releases omit this field. */
+  /** The problems, crashes, turns and ends of roll-outs, oldest first. Peers of earlier releases omit this field. */
   events?: FleetEvent[]
   /** The acceptances of single findings, oldest first. The field is omitted if there are none. */
   acceptances?: AcceptedFindings[]

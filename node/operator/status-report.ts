@@ -305,7 +305,7 @@ function peerStatus(
   const isConnected = self || peer.neighbours.isConnected(record.peer)
   const { duplicates, name, formerName, health, faults, finish, listeners = [], reportsAll } = peer.annexOf(record.peer)
   const { takesTurns, repairsInTurn, takesAcceptances, conditions, turn, restarts } = peer.annexOf(record.peer)
-  const { ports, previousStates, appliesMinReady, backupAt, rebootNeed } = peer.annexOf(record.peer)
+  const { ports, previousStates, appliesMinReady, backupAt, rebootNeed, recentTurns, boot } = peer.annexOf(record.peer)
   const failed = isConnected ? undefined : failureOf(record, failure(record.peer))
   return {
     peer: record.peer,
@@ -344,6 +344,8 @@ function peerStatus(
     ...(repairsInTurn && { repairsInTurn }),
     ...(takesAcceptances && { takesAcceptances }),
     ...(conditions && { conditions }),
+    ...(recentTurns && { recentTurns }),
+    ...(boot && { boot }),
     ...(turn === undefined ? {} : { turn }),
     ...(restarts === undefined ? {} : { restarts }),
     ...(ports === undefined ? {} : { ports: [...ports] })

@@ -7,7 +7,7 @@ import type {
   ReportedListener,
   ReportedPreviousState
 } from '../../src/overlay/protocol/annex.ts'
-import type { ReportedPort } from '../../src/overlay/protocol/annex-reports.ts'
+import type { ReportedPort, ReportedTurn } from '../../src/overlay/protocol/annex-reports.ts'
 import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
 import type { RestartResult, Turn } from '../../src/overlay/protocol/turn.ts'
 import type { Remedy } from '../../src/remedy.ts'
@@ -142,6 +142,10 @@ export interface PeerStatus {
   conditions?: Readonly<Record<string, 'stopped' | 'unready' | 'stalled'>>
   /** The restart, maintenance or backup that the peer is carrying out or waiting for. It stays visible while the host reboots. */
   turn?: Turn
+  /** The last turns that the peer has begun, oldest first. Releases up to 0.3.0 omit this field. */
+  recentTurns?: readonly ReportedTurn[]
+  /** A string that changes whenever the peer's host boots. Releases up to 0.3.0 omit this field. */
+  boot?: string
   /** The results of the peer's last restarts. */
   restarts?: readonly RestartResult[]
   /** A number that increases whenever the peer starts. Peers of earlier releases omit this field. */

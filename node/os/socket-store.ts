@@ -48,6 +48,19 @@ function decodeAddress(bytes: Buffer): string | undefined {
   return family === AF_UNIX ? `unix:${bytes.toString('utf8', 2, bytes.indexOf(0, 2))}` : undefined
 }
 
+/** The addresses of the sockets that this process has handed to systemd. */
+const added = new Set<string>()
+
+/** Makes systemd close every socket that it holds for this unit, so that clients are refused once this process has exited. */
+export async function releaseStoredSockets({ LISTEN_PID, LISTEN_FDNAMES }: NodeJS.ProcessEnv): Promise<void> {
+  const inherited = LISTEN_PID === String(process.pid) ? (LISTEN_FDNAMES?.split(':') ?? []) : []
+  const addresses = new Set([...inherited.map((name) => decodeURIComponent(name)), ...added])
+  if (addresses.size === 0) return
+  const store = openSocketStore()
+  for (const address of addresses) store.remove(address)
+  await store.flush()
+}
+
 /** @throws Error if koffi or libsystemd cannot be loaded */
 export function openSocketStore(): SocketStore {
   const koffi = createRequire(import.meta.url)('koffi') as Koffi
@@ -77,7 +90,10 @@ export function openSocketStore(): SocketStore {
       const copy = fcntl(descriptor, F_DUPFD_CLOEXEC, 'int', 0)
       return check('fcntl', copy < 0 ? -koffi.errno() : copy)
     },
-    add: (address, descriptor) => send('FDSTORE', address, [descriptor]),
+    add(address, descriptor) {
+      send('FDSTORE', address, [descriptor])
+      added.add(address)
+    },
     remove: (address) => send('FDSTOREREMOVE', address, []),
     flush: async () => void check('sd_notify_barrier', await barrier(0, FLUSH_MICROSECONDS))
   }

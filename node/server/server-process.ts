@@ -92,6 +92,9 @@ export class ServerProcess implements ObjectProcess {
   get interrupted(): boolean {
     return this.#wasKilled || this.#channel.hosted.interrupted
   }
+  get crash(): ObjectProcess['crash'] {
+    return this.#channel.hosted.crash
+  }
   get lackedSpace(): boolean {
     return this.#channel.hosted.lackedSpace
   }

@@ -2,6 +2,8 @@
  * What differs between a server that the peer runs itself (`server-channel.ts`) and a server that its own systemd unit runs
  * (`node/units`). Readiness, ports, hooks and turns are built on this interface, and exist only once (SPEC X30).
  */
+
+import type { Crash } from '../../src/errors.ts'
 import type { HookName } from '../../src/upgrade/server-recipe.ts'
 import type { HookExit, HookResult } from '../runtime/server/hook.ts'
 import type { ServerFacts } from '../runtime/server/server-facts.ts'
@@ -17,6 +19,7 @@ export interface RunnerLifetime {
   readonly ended: Promise<string>
   readonly interrupted: boolean
   readonly lackedSpace: boolean
+  readonly crash?: Crash
   pids(): Promise<number[]>
   /** @param isOfHost whether the host is at fault, and not the version */
   kill(reason: string, isOfHost?: boolean): Promise<void>

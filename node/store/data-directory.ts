@@ -6,6 +6,7 @@
 import { existsSync, lchownSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import type { DatabaseSync } from 'node:sqlite'
+import { unlessCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import { advise, system } from '../../src/remedy.ts'
 import { move, moveDurably, refuseLink } from '../files/directories.ts'
@@ -126,6 +127,17 @@ const DRAFT = 'restored.partial'
 const DONE = 'restored.done'
 /** The lock file that the restoring process holds. */
 const RESTORING = 'restoring'
+
+/** Whether a directory is known to have no key, no store and no restored copy. It need not exist. */
+export const holdsNoPeer = (directory: string): boolean =>
+  ['peer.key', STORE, OWNER, RESTORED].every((name) =>
+    unlessCode(
+      () => statSync(join(directory, name), { throwIfNoEntry: false }) === undefined,
+      false,
+      'EACCES',
+      'ENOTDIR'
+    )
+  )
 
 export const restoreDraft = (directory: string): string => join(directory, DRAFT)
 

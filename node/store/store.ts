@@ -252,7 +252,7 @@ class SqliteStore implements Store {
       accessSync(this.#file, constants.W_OK)
     } catch (denied) {
       const fix = `use "chown -R" to change the owner of ${this.#directory} to the account that the peer runs as`
-      return new Refusal('Usage', `${this.#file} cannot be written: ${obstacle(denied)}`, { fix, cause })
+      return new Refusal('Usage', `${this.#file} cannot be written: ${obstacle(denied)}`, { fix, cause: denied })
     }
     return this.#damaged(`is damaged (${cause.message})`, cause)
   }

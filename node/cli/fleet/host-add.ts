@@ -123,6 +123,7 @@ async function examine(setup: HostSetup, remote: RemoteHost, wantedGroup: string
       `the fleet already has a host named ${other.name}, but its peer is not on ${destination}`,
       {
         fix: [
+          option('repair', 'if its disk is not mounted', step('mount it')),
           option(
             'repair',
             'if you have a backup',

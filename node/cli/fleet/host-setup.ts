@@ -188,7 +188,10 @@ export class HostSetup {
     const state = await this.inspect(remoteOf(host))
     if (state.peer === peerOfHost(host)) return state
     throw new Refusal('Usage', `${host.ssh} no longer has the peer ${host.name}`, {
-      fix: advise('repair', 'restore it', upstart`host replace ${host.name} ${host.ssh!} --backup DIR`)
+      fix: [
+        option('repair', 'if its disk is not mounted', step('mount it')),
+        option('repair', 'otherwise', step('restore it', upstart`host replace ${host.name} ${host.ssh!} --backup DIR`))
+      ]
     })
   }
 

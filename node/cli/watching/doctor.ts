@@ -11,7 +11,14 @@ import { isGone } from '../../operator/peer-status.ts'
 import type { PeerStatus } from '../../operator/status.ts'
 import { wrapped } from '../../os/text-layout.ts'
 import { type Answer, failureOf, type Terminal, withAction } from '../command-output.ts'
-import { askEach, type Connect, type Connection, type ConnectionOptions, connected } from '../connection.ts'
+import {
+  askEach,
+  type Connect,
+  type Connection,
+  type ConnectionOptions,
+  connected,
+  withConnection
+} from '../connection.ts'
 import { dataOption, peerOption, readRoot, rootOption } from '../options.ts'
 import { remedyLines } from '../remedy-text.ts'
 
@@ -27,6 +34,7 @@ const MARKS = { good: 'ok  ', poor: 'look', bad: 'BAD ' } as const
 
 interface DoctorOptions extends Partial<ConnectionOptions> {
   data?: string
+  testNotification?: boolean
 }
 
 /** Fetches the status and estimates how far the peer's clock is ahead. It assumes that the response is half a round trip old. */
@@ -87,6 +95,11 @@ async function findingsOfPeer(
   return { findings: findings.flat(), peer: asked.own.status.peer }
 }
 
+async function sendTest(connect: Connect, { root, peer, data }: DoctorOptions): Promise<Finding> {
+  const { testNotification } = await import('./test-notification.ts')
+  return await withConnection(connect, { root: root!, peer }, (connection) => testNotification(connection, data))
+}
+
 const isTrouble = ({ grade }: Finding): boolean => grade !== 'good'
 
 function formatFindings(findings: readonly Finding[], columns: number): string {
@@ -114,7 +127,8 @@ export function doctorCommands(program: Command, terminal: Terminal, connect: Co
       .description('find problems with a peer and its host, and suggest fixes')
       .addOption(dataOption())
       .addOption(rootOption())
-      .addOption(peerOption()),
+      .addOption(peerOption())
+      .option('--test-notification', 'make the peer send a test message to its "notify" URL'),
     terminal,
     async (options): Promise<Answer> => {
       const { data, peer } = options
@@ -123,6 +137,8 @@ export function doctorCommands(program: Command, terminal: Terminal, connect: Co
           'Usage',
           'no peer to examine: pass --data DIR for a peer on this host, --peer ADDRESS for a running peer, or both'
         )
+      if (options.testNotification === true && peer === undefined)
+        throw new Refusal('Usage', 'only a running peer can send a test message', { fix: 'also pass --peer ADDRESS' })
       const ofPeer = peer === undefined ? undefined : await findingsOfPeer(connect, options, release)
       const ofHost =
         data === undefined
@@ -130,9 +146,13 @@ export function doctorCommands(program: Command, terminal: Terminal, connect: Co
           : await (await import('../../operator/doctor/host-checks.ts')).hostFindings(data, ofPeer?.peer)
       const { distinct } = await import('../../operator/doctor/finding.ts')
       const live = ofPeer?.findings ?? []
+      const tested =
+        ofPeer?.peer !== undefined && options.testNotification === true ? [await sendTest(connect, options)] : []
       // If both sides report on one subject, a problem in the live status wins, and otherwise the host's more detailed line.
-      const kept = new Set(distinct([...live.filter(isTrouble), ...ofHost, ...live.filter((one) => !isTrouble(one))]))
-      const findings = [...ofHost, ...live].filter((one) => kept.has(one))
+      const kept = new Set(
+        distinct([...tested, ...live.filter(isTrouble), ...ofHost, ...live.filter((one) => !isTrouble(one))])
+      )
+      const findings = [...ofHost, ...live, ...tested].filter((one) => kept.has(one))
       const columns = terminal.columns?.() ?? Number.POSITIVE_INFINITY
       return {
         json: { findings },

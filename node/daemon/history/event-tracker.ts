@@ -1,11 +1,12 @@
 /**
- * Turns a series of statuses into events: problems that begin and end, crashes, and roll-outs that end (SPEC C80).
+ * Turns a series of statuses into events: problems that begin and end, crashes, turns, and roll-outs that end (SPEC C80).
  *
  * Events are stored and sent to other systems, so they must hold no users' data. They are built only from validated names,
- * numbers, and the constant titles of the problem kinds. The text and the cause of a problem are never read here.
+ * numbers, constant words, and operators' reasons for turns. The text and the cause of a problem are never read here.
  */
 
 import { createHash } from 'node:crypto'
+import type { CrashCause } from '../../../src/overlay/protocol/annex-reports.ts'
 import type { Remedy } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import type { FleetEvent } from '../../operator/history.ts'
@@ -14,14 +15,25 @@ import { isDerived, PROBLEM_KINDS, rowOf } from '../../operator/problems/kinds.t
 import { type DescribedProblem, SEVERITIES, type Severity } from '../../operator/problems/problem.ts'
 import { remedyForReport } from '../../operator/problems/wording.ts'
 import type { Status } from '../../operator/status.ts'
+import { findHostEvents, type HostMark } from './host-events.ts'
 import { outcomeOf } from './rollout-outcome.ts'
+import { type Sighting, UnconfirmedEnds } from './unconfirmed-ends.ts'
 
 /** No further problem is recorded while this many are open. The status lists the worst problems first. */
 const MAX_OPEN = 256
+/** The history remembers this many peers that the status no longer lists. */
+const MAX_ABSENT = 256
 /** A problem ends when it is missing from this many statuses in a row, so that an intermittent problem stays one problem. */
 const POLLS_TO_END = 3
-/** After a start, the peer needs this many polls to hear from its fleet and to find its problems again. */
+/** After a start, the peer needs this many polls to hear from its fleet. */
 const POLLS_TO_SETTLE = 6
+
+const CRASHES: Readonly<Record<CrashCause, string>> = {
+  hang: 'it hung or failed its health checks, so the peer killed it',
+  'memory-limit': 'it exceeded its memory limit, so the peer killed it',
+  'out-of-memory': 'it exited after the kernel had killed a process for lack of memory',
+  killed: 'another program killed or stopped its process'
+}
 
 type Subject = Pick<FleetEvent, 'id' | 'kind' | 'peer' | 'object' | 'version'>
 
@@ -38,6 +50,7 @@ export interface TrackerState {
   open: OpenProblem[]
   /** The last published restart count, keyed by peer, object and version. */
   restarts: Record<string, number>
+  hosts: Record<string, HostMark>
   /** The hash of the newest upgrade, and the hashes of the upgrades whose roll-out has not ended. */
   newest: string | null
   rollingOut: string[]
@@ -49,7 +62,8 @@ export interface Changes {
   announced: Announcement[]
 }
 
-export interface Announcement extends FleetEvent {
+export interface Announcement extends Omit<FleetEvent, 'event'> {
+  event: FleetEvent['event'] | 'test'
   /** What to do about a problem that has begun or worsened. */
   remedy?: Remedy
 }
@@ -64,6 +78,9 @@ export class EventTracker {
   readonly #open: Map<string, OpenProblem>
   /** For each open problem that the latest statuses lack, when it was first missing and from how many statuses. */
   readonly #missing = new Map<string, { since: string; polls: number }>()
+  readonly #sightings = new Map<string, Sighting>()
+  readonly #ends = new UnconfirmedEnds()
+  #hosts: Record<string, HostMark>
   #restarts: Record<string, number>
   #newest: string | null
   #rollingOut: string[]
@@ -74,6 +91,7 @@ export class EventTracker {
   constructor(stored?: TrackerState) {
     this.#open = new Map(stored?.open.map((one) => [one.id, { ...one }]))
     this.#restarts = stored?.restarts ?? {}
+    this.#hosts = stored?.hosts ?? {}
     this.#newest = stored?.newest ?? null
     this.#rollingOut = stored?.rollingOut ?? []
     this.#isBlank = stored === undefined
@@ -83,6 +101,7 @@ export class EventTracker {
     return {
       open: [...this.#open.values()],
       restarts: this.#restarts,
+      hosts: this.#hosts,
       newest: this.#newest,
       rollingOut: this.#rollingOut
     }
@@ -91,7 +110,8 @@ export class EventTracker {
   /** Called once in each report interval. */
   observe(status: Status): Changes {
     this.#polls += 1
-    const changes: Changes = { recorded: [], announced: [] }
+    this.#ends.onStatus(status)
+    const changes: Changes = { recorded: this.#findHostEvents(status), announced: [] }
     const current = new Map((status.fleetProblems ?? []).map((one) => [idOf(status, one.key), one]))
     for (const open of this.#open.values()) if (!current.has(open.id)) this.#onMissing(open, status, changes)
     for (const [id, problem] of current) this.#onPresent(id, problem, status, changes)
@@ -109,8 +129,9 @@ export class EventTracker {
     const { severity, summary, subject } = problem
     this.#missing.delete(id)
     const open = this.#open.get(id)
+    if (open === undefined && this.#open.size >= MAX_OPEN) return
+    this.#sightings.set(id, { at: Date.parse(at), peers: problem.peers })
     if (open === undefined) {
-      if (this.#open.size >= MAX_OPEN) return
       // Another peer chooses the name of a kind that this release does not know.
       const kind = Object.hasOwn(PROBLEM_KINDS, problem.kind) ? problem.kind : 'unknown'
       const begun = { id, kind, ...withoutName(subject), summary, severity, since: at, announced: null }
@@ -120,6 +141,7 @@ export class EventTracker {
     }
     if (isWorse(severity, open.severity)) {
       open.severity = severity
+      open.summary = summary
       recorded.push(toEvent(open, 'worsened', at))
     }
     if (open.announced === open.severity) return
@@ -132,11 +154,12 @@ export class EventTracker {
 
   #onMissing(open: OpenProblem, status: Status, { recorded, announced }: Changes): void {
     const subject = status.peers.find(({ peer }) => peer === open.peer)
-    // The status leaves out the faults of a peer that cannot be reached, but they have not been repaired.
-    if (subject?.missed === true && open.kind !== 'unreachable') return void this.#missing.delete(open.id)
+    const last = this.#sightings.get(open.id)
+    if (this.#ends.isHidden(open, last, status)) return void this.#missing.delete(open.id)
     const { since = status.at, polls = 0 } = this.#missing.get(open.id) ?? {}
     this.#missing.set(open.id, { since, polls: polls + 1 })
-    if (polls + 1 < POLLS_TO_END || this.#polls < POLLS_TO_SETTLE) return
+    if (polls + 1 < POLLS_TO_END || this.#polls < POLLS_TO_SETTLE || this.#ends.isTooEarly(open, last, status)) return
+    this.#sightings.delete(open.id)
     this.#missing.delete(open.id)
     this.#open.delete(open.id)
     const lastedMs = Math.max(0, Date.parse(since) - Date.parse(open.since))
@@ -156,19 +179,32 @@ export class EventTracker {
     // Until the peer has settled, the annexes of other peers may be missing, and their counts would seem new when they arrive.
     const counts = this.#polls < POLLS_TO_SETTLE ? { ...this.#restarts } : {}
     const crashes = status.peers.flatMap((host) =>
-      Object.entries(host.health ?? {}).flatMap(([object, { version, restarts = 0 }]): FleetEvent[] => {
+      Object.entries(host.health ?? {}).flatMap(([object, { version, restarts = 0, cause }]): FleetEvent[] => {
         if (restarts === 0) return []
         const key = `crash/${host.peer}/${object}/${version}`
         counts[key] = restarts
         if (restarts <= (this.#restarts[key] ?? 0)) return []
-        const times = restarts === 1 ? '' : `, at least ${restarts} times within a day`
-        const text = `${object} ${version} on ${nameOf(host)}: its process has exited${times}`
+        const times = restarts === 1 ? '' : ` (at least ${restarts} exits within a day)`
+        const text = `${object} ${version} on ${nameOf(host)}: ${cause === undefined ? 'its process has exited' : CRASHES[cause]}${times}`
         const subject = { id: idOf(status, key), kind: 'crash', peer: host.peer, object, version }
         return [{ at: status.at, event: 'crashed', ...subject, severity: null, text }]
       })
     )
     this.#restarts = counts
     return crashes
+  }
+
+  #findHostEvents(status: Status): FleetEvent[] {
+    // A peer that was down when this peer started has no record until it is back.
+    const absent = Object.entries(this.#hosts).filter(([id]) => !status.peers.some(({ peer }) => peer === id))
+    for (const [peer] of absent.slice(0, -MAX_ABSENT)) delete this.#hosts[peer]
+    return status.peers.flatMap((host) => {
+      const { peer } = host
+      const found = findHostEvents(host, this.#hosts[peer], status.at)
+      if (found === undefined) return []
+      this.#hosts[peer] = found.mark
+      return found.events.map((one) => ({ ...one, id: idOf(status, `host/${one.kind}/${peer}`), peer, severity: null }))
+    })
   }
 
   #findRolloutEnds(status: Status): FleetEvent[] {

@@ -10,12 +10,15 @@ import { join } from 'node:path'
 import type { Logger } from 'pino'
 import { z } from 'zod'
 import { hasCode } from '../../../src/error-codes.ts'
+import type { NotifyFormat } from '../../config/notify-target.ts'
 import { writeAtomically } from '../../files/whole-file.ts'
+import type { NotificationTest } from '../../network/operator-protocol.ts'
 import type { FleetEvent } from '../../operator/history.ts'
 import type { OwnProblem } from '../../operator/problems/kinds.ts'
 import type { Status } from '../../operator/status.ts'
 import { obstacle } from '../../os/system-errors.ts'
 import { EventTracker, type TrackerState } from './event-tracker.ts'
+import { hostMarkSchema } from './host-events.ts'
 import { type Notification, Notifier, type NotifierInit, toNotification } from './notifier.ts'
 
 export const MAX_EVENTS = 1000
@@ -46,6 +49,7 @@ const storedSchema = z.object({
     })
   ),
   restarts: z.record(z.string(), z.number()),
+  hosts: z.record(z.string(), hostMarkSchema).default({}),
   newest: z.string().nullable(),
   rollingOut: z.array(z.string())
 })
@@ -55,6 +59,8 @@ export interface FleetHistoryInit {
   data: string
   /** The value of `--notify`. */
   notify: string | null
+  /** @default auto */
+  notifyFormat?: NotifyFormat
   log: Logger
   /** @default the notifier's own values */
   timing?: NotifierInit['timing']
@@ -72,7 +78,7 @@ export class FleetHistory {
   #isDirty = false
   #isUnwritable = false
 
-  constructor({ data, notify, log, timing }: FleetHistoryInit) {
+  constructor({ data, notify, notifyFormat: format = 'auto', log, timing }: FleetHistoryInit) {
     this.#file = join(data, FILE)
     this.#log = log
     const stored = this.#read()
@@ -84,7 +90,15 @@ export class FleetHistory {
       this.#write()
     }
     if (notify !== null)
-      this.#notifier = new Notifier({ target: notify, undelivered: stored?.undelivered ?? [], log, onSettled, timing })
+      this.#notifier = new Notifier({
+        target: notify,
+        format,
+        environment: process.env,
+        undelivered: stored?.undelivered ?? [],
+        log,
+        onSettled,
+        timing
+      })
   }
 
   /** The events, oldest first. */
@@ -105,6 +119,12 @@ export class FleetHistory {
   problems(): OwnProblem[] {
     const detail = this.#notifier?.failure
     return detail === undefined ? [] : [{ kind: 'notify', subject: {}, severity: 'poor', facts: {}, detail }]
+  }
+
+  async testNotification(status: Status): Promise<NotificationTest> {
+    if (this.#notifier === undefined) return { outcome: 'unset', text: 'the peer has no "notify" setting' }
+    const { isDelivered, text } = await this.#notifier.sendTest(status)
+    return { outcome: isDelivered ? 'delivered' : 'failed', text }
   }
 
   close(): void {

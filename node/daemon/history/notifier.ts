@@ -1,29 +1,27 @@
 /**
- * Posts events as JSON to the URL of `--notify` (SPEC C81).
+ * Posts events to the URL of `--notify` (SPEC C81).
  *
  * Notifications are sent one at a time and in order, so that the end of a problem never overtakes its beginning. Nothing waits
  * for a delivery. The URL is a secret, so neither it nor any message from the network layer or the receiver is ever logged.
  */
 
-import { readFile } from 'node:fs/promises'
-import type { IncomingMessage } from 'node:http'
+import { randomBytes } from 'node:crypto'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Logger } from 'pino'
-import { errorCode } from '../../../src/error-codes.ts'
 import { shortHash } from '../../../src/names.ts'
 import { formatCommand, formatRemedy, upstart } from '../../../src/remedy.ts'
-import { isNotifyUrl } from '../../config/notify-target.ts'
 import { nameOf } from '../../operator/peer-status.ts'
 import type { Status } from '../../operator/status.ts'
 import type { Announcement } from './event-tracker.ts'
+import { type Attempt, post, type Webhook } from './webhook.ts'
 
 export const MAX_UNDELIVERED = 100
 /** This many notifications may be sent in quick succession. */
 const BURST = 10
 /** A receiver that restarts fails a few attempts. Only this many in a row are reported as a problem. */
 const LASTING_ATTEMPTS = 4
-/** These statuses reject the message itself, so a retry would only block the messages behind it. */
-const REJECTIONS: ReadonlySet<number> = new Set([400, 413, 415, 422])
+/** A longer `Retry-After` is taken for a mistake, since it would silence every alarm. */
+const LONGEST_RETRY_AFTER_MS = 3_600_000
 
 const TIMING = {
   /** The shortest time between two notifications. Chat services typically allow one message a second. */
@@ -52,22 +50,13 @@ export function toNotification(event: Announcement, status: Pick<Status, 'fleet'
   return { ...event, text, key: `${event.id}-${event.event}`, fleet, sender: { peer, name } }
 }
 
-export interface NotifierInit {
-  /** A URL, or the absolute path of a file that contains the URL. */
-  target: string
+export interface NotifierInit extends Webhook {
   /** The notifications that an earlier process has not delivered. */
   undelivered: readonly Notification[]
   log: Logger
   /** Called when a notification has been delivered or rejected. */
   onSettled(): void
   timing?: Partial<typeof TIMING> | undefined
-}
-
-interface Failure {
-  /** A clause that holds nothing of the URL. */
-  cause: string
-  isFinal?: boolean
-  retryAfterMs?: number
 }
 
 export class Notifier {
@@ -81,6 +70,7 @@ export class Notifier {
   #refilledAt = 0
   #failure: string | undefined
   #failedAttempts = 0
+  #lastTest: Promise<unknown> = Promise.resolve()
 
   constructor(init: NotifierInit) {
     this.#init = init
@@ -111,6 +101,20 @@ export class Notifier {
     })
   }
 
+  /** Makes one attempt to send a test message, ahead of the queue. Tests run one at a time, with the usual gap between them. */
+  sendTest(status: Pick<Status, 'fleet' | 'peer' | 'name' | 'at'>): Promise<Attempt> {
+    const text = 'test: an operator is checking that notifications arrive'
+    const id = randomBytes(8).toString('hex')
+    const message = toNotification({ at: status.at, event: 'test', id, kind: 'test', severity: null, text }, status)
+    const sent = this.#lastTest.then(async () => {
+      const attempt = await post(this.#init, message, this.#timing.timeoutMs, this.#closed.signal)
+      if (attempt.isDelivered) this.#failedAttempts = 0
+      return attempt
+    })
+    this.#lastTest = sent.then(() => delay(this.#timing.gapMs, undefined, { ref: false }))
+    return sent
+  }
+
   close(): void {
     this.#closed.abort()
   }
@@ -134,66 +138,27 @@ export class Notifier {
   /** Retries until the receiver accepts or rejects the notification. */
   async #deliver({ text, ...notification }: Notification): Promise<void> {
     const { firstRetryMs, longestRetryMs, timeoutMs } = this.#timing
-    const { target, log } = this.#init
     const { dropped } = notification
     const note =
       dropped === undefined
         ? ''
         : `; ${dropped} earlier notifications were dropped, see "${formatCommand(upstart`history`)}"`
-    const body = JSON.stringify({ text: text + note, ...notification })
+    const message = { text: text + note, ...notification }
     for (let retryMs = firstRetryMs; ; retryMs = Math.min(2 * retryMs, longestRetryMs)) {
-      const failure = await post(target, body, timeoutMs, this.#closed.signal)
+      const attempt = await post(this.#init, message, timeoutMs, this.#closed.signal)
+      const { isDelivered, text: reason, isFinal, retryAfterMs = 0 } = attempt
       this.#closed.signal.throwIfAborted()
-      if (failure !== undefined && failure.cause !== this.#failure)
-        log.warn({ reason: failure.cause }, 'a notification could not be delivered')
-      this.#failure = failure?.cause
-      this.#failedAttempts = failure === undefined ? 0 : this.#failedAttempts + (failure.isFinal ? LASTING_ATTEMPTS : 1)
-      if (failure === undefined || failure.isFinal === true) return
-      await this.#pause(Math.min(longestRetryMs, Math.max(retryMs, failure.retryAfterMs ?? 0)))
+      if (!isDelivered && reason !== this.#failure)
+        this.#init.log.warn({ reason }, 'a notification could not be delivered')
+      this.#failure = isDelivered ? undefined : reason
+      const isLasting = isFinal || retryAfterMs > longestRetryMs
+      this.#failedAttempts = isDelivered ? 0 : this.#failedAttempts + (isLasting ? LASTING_ATTEMPTS : 1)
+      if (isDelivered || isFinal) return
+      await this.#pause(Math.max(retryMs, Math.min(LONGEST_RETRY_AFTER_MS, retryAfterMs)))
     }
   }
 
   #pause(ms: number): Promise<void> {
     return delay(Math.max(0, ms), undefined, { ref: false, signal: this.#closed.signal })
-  }
-}
-
-/** Returns only the code of an error, because its message may quote the URL. */
-const codeOf = (error: unknown): string => errorCode(error) ?? 'unknown error'
-
-/** Returns undefined if the receiver has accepted the body. Redirects are not followed. */
-async function post(
-  target: string,
-  body: string,
-  timeoutMs: number,
-  closed: AbortSignal
-): Promise<Failure | undefined> {
-  let url = target
-  try {
-    // The file is read for each attempt, so that the URL can be corrected or rotated without a restart.
-    if (!isNotifyUrl(target)) url = (await readFile(target, 'utf8')).trim()
-  } catch (error) {
-    return { cause: `the file with the URL cannot be read (${codeOf(error)})` }
-  }
-  if (!isNotifyUrl(url)) return { cause: 'the file does not contain an http or https URL' }
-  const timeout = AbortSignal.timeout(timeoutMs)
-  try {
-    const { request } = new URL(url).protocol === 'https:' ? await import('node:https') : await import('node:http')
-    const headers = { 'content-type': 'application/json', 'user-agent': 'upstart-peer' }
-    const response = await new Promise<IncomingMessage>((resolve, reject) => {
-      const signal = AbortSignal.any([timeout, closed])
-      request(url, { method: 'POST', headers, signal }, resolve).on('error', reject).end(body)
-    })
-    response.destroy()
-    const status = response.statusCode ?? 0
-    if (status >= 200 && status < 300) return undefined
-    const retryAfterMs = 1000 * (Number(response.headers['retry-after']) || 0)
-    return { cause: `the receiver responds with status ${status}`, isFinal: REJECTIONS.has(status), retryAfterMs }
-  } catch (error) {
-    return {
-      cause: timeout.aborted
-        ? 'the receiver does not respond in time'
-        : `the receiver cannot be reached (${codeOf(error)})`
-    }
   }
 }

@@ -42,6 +42,7 @@ import { ObjectService, type ObjectServiceInit, type Running, type Unavailabilit
 import { PassedRequests } from '../calls/passed-requests.ts'
 import { sampleCall } from '../rehearsal/call-sampling.ts'
 import { RequestSample } from '../rehearsal/request-sample.ts'
+import { CrashEvidence } from './crash-cause.ts'
 import type { HostedServer } from './hosted-server.ts'
 import type { KeptStates } from './kept-states.ts'
 import type { PreviousStates } from './previous-states.ts'
@@ -574,7 +575,8 @@ export class ObjectSupervisor {
   #activate(hosted: Hosted, running: Running): void {
     if (running.process.stopMs === undefined) void hosted.server?.ports.close()
     hosted.service.serve(running)
-    const endWatch = this.#watchHealth(hosted, running)
+    const evidence = new CrashEvidence()
+    const endWatch = this.#watchHealth(hosted, running, evidence)
     void running.process.ended.then((reason) => {
       endWatch()
       if (!hosted.service.onEnded(running)) return
@@ -583,24 +585,35 @@ export class ObjectSupervisor {
       if (this.#closing) return
       const { interrupted = false, lackedSpace: again = false } = running.process
       if (running.hasGuests === true && !interrupted) hosted.aloneAt = running.version
-      this.#init.post({ type: 'died', object: hosted.name, attempt: running.attempt, interrupted, again, reason })
+      const cause = evidence.causeOf(running.process)
+      this.#init.post({
+        type: 'died',
+        object: hosted.name,
+        attempt: running.attempt,
+        interrupted,
+        again,
+        reason,
+        cause
+      })
     })
   }
 
   /** Restarts an object that fails three probes in a row, since it may never recover by itself. */
-  #watchHealth({ sample }: Hosted, { process }: Running): () => void {
+  #watchHealth({ sample }: Hosted, { process }: Running, evidence: CrashEvidence): () => void {
     let failures = 0
     return repeatWithoutOverlap(this.#init.healthMs ?? HEALTH_MS, async () => {
       sample.expire(performance.now())
       try {
         await process.health()
         failures = 0
+        evidence.onHealthy()
       } catch (error) {
         // If the host could not run the check, the failure says nothing about the object.
         if (isTransient(error)) return
         failures += 1
         const reason = `it failed ${failures} health checks in a row: ${errorMessage(error)}`
         if (failures < UNHEALTHY) return
+        evidence.isKilledAsHung = process.onUnhealthy === undefined
         if (process.onUnhealthy === undefined) void process.kill(reason)
         else process.onUnhealthy(reason)
       }

@@ -11,7 +11,8 @@ import type { RunningCore } from '../running-core.ts'
 import { ListenerUse } from './listener-use.ts'
 import { FlowWatches } from './traffic-flow.ts'
 
-/** A store key. */
+/** Store keys. */
+const STOPPED_TRAFFIC = 'stopped-traffic'
 const LISTENER_USE = 'listener-use'
 
 export type ClientReportsInit = Pick<Resources, 'snapshot' | 'options'> &
@@ -23,8 +24,9 @@ export type ClientReportsInit = Pick<Resources, 'snapshot' | 'options'> &
 
 export function connectClientReports(init: ClientReportsInit): void {
   const { snapshot, now, annex, problems, listeners } = init
-  const use = new ListenerUse((snapshot.get(LISTENER_USE) ?? {}) as Record<string, number>)
-  const servers = new FlowWatches()
+  const stopped = (snapshot.get(STOPPED_TRAFFIC) ?? []) as Record<string, number>[]
+  const [flows, servers] = [new FlowWatches(stopped[0]), new FlowWatches(stopped[1])]
+  const use = new ListenerUse((snapshot.get(LISTENER_USE) ?? {}) as Record<string, number>, flows)
   let shortage: Shortage | undefined
   annex.addFields(() => {
     // The descriptors are counted only here, because the sources of problems also run for every status request.
@@ -32,6 +34,7 @@ export function connectClientReports(init: ClientReportsInit): void {
     const reported = use.poll(listeners.configured, listeners.visited(), now(), (one) => listeners.requestsAt(one))
     annex.remember(LISTENER_USE, use.lastHours, {})
     const ports = listPorts(init, servers)
+    annex.remember(STOPPED_TRAFFIC, [flows.stoppedAt, servers.stoppedAt], [{}, {}])
     return { listeners: reported.length === 0 ? undefined : reported, ports: ports.length === 0 ? undefined : ports }
   })
   problems.add(() => {

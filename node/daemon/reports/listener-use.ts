@@ -13,11 +13,12 @@ const keyOf = ({ flag, text }: Listed): string => `${flag} ${text}`
 export class ListenerUse {
   /** For each listener, the last hour in which it had a client, counted from the Unix epoch. */
   #lastHours: Readonly<Record<string, number>>
-  readonly #flows = new FlowWatches()
+  readonly #flows: FlowWatches
 
   /** @param stored the value of `lastHours` before the restart */
-  constructor(stored: Readonly<Record<string, number>>) {
+  constructor(stored: Readonly<Record<string, number>>, flows = new FlowWatches()) {
     this.#lastHours = stored
+    this.#flows = flows
   }
 
   get lastHours(): Readonly<Record<string, number>> {

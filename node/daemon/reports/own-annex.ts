@@ -10,6 +10,7 @@ import { peerNameSchema } from '../../../src/names.ts'
 import type { Peer } from '../../../src/overlay/peer.ts'
 import {
   type AnnexFields,
+  type CrashCause,
   type DriverFields,
   type Fault,
   MAX_FAULTS,
@@ -62,6 +63,7 @@ interface Restarts {
   /** The number of restarts in each hour, keyed by hours since the Unix epoch. */
   hours: Record<number, number>
   reason: string
+  cause?: CrashCause
   /** The Unix time of the last restart and the longest gap between two restarts, in milliseconds. Earlier releases stored neither. */
   lastAt?: number
   longestGapMs?: number
@@ -135,7 +137,7 @@ export class OwnAnnex {
    * Called when an object's process has died. Counts a restart unless the cause was a full disk, which is reported separately.
    * A process that was killed by another program also counts, because a memory leak may have provoked the kill.
    */
-  onDied({ object, attempt, again, reason }: Extract<Event, { type: 'died' }>): void {
+  onDied({ object, attempt, again, reason, cause }: Extract<Event, { type: 'died' }>): void {
     const current = this.#init.core.objects.get(object)?.state.current
     if (again === true || current == null || current.attempt !== attempt) return
     const hour = this.#hour()
@@ -148,7 +150,14 @@ export class OwnAnnex {
     const gapMs = lastAt - (known?.lastAt ?? lastAt)
     const longestGapMs = recent.length === 0 ? 0 : Math.max(known?.longestGapMs ?? 0, gapMs)
     const { version } = current
-    this.#restarts.set(object, { version, hours: counts, reason: truncateText(reason), lastAt, longestGapMs })
+    this.#restarts.set(object, {
+      version,
+      hours: counts,
+      reason: truncateText(reason),
+      ...(cause && { cause }),
+      lastAt,
+      longestGapMs
+    })
     this.remember(RESTARTS, Object.fromEntries(this.#restarts), {})
     this.publishChanges()
   }
@@ -204,13 +213,13 @@ export class OwnAnnex {
 
   /**
    * Returns the restart fields. The published count changes only when the real count reaches a higher step, or falls to half of
-   * the published count.
+   * the published count. An exit with another cause than the last one is published at once.
    */
   #restartFields(
     object: string,
     version: number,
     published: ObjectHealth | undefined
-  ): Pick<ObjectHealth, 'restarts' | 'reason' | 'recovered'> {
+  ): Pick<ObjectHealth, 'restarts' | 'reason' | 'cause' | 'recovered'> {
     const known = this.#restarts.get(object)
     if (known?.version !== version) return {}
     const first = this.#hour() - DAY_HOURS
@@ -221,9 +230,12 @@ export class OwnAnnex {
     const { lastAt = Number.POSITIVE_INFINITY, longestGapMs = 0 } = known
     const hasRecovered =
       this.#init.now() - lastAt >= Math.max(shortened(LEAST_RECOVERY_MS), RECOVERY_FACTOR * longestGapMs)
-    const recovery = hasRecovered ? { recovered: true as const } : {}
-    if (isStill) return { restarts: last, ...(reason === undefined ? {} : { reason }), ...recovery }
-    return { restarts: roundToStep(count), ...(known.reason === '' ? {} : { reason: known.reason }), ...recovery }
+    const { cause } = known
+    const details = { ...(cause && { cause }), ...(hasRecovered && { recovered: true as const }) }
+    if (published !== undefined && published.cause !== cause)
+      return { restarts: count, reason: known.reason, ...details }
+    if (isStill) return { restarts: last, ...(reason === undefined ? {} : { reason }), ...details }
+    return { restarts: roundToStep(count), ...(known.reason === '' ? {} : { reason: known.reason }), ...details }
   }
 
   /** Logs renamed peers, so that operators who search the log for the old name find the new name. */

@@ -20,6 +20,7 @@ import type { RunningCore } from '../running-core.ts'
 import { type ClientReportsInit, connectClientReports } from './client-reports.ts'
 import { DeafNeighbours } from './deaf-neighbours.ts'
 import { LostPeers } from './lost-peers.ts'
+import { publishTurns } from './recent-turns.ts'
 import { SERVER_KILLS, type ServerKills, ServerTroubles } from './server-troubles.ts'
 import { findUnitProblems } from './unit-problems.ts'
 
@@ -48,6 +49,7 @@ export function connectReports(below: Below): LostPeers {
   problems.add(() => deaf.problems())
 
   connectClientReports(below)
+  publishTurns(below)
 
   const lostPeers = new LostPeers({ core, stored: (snapshot.get(LOST_PEERS) ?? []) as LostPeer[], now })
   upcalls.on('settled', () => lostPeers.onSettled())

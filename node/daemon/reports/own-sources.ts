@@ -1,7 +1,7 @@
 /** The sources of problems with the peer's host: its settings, its disk, its clock and its alarms (SPEC C50). */
 
 import type { Peer } from '../../../src/overlay/peer.ts'
-import { FULL_BYTES, MIB, type Room, roomIn } from '../../operator/disk-space.ts'
+import { FULL_BYTES, type Inodes, inodesIn, isReadOnly, MIB, type Room, roomIn } from '../../operator/disk-space.ts'
 import { fromSetting } from '../../operator/problems/setting-problems.ts'
 import { obstacle } from '../../os/system-errors.ts'
 import type { Resources } from '../resources.ts'
@@ -26,16 +26,23 @@ export function createOwnReports(
 
 export function diskSource(directory: string): ProblemSource {
   let room: Room | undefined
-  return () => {
+  let inodes: Inodes | undefined
+  return function* () {
     try {
       room = roomIn(directory, room?.grade)
+      inodes = inodesIn(directory, inodes?.grade)
     } catch (error) {
       const facts = { full: false, directory, freeMib: 0 }
-      return [{ kind: 'disk', subject: {}, severity: 'bad', facts, detail: obstacle(error) }]
+      yield { kind: 'disk', subject: {}, severity: 'bad', facts, detail: obstacle(error) }
+      return
     }
     const { grade, freeBytes } = room
     const facts = { full: freeBytes < FULL_BYTES, directory, freeMib: Math.round(freeBytes / MIB) }
-    return grade === 'good' ? [] : [{ kind: 'disk', subject: {}, severity: grade, facts }]
+    if (grade !== 'good') yield { kind: 'disk', subject: {}, severity: grade, facts }
+    if (inodes.grade !== 'good')
+      yield { kind: 'inodes', subject: {}, severity: inodes.grade, facts: { directory, free: inodes.free } }
+    // A peer at rest writes nothing, so it would not notice.
+    if (isReadOnly(directory)) yield { kind: 'read-only', subject: {}, severity: 'bad', facts: { directory } }
   }
 }
 

@@ -27,6 +27,13 @@ export class FlowWatch {
   /** This doubles after each stop, so that a listener with periodic bursts soon causes neither warnings nor gossip. */
   #neededSlots = STEADY_SLOTS
 
+  /** @param stoppedMs for how long the traffic has counted as stopped, if it did so before the peer restarted */
+  constructor(stoppedMs?: number) {
+    if (stoppedMs === undefined) return
+    this.#wasSteady = true
+    this.#emptySlots = STOPPED_SLOTS + Math.max(0, Math.floor(stoppedMs / SLOT_MS))
+  }
+
   /** @param requests the number of requests since the listener was opened */
   poll(requests: number, now: number): TrafficFlow | undefined {
     this.#slot ??= { at: now, requests }
@@ -54,10 +61,21 @@ export class FlowWatch {
 /** Watches a changing set of listeners. */
 export class FlowWatches {
   #watches = new Map<string, FlowWatch>()
+  /** When the traffic of each listener stopped, in milliseconds. It is stored, because a restart brings no clients back. */
+  stoppedAt: Readonly<Record<string, number>>
+
+  constructor(stoppedAt: Readonly<Record<string, number>> = {}) {
+    this.stoppedAt = stoppedAt
+  }
 
   /** @param requests the number of requests of each open listener. A listener that is missing is forgotten. */
   poll(requests: ReadonlyMap<string, number>, now: number): Map<string, TrafficFlow | undefined> {
-    this.#watches = new Map([...requests.keys()].map((key) => [key, this.#watches.get(key) ?? new FlowWatch()]))
-    return new Map([...this.#watches].map(([key, watch]) => [key, watch.poll(requests.get(key)!, now)]))
+    const create = (key: string) =>
+      new FlowWatch(Object.hasOwn(this.stoppedAt, key) ? now - this.stoppedAt[key]! : undefined)
+    this.#watches = new Map([...requests.keys()].map((key) => [key, this.#watches.get(key) ?? create(key)]))
+    const flows = new Map([...this.#watches].map(([key, watch]) => [key, watch.poll(requests.get(key)!, now)]))
+    const stopped = [...flows].filter(([, flow]) => flow === 'stopped')
+    this.stoppedAt = Object.fromEntries(stopped.map(([key]) => [key, this.stoppedAt[key] ?? now]))
+    return flows
   }
 }

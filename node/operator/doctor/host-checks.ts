@@ -15,14 +15,16 @@ import { obstacle } from '../../os/system-errors.ts'
 import { LOCAL_SYSTEM } from '../../os/system-query.ts'
 import { ownDirectory, ownerOf, storeFile } from '../../store/data-directory.ts'
 import { readBackupRecord } from '../backup-record.ts'
-import { roomIn } from '../disk-space.ts'
+import { inodesIn, isReadOnly, roomIn } from '../disk-space.ts'
 import { KEPT_STATE } from '../kept-state-problems.ts'
 import { type ConcernsReport, readConcerns } from '../local-reports.ts'
 import { ROOM_FIX } from '../peer-status.ts'
+import { INODES_FIX, READ_ONLY_FIX } from '../problems/host-kinds.ts'
 import { backupFinding } from './backups.ts'
 import { databaseFindings } from './database-checks.ts'
 import { bad, concerning, distinct, type Finding, good, poor, settingFinding } from './finding.ts'
 import { reportFindings } from './object-checks.ts'
+import { findPeerAccount, ownerFindings } from './owner-checks.ts'
 import { serverFindings } from './server-checks.ts'
 import { updateFindings } from './update-checks.ts'
 
@@ -40,25 +42,36 @@ const BUSY = 5
 export async function hostFindings(data: string, asked?: string): Promise<Finding[]> {
   // The trailing "/." makes the check fail if the path is a regular file.
   if (!existsSync(`${data}/.`))
-    return [bad('data', `there is no directory ${data}`, 'specify the data directory of the peer with --data')]
+    return [
+      bad(
+        'data',
+        `there is no directory ${data}`,
+        'check that its disk is mounted, or specify the data directory of the peer with --data'
+      )
+    ]
   const daemon = checkDaemon(data)
   const isRunning = daemon.grade === 'good'
   const report = isRunning ? await readConcerns(data) : undefined
   const peer = report?.peer ?? asked ?? ''
   const reported = isRunning ? describeReport(report, asked) : []
+  const unwritable = checkWritable(data, peer)
   const servers = await serverFindings(data, peer)
   // A server that has just stopped being ready must not be hidden by the report, which may be a few seconds old.
   const isStale = ({ grade, about }: Finding): boolean => grade === 'good' && servers.some((one) => one.about === about)
   return distinct([
     checkPermissions(data),
     checkUser(data),
+    ...ownerFindings(data),
     daemon,
     ...reported.filter((one) => !isStale(one)),
     ...checkSettings(data, isRunning, peer),
     ...servers,
-    concerning(checkFreeSpace(data), { kind: 'disk', subject: { peer } }),
+    ...unwritable,
+    ...[concerning(checkFreeSpace(data), { kind: 'disk', subject: { peer } })].filter(
+      ({ grade }) => grade !== 'good' || unwritable.length === 0
+    ),
     backupFinding(peer, readBackupRecord(data).goodAt.at(-1), Date.now()),
-    checkSyncSpeed(data),
+    ...(unwritable.some(({ grade }) => grade === 'bad') ? [] : [checkSyncSpeed(data)]),
     ...checkCopyLibrary(),
     ...databaseFindings(data),
     ...updateFindings({ ...LOCAL_SYSTEM, boot: readBoot(), owner: 0, isRoot: process.getuid?.() === 0 }),
@@ -79,7 +92,7 @@ function checkPermissions(data: string): Finding {
 
 /** Warns if the peer runs as root. Root is never required, not even for a service on a low port. */
 function checkUser(data: string): Finding {
-  if (statSync(data).uid !== 0) return good('user', 'the peer does not run as root')
+  if (findPeerAccount(data).uid !== 0) return good('user', 'the peer does not run as root')
   return poor(
     'user',
     'the peer runs as root, so a bug in the peer or in unconfined code can affect the whole host',
@@ -91,7 +104,11 @@ function checkUser(data: string): Finding {
 function checkDaemon(data: string): Finding {
   const file = storeFile(data)
   if (!existsSync(file))
-    return poor('daemon', 'no peer was ever started in this directory', `start one: upstart-peer --data ${data} …`)
+    return poor(
+      'daemon',
+      'no peer was ever started in this directory',
+      `check that its disk is mounted, or start one: upstart-peer --data ${data} …`
+    )
   try {
     using database = new DatabaseSync(file, { readOnly: true, timeout: 0 })
     database.prepare('SELECT count FROM whole').get()
@@ -139,6 +156,19 @@ function checkFreeSpace(data: string): Finding {
   const text = `${(freeBytes / GIB).toFixed(1)} GiB of ${(allBytes / GIB).toFixed(1)} GiB are free`
   if (grade === 'good') return good('disk', text)
   return grade === 'bad' ? bad('disk', text, ROOM_FIX) : poor('disk', text, ROOM_FIX)
+}
+
+/** Finds what keeps files from being created on a disk that has free space. */
+function checkWritable(data: string, peer: string): Finding[] {
+  const subject = { peer }
+  if (isReadOnly(data))
+    return [
+      concerning(bad('disk', `the disk that holds ${data} is read-only`, READ_ONLY_FIX), { kind: 'read-only', subject })
+    ]
+  const { grade, free, all } = inodesIn(data)
+  if (grade === 'good') return []
+  const text = `${free} of ${all} inodes are free, and every new file needs one`
+  return [concerning({ bad, poor }[grade]('disk', text, INODES_FIX), { kind: 'inodes', subject })]
 }
 
 /** Warns if the optional native library for copying files is missing. */

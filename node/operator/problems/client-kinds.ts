@@ -5,7 +5,6 @@ import { formatSome } from '../../../src/format.ts'
 import { advise, ITS_HOST, option, step, system, upstart } from '../../../src/remedy.ts'
 import { mostlyFails } from '../../../src/schedule/traffic-comparison.ts'
 import { listClientAddresses } from '../client-addresses.ts'
-import { onItsHost } from '../peer-remedies.ts'
 import { isGone, nameIn } from '../peer-status.ts'
 import type { PeerStatus } from '../status.ts'
 import { derivedKind, type Known, reportedKind } from './kind-definition.ts'
@@ -40,6 +39,19 @@ function findSilentListeners(status: Known): Observation<{ addresses: string }>[
     facts: { addresses: formatSome(some.map(({ address }) => address)) }
   }))
 }
+
+export const NOTIFY_FIX = [
+  option(
+    'repair',
+    null,
+    step(
+      'check the settings "notify" and "notify-format", and that the peer can reach the receiver, directly or with HTTPS_PROXY',
+      null,
+      ITS_HOST
+    ),
+    step('send a test message', upstart`doctor --test-notification`, ITS_HOST)
+  )
+]
 
 export const CLIENT_KINDS = {
   descriptors: reportedKind({
@@ -80,7 +92,7 @@ export const CLIENT_KINDS = {
     title: 'notifications cannot be delivered',
     concern: 'setting',
     facts: z.object({}),
-    remedy: () => onItsHost('check the URL in the "notify" setting, and that the host can reach the receiver'),
+    remedy: () => NOTIFY_FIX,
     example: { subject: {}, severity: 'poor', facts: {}, detail: 'the receiver responds with status 404' }
   })
 }

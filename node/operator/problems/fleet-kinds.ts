@@ -5,10 +5,11 @@ import { ROOT_WARNING_MS } from '../../../src/overlay/gossip/roots.ts'
 import { advise, ITS_HOST, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { shortened } from '../../../src/waiting-times.ts'
-import { hostOf, removePeer, reviveStep, seeExplanation } from '../peer-remedies.ts'
+import { hostOf, placeOn, removePeer, reviveStep, seeExplanation } from '../peer-remedies.ts'
 import { isGone, nameIn, namesIn } from '../peer-status.ts'
 import type { ExpiringTicket } from '../status.ts'
 import { replaceVersion } from '../version-remedies.ts'
+import { explainExit } from './host-kinds.ts'
 import { type Description, derivedKind, type Known } from './kind-definition.ts'
 import type { Facts } from './problem.ts'
 
@@ -18,6 +19,12 @@ const EXAMPLE_TIME = '2031-01-01T00:00:00.000Z'
 
 const msUntil = (time: string, { at }: Known): number => Date.parse(time) - Date.parse(at)
 const otherPeers = ({ peers }: Known) => peers.filter((one) => !one.self && !isGone(one))
+
+/** Returns why a peer has exited, if it has said so. */
+function findExit({ peers }: Known, id: string): ReturnType<typeof explainExit> | undefined {
+  const notice = peers.find(({ peer }) => peer === id)?.faults?.find(({ kind }) => kind === 'exited')
+  return notice && explainExit(notice.fields ?? {})
+}
 
 /** If the queried peer reaches none of several peers, then it is more likely cut off itself. */
 const isCutOff = ({ status, peers }: Description<Facts>): boolean =>
@@ -100,11 +107,17 @@ export const FLEET_KINDS = {
       isCutOff(description)
         ? `the queried peer cannot reach any of the ${description.peers.length} other peers`
         : `${namesIn(description.status, description.peers)} cannot be reached`,
+    cause: ({ detail = null }, { status, peers }) => {
+      const exit = peers.length === 1 ? findExit(status, peers[0]!) : undefined
+      return exit === undefined ? detail : `it has exited because ${exit.why}`
+    },
     remedy: ({ facts }, description) => {
       const { status, alike, peers } = description
       const [first, second] = peers as [string, ...string[]]
       const cause = alike.every((one) => one.facts.dial === facts.dial) ? facts.dial : undefined
       if (isCutOff(description)) return advise('inspect', 'find the cause', upstart`doctor`)
+      const exit = second === undefined ? findExit(status, first) : undefined
+      if (exit !== undefined) return [...placeOn(exit.remedy, hostOf(status, first)), removePeer(status, first)]
       return [
         option(
           'repair',

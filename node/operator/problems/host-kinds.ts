@@ -2,14 +2,15 @@
 
 import { z } from 'zod'
 import { nameSchema, versionSchema } from '../../../src/names.ts'
-import { remedyForAlarm } from '../../../src/overlay/protocol/alarms.ts'
-import { advise, ITS_HOST, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
+import { remedyForAlarm, summarizeAlarm } from '../../../src/overlay/protocol/alarms.ts'
+import { advise, ITS_HOST, option, type Remedy, type RemedyStep, step, system, upstart } from '../../../src/remedy.ts'
 import { onItsHost, signRoster } from '../peer-remedies.ts'
 import { CLOCK_FIX, ROOM_FIX } from '../peer-status.ts'
 import { forceRestart } from '../repairs.ts'
 import { findMembers } from '../server-rollback.ts'
 import { findNewestOf, replaceVersion } from '../version-remedies.ts'
 import { reportedKind } from './kind-definition.ts'
+import type { Facts } from './problem.ts'
 
 export const ASK_DOCTOR = advise('inspect', 'see the fix', upstart`doctor`, ITS_HOST)
 export const NO_FACTS = z.object({})
@@ -19,11 +20,41 @@ export const wordSchema = z.string().regex(/^[\w.:/@+[\]-]+$/)
 /** A bootstrap address is published only after failing for this long, because addresses fail briefly while their peers restart. */
 const LASTING_MS = 60_000
 
+export const INODES_FIX =
+  'delete files that are no longer needed from that disk, however small ("du --inodes -x" counts them)'
+export const READ_ONLY_FIX = 'check the system log for disk errors, repair the file system, and mount it read-write'
+
+const exitSchema = z.object({ cause: z.enum(['read-only', 'disk', 'store', 'other']).catch('other') })
+export type PeerExit = z.infer<typeof exitSchema>['cause']
+
+const EXITS: Readonly<Record<PeerExit, { why: string; first: RemedyStep }>> = {
+  'read-only': { why: 'its disk is read-only', first: step(READ_ONLY_FIX, null, ITS_HOST) },
+  disk: {
+    why: 'its disk has failed to read or write',
+    first: step('check the system log for disk errors, and repair the disk', null, ITS_HOST)
+  },
+  store: { why: 'its store is damaged', first: step('restore a backup', upstart`restore BACKUP --replace`, ITS_HOST) },
+  other: {
+    why: 'it has run into an unexpected error',
+    first: step('read its log', system`journalctl -u upstart-peer`, ITS_HOST)
+  }
+}
+
+/** Explains why a peer has exited. @param facts what that peer has published, which is not validated yet */
+export function explainExit(facts: Facts): { why: string; remedy: Remedy } {
+  const { why, first } = EXITS[exitSchema.parse(facts).cause]
+  return {
+    why,
+    remedy: [option('repair', null, first, step('start the peer, unless systemd has done so', null, ITS_HOST))]
+  }
+}
+
 export const HOST_KINDS = {
   disk: reportedKind({
     title: 'the disk is low on space or unreadable',
     concern: 'disk',
     facts: z.object({ full: z.boolean().default(false) }),
+    publicCause: ({ full }) => (full === true ? 'it is full' : undefined),
     text: ({ facts: { full, directory, freeMib }, detail }) => {
       if (detail !== undefined) return `${directory} cannot be read`
       return `the disk that holds ${directory} is ${full ? 'full' : `low on space: ${freeMib} MiB free`}`
@@ -32,6 +63,37 @@ export const HOST_KINDS = {
     affectsClients: ({ facts }) => facts.full,
     explainsFailures: ({ facts }) => facts.full,
     example: { subject: {}, severity: 'bad', facts: { full: true, directory: '/var/lib/upstart', freeMib: 0 } }
+  }),
+  inodes: reportedKind({
+    title: 'the disk is running out of inodes',
+    concern: 'disk',
+    facts: NO_FACTS,
+    text: ({ facts: { directory, free } }) =>
+      `the disk that holds ${directory} has ${free === 0 ? 'no free inodes, so no file can be created' : `only ${free} free inodes`}`,
+    remedy: () => onItsHost(INODES_FIX),
+    affectsClients: ({ severity }) => severity === 'bad',
+    explainsFailures: ({ severity }) => severity === 'bad',
+    example: { subject: {}, severity: 'bad', facts: { directory: '/var/lib/upstart', free: 0 } }
+  }),
+  'read-only': reportedKind({
+    title: 'the disk is read-only',
+    concern: 'disk',
+    facts: NO_FACTS,
+    text: ({ facts }) => `the disk that holds ${facts.directory} is read-only`,
+    remedy: () => onItsHost(READ_ONLY_FIX),
+    affectsClients: () => true,
+    explainsFailures: () => true,
+    example: { subject: {}, severity: 'bad', facts: { directory: '/var/lib/upstart' } }
+  }),
+  /** The last annex of a peer has this problem. It ends when the peer starts again. */
+  exited: reportedKind({
+    title: 'the peer has exited',
+    concern: 'host',
+    facts: exitSchema,
+    publicCause: (facts) => explainExit(facts).why,
+    text: ({ facts }) => `the peer has exited because ${explainExit(facts).why}`,
+    remedy: ({ facts }) => explainExit(facts).remedy,
+    example: { subject: {}, severity: 'bad', facts: { cause: 'read-only' }, detail: 'disk I/O error' }
   }),
   clock: reportedKind({
     title: 'the clock is wrong',
@@ -44,6 +106,7 @@ export const HOST_KINDS = {
     title: 'the peer has raised an alarm',
     concern: 'alarm',
     facts: z.object({ name: z.string().regex(/^[A-Z]\w*$/) }),
+    publicCause: ({ name }) => summarizeAlarm(String(name)),
     text: ({ facts }) => `alarm ${facts.name}`,
     remedy: ({ facts, subject }) => remedyForAlarm(facts.name, subject) ?? ASK_DOCTOR,
     example: { subject: { name: 'StoreFailed' }, severity: 'poor', facts: { name: 'StoreFailed' }, detail: 'EIO' }
@@ -90,6 +153,8 @@ export const HOST_KINDS = {
     title: 'a setting does not work',
     concern: ({ facts }) => (facts.isTicket === true ? 'ticket' : 'setting'),
     facts: z.object({ isTicket: z.boolean().optional(), group: wordSchema.optional() }),
+    publicCause: ({ isTicket, group }) =>
+      isTicket === true ? 'its ticket' : group === undefined ? undefined : 'its group',
     remedy: ({ facts: { group } }) =>
       group === undefined
         ? ASK_DOCTOR
@@ -111,6 +176,7 @@ export const HOST_KINDS = {
     title: 'a listener cannot be opened',
     concern: 'setting',
     facts: z.object({ address: wordSchema, isTaken: z.boolean() }),
+    publicCause: ({ isTaken }) => (isTaken === true ? 'another program has its port' : undefined),
     remedy: ({ facts: { address, isTaken } }) =>
       onItsHost(
         isTaken

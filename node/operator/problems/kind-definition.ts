@@ -9,8 +9,13 @@ import type { Facts, Observation, Problem } from './problem.ts'
 export type Known = Omit<Status, 'concerns' | 'headline' | 'fleetProblems'> & { health: LineageHealth[] }
 
 interface CommonRow<KindFacts> {
-  /** A few constant words that follow the name of the subject. The history and notifications show nothing else. */
+  /** A few constant words that follow the name of the subject. */
   title: string
+  /**
+   * Chooses constant words for the cause, from facts that are not validated. The history and notifications show only these words
+   * and the title. @default no cause is shown
+   */
+  publicCause?(facts: Facts): string | undefined
   /** A typical problem of the kind. A test follows it into every view. */
   example: Observation<KindFacts>
 }

@@ -43,9 +43,19 @@ const listVersions = ({ health }: Known) =>
 const haltOf = ({ halts = [] }: Known, { object, version }: OfVersion): HaltStatus | undefined =>
   halts.find((one) => one.object === object && one.version === version)
 
+const SYMPTOMS: Readonly<Record<Symptom, string>> = {
+  down: 'it is not serving',
+  crashing: 'it keeps crashing',
+  worse: 'more calls fail than before the upgrade',
+  restarting: 'it has exited several times within a day',
+  failing: 'many calls fail',
+  slow: 'it is much slower than before'
+}
+
 export const VERSION_KINDS = {
   unhealthy: derivedKind<{ className: string; symptom: Symptom; run: number; well: number }>({
     title: 'the service has a fault',
+    publicCause: ({ symptom }) => SYMPTOMS[symptom as Symptom],
     concern: 'version',
     find: ({ status, findHostFix }) =>
       listVersions(status).flatMap(({ object, className, version, run, well }) =>

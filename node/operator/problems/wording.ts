@@ -116,13 +116,14 @@ function describeAlike(
   }
 }
 
-/** Returns a text without users' data. Names of peers and objects are validated, and the title is a constant. */
-export function summarize({ kind, subject }: Pick<Problem, 'kind' | 'subject'>, status: Pick<Status, 'peers'>): string {
+/** Returns a text without users' data. Names of peers and objects are validated, and the other words are constants. */
+export function summarize({ kind, subject, facts }: Problem, status: Pick<Status, 'peers'>): string {
   const { peer, object, version } = subject
   const what = [object ?? (version === undefined ? undefined : 'version'), version].filter((one) => one !== undefined)
   const where = peer === undefined ? [] : [`${what.length === 0 ? '' : 'on '}${nameIn(status, peer)}`]
   const named = [...what, ...where].join(' ')
-  return `${named === '' ? '' : `${named}: `}${rowOf(kind).title}`
+  const cause = rowOf(kind).publicCause?.(facts)
+  return `${named === '' ? '' : `${named}: `}${rowOf(kind).title}${cause === undefined ? '' : ` (${cause})`}`
 }
 
 export function describeProblem(problem: Problem, surroundings: Surroundings): DescribedProblem {

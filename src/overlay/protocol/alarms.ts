@@ -198,3 +198,9 @@ export function remedyForAlarm(name: string, { object, version }: AlarmSubject):
 /** Returns undefined for an alarm that only a later release knows. */
 export const meaningOf = (name: string): AlarmMeaning | undefined =>
   ALARMS[name] ?? (REFUSALS as Readonly<Record<string, ErrorMeaning>>)[name]
+
+/** Returns the name of a known alarm with the first sentence of its meaning. Both are constants, so they hold no users' data. */
+export function summarizeAlarm(name: string): string | undefined {
+  const first = meaningOf(name)?.meaning?.split(/\.(?: |$)/)[0]
+  return first && `${name}: ${first[0]!.toLowerCase()}${first.slice(1)}`
+}

@@ -6,6 +6,7 @@ import { z } from 'zod'
 import { countSchema as count, nameSchema, peerIdSchema, versionSchema } from '../../names.ts'
 import { MAX_GAP_TEXT, rankedFindingSchema, rehearsalResultSchema } from '../../upgrade/peer-rehearsal.ts'
 import { byObjectSchema, lenient } from './record.ts'
+import { turnSchema } from './turn.ts'
 
 export const MAX_FAULTS = 8
 export const MAX_FAULT_TEXT = 200
@@ -15,7 +16,21 @@ export const MAX_LOST = 8
 export const MAX_PREVIOUS_STATES = 8
 export const MAX_OLD_CALLS = 8
 export const MAX_OPERATOR_TICKETS = 8
+export const MAX_RECENT_TURNS = 4
+export const MAX_TURN_NOTE = 60
 const MAX_FAULT_FIELDS = 8
+
+/** `memory-limit` is the peer's own limit, and `out-of-memory` is the kernel's. */
+const crashCauseSchema = z.enum(['hang', 'memory-limit', 'out-of-memory', 'killed'])
+export type CrashCause = z.infer<typeof crashCauseSchema>
+
+/** A turn that has begun. `isHung` means that the peer has restarted a server because of its `alive` hook. */
+const recentTurnSchema = turnSchema.pick({ purpose: true, since: true }).extend({
+  object: nameSchema.optional(),
+  note: z.string().max(MAX_TURN_NOTE).optional(),
+  isHung: z.boolean().optional()
+})
+export type ReportedTurn = Readonly<z.infer<typeof recentTurnSchema>>
 
 /** Health details of an object that its record lacks. Counts are published in steps, because every change is sent to all peers. */
 const objectHealthSchema = z.object({
@@ -24,6 +39,8 @@ const objectHealthSchema = z.object({
   restarts: count.optional(),
   /** The reason for the last reported exit. */
   reason: z.string().max(MAX_FAULT_TEXT).optional(),
+  /** The cause of that exit, unless the process has exited by itself. */
+  cause: lenient(crashCauseSchema),
   /** The percentage of its calls that fail because of the object itself. */
   failing: z.int().min(1).max(100).optional(),
   /** The restarts have stopped: the process has run for much longer than it did between any two of them. */
@@ -110,6 +127,9 @@ export const reportFields = {
   rebootNeed: lenient(z.string().max(MAX_FAULT_TEXT)),
   /** For each object whose rehearsal would not fit on the disk, the free space that it needs in MiB. */
   rehearsalNeedsMib: lenient(byObjectSchema(count)),
+  /** The first digits of the kernel's boot id. */
+  boot: lenient(z.string().max(8)),
+  recentTurns: lenient(z.array(recentTurnSchema).max(MAX_RECENT_TURNS)),
   /** The lists behind `rehearsals`. They are reports of their own, so that a long list never displaces a result. */
   findings: lenient(z.array(rankedFindingSchema.extend({ object: nameSchema }))),
   notCompared: lenient(z.array(z.object({ object: nameSchema, text: z.string().max(MAX_GAP_TEXT) })))

@@ -27,6 +27,7 @@ import type {
 } from '../../upgrade/peer-rehearsal.ts'
 import type { AlarmName, AlarmSubject } from './alarms.ts'
 import type { Annex, DriverFields, SignedAnnex } from './annex.ts'
+import type { CrashCause } from './annex-reports.ts'
 import type { Message } from './messages.ts'
 import type { PeerRecord, SignedRecord } from './record.ts'
 import type { LocalRequest, OrderMark } from './turn.ts'
@@ -295,7 +296,15 @@ export type Event =
   /** A future SO of the running object broke a rule and no longer serves (V10). */
   | { type: 'quarantined'; object: string; version: number; reason: string }
   /** The object's process exited unexpectedly. `interrupted` means that it was killed, and `again` that its disk was full. */
-  | { type: 'died'; object: string; attempt: number; interrupted?: boolean; again?: boolean; reason: string }
+  | {
+      type: 'died'
+      object: string
+      attempt: number
+      interrupted?: boolean
+      again?: boolean
+      reason: string
+      cause?: CrashCause | undefined
+    }
   /**
    * The result of a server's `ready` hook has changed. `overdue` means that the hook has been failing for longer than expected,
    * which is a fault. If the version has a minimum ready time, the event is also sent when a probe succeeds after each of its

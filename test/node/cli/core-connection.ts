@@ -187,6 +187,7 @@ export class CoreConnection {
       return { envelope: parseEntry(this.peer.log.get(hash)!.bytes), piece: async () => bundle }
     },
     lock: () => Promise.reject(new Error('these tests do not lock')),
+    testNotification: () => Promise.reject(new Error('these tests do not notify')),
     call: () => Promise.reject(new Error('these tests do not call')),
     close: async () => undefined
   })

@@ -147,6 +147,7 @@ export class FakeFleet {
     },
     trust: async () => this.trust!,
     signed: async () => this.signed,
+    testNotification: async () => ({ outcome: 'unset', text: 'the peer has no "notify" setting' }),
     lock: async (_, name, change) => `lock ${name} ${JSON.stringify(change)}`,
     call: async (request) => {
       this.calls.push(request)

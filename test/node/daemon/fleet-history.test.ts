@@ -11,6 +11,7 @@ import { FleetHistory, MAX_EVENTS } from '../../../node/daemon/history/fleet-his
 import { MAX_UNDELIVERED, type Notification, type NotifierInit } from '../../../node/daemon/history/notifier.ts'
 import { assess } from '../../../node/operator/problems/assessment.ts'
 import type { Status } from '../../../node/operator/status.ts'
+import { shortened } from '../../../src/waiting-times.ts'
 import { until } from '../../harness/fleet.ts'
 import { removeDirectory } from '../../harness/removal.ts'
 import { FakeFleet } from '../cli/fake-fleet.ts'
@@ -35,9 +36,9 @@ describe('the history of problems, and notifications (SPEC C80, C81)', () => {
     const log = pino({}, { write: (line) => void logged.push(line) })
     history = new FleetHistory({ data, notify, log, timing: { ...QUICKLY, ...timing } })
   }
-  const poll = (count = 1): void => {
+  const poll = (count = 1, everyMs = 10_000): void => {
     for (let polled = 0; polled < count; polled++) {
-      status.at = new Date(Date.parse(status.at) + 10_000).toISOString()
+      status.at = new Date(Date.parse(status.at) + everyMs).toISOString()
       history.observe({ ...status, ...assess(status, []) })
     }
   }
@@ -114,6 +115,69 @@ describe('the history of problems, and notifications (SPEC C80, C81)', () => {
     other().health = health!
     poll(8)
     assert.deepEqual(recorded(), ['crash crashed', 'crash crashed'])
+  })
+
+  it('C80: a restarted peer does not end an outage merely because it has no record of the other peer', () => {
+    other().missed = true
+    poll(2)
+    const others = status.peers.splice(1)
+    start()
+    poll(30)
+    const ofOutage = () => recorded().filter((one) => one.startsWith('unreachable'))
+    assert.deepEqual(ofOutage(), ['unreachable began'])
+    status.peers.push(...others.map((one) => ({ ...one, missed: false, connected: true })))
+    poll(3)
+    assert.deepEqual(ofOutage(), ['unreachable began', 'unreachable ended'])
+  })
+
+  for (const who of ['this peer', 'the affected peer'])
+    it(`C80: after a restart of ${who}, a problem ends only if there was time to find it again`, () => {
+      for (const incarnation of [101, 102]) {
+        other().faults = [fault('bootstrap', 'poor')]
+        poll(2)
+        if (who === 'this peer') start()
+        else other().incarnation = incarnation
+        other().faults = []
+        poll(8, shortened(10_000))
+      }
+      const ofFault = () => recorded().filter((one) => one.startsWith('bootstrap'))
+      assert.deepEqual(ofFault(), ['bootstrap began'])
+      poll(3)
+      assert.deepEqual(ofFault(), ['bootstrap began', 'bootstrap ended'])
+    })
+
+  it('C80: the causes of crashes and alarms are named, but only in constant words', () => {
+    for (const [at, cause] of (['hang', 'out-of-memory'] as const).entries()) {
+      other().health = { IntSet: { version: 1, restarts: at + 1, cause } }
+      poll()
+    }
+    other().faults = ['ServerKilled', 'Ann', 'constructor'].map((name) => ({
+      ...fault('alarm', 'poor'),
+      fields: { name, id: name }
+    }))
+    poll()
+    const expected = [/it hung/, /lack of memory/, /alarm \(ServerKilled: a server did not stop/, /alarm$/, /alarm$/]
+    for (const [at, text] of expected.entries()) assert.match(history.events[at]!.text, text)
+  })
+
+  it('C80: turns, reboots, updates and restarts of peers are recorded once, also across a restart', () => {
+    const since = Date.parse(status.at) / 1000
+    const update = { purpose: 'maintenance', since: since + 10, note: 'host update' }
+    for (const change of [
+      { incarnation: 1, release: '0.3.0', reportsAll: true },
+      { turn: { ...update, stage: 'working' } },
+      { incarnation: 2, release: null, turn: undefined },
+      { release: '0.4.0', boot: 'a', recentTurns: [update] },
+      { incarnation: 3, boot: 'b', recentTurns: [update, { purpose: 'reboot', since: since + 45 }] },
+      { incarnation: 4 },
+      {}
+    ]) {
+      Object.assign(other(), change)
+      poll()
+      start()
+    }
+    assert.deepEqual(recorded(), ['maintenance turn', 'peer updated', 'reboot turn', 'peer rebooted', 'peer restarted'])
+    assert.match(history.events[0]!.text, /takes its turn for maintenance \(host update\)$/)
   })
 
   it('C80: a roll-out ends when the last peer serves the version, or when it is aborted', () => {

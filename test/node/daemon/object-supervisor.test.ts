@@ -384,6 +384,7 @@ describe('the object supervisor (SPEC D22, D23)', () => {
     const died = () => watched.told.find((event) => event.type === 'died')
     while (died() === undefined) await new Promise(setImmediate)
     assert.match(died()!.reason, /\b3\b.*: sick/)
+    assert.equal(died()!.cause, 'hang')
     await watched.hosting.close(100)
   })
 

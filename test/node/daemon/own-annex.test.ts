@@ -82,6 +82,12 @@ describe("a peer's own annex (SPEC O31)", () => {
     start()
   })
 
+  it('C80: an exit with a new cause is published at once, although the count has not reached its next step', () => {
+    die(3, { cause: 'hang' })
+    die(1, { cause: 'memory-limit' })
+    assert.deepEqual([last()!['Cart']!.restarts, last()!['Cart']!.cause], [4, 'memory-limit'])
+  })
+
   it('restarts within a day are counted in steps, and the count survives a restart of the daemon', () => {
     die(3)
     assert.deepEqual(last(), { Cart: { version: 3, restarts: 3, reason: 'out of memory' } })

@@ -136,7 +136,9 @@ describe('every kind of problem (SPEC C42)', () => {
       const subject = { ...example.subject, name: 'secret' }
       const [problem] = statusWith({ ...example, subject, detail: 'secret', quote: 'secret' }).fleetProblems!
       assert.doesNotMatch(problem!.summary, /secret/)
-      assert.ok(problem!.summary.endsWith(rowOf(kind).title), kind)
+      assert.ok(problem!.summary.includes(rowOf(kind).title), kind)
+      const facts = Object.fromEntries(Object.keys(example.facts).map((name) => [name, 'Secret']))
+      assert.doesNotMatch(rowOf(kind).publicCause?.(facts) ?? '', /Secret/)
     }
   })
 })

@@ -1,0 +1,60 @@
+/** Finds the turns, reboots, updates and restarts of the fleet's peers, by comparing each status with the last one (SPEC C80). */
+import { z } from 'zod'
+import type { ReportedTurn } from '../../../src/overlay/protocol/annex-reports.ts'
+import { hasBegun } from '../../../src/overlay/protocol/turn.ts'
+import type { FleetEvent } from '../../operator/history.ts'
+import { nameOf } from '../../operator/peer-status.ts'
+import type { PeerStatus } from '../../operator/status.ts'
+import { keyOfTurn, reportTurn } from '../reports/recent-turns.ts'
+
+/** What the history has last seen of a peer. */
+export const hostMarkSchema = z.object({
+  incarnation: z.number(),
+  release: z.string(),
+  boot: z.string().optional(),
+  turns: z.array(z.string())
+})
+export type HostMark = z.infer<typeof hostMarkSchema>
+
+/** It exceeds the number of turns that a peer publishes, so that a turn is never recorded twice. */
+const REMEMBERED_TURNS = 8
+
+type HostEvent = Pick<FleetEvent, 'at' | 'event' | 'kind' | 'object' | 'text'>
+
+function describeTurn({ purpose, object, note, isHung }: ReportedTurn): string {
+  const what = `${purpose === 'maintenance' ? '' : 'a '}${purpose}${object === undefined ? '' : ` of ${object}`}`
+  const why = isHung ? 'the "alive" hook has failed' : note?.replaceAll(/\s+/g, ' ')
+  return `takes its turn for ${what}${why === undefined ? '' : ` (${why})`}`
+}
+
+/** Returns undefined if the peer's reports have not arrived yet. @param at the time of the status */
+export function findHostEvents(
+  host: PeerStatus,
+  before: HostMark | undefined,
+  at: string
+): { mark: HostMark; events: HostEvent[] } | undefined {
+  const { incarnation, release, boot, reportsAll, turn, recentTurns } = host
+  if (incarnation === undefined || release == null || reportsAll === undefined) return undefined
+  // Release 0.3.0 publishes only its current turn.
+  const turns = recentTurns ?? (hasBegun(turn) ? [reportTurn(turn!)] : [])
+  const news = turns.filter((one) => !before?.turns.includes(keyOfTurn(one)))
+  const known = [...(before?.turns ?? []), ...news.map(keyOfTurn)].slice(-REMEMBERED_TURNS)
+  const mark = { incarnation, release, boot, turns: known }
+  if (before === undefined) return { mark, events: [] }
+  const events = news.map(
+    (one): HostEvent => ({
+      at: new Date(Math.min(one.since * 1000, Date.parse(at))).toISOString(),
+      event: 'turn',
+      kind: one.purpose,
+      ...(one.object !== undefined && { object: one.object }),
+      text: `${nameOf(host)} ${describeTurn(one)}`
+    })
+  )
+  const add = (event: HostEvent['event'], text: string): void =>
+    void events.push({ at, event, kind: 'peer', text: `${nameOf(host)}: ${text}` })
+  const hasRebooted = boot !== undefined && (before.boot ?? boot) !== boot
+  if (hasRebooted) add('rebooted', 'the peer has started after a boot of its host')
+  if (release !== before.release) add('updated', `the peer now runs release ${release} instead of ${before.release}`)
+  else if (incarnation > before.incarnation && !hasRebooted) add('restarted', 'the peer has restarted')
+  return { mark, events }
+}
