@@ -86,6 +86,8 @@ export async function layer(name: string, recipe: string[], make: (target: strin
   const partial = await mkdtemp(join(CACHE, `.${name}-`))
   try {
     await make(partial)
+    // A concurrent run has built the same layer, and its hosts may be running on it.
+    if (existsSync(path)) return path
     // Those of other recipes are of no use any more.
     for (const old of await readdir(CACHE))
       if (old.startsWith(`${name}-`)) await rm(join(CACHE, old), { recursive: true, force: true })

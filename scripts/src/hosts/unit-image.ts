@@ -1,6 +1,6 @@
 /**
- * The disk of the hosts in `scripts/hosts --on units`: Redis, PostgreSQL and NATS are installed from Debian's main archive. A local
- * repository holds those packages and their security updates, because the hosts have no network.
+ * The disks of the hosts in `scripts/hosts --on units` and `--on clusters`. The hosts have no network, so a local repository holds
+ * the servers' packages from Debian's main archive and from its security archive. The older of the two versions is installed.
  */
 import { createHash } from 'node:crypto'
 import { mkdir, readdir, readFile, rm, writeFile } from 'node:fs/promises'
@@ -16,32 +16,70 @@ const REPOSITORY = 'srv/repository'
 /** The program of the next Debian release, as a path on the hosts' disk. */
 export const NEWER_NATS = 'srv/newer/usr/sbin/nats-server'
 
-export async function makeUnitImage(image: Image, say: (line: string) => void): Promise<Image> {
+const CLUSTERS = ['mariadb-server', 'zookeeperd']
+const UPDATED_CLUSTER_PACKAGES = [
+  ...['libmariadb3', 'mariadb-client', 'mariadb-client-core', 'mariadb-common', 'mariadb-server', 'mariadb-server-core'],
+  ...['libzookeeper-java', 'zookeeper', 'zookeeperd']
+]
+
+interface ServerLayer {
+  name: string
+  title: string
+  packages: readonly string[]
+  /** The packages of which the repository has two versions. */
+  updated: readonly string[]
+  /** The units, which must not start before a run has configured them. */
+  units: string
+  addFiles?(target: string, work: string, base: string): Promise<void>
+}
+
+export const makeUnitImage = (image: Image, say: (line: string) => void): Promise<Image> =>
+  addServers(image, say, {
+    name: 'servers',
+    title: 'Redis, PostgreSQL and NATS',
+    packages: SERVERS,
+    updated: [...REDIS_PACKAGES, ...POSTGRES_PACKAGES],
+    units: 'redis-server nats-server postgresql',
+    addFiles: addNewerNats
+  })
+
+export const makeClusterImage = (image: Image, say: (line: string) => void): Promise<Image> =>
+  addServers(image, say, {
+    name: 'clusters',
+    title: 'MariaDB, Galera and ZooKeeper',
+    packages: CLUSTERS,
+    updated: UPDATED_CLUSTER_PACKAGES,
+    units: 'mariadb zookeeper'
+  })
+
+async function addServers(image: Image, say: (line: string) => void, servers: ServerLayer): Promise<Image> {
   const base = image.bare[0]!
-  const servers = await layer('servers', [base, ...SERVERS], async (target) => {
-    say('downloading and installing Redis, PostgreSQL and NATS (first run only)')
+  const added = await layer(servers.name, [base, ...servers.packages], async (target) => {
+    say(`downloading and installing ${servers.title} (first run only)`)
     const work = `${target}.work`
     try {
-      await download(target, work, base)
-      await install(target, work, base)
+      await download(servers, join(target, REPOSITORY), work, base)
+      await servers.addFiles?.(target, work, base)
+      await install(servers, target, work, base)
     } finally {
       await rm(work, { recursive: true, force: true })
     }
   })
-  return { ...image, bare: [servers, base] }
+  return { ...image, bare: [added, base] }
 }
 
-async function download(target: string, work: string, base: string): Promise<void> {
-  const [repository, newer] = [join(target, REPOSITORY), join(target, 'srv/newer')]
-  const main = await openArchives('debian bookworm', repository, join(work, 'main'), base)
-  await main('install', '--download-only', '--no-install-recommends', ...SERVERS)
-  const first = (await readdir(repository)).filter((name) => name.endsWith('.deb'))
-  await writeFile(join(repository, 'installed'), first.map((name) => `./${name}\n`).join(''))
-  const security = await openArchives('debian-security bookworm-security', repository, join(work, 'security'), base)
-  await security('download', ...REDIS_PACKAGES, ...POSTGRES_PACKAGES)
+async function addNewerNats(target: string, work: string, base: string): Promise<void> {
+  const newer = join(target, 'srv/newer')
   const next = await openArchives('debian trixie', newer, join(work, 'next'), base)
   await next('download', 'nats-server')
   await shell(`cd ${newer}`, 'dpkg --extract *.deb .', 'rm *.deb')
+}
+
+async function download({ packages, updated }: ServerLayer, repository: string, work: string, base: string) {
+  const main = await openArchives('debian bookworm', repository, join(work, 'main'), base)
+  await main('install', '--download-only', '--no-install-recommends', ...packages)
+  const security = await openArchives('debian-security bookworm-security', repository, join(work, 'security'), base)
+  await security('download', ...updated)
   const stanzas: string[] = []
   for (const name of (await readdir(repository)).filter((one) => one.endsWith('.deb'))) {
     const bytes = await readFile(join(repository, name))
@@ -53,18 +91,19 @@ async function download(target: string, work: string, base: string): Promise<voi
 }
 
 /** Installs the packages in an overlay whose upper directory becomes the layer. No server starts, and nothing has a network. */
-async function install(target: string, work: string, base: string): Promise<void> {
+async function install(servers: ServerLayer, target: string, work: string, base: string): Promise<void> {
   const [root, scratch] = [join(work, 'root'), join(work, 'scratch')]
   for (const directory of [root, scratch]) await mkdir(directory)
   const inside = [
     `echo 'deb [trusted=yes] file:/${REPOSITORY} ./' >/etc/apt/sources.list`,
     `printf '#!/bin/sh\\nexit 101\\n' >/usr/sbin/policy-rc.d`,
     'chmod 755 / /usr/sbin/policy-rc.d',
-    `cd /${REPOSITORY}`,
     'apt-get update -qq',
-    'apt-get install -qq --yes --no-install-recommends $(cat installed)',
+    // Either archive may have the older version, which apt lists last.
+    `older=$(apt-cache madison ${servers.updated.join(' ')} | awk '{ last[$1] = $3 } END { for (name in last) print name "=" last[name] }')`,
+    `apt-get install -qq --yes --no-install-recommends -o Dpkg::Options::=--force-unsafe-io $older ${servers.packages.filter((name) => !servers.updated.includes(name)).join(' ')}`,
     'rm /usr/sbin/policy-rc.d',
-    'systemctl disable redis-server nats-server postgresql'
+    `systemctl disable ${servers.units}`
   ]
   await writeFile(join(target, 'install.sh'), inside.join('\n'))
   const outside = [
