@@ -3,5 +3,5 @@ export const nats = {
   // The health check succeeds once the member has caught up with every stream that it holds.
   ready: 'curl -fsS http://127.0.0.1:8222/healthz',
   // The leader of JetStream's metadata goes last. Each stream elects a new leader by itself.
-  leader: `curl -fsS http://127.0.0.1:8222/jsz | grep -qF "\\"leader\\": \\"$(hostname)\\""`
+  leader: `curl -fsS http://127.0.0.1:8222/varz | awk -F'"' '$2 == "server_name" { own = $4 } $2 == "leader" { leader = $4 } END { exit own == "" ? 2 : own != leader }'`
 }

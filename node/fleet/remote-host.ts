@@ -11,6 +11,7 @@ import { tryParseJson } from '../../src/text-decoding.ts'
 import type { Configuration } from '../config/settings.ts'
 import { PACKAGE_DIRECTORY } from '../startup/package.ts'
 import { type Input, type Source, Ssh } from './ssh.ts'
+import { findOwnPackages, parseCandidates } from './unit-packages.ts'
 
 export const CONFIGURATION_FILE = '/etc/upstart-peer/peer.yaml'
 export const TICKET_FILE = '/etc/upstart-peer/peer.ticket'
@@ -83,12 +84,21 @@ export interface UnitFacts {
   loadState: string
   /** The user id and the group ids of the account for hooks. The list is empty if there is no such account. */
   accountIds: number[]
-  /** The TCP ports on which the unit's main process listens, in ascending order. */
+  /** The TCP ports on which the unit's processes listen, in ascending order. */
   ports: number[]
+  /** The file names of the shared objects that the unit's processes have mapped. */
+  libraries: string[]
   /** The version of every installed package. */
   installed: ReadonlyMap<string, string>
-  /** The installed packages that are built from the same source as the unit's server. They usually need equal versions. */
+  /** The installed packages that make up the unit's server, without general libraries. */
   ownPackages: string[]
+}
+
+export interface PackageOffer {
+  /** The version that apt would install of each package that it knows. */
+  candidates: ReadonlyMap<string, string>
+  /** The error with which `apt-get update` failed, if it did. */
+  refreshFailure: string | undefined
 }
 
 /** What a host does in its turn. */
@@ -157,17 +167,29 @@ export class RemoteHost {
   async inspectUnit(unit: string, account = ''): Promise<UnitFacts> {
     const facts = await this.#run(`reading ${unit}`, ['inspect_unit', unit, account])
     const numbers = (name: string): number[] => (facts.text(name)?.match(/\d+/g) ?? []).map(Number)
-    const rows = (facts.text('installed') || undefined)?.split('\n').map((line) => line.split(' ').slice(1)) ?? []
-    const source = rows.find(([name]) => name === facts.text('owner'))?.[2]
+    const lines = (name: string): string[] => facts.text(name)?.match(/.+/g) ?? []
+    const installed = lines('installed')
     return {
       grants: facts.text('grants'),
       id: facts.text('id') ?? '',
       loadState: facts.text('load') ?? '',
       accountIds: numbers('ids'),
       ports: [...new Set(numbers('ports'))].sort((a, b) => a - b),
-      installed: new Map(rows.map(([name, version]) => [name!, version!])),
-      ownPackages: rows.flatMap(([name, , from]) => (from === source ? [name!] : []))
+      libraries: lines('libraries'),
+      installed: new Map(installed.map((line) => line.split(' ')).map(([, name, version]) => [name!, version!])),
+      ownPackages: findOwnPackages({
+        installed,
+        owner: lines('owner'),
+        runners: lines('runners'),
+        mapped: lines('mapped'),
+        relations: lines('relations')
+      })
     }
+  }
+
+  async findCandidates(packages: readonly string[]): Promise<PackageOffer> {
+    const facts = await this.#run('looking for newer packages', ['find_candidates', ...packages])
+    return { candidates: parseCandidates(facts.text('policy') ?? ''), refreshFailure: facts.text('stale') }
   }
 
   async writeGrants(text: string): Promise<void> {

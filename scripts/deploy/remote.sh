@@ -164,11 +164,16 @@ inspect_agent() {
   fact_if agent test -e "${package%/*}/scripts/deploy/upstart-agent.socket"
 }
 
-# owner_of FILE: prints the package that has installed a file. dpkg may know the file under its path with or without /usr.
-owner_of() {
-  for path in "$1" "${1#/usr}" "/usr$1"; do
-    dpkg-query --search "$path" 2>/dev/null | grep -v '^diversion ' | cut -d: -f1 | cut -d, -f1
-  done | head -n 1
+# Prints the packages that have installed the files on stdin. dpkg may know a file under its path with or without /usr.
+list_owners() {
+  sed -n 's/ (deleted)$//; s|^/usr/|/|; \|^/|{ p; s|^|/usr|p; }' | LC_ALL=C xargs -r -d '\n' dpkg-query --search 2>/dev/null |
+    grep -Ev '^(local )?diversion ' | cut -d: -f1 | cut -d, -f1 | sort -u
+}
+
+# list_processes GROUP: prints the processes in a control group and below it. A unit that is not running has no group.
+list_processes() {
+  [ -n "$1" ] || return 0
+  find "/sys/fs/cgroup$1" "/sys/fs/cgroup/systemd$1" -name cgroup.procs -exec cat {} + 2>/dev/null | sort -u
 }
 
 # inspect_unit UNIT [ACCOUNT]: the account is the one for hooks, and defaults to the unit's user.
@@ -180,21 +185,34 @@ inspect_unit() {
   fact_of_command load property LoadState
   account=${2:-$(property User)}
   { [ -z "$account" ] || { id -u -- "$account" && id -G -- "$account"; } || true; } 2>/dev/null | fact ids
-  pid=$(property MainPID)
-  { ss -Hltnp 2>/dev/null || true; } | grep -F "pid=$pid," | awk '{ sub(/.*:/, "", $4); print $4 }' | fact ports
+  pids=$(list_processes "$(property ControlGroup)")
+  ss -Hltnp 2>/dev/null | grep -F "$(echo "$pids" | sed 's/.*/pid=&,/')" | awk '{ sub(/.*:/, "", $4); print $4 }' | fact ports
+  # A process may exit while it is being examined.
+  libraries=$(echo "$pids" | sed 's|.*|/proc/&/maps|' | xargs cat 2>/dev/null | sed -n 's/ (deleted)$//; s|^[^/]*||; /\.so[.0-9]*$/p' | sort -u)
+  echo "$libraries" | sed 's|.*/||' | fact libraries
   command -v dpkg-query >/dev/null || return 0
   # shellcheck disable=SC2016 # dpkg-query expands these names.
   dpkg-query --show --showformat='${db:Status-Status} ${Package} ${Version} ${source:Package}\n' | grep '^installed ' | fact installed
   file=$(property FragmentPath)
-  owner=$([ -z "$file" ] || owner_of "$file")
-  program=$(readlink "/proc/$pid/exe" || true)
-  runner=$([ -z "$program" ] || owner_of "${program% (deleted)}")
-  # The unit of PostgreSQL belongs to a package that all its major versions depend on. An interpreter does not depend on its users.
+  # A generated unit stands for its init script, and an edited copy in /etc stands for the vendor's file.
+  owner=$(printf '%s\n' "$(property SourcePath)" "$file" "${file:+/lib/systemd/system/${file##*/}}" | list_owners)
+  main=$(property MainPID)
+  [ "$main" != 0 ] || main=$pids
+  runners=$(echo "$main" | sed 's|.*|/proc/&/exe|' | xargs readlink | list_owners)
+  mapped=$(echo "$libraries" | list_owners)
+  echo "$owner" | fact owner
+  echo "$runners" | fact runners
+  echo "$mapped" | fact mapped
   # shellcheck disable=SC2016
-  if [ -n "$owner" ] && [ -n "$runner" ] && dpkg-query --show --showformat='${Depends}' -- "$runner" | tr ' ' '\n' | tr -d , | grep -qxF "$owner"; then
-    owner=$runner
-  fi
-  printf '%s' "$owner" | fact owner
+  echo "$owner $runners $mapped" | xargs -r dpkg-query --show --showformat='${Package};${Section};${Depends},${Recommends}\n' | fact relations
+}
+
+# find_candidates PACKAGE...: refreshes the package lists, and reports what apt would install.
+find_candidates() {
+  export LC_ALL=C
+  # Without this option, apt only warns about a repository that it cannot reach.
+  output=$(apt-get update -qq -o APT::Update::Error-Mode=any 2>&1) || printf '%s\n' "$output" | grep -m 1 '^E: ' | fact stale
+  fact_of_command policy apt-cache policy -- "$@"
 }
 
 # write_grants BYTES: only root may be able to write to the file, whatever root's umask is.

@@ -66,7 +66,7 @@ describe('the package, installed as a file (SPEC J7)', function () {
       [
         ...['CHANGELOG.md', 'LICENSE', 'README.md', 'dist/libraries', 'dist/node', 'dist/sim', 'dist/src'],
         ...['dist/commit', 'dist/lock.json'],
-        ...['node/bin', 'package.json', 'scripts/deploy', 'sim/scenarios']
+        ...['examples/recipes', 'node/bin', 'package.json', 'scripts/deploy', 'sim/scenarios']
       ].sort()
     )
     assert.ok(packed.size < MOST_BYTES, `${packed.size} bytes packed`)

@@ -23,6 +23,7 @@ import {
   waysField
 } from './scaffold.ts'
 import { FILES } from './service-copy.ts'
+import type { TestedRecipe } from './unit-recipes.ts'
 
 export const READY_HOOK = `${FILES}/ready.sh`
 
@@ -78,27 +79,38 @@ exec 3<>/dev/tcp/127.0.0.1/${port}
   return { 'upgrade.ts': upgradeFile(version, `${name}, as a server`, [server]), [READY_HOOK]: ready }
 }
 
-export interface FirstUnit {
+export interface DraftHooks extends Pick<TestedRecipe, 'hooks' | 'comments'> {
+  /** Hooks that are written as comments, because the author has to adapt them. */
+  suggested?: TestedRecipe['hooks']
+}
+
+export interface FirstUnit extends DraftHooks {
   version: number
   name: string
   unit: string
   packages: Record<string, string>
-  /** A port on which the server listens. */
-  port: number | undefined
   /** The label of the hosts that run the unit, unless all hosts run it. */
   label: string | undefined
 }
 
-export function writeFirstUnit({ version, name, unit, packages, port, label }: FirstUnit): Sources {
-  // Without a port there is nothing to test, and a hook that always succeeds would let all members stop in quick succession.
-  const ready =
-    port === undefined ? 'echo write the ready hook; false' : ['bash', '-c', `exec 3<>/dev/tcp/127.0.0.1/${port}`]
+/** Each package gets a line of its own, because these are the lines that an author edits and a reviewer compares. */
+function formatUnit(unit: string, packages: Record<string, string> = {}): string {
+  const lines = Object.entries(packages).map(([name, one]) => `${OF_RECIPE}  ${literal(name)}: ${literal(one)},\n`)
+  const field = lines.length === 0 ? '' : `${OF_RECIPE}packages: {\n${lines.join('')}${OF_RECIPE}},\n`
+  return `${formatFields({ unit }, OF_RECIPE)}${field}`
+}
+
+export function writeFirstUnit({ version, name, unit, packages, label, ...draft }: FirstUnit): Sources {
+  const hooks = Object.entries(draft.hooks).flatMap(([hook, command]) => [
+    ...(draft.comments[hook] ?? []).map((line) => `${OF_RECIPE}// ${line}\n`),
+    formatFields({ [hook]: command }, OF_RECIPE)
+  ])
+  const suggested = formatFields(draft.suggested ?? {}, `${OF_RECIPE}// `)
   const schedule =
     label === undefined ? '' : `${scheduleField({ hosts: { labels: { [label]: ['yes'] }, areGroups: false } })}\n`
   const server = `    ${name}: {
 ${formatFields({ new: version > 1 || undefined }, OF_CLASS)}      server: {
-${formatFields({ unit, packages: unlessEmpty(packages) }, OF_RECIPE)}        // Exit with 0 only when this member has caught up with its cluster. The next member stops once this hook keeps succeeding.
-${formatFields({ ready }, OF_RECIPE)}        // docs/server-recipes.md describes the other hooks: check, alive, leader, beforeStop and finish.
+${formatUnit(unit, packages)}${hooks.join('')}${suggested}        // docs/server-recipes.md describes all hooks.
       },
 ${schedule}    }`
   return { 'upgrade.ts': upgradeFile(version, `${name}, as ${unit} runs it`, [server]) }
@@ -157,10 +169,8 @@ function writeNextServer(server: NextServer): string {
     start,
     stop
   }
-  const { unit, packages } = 'unit' in recipe ? recipe : { unit: undefined, packages: undefined }
+  const unit = 'unit' in recipe ? formatUnit(recipe.unit, recipe.packages) : ''
   const fields = {
-    unit,
-    packages,
     directory,
     command,
     environment,
@@ -177,7 +187,7 @@ function writeNextServer(server: NextServer): string {
   const schedule = hosts === undefined ? '' : `${scheduleField({ hosts })}\n`
   return `    ${upgrade.to}: {
       server: {
-${formatFields({ ...fields, ports: unlessEmpty(ports), halfClose }, OF_RECIPE)}${unfinished}      },${waysField(fileNameOf(upgrade.to), ways)}
+${unit}${formatFields({ ...fields, ports: unlessEmpty(ports), halfClose }, OF_RECIPE)}${unfinished}      },${waysField(fileNameOf(upgrade.to), ways)}
 ${writeNeeds(upgrade.needs?.files?.filter((file) => file !== environment?.file))}${writeMigration(server)}${schedule}    }`
 }
 

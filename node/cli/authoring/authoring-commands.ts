@@ -106,6 +106,7 @@ export function initCommands(program: Command, terminal: Terminal, connect: Conn
           collect
         )
         .option('--running', "download the fleet's upgrade files, and generate the next version")
+        .option('--latest', "with --running: use the newest versions of the recipe's packages that the hosts offer")
         .option(
           '--undo',
           'with --parent or --running: generate a version that restores the code that ran before the newest version'

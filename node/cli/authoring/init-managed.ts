@@ -2,8 +2,10 @@
 
 import { Refusal } from '../../../src/errors.ts'
 import { advise, formatCommand, upstart } from '../../../src/remedy.ts'
+import { PLACEHOLDER_HOOK } from '../../../src/upgrade/server-recipe.ts'
 import type { Sources } from '../../authoring/scaffold/scaffold.ts'
-import { writeFirstUnit } from '../../authoring/scaffold/server-scaffold.ts'
+import { type DraftHooks, writeFirstUnit } from '../../authoring/scaffold/server-scaffold.ts'
+import { findRecipe } from '../../authoring/scaffold/unit-recipes.ts'
 import { parseGrants, parseUnitName } from '../../fleet/managed-units.ts'
 import { RemoteHost, type UnitFacts } from '../../fleet/remote-host.ts'
 import { findContext } from '../fleet-selection.ts'
@@ -25,13 +27,65 @@ export function classNameOf(unit: string): string {
   return /^[A-Z]/.test(name) ? name : `Server${name}`
 }
 
+/** Returns the hosts of the context file that have an ssh destination. */
+export async function listSshHosts(contextFile: string | undefined): Promise<{ name: string; ssh: string }[]> {
+  const hosts = (await findContext(contextFile ?? 'none'))?.hosts ?? []
+  return hosts.flatMap(({ name, ssh }) => (ssh === undefined ? [] : [{ name, ssh }]))
+}
+
+/** Returns the hosts that let their peers manage a unit. @throws Refusal if there is none */
+export function selectManaging<Host extends { name: string; facts: Pick<UnitFacts, 'grants'> }>(
+  unit: string,
+  all: readonly Host[]
+): Host[] {
+  const hosts = all.filter(({ facts, name }) => parseGrants(facts, name)[unit] !== undefined)
+  if (hosts.length > 0) return hosts
+  throw new Refusal('Usage', `no host in the context file lets its peer manage ${unit}`, {
+    fix: advise('repair', 'add a host first', upstart`host add USER@HOST --manage ${unit}`)
+  })
+}
+
 /** Reads the unit on every host of the context file. */
 export async function inspectHosts(text: string, contextFile: string | undefined): Promise<[string, ManagingHost[]]> {
   const unit = parseUnitName(text)
-  const hosts = ((await findContext(contextFile ?? 'none'))?.hosts ?? []).filter(({ ssh }) => ssh !== undefined)
+  const hosts = await listSshHosts(contextFile)
   const inspected: ManagingHost[] = []
-  for (const { name, ssh } of hosts) inspected.push({ name, facts: await new RemoteHost(ssh!).inspectUnit(unit) })
+  for (const { name, ssh } of hosts) inspected.push({ name, facts: await new RemoteHost(ssh).inspectUnit(unit) })
   return [unit, inspected]
+}
+
+const READY_COMMENT =
+  'Exit with 0 only when this member has caught up with its cluster. The next member stops once this hook keeps succeeding.'
+
+function draftHooks(unit: string, hosts: readonly ManagingHost[]): DraftHooks & { note: string } {
+  const ports = hosts[0]!.facts.ports.filter((one) => hosts.every(({ facts }) => facts.ports.includes(one)))
+  const libraries = hosts.flatMap(({ facts }) => facts.libraries)
+  const recipe = findRecipe(unit, libraries)
+  // A hook that always succeeds would let all members stop in quick succession.
+  const unwritten = { hooks: { ready: PLACEHOLDER_HOOK }, comments: { ready: [READY_COMMENT] } }
+  if (recipe !== undefined) {
+    const { name, port, hooks, comments, note } = recipe
+    if (port === undefined || ports.includes(port))
+      return { hooks, comments, note: `the hooks come from the tested recipe for ${name}: ${note}` }
+    // Another instance may listen on that port, and the hooks would then report the health of the wrong server.
+    const lacking = hosts.filter(({ facts }) => !facts.ports.includes(port)).map((host) => host.name)
+    return {
+      ...unwritten,
+      suggested: hooks,
+      note: `the recipe for ${name} connects to port ${port}, on which ${unit} does not listen on ${lacking.join(', ')}, so its hooks are only comments for you to adapt; ${note}`
+    }
+  }
+  const [port] = ports
+  if (port === undefined)
+    return {
+      ...unwritten,
+      note: `${unit} listens on no TCP port that all hosts share, so write the "ready" hook yourself`
+    }
+  return {
+    ...unwritten,
+    hooks: { ready: ['bash', '-c', `exec 3<>/dev/tcp/127.0.0.1/${port}`] },
+    note: `the "ready" hook only tests whether port ${port} accepts connections; replace it with a test that the member has caught up`
+  }
 }
 
 /** @throws Refusal if no host manages the unit, or if the hosts have different versions */
@@ -42,15 +96,10 @@ export function describeManaged(
   version: number
 ): ManagedSources {
   const grantOf = ({ facts, name }: ManagingHost) => parseGrants(facts, name)[unit]
-  const hosts = all.filter((host) => grantOf(host) !== undefined)
-  const [first] = hosts
-  if (first === undefined)
-    throw new Refusal('Usage', `no host in the context file lets its peer manage ${unit}`, {
-      fix: advise('repair', 'add a host first', upstart`host add USER@HOST --manage ${unit}`)
-    })
+  const hosts = selectManaging(unit, all)
   const packages: Record<string, string> = {}
   // A package that some hosts lack is left out, because version 1 must not change any host.
-  for (const one of grantOf(first)!.packages) {
+  for (const one of grantOf(hosts[0]!)!.packages) {
     if (!hosts.every((host) => grantOf(host)!.packages.includes(one) && host.facts.installed.has(one))) continue
     const versions = hosts.map(({ facts }) => facts.installed.get(one)!)
     if (new Set(versions).size > 1)
@@ -63,13 +112,13 @@ export function describeManaged(
   }
   const others = all.filter((host) => !hosts.includes(host))
   const label = others.length === 0 ? undefined : `unit-${name.toLowerCase()}`
-  const [port] = first.facts.ports.filter((one) => hosts.every(({ facts }) => facts.ports.includes(one)))
+  const { note, ...hooks } = draftHooks(unit, hosts)
   const notes = [
-    port === undefined
-      ? `${unit} listens on no TCP port that all hosts share, so write the "ready" hook yourself`
-      : `the "ready" hook only tests whether port ${port} accepts connections; replace it with a test that the member has caught up`,
+    note,
     ...(Object.keys(packages).length === 0
-      ? [`${unit} belongs to no apt package, so later versions have to bring a "directory" and a "command"`]
+      ? [
+          `${unit} belongs to no apt package, so later versions have to bring a "directory" and a "command", unless you name its packages with "${formatCommand(upstart`host add USER@HOST --manage ${unit} --package NAME`)}"`
+        ]
       : []),
     ...(label === undefined
       ? []
@@ -77,5 +126,5 @@ export function describeManaged(
           `${others.map((host) => host.name).join(', ')} will not run it; label the hosts that do with "${formatCommand(upstart`host add DESTINATION --set label+=${label}=yes`)}"`
         ])
   ]
-  return { sources: writeFirstUnit({ version, name, unit, packages, port, label }), notes }
+  return { sources: writeFirstUnit({ version, name, unit, packages, label, ...hooks }), notes }
 }

@@ -45,6 +45,8 @@ export interface NextOptions {
   repack?: boolean
   undo?: boolean
   again?: number
+  latest?: boolean
+  contextFile?: string
 }
 
 /** Where a new version is written, and what precedes it. */
@@ -53,11 +55,12 @@ export interface Groundwork extends History {
   directories: ServiceDirectories
 }
 
-function repeatIn(service: string, { again, undo, repack, class: names = [] }: NextOptions): RemedyCommand {
+function repeatIn(service: string, { again, undo, repack, latest, class: names = [] }: NextOptions): RemedyCommand {
   if (again !== undefined) return upstart`init ${service} --again ${again}`
   const flags = [
     ...(undo ? ['--undo'] : []),
     ...(repack ? ['--repack'] : []),
+    ...(latest ? ['--latest'] : []),
     ...names.flatMap((name) => ['--class', name])
   ]
   return upstart`init ${service} --running ${flags}`
@@ -277,6 +280,11 @@ export async function planNextVersion(groundwork: Groundwork, options: NextOptio
     if (findServer(one.upgrade) !== undefined) next.servers.push(await describeServer(previous, one, own, status))
     else if (isProgram(one.upgrade)) next.programs.push(await previous.describeProgram(one, own))
     else next.running.push(await previous.describeClass(one, own))
+  }
+  if (options.latest === true) {
+    const latest = await (await import('./init-latest.ts')).updatePackages(next.servers, options.contextFile)
+    next.servers = latest.servers
+    notes.push(...latest.notes)
   }
   const isRepacked = options.repack === true && next.running.length > 0
   const unlinked = next.running.find(({ form }) => form?.acceptsRequests === false)?.name

@@ -47,6 +47,7 @@ export interface InitOptions extends HistoryOptions, ServiceOptions {
   undo?: boolean
   again?: number
   repack?: boolean
+  latest?: boolean
   /** Whether a context file describes the fleet. */
   hasContext?: boolean
   client?: string
@@ -395,7 +396,7 @@ async function writeVariables(upgrades: string, { file, text }: HostVariables, d
 
 /** @throws Refusal if the options conflict. Without this check, some of them would be silently ignored. */
 function checkOneTask(options: InitOptions): void {
-  const tasks = (['server', 'manage', 'client', 'again', 'undo', 'repack'] as const).filter(
+  const tasks = (['server', 'manage', 'client', 'again', 'undo', 'repack', 'latest'] as const).filter(
     (name) => options[name] !== undefined
   )
   const other = (['replicated', 'one'] as const).find((name) => options[name] !== undefined)
@@ -406,6 +407,8 @@ function checkOneTask(options: InitOptions): void {
   if (task !== undefined && isOfService(options))
     throw conflict(`--${task} cannot be combined with the options that describe a running service`)
   if (tasks.length > 1) throw conflict(`--${tasks[0]} and --${tasks[1]} cannot be used together`)
+  if (options.latest === true && options.running !== true)
+    throw new Refusal('Usage', '--latest updates the recipe that the fleet runs', { fix: 'add --running' })
   if (options.class !== undefined && options.again !== undefined)
     throw new Refusal('Usage', '--again always copies every class in the version', { fix: 'omit --class' })
 }

@@ -1,11 +1,15 @@
 /** The recipe of a server under its own unit, and what `host add --manage` and `init --manage` derive from a host (SPEC X30, X37). */
 import assert from 'node:assert/strict'
+import { readFileSync } from 'node:fs'
+import { nats } from '../../../examples/nats/recipe.ts'
 import { refuseServersInDev } from '../../../node/authoring/pack/server-checks.ts'
+import { findRecipe } from '../../../node/authoring/scaffold/unit-recipes.ts'
 import { classNameOf, describeManaged } from '../../../node/cli/authoring/init-managed.ts'
 import { parseManaged, planGrant } from '../../../node/fleet/managed-units.ts'
 import type { UnitFacts } from '../../../node/fleet/remote-host.ts'
 import { defineUpgrade, type ReplacingServer } from '../../../src/upgrade/define.ts'
 import { findServer, findUnit } from '../../../src/upgrade/server.ts'
+import { PLACEHOLDER_HOOK } from '../../../src/upgrade/server-recipe.ts'
 
 const UNIT = 'redis-server.service'
 const packages = { 'redis-server': '5:7.0.15-1~deb12u10' }
@@ -52,6 +56,7 @@ describe('the units of a host', () => {
   const facts = (changes: Partial<UnitFacts> = {}): UnitFacts => ({
     ...{ grants: undefined, id: UNIT, loadState: 'loaded', accountIds: [101, 102], ports: [6379] },
     ...{ installed: new Map(Object.entries(packages)), ownPackages: ['redis-tools', 'redis-server'] },
+    libraries: [],
     ...changes
   })
   const grants = JSON.stringify({ [UNIT]: { packages: ['redis-server'] } })
@@ -86,11 +91,57 @@ describe('the units of a host', () => {
     const { sources } = describeManaged(UNIT, hosts, classNameOf(UNIT), 1)
     assert.match(
       sources['upgrade.ts']!,
-      /Redis: \{[\s\S]*'redis-server'?: '5:7\.0\.15-1~deb12u10'[\s\S]*127\.0\.0\.1\/6379/
+      /Redis: \{[\s\S]*'redis-server'?: '5:7\.0\.15-1~deb12u10'[\s\S]*redis-cli info/
     )
     hosts[1]!.facts.installed = new Map([['redis-server', '6']])
     assert.throws(() => describeManaged(UNIT, hosts, 'Redis', 1), /on db-1, 6 on db-2/)
     assert.throws(() => describeManaged(UNIT, [{ name: 'db', facts: facts() }], 'Redis', 1), /host add/)
+  })
+
+  /** Generates the first version for hosts with these facts. Returns its source, and the recipe that the source evaluates to. */
+  function generate(unit: string, ...changes: Partial<UnitFacts>[]) {
+    const listed = JSON.stringify({ [unit]: { packages: [] } })
+    const hosts = changes.map((one, at) => ({ name: `db-${at}`, facts: facts({ grants: listed, ...one }) }))
+    const source = describeManaged(unit, hosts, 'Db', 1).sources['upgrade.ts']!
+    const written = new Function(`return ${source.split('export default defineUpgrade')[1]}`)()
+    defineUpgrade(written)
+    return { source, server: written.classes.Db.server }
+  }
+
+  const fitting: [unit: string, found: Partial<UnitFacts>, part: RegExp][] = [
+    [UNIT, {}, /\/\/ A replica .*\n +ready: 'redis-cli.*\n +\/\/ The primary/],
+    ['postgresql@17-shop.service', { ports: [5432] }, /17\/bin\/postgres -D \/etc\/postgresql\/17\/shop /],
+    ['nats-server.service', { ports: [4222, 8222] }, /healthz/],
+    ['mariadb.service', { libraries: ['libc.so.6', 'libgalera_smm.so'] }, /wsrep/],
+    ['zookeeper.service', { ports: [2181, 3888] }, /srvr/]
+  ]
+  for (const [unit, found, part] of fitting)
+    it(`X37: the first version of ${unit} has the hooks of its tested recipe`, () => {
+      const { source, server } = generate(unit, found)
+      assert.deepEqual(server, { unit, ...findRecipe(unit, found.libraries)!.hooks })
+      assert.match(source, part)
+    })
+
+  it('X37: no recipe fits Redis Sentinel, or MariaDB without Galera', () => {
+    for (const unit of ['redis-sentinel.service', 'mariadb.service']) {
+      assert.match(generate(unit, { ports: [1234] }).server.ready.at(-1), /127\.0\.0\.1\/1234/)
+      assert.equal(generate(unit, { ports: [] }).server.ready, PLACEHOLDER_HOOK)
+    }
+  })
+
+  it('X37: hooks that could reach another instance on some host are only suggested', () => {
+    const { source, server } = generate(UNIT, {}, { ports: [6380] })
+    assert.deepEqual(server, { unit: UNIT, ready: PLACEHOLDER_HOOK })
+    assert.match(source, /\/\/ ready: 'redis-cli/)
+  })
+
+  it('X37: the manual and the NATS example show the tested hooks', () => {
+    for (const page of ['README.md', 'docs/systemd-units.md']) {
+      const text = readFileSync(new URL(`../../../${page}`, import.meta.url), 'utf8')
+      for (const [name, hook] of Object.entries(findRecipe(UNIT)!.hooks))
+        assert.ok(text.includes(`${name}: '${hook}'`), `${name} in ${page}`)
+    }
+    assert.deepEqual(nats, { unit: nats.unit, ...findRecipe(nats.unit)!.hooks })
   })
 
   it('X37: the first version is limited to labelled hosts if some hosts do not manage the unit', () => {

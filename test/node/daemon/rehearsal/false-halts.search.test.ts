@@ -23,7 +23,7 @@ import { ask, BOUND_MS, Site, Traffic, useJournal } from './site.ts'
 const ROLLOUTS = Number(process.env['UPSTART_ROLLOUTS'] ?? 20)
 const PER_PEER = Number(process.env['UPSTART_PER_PEER'] ?? ROLLOUTS)
 /** Peers do not rehearse servers. */
-const SERVERS = ['etcd', 'nats', 'postgres', 'redis']
+const SERVERS = ['etcd', 'nats', 'postgres', 'recipes', 'redis']
 const ROOT = join(import.meta.dirname, '../../../..')
 
 interface Clients {

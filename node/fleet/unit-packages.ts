@@ -1,0 +1,52 @@
+/** Decides from the output of dpkg and apt which packages make up a unit's server, and which versions a host offers (SPEC X37). */
+
+/** What `inspect_unit` in `scripts/deploy/remote.sh` reports. Each list holds the lines of one fact. */
+export interface PackageReport {
+  /** The status, name, version and source of every installed package. */
+  installed: readonly string[]
+  /** The package of the unit file, or of the init script from which the unit was generated. */
+  owner: readonly string[]
+  /** The package of the main process's program. If the unit has no main process, these are the packages of all its programs. */
+  runners: readonly string[]
+  /** The packages of the shared objects that the unit's processes have mapped. */
+  mapped: readonly string[]
+  /** The name, the section and the dependencies of each package in the last three lists, separated by semicolons. */
+  relations: readonly string[]
+}
+
+/** The sections in which Debian keeps libraries and language runtimes. Those are patched with the host, and not with one server. */
+const GENERAL_SECTIONS = new Set(
+  'libs oldlibs admin utils misc interpreters java javascript perl php python ruby'.split(' ')
+)
+
+function parseRelations(line: string) {
+  const [name = '', section = '', dependencies = ''] = line.split(';')
+  const needs = dependencies.split(/[,|]/).map((one) => one.trim().split(/[ :]/)[0]!)
+  // Outside of the main archive, a section has a prefix such as "universe/".
+  return { name, section: section.replace(/.*\//, ''), needs }
+}
+
+/** Returns the installed packages that are built from the same source as the unit's server, or as a plugin that it has loaded. */
+export function findOwnPackages(report: PackageReport): string[] {
+  const related = report.relations.map(parseRelations)
+  const among = (names: readonly string[]) => related.filter(({ name }) => names.includes(name))
+  const [owner] = among(report.owner)
+  if (owner === undefined) return []
+  // The unit of PostgreSQL belongs to a package that all its major versions depend on. An interpreter does not depend on its users.
+  const server = among(report.runners).find(({ needs }) => needs.includes(owner.name)) ?? owner
+  // An extension depends on its server. MariaDB depends on Galera just as it does on libssl3, and only the section tells them apart.
+  const plugins = among(report.mapped).filter(
+    ({ name, section, needs }) =>
+      needs.includes(server.name) ||
+      (server.needs.includes(name) && section === server.section && !GENERAL_SECTIONS.has(section))
+  )
+  const sourceOf = new Map(report.installed.map((line) => line.split(' ')).map(([, name, , from]) => [name!, from]))
+  const sources = new Set([server, ...plugins].map(({ name }) => sourceOf.get(name)))
+  return [...sourceOf].flatMap(([name, source]) => (sources.has(source) ? [name] : []))
+}
+
+/** Returns the version that apt would install of each package, from the output of `apt-cache policy`. */
+export const parseCandidates = (policy: string): Map<string, string> =>
+  new Map(
+    [...policy.matchAll(/^(\S+):\n +Installed: .*\n +Candidate: (\d\S*)$/gm)].map(([, name, one]) => [name!, one!])
+  )
