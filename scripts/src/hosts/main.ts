@@ -14,13 +14,13 @@ import { parseArgs } from 'node:util'
 import { buildHostArchive } from '../../../node/fleet/host-archive.ts'
 import { hasCode } from '../../../src/error-codes.ts'
 import { makeFleetDirectory } from './archive.ts'
-import { makeBareImage, makeImage } from './image.ts'
+import { type Image, makeBareImage, makeImage } from './image.ts'
 import { groupsOf, shell } from './machine.ts'
 import { downloadPackages } from './packaged-services.ts'
 import { makeArmTree, makePatchImage } from './patch-image.ts'
 import { makeContainerImage } from './podman.ts'
-import { type Order, PLACES, type Place } from './site.ts'
-import { makeUnitImage } from './unit-image.ts'
+import { BARE_PLACES, type Order, PLACES, type Place } from './site.ts'
+import { makeClusterImage, makeUnitImage } from './unit-image.ts'
 
 const USAGE = `scripts/hosts: runs the manual's commands on Debian hosts with systemd, which it creates on this machine
 
@@ -31,6 +31,11 @@ const USAGE = `scripts/hosts: runs the manual's commands on Debian hosts with sy
                    same moment, and change a setting. At most one member may be down at a time.
       units        Upgrade Redis, PostgreSQL and NATS under Debian's own units, with kills and reboots at each step.
                    Then kill, update and remove the peers, which must not disturb the servers.
+      recipes      Run the hooks in examples/recipes against Redis, PostgreSQL and NATS, without any peers.
+      galera       Under load, upgrade MariaDB Galera with six commands and its unedited recipe, and roll it back.
+      zookeeper    Do the same with ZooKeeper.
+      locked       Upgrade Galera, and lock the account of its hook. The cluster must keep its quorum under maintain,
+                   restart, undo and a corrected version.
       hosts        Install the hosts manually, as docs/deploying.md describes. One host reboots during an upgrade.
       incidents    Run three hosts through a late IP address, a full log disk, a stolen key, a replaced disk,
                    and a switch to an earlier release and back.
@@ -44,6 +49,8 @@ const USAGE = `scripts/hosts: runs the manual's commands on Debian hosts with sy
       services     Adopt the services of one host, undo the adoption, adopt them again, then upgrade and export them.
   --peers N    number of peers, from 3 to 6 (default 3)
   --keys N     number of keys written before the upgrade (default 500)
+  --archive F  install the hosts from this output of "upstart host archive", instead of building one first
+  --keep       leave the hosts running afterwards, so that you can examine them
   --json       print the result as JSON on the last line
 
 The script must run as root, and lists any Debian packages that are missing. The first run downloads Debian and the npm
@@ -51,11 +58,16 @@ dependencies.
 `
 const [LEAST, MOST] = [3, 6]
 const TOOLS = { mmdebstrap: 'mmdebstrap', nsenter: 'util-linux', ip: 'iproute2' }
+const WITH_SSH = { 'systemd-nspawn': 'systemd-container', ssh: 'openssh-client' }
 const TOOLS_FOR: Readonly<Record<Place, Readonly<Record<string, string>>>> = {
   hosts: { 'systemd-nspawn': 'systemd-container' },
   production: { 'systemd-nspawn': 'systemd-container', ssh: 'openssh-client', 'ansible-playbook': 'ansible-core' },
   maintenance: { 'systemd-nspawn': 'systemd-container', ssh: 'openssh-client', openssl: 'openssl' },
-  units: { 'systemd-nspawn': 'systemd-container', ssh: 'openssh-client' },
+  units: WITH_SSH,
+  recipes: WITH_SSH,
+  galera: WITH_SSH,
+  zookeeper: WITH_SSH,
+  locked: WITH_SSH,
   incidents: { 'systemd-nspawn': 'systemd-container' },
   packages: { 'systemd-nspawn': 'systemd-container' },
   patches: { 'systemd-nspawn': 'systemd-container', ssh: 'openssh-client' },
@@ -87,6 +99,8 @@ function readOptions(args: string[]): Omit<Order, 'image'> | null {
       peers: { type: 'string', default: '3' },
       keys: { type: 'string', default: '500' },
       json: { type: 'boolean', default: false },
+      keep: { type: 'boolean', default: false },
+      archive: { type: 'string' },
       help: { type: 'boolean', short: 'h', default: false }
     }
   })
@@ -98,7 +112,7 @@ function readOptions(args: string[]): Omit<Order, 'image'> | null {
     throw new Error(`--peers ${values.peers}: expected a number from ${LEAST} to ${MOST}`)
   if (!Number.isInteger(keys) || keys < 1 || keys > 100_000)
     throw new Error(`--keys ${values.keys}: expected a number from 1 to 100000`)
-  return { on, peers, keys, json: values.json }
+  return { on, peers, keys, json: values.json, keep: values.keep, archive: values.archive }
 }
 
 function checkMachine(on: Place): void {
@@ -112,10 +126,14 @@ function checkMachine(on: Place): void {
 }
 
 /** Ends with the exit code of the run, or with 1 when it is interrupted or takes too long. */
-async function inNamespaces(directory: string): Promise<number> {
+async function inNamespaces(directory: string, keep: boolean): Promise<number> {
   const program = join(import.meta.dirname, 'run.ts')
   const shell = ['sh', '-c', '"$0" "$@"; exit $?', process.execPath, program, directory]
   const child = spawn('unshare', [...NAMESPACES, ...shell], { stdio: 'inherit' })
+  if (keep)
+    say(
+      `to reach the hosts, run: nsenter --mount --net --pid=/proc/${child.pid}/ns/pid_for_children --target ${child.pid} env -C ${directory} PATH=${directory}/bin:"$PATH" bash`
+    )
   const end = (reason: string): void => {
     process.stderr.write(`scripts/hosts: stopped by ${reason}\n`)
     child.kill('SIGKILL')
@@ -143,15 +161,19 @@ async function removeGroup(path: string): Promise<void> {
 
 const say = (line: string): void => void process.stdout.write(`${line}\n`)
 
+async function addServers(on: Place, debian: Image, say: (line: string) => void): Promise<Image> {
+  if (on === 'patches' || on === 'virtual') return await makePatchImage(debian, say)
+  if (['galera', 'zookeeper', 'locked'].includes(on)) return await makeClusterImage(debian, say)
+  return ['units', 'recipes'].includes(on) ? await makeUnitImage(debian, say) : debian
+}
+
 async function main(options: Omit<Order, 'image'>): Promise<number> {
   checkMachine(options.on)
   const directory = await mkdtemp(join(tmpdir(), 'upstart-hosts-'))
   try {
-    const isPatched = options.on === 'patches' || options.on === 'virtual'
-    const isBare = isPatched || ['production', 'maintenance', 'units', 'packages'].includes(options.on)
+    const isBare = BARE_PLACES.includes(options.on)
     const debian = isBare ? await makeBareImage(say) : await makeImage(directory, say)
-    const image =
-      options.on === 'units' ? await makeUnitImage(debian, say) : isPatched ? await makePatchImage(debian, say) : debian
+    const image = await addServers(options.on, debian, say)
     if (options.on === 'virtual') {
       await symlink(await makeArmTree(say), join(directory, 'arm-tree'))
       await buildHostArchive({ out: join(directory, 'arm.tar.gz'), architecture: 'arm64', say })
@@ -170,13 +192,13 @@ async function main(options: Omit<Order, 'image'>): Promise<number> {
       await makeFleetDirectory(join(directory, 'earlier'), EARLIER)
     }
     // In production, building the archive is part of what is tested.
-    if (!['production', 'containers', 'pods'].includes(options.on)) {
-      say('building the archive')
-      await makeFleetDirectory(directory, isBare ? undefined : image.package)
+    if (!['production', 'recipes', 'containers', 'pods'].includes(options.on)) {
+      if (options.archive === undefined) say('building the archive')
+      await makeFleetDirectory(directory, isBare ? undefined : image.package, options.archive)
     }
     if (options.on === 'containers' || options.on === 'pods') await makeContainerImage(directory, image, say)
     await writeFile(join(directory, 'order.json'), JSON.stringify({ ...options, image } satisfies Order))
-    return await inNamespaces(directory)
+    return await inNamespaces(directory, options.keep)
   } finally {
     for (const group of groupsOf(basename(directory))) await removeGroup(group)
     await rm(directory, { recursive: true, force: true, maxRetries: 5 })

@@ -1,5 +1,6 @@
 /** Inside the namespaces of `scripts/hosts`: peers start by the page's commands, form a fleet and upgrade. */
 
+import { once } from 'node:events'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -10,6 +11,7 @@ import type { LoadReport } from '../demo/clients.ts'
 import { Operator } from '../demo/operator.ts'
 import { sentence } from '../demo/sentence.ts'
 import { AdoptionRun } from './adoption-run.ts'
+import { ClusterRun } from './cluster-run.ts'
 import { Containers } from './containers.ts'
 import { Hosts } from './hosts.ts'
 import { IncidentRun } from './incident-run.ts'
@@ -19,8 +21,9 @@ import { PackageRun } from './package-run.ts'
 import { PatchRun } from './patch-run.ts'
 import { Pods } from './pods.ts'
 import { ProductionRun } from './production-run.ts'
+import { RecipeRun } from './recipe-run.ts'
 import { SimulatorRun } from './simulator-run.ts'
-import { BRIDGE, GROUP, OPERATOR, type Order, type Site } from './site.ts'
+import { BARE_PLACES, BRIDGE, GROUP, OPERATOR, type Order, type Site } from './site.ts'
 import { UnitRun } from './unit-run.ts'
 import { verdictOf } from './verdict.ts'
 
@@ -142,6 +145,8 @@ function runOf({ on }: Order): { run(): Promise<boolean>; logs(): Promise<string
   if (on === 'production') return new ProductionRun(directory, order, say)
   if (on === 'maintenance') return new MaintenanceRun(directory, order, say)
   if (on === 'units') return new UnitRun(directory, order, say)
+  if (on === 'recipes') return new RecipeRun(directory, order, say)
+  if (on === 'galera' || on === 'zookeeper' || on === 'locked') return new ClusterRun(directory, order, say)
   if (on === 'incidents') return new IncidentRun(directory, order, operator, say)
   if (on === 'patches' || on === 'virtual') return new PatchRun(directory, order, say)
   if (on === 'simulator') return new SimulatorRun(directory, order, say)
@@ -150,12 +155,15 @@ function runOf({ on }: Order): { run(): Promise<boolean>; logs(): Promise<string
 const run = runOf(order)
 try {
   await makeNetwork()
-  if (!['production', 'maintenance', 'units', 'packages', 'patches', 'virtual'].includes(order.on))
-    await operator.found(order.on !== 'incidents')
+  if (!BARE_PLACES.includes(order.on)) await operator.found(order.on !== 'incidents')
   process.exitCode = (await run.run()) ? 0 : 1
 } catch (error) {
   process.stderr.write(`${(error as Error).message}\n${await run.logs()}`)
   process.exitCode = 1
+}
+if (order.keep) {
+  say('the hosts keep running until you interrupt this script')
+  await once(process, 'SIGINT')
 }
 // Clients and containers may be left of a run that failed; they end with the namespaces.
 process.exit()

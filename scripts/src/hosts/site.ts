@@ -11,6 +11,10 @@ export const PLACES = [
   'production',
   'maintenance',
   'units',
+  'recipes',
+  'galera',
+  'zookeeper',
+  'locked',
   'incidents',
   'patches',
   'virtual',
@@ -22,6 +26,20 @@ export const PLACES = [
 ] as const
 export type Place = (typeof PLACES)[number]
 
+/** The scenarios that start without Node.js on the hosts, and create their own fleet. */
+export const BARE_PLACES: readonly Place[] = [
+  'production',
+  'maintenance',
+  'units',
+  'recipes',
+  'galera',
+  'zookeeper',
+  'locked',
+  'packages',
+  'patches',
+  'virtual'
+]
+
 /** What a trial is to do. */
 export interface Order {
   on: Place
@@ -29,6 +47,10 @@ export interface Order {
   /** Written before the upgrade. */
   keys: number
   json: boolean
+  /** Whether the hosts keep running after the run. */
+  keep: boolean
+  /** The path of a host archive that has already been built. */
+  archive: string | undefined
   image: Image
 }
 

@@ -1,4 +1,4 @@
-/** Clients of Redis, PostgreSQL and NATS that connect for each request and never retry, and a watch over each member's port. */
+/** Clients of the packaged servers that connect for each request and never retry, and a watch over each member's port. */
 import { once } from 'node:events'
 import { connect } from 'node:net'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -80,6 +80,59 @@ export const NATS: Client = {
   readKeys: async (host) => keysIn(await askNats(host, '$JS.API.STREAM.INFO.keys', '{"subjects_filter":"keys.>"}'))
 }
 
+function mariadbPacket(sequence: number, body: string): Buffer {
+  const header = Buffer.from([0, 0, 0, sequence])
+  header.writeUIntLE(body.length, 0, 3)
+  return Buffer.concat([header, Buffer.from(body, 'latin1')])
+}
+
+/** The user `shop` has no password, so the login does not depend on the server's greeting. It asks for multiple statements. */
+const MARIADB_LOGIN = mariadbPacket(1, `\x01\x82\x03\0\0\0\0\x01\x08${'\0'.repeat(23)}shop\0\0`)
+
+/** The server skips the last statement if an earlier one fails, and then closes the connection as it was asked to. */
+const askMariadb = (host: string, sql: string): Promise<string> =>
+  exchange(
+    host,
+    3306,
+    Buffer.concat([MARIADB_LOGIN, mariadbPacket(0, `\x03${sql}; select upper('succeeded')`), mariadbPacket(0, '\x01')]),
+    (text) => text.includes('SUCCEEDED')
+  )
+
+export const MARIADB: Client = {
+  port: 3306,
+  greeting: MARIADB_LOGIN,
+  write: async (host, key) => void (await askMariadb(host, `insert into shop.written values ('${key}')`)),
+  readKeys: async (host) => keysIn(await askMariadb(host, 'set wsrep_sync_wait = 1; select name from shop.written'))
+}
+
+/** Encodes fields for ZooKeeper. A number takes four bytes, and a string follows its length. */
+const jute = (...fields: (number | string)[]): string =>
+  fields
+    .map((one) =>
+      typeof one === 'string'
+        ? jute(one.length) + one
+        : String.fromCharCode(...[24, 16, 8, 0].map((shift) => (one >> shift) & 255))
+    )
+    .join('')
+
+const OPERATIONS = { create: 1, getChildren: 8, sync: 9, close: -11 }
+/** The response to the request that closes the session repeats this id. */
+const LAST_ID = 0x6f766572
+
+function askZooKeeper(host: string, ...requests: (number | string)[][]): Promise<string> {
+  const session = jute(0, 0, 0, 30_000, 0, 0, '\0'.repeat(16))
+  const frames = jute(session, ...requests.map((one, at) => jute(at + 1, ...one)), jute(LAST_ID, OPERATIONS.close))
+  return exchange(host, 2181, Buffer.from(frames, 'latin1'), (text) => text.includes(jute(LAST_ID)))
+}
+
+export const ZOOKEEPER: Client = {
+  port: 2181,
+  // Only a successful response contains the path.
+  write: async (host, key) =>
+    void expect(await askZooKeeper(host, [OPERATIONS.create, `/${key}`, '', 1, 31, 'world', 'anyone', 0]), key),
+  readKeys: async (host) => keysIn(await askZooKeeper(host, [OPERATIONS.sync, '/'], [OPERATIONS.getChildren, '/', 0]))
+}
+
 interface Outage {
   host: string
   from: number
@@ -94,52 +147,70 @@ export interface ClusterReport {
   outagesMs: number[]
   /** The largest number of members whose ports were closed at the same time. */
   mostDown: number
+  /** The host of each outage. */
+  stopped: string[]
+  /** The largest number of members whose latest writes had failed at the same time. */
+  mostRefusing: number
 }
 
-/** Writes to one member of a cluster, and records when each member's port refuses connections. */
+/** Writes to a cluster, and records when each member's port refuses connections. */
 export class ClusterWatch {
   readonly #client: Client
-  readonly #hosts: readonly string[]
+  readonly #writable: readonly string[]
+  readonly #refusing = new Set<string>()
   readonly #written: string[] = []
   readonly #over = new AbortController()
   readonly #loops: Promise<void>[]
   #outages: Outage[] = []
-  #writes = { acknowledged: 0, failed: 0 }
+  #writes = { acknowledged: 0, failed: 0, mostRefusing: 0 }
   static #count = 0
 
-  /** The first host gets the writes. */
-  constructor(client: Client, hosts: readonly string[]) {
+  /** @param writable the hosts that get writes */
+  constructor(client: Client, hosts: readonly string[], writable: readonly string[] = hosts.slice(0, 1)) {
     this.#client = client
-    this.#hosts = hosts
-    this.#loops = [this.#write(), ...hosts.map((host) => this.#watch(host))]
+    this.#writable = writable
+    this.#loops = [...writable.map((host) => this.#write(host)), ...hosts.map((host) => this.#watch(host))]
   }
 
   takeReport(): ClusterReport {
     const [outages, writes] = [this.#outages, this.#writes]
     this.#outages = outages.filter(({ to }) => to === Number.POSITIVE_INFINITY)
-    this.#writes = { acknowledged: 0, failed: 0 }
+    this.#writes = { acknowledged: 0, failed: 0, mostRefusing: 0 }
     const downAt = (time: number): number => outages.filter(({ from, to }) => from <= time && time < to).length
     const mostDown = Math.max(0, ...outages.map(({ from }) => downAt(from)))
-    return { ...writes, outagesMs: outages.map(({ from, to }) => Math.round(to - from)), mostDown }
+    return {
+      ...writes,
+      outagesMs: outages.map(({ from, to }) => Math.round(to - from)),
+      mostDown,
+      stopped: outages.map(({ host }) => host)
+    }
   }
 
-  /** Stops writing. @returns the number of acknowledged writes, and how many of them the cluster lacks */
+  /** Tells whether a member was down since the last report, and all members are serving again. */
+  hasRecovered(): boolean {
+    return this.#outages.length > 0 && this.#outages.every(({ to }) => Number.isFinite(to)) && this.#refusing.size === 0
+  }
+
+  /** Stops writing. @returns the number of acknowledged writes, and how many of them a writable member lacks */
   async finish(): Promise<{ acknowledged: number; lost: number }> {
     this.#over.abort()
     await Promise.all(this.#loops)
-    const stored = new Set(await this.#client.readKeys(this.#hosts[0]!))
-    return { acknowledged: this.#written.length, lost: this.#written.filter((key) => !stored.has(key)).length }
+    const stored = await Promise.all(this.#writable.map(async (host) => new Set(await this.#client.readKeys(host))))
+    const lost = this.#written.filter((key) => stored.some((keys) => !keys.has(key)))
+    return { acknowledged: this.#written.length, lost: lost.length }
   }
 
-  async #write(): Promise<void> {
+  async #write(host: string): Promise<void> {
     for (; !this.#over.signal.aborted; await delay(WRITE_PAUSE_MS)) {
       const key = `key-${process.pid}${Date.now()}${ClusterWatch.#count++}-`
       try {
-        await this.#client.write(this.#hosts[0]!, key)
+        await this.#client.write(host, key)
+        this.#refusing.delete(host)
         this.#written.push(key)
         this.#writes.acknowledged += 1
       } catch {
         this.#writes.failed += 1
+        this.#writes.mostRefusing = Math.max(this.#writes.mostRefusing, this.#refusing.add(host).size)
       }
     }
   }

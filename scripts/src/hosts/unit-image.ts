@@ -1,5 +1,5 @@
 /**
- * The disks of the hosts in `scripts/hosts --on units` and `--on clusters`. The hosts have no network, so a local repository holds
+ * The disks of the hosts that run servers under Debian's units. The hosts have no network, so a local repository holds
  * the servers' packages from Debian's main archive and from its security archive. The older of the two versions is installed.
  */
 import { createHash } from 'node:crypto'
@@ -16,11 +16,15 @@ const REPOSITORY = 'srv/repository'
 /** The program of the next Debian release, as a path on the hosts' disk. */
 export const NEWER_NATS = 'srv/newer/usr/sbin/nats-server'
 
-const CLUSTERS = ['mariadb-server', 'zookeeperd']
-const UPDATED_CLUSTER_PACKAGES = [
-  ...['libmariadb3', 'mariadb-client', 'mariadb-client-core', 'mariadb-common', 'mariadb-server', 'mariadb-server-core'],
-  ...['libzookeeper-java', 'zookeeper', 'zookeeperd']
+export const MARIADB_PACKAGES = [
+  'libmariadb3',
+  'mariadb-client',
+  'mariadb-client-core',
+  'mariadb-common',
+  'mariadb-server',
+  'mariadb-server-core'
 ]
+export const ZOOKEEPER_PACKAGES = ['libzookeeper-java', 'zookeeper', 'zookeeperd']
 
 interface ServerLayer {
   name: string
@@ -47,8 +51,8 @@ export const makeClusterImage = (image: Image, say: (line: string) => void): Pro
   addServers(image, say, {
     name: 'clusters',
     title: 'MariaDB, Galera and ZooKeeper',
-    packages: CLUSTERS,
-    updated: UPDATED_CLUSTER_PACKAGES,
+    packages: ['mariadb-server', 'zookeeperd'],
+    updated: [...MARIADB_PACKAGES, ...ZOOKEEPER_PACKAGES],
     units: 'mariadb zookeeper'
   })
 

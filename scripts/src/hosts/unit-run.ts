@@ -6,14 +6,15 @@ import { existsSync } from 'node:fs'
 import { copyFile, mkdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
+import { findRecipe } from '../../../node/authoring/scaffold/unit-recipes.ts'
 import { quoteWords } from '../../../src/shell-words.ts'
 import type { Machine } from './machine.ts'
 import type { Order } from './site.ts'
 import { SshHosts } from './ssh-hosts.ts'
 import { type ClusterReport, ClusterWatch, NATS, POSTGRES, REDIS } from './unit-clients.ts'
-import { NEWER_NATS, POSTGRES_PACKAGES, REDIS_PACKAGES } from './unit-image.ts'
+import { NEWER_NATS, REDIS_PACKAGES } from './unit-image.ts'
 import * as servers from './unit-servers.ts'
-import { formatVerdict } from './verdict.ts'
+import { Checks } from './verdict.ts'
 
 const HOSTS = ['db-1', 'db-2', 'db-3']
 const DESTINATIONS = HOSTS.map((host) => `root@${host}`).join(' ')
@@ -21,18 +22,8 @@ const EXAMPLE = join(import.meta.dirname, '../../../examples/nats')
 const HANG_MS = 10_000
 const DOWNTIME_TARGET = 1.2
 
-const REDIS_HOOKS = {
-  // A replica that has caught up once stays ready while its primary restarts.
-  ready: `redis-cli info | grep -cE '^(loading:0|role:master|master_link_(status:up|down_since_seconds:[0-9]))' | grep -qx 2`,
-  leader: 'redis-cli role | grep -qx master',
-  minReady: '2s'
-}
-const POSTGRES_HOOKS = {
-  check: ['/usr/lib/postgresql/15/bin/postgres', '-D', '/etc/postgresql/15/main', '-C', 'port'],
-  ready: ['pg_isready'],
-  leader: `psql -Atc 'select pg_is_in_recovery()' | grep -qx f`,
-  minReady: '2s'
-}
+const REDIS_HOOKS = { ...findRecipe('redis-server.service')!.hooks, minReady: '2s' }
+const shortenMinReady = (recipe: string): string => recipe.replace('server: {', "$& minReady: '2s',")
 
 const FAULTS: Readonly<Record<string, string>> = {
   'a kill of the peer': 'systemctl kill --signal KILL upstart-peer',
@@ -51,17 +42,17 @@ export class UnitRun {
   readonly #hosts: SshHosts
   readonly #archive: string
   readonly #say: (line: string) => void
-  readonly #isJson: boolean
-  readonly #lines: string[] = []
-  #held = true
+  readonly #order: Order
+  readonly #checks: Checks
   /** The newest version in the fleet. */
   #version = 0
 
-  constructor(directory: string, { image, json }: Order, say: (line: string) => void) {
+  constructor(directory: string, order: Order, say: (line: string) => void) {
     this.#archive = `--archive ${join(directory, 'fleet/upstart-peer.tar.gz')}`
     this.#say = say
-    this.#isJson = json
-    this.#hosts = new SshHosts(directory, HOSTS, image, say)
+    this.#order = order
+    this.#checks = new Checks(say)
+    this.#hosts = new SshHosts(directory, HOSTS, order.image, say)
   }
 
   /** @returns whether every check passed @throws Error if a command fails */
@@ -73,9 +64,7 @@ export class UnitRun {
     await this.#upgradePostgres()
     await this.#askForbidden()
     await this.#disturbPeers()
-    this.#say(`\n${formatVerdict(this.#held)}\n${this.#lines.join('\n')}`)
-    if (this.#isJson) this.#say(JSON.stringify({ held: this.#held, on: 'units' }))
-    return this.#held
+    return this.#checks.conclude(this.#order)
   }
 
   logs(): Promise<string> {
@@ -93,7 +82,7 @@ export class UnitRun {
       `upstart host add ${DESTINATIONS} --group db --manage redis-server.service ${this.#archive} --for 10m`,
       'upstart init db --manage redis-server.service'
     ])
-    await this.#editRecipe(1, (text) => text.replace(/ready: .*\n/, `${JSON.stringify(REDIS_HOOKS).slice(1, -1)},\n`))
+    await this.#editRecipe(1, shortenMinReady)
     await hosts.type('Deploy version 1', ['upstart deploy db', 'upstart init db --running'])
     this.#expectUndisturbed('Redis, version 1', watch.takeReport(), pids === (await this.#pidsOf('redis-server')))
     await this.#editRecipe(2, (text) => text.replaceAll(old, update))
@@ -129,7 +118,7 @@ export class UnitRun {
     for (const machine of machines) await machine.run('systemctl start upstart-peer', 'upstart ready --for 10m')
     const compare = (of: (values: number[]) => number): string =>
       `${of(managed)} ms against ${of(byHand)} ms by hand, ratio ${(of(managed) / of(byHand)).toFixed(2)}`
-    this.#note(
+    this.#checks.note(
       byHand.length === scripts.length * machines.length,
       `${title}: median downtime ${compare(median)} (target ${DOWNTIME_TARGET}); shortest ${compare((values) => Math.min(...values))}; outages by hand of ${byHand.join(', ')} ms`
     )
@@ -184,9 +173,9 @@ export class UnitRun {
     ])
     this.#version += 1
     this.#expectUndisturbed('PostgreSQL, first version', watch.takeReport(), pids === (await this.#pidsOf(unit)))
-    await this.#writeVersion('Postgresql', {
-      server: { unit, packages: pinned(POSTGRES_PACKAGES, update), ...POSTGRES_HOOKS }
-    })
+    await hosts.type('Write the next version', ['upstart init db --running --latest --class Postgresql'])
+    this.#version += 1
+    await this.#editRecipe(this.#version, shortenMinReady)
     await hosts.type('Install the security update of PostgreSQL', ['upstart deploy db'])
     await this.#expectTurns('PostgreSQL, security update', watch, 'postgresql-15', update)
     this.#version += 1
@@ -258,7 +247,7 @@ export class UnitRun {
       if ('error' in JSON.parse(response)) refused += 1
     }
     const isClean = !existsSync(join(machine.disk, 'etc/planted'))
-    this.#note(
+    this.#checks.note(
       isClean && refused === servers.FORBIDDEN.length,
       `The agent refused ${refused} of ${servers.FORBIDDEN.length} forbidden requests`
     )
@@ -287,18 +276,14 @@ export class UnitRun {
       const reports = watches.map((watch) => watch.takeReport())
       const sum = (field: 'acknowledged' | 'failed'): number => reports.reduce((total, one) => total + one[field], 0)
       const outagesMs = reports.flatMap((one) => one.outagesMs)
-      const total = { acknowledged: sum('acknowledged'), failed: sum('failed'), outagesMs, mostDown: 0 }
+      const total = { acknowledged: sum('acknowledged'), failed: sum('failed'), outagesMs }
       this.#expectUndisturbed(title, total, pids === (await this.#pidsOf(units)))
     }
     for (const [at, name] of ['Redis', 'PostgreSQL', 'NATS'].entries()) await this.#expectNoLoss(name, watches[at]!)
   }
 
-  /** Returns the version in Debian's main archive, and the version of the security update. */
-  async #versionsOf(name: string): Promise<[string, string]> {
-    const listed = await this.#hosts.machines[0]!.run(`apt-cache madison ${name}`)
-    const [update, old] = listed.split('\n').map((line) => line.split('|')[1]!.trim())
-    if (old === undefined) throw new Error(`Debian has no security update of ${name} at present`)
-    return [old, update!]
+  #versionsOf(name: string): Promise<[string, string]> {
+    return servers.listVersions(this.#hosts.machines[0]!, name)
   }
 
   #installedOn(machine: Machine, name: string): Promise<string> {
@@ -328,9 +313,13 @@ export class UnitRun {
     return version
   }
 
-  #expectUndisturbed(title: string, { acknowledged, failed, outagesMs }: ClusterReport, hasSamePids: boolean): void {
+  #expectUndisturbed(
+    title: string,
+    { acknowledged, failed, outagesMs }: Pick<ClusterReport, 'acknowledged' | 'failed' | 'outagesMs'>,
+    hasSamePids: boolean
+  ): void {
     const pids = hasSamePids ? 'every server kept its process id' : 'a server has a new process id'
-    this.#note(
+    this.#checks.note(
       hasSamePids && failed === 0 && acknowledged > 0 && outagesMs.length === 0,
       `${title}: ${pids}; ${failed} of ${acknowledged + failed} writes failed`
     )
@@ -349,17 +338,14 @@ export class UnitRun {
 
   #judgeTurns(title: string, { acknowledged, failed, outagesMs, mostDown }: ClusterReport, isInstalled: boolean): void {
     const text = `${title}: ${isInstalled ? 'installed' : 'NOT installed'} on all hosts; outages of ${outagesMs.join(', ')} ms, at most ${mostDown} at a time; ${failed} of ${acknowledged + failed} writes failed`
-    this.#note(isInstalled && outagesMs.length >= HOSTS.length && mostDown === 1 && acknowledged > 0, text)
+    this.#checks.note(isInstalled && outagesMs.length >= HOSTS.length && mostDown === 1 && acknowledged > 0, text)
   }
 
   async #expectNoLoss(title: string, watch: ClusterWatch): Promise<void> {
     const { acknowledged, lost } = await watch.finish()
-    this.#note(lost === 0 && acknowledged > 0, `${title}: ${lost} of ${acknowledged} acknowledged writes were lost`)
-  }
-
-  #note(hasPassed: boolean, line: string): void {
-    this.#held &&= hasPassed
-    this.#lines.push(hasPassed ? line : `FAILED: ${line}`)
-    this.#say(this.#lines.at(-1)!)
+    this.#checks.note(
+      lost === 0 && acknowledged > 0,
+      `${title}: ${lost} of ${acknowledged} acknowledged writes were lost`
+    )
   }
 }

@@ -14,6 +14,14 @@ export async function waitFor(what: string, isMet: () => Promise<boolean> | bool
     if (performance.now() > bound) throw new Error(`${what} did not happen within ${WAIT_MS / 60_000} minutes`)
 }
 
+/** Returns the older and the newer version of a package in the hosts' repository. */
+export async function listVersions(machine: Machine, name: string): Promise<[string, string]> {
+  const listed = await machine.run(`apt-cache madison ${name}`)
+  const [update, old] = listed.split('\n').map((line) => line.split('|')[1]!.trim())
+  if (old === undefined) throw new Error(`Debian has no security update of ${name} at present`)
+  return [old, update!]
+}
+
 /** The first host is the primary. */
 export async function startRedis(machines: readonly Machine[]): Promise<void> {
   const settings = [

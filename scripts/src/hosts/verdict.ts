@@ -29,3 +29,27 @@ export function verdictOf(report: LoadReport): { verdict: Verdict; text: string 
   ].join('\n')
   return { verdict: { held, calls: all, failed, repeated, longestWaitMs, lostWrites: lost.length }, text }
 }
+
+/** Collects the checks of a run that continues after a failed check. */
+export class Checks {
+  readonly #say: (line: string) => void
+  readonly #lines: string[] = []
+  #held = true
+
+  constructor(say: (line: string) => void) {
+    this.#say = say
+  }
+
+  note(hasPassed: boolean, line: string): void {
+    this.#held &&= hasPassed
+    this.#lines.push(hasPassed ? line : `FAILED: ${line}`)
+    this.#say(this.#lines.at(-1)!)
+  }
+
+  /** Prints all checks again. @returns whether all of them passed */
+  conclude({ on, json }: { on: string; json: boolean }): boolean {
+    this.#say(`\n${formatVerdict(this.#held)}\n${this.#lines.join('\n')}`)
+    if (json) this.#say(JSON.stringify({ held: this.#held, on }))
+    return this.#held
+  }
+}
