@@ -9,6 +9,7 @@ import { copyFile, mkdir, mkdtemp, readdir, readFile, rename, rm, symlink, write
 import { homedir } from 'node:os'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
+import { shell } from './machine.ts'
 
 const run = promisify(execFile)
 const ROOT = join(import.meta.dirname, '../../..')
@@ -96,6 +97,23 @@ export async function layer(name: string, recipe: string[], make: (target: strin
     await rm(partial, { recursive: true, force: true })
   }
   return path
+}
+
+/** Runs a script without a network, in an overlay whose upper directory is the new layer. */
+export async function runInLayer(script: string, target: string, work: string, base: string): Promise<void> {
+  const [root, scratch] = [join(work, 'root'), join(work, 'scratch')]
+  for (const directory of [root, scratch]) await mkdir(directory)
+  await writeFile(join(target, 'install.sh'), script)
+  const outside = [
+    `mount -t overlay overlay -o lowerdir=${base},upperdir=${target},workdir=${scratch} ${root}`,
+    `mount --rbind /dev ${root}/dev`,
+    `mount -t proc proc ${root}/proc`,
+    `chroot ${root} env -i PATH=/usr/sbin:/usr/bin DEBIAN_FRONTEND=noninteractive LANG=C.UTF-8 sh -e /install.sh`
+  ]
+  await shell(
+    `unshare --mount --net --pid --fork --propagation private sh -e -c '${outside.join('\n')}'`,
+    `rm ${target}/install.sh`
+  )
 }
 
 /** As a package of node's makers does: everything under /usr. npm takes all from its cache there. */

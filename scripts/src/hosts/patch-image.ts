@@ -2,9 +2,9 @@
  * The disks of `scripts/hosts --on patches` and `--on virtual`. The hosts have Redis, `libssl3` and a kernel from Debian's main
  * archive, and a local repository with their security updates. The ARM64 machine has only a kernel, BusyBox and Node's libraries.
  */
-import { mkdir, rm, writeFile } from 'node:fs/promises'
+import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { type Image, layer } from './image.ts'
+import { type Image, layer, runInLayer } from './image.ts'
 import { shell } from './machine.ts'
 import { openArchives } from './packaged-services.ts'
 
@@ -43,28 +43,12 @@ export async function makePatchImage(image: Image, say: (line: string) => void):
       const security = await openArchives('debian-security bookworm-security', updates, join(work, 'security'), base)
       await security('download', 'libssl3', 'redis-server', 'redis-tools', KERNEL)
       await security('download', (await shell(`dpkg-deb --field ${updates}/${KERNEL}_*.deb Depends`)).split(' ')[0]!)
-      await runInLayer(target, work, base)
+      await runInLayer(INSTALL, target, work, base)
     } finally {
       await rm(work, { recursive: true, force: true })
     }
   })
   return { ...image, bare: [patches, base] }
-}
-
-async function runInLayer(target: string, work: string, base: string): Promise<void> {
-  const [root, scratch] = [join(work, 'root'), join(work, 'scratch')]
-  for (const directory of [root, scratch]) await mkdir(directory)
-  await writeFile(join(target, 'install.sh'), INSTALL)
-  const outside = [
-    `mount -t overlay overlay -o lowerdir=${base},upperdir=${target},workdir=${scratch} ${root}`,
-    `mount --rbind /dev ${root}/dev`,
-    `mount -t proc proc ${root}/proc`,
-    `chroot ${root} env -i PATH=/usr/sbin:/usr/bin DEBIAN_FRONTEND=noninteractive LANG=C.UTF-8 sh -e /install.sh`
-  ]
-  await shell(
-    `unshare --mount --net --pid --fork --propagation private sh -e -c '${outside.join('\n')}'`,
-    `rm ${target}/install.sh`
-  )
 }
 
 /** Returns a directory with the unpacked packages. None of their scripts has run, because that would need emulation. */

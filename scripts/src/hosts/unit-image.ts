@@ -3,9 +3,9 @@
  * the servers' packages from Debian's main archive and from its security archive. The older of the two versions is installed.
  */
 import { createHash } from 'node:crypto'
-import { mkdir, readdir, readFile, rm, writeFile } from 'node:fs/promises'
+import { readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { type Image, layer } from './image.ts'
+import { type Image, layer, runInLayer } from './image.ts'
 import { shell } from './machine.ts'
 import { openArchives } from './packaged-services.ts'
 
@@ -94,10 +94,8 @@ async function download({ packages, updated }: ServerLayer, repository: string, 
   await writeFile(join(repository, 'Packages'), stanzas.join('\n'))
 }
 
-/** Installs the packages in an overlay whose upper directory becomes the layer. No server starts, and nothing has a network. */
+/** Installs the packages without starting any server. */
 async function install(servers: ServerLayer, target: string, work: string, base: string): Promise<void> {
-  const [root, scratch] = [join(work, 'root'), join(work, 'scratch')]
-  for (const directory of [root, scratch]) await mkdir(directory)
   const inside = [
     `echo 'deb [trusted=yes] file:/${REPOSITORY} ./' >/etc/apt/sources.list`,
     `printf '#!/bin/sh\\nexit 101\\n' >/usr/sbin/policy-rc.d`,
@@ -109,15 +107,5 @@ async function install(servers: ServerLayer, target: string, work: string, base:
     'rm /usr/sbin/policy-rc.d',
     `systemctl disable ${servers.units}`
   ]
-  await writeFile(join(target, 'install.sh'), inside.join('\n'))
-  const outside = [
-    `mount -t overlay overlay -o lowerdir=${base},upperdir=${target},workdir=${scratch} ${root}`,
-    `mount --rbind /dev ${root}/dev`,
-    `mount -t proc proc ${root}/proc`,
-    `chroot ${root} env -i PATH=/usr/sbin:/usr/bin DEBIAN_FRONTEND=noninteractive LANG=C.UTF-8 sh -e /install.sh`
-  ]
-  await shell(
-    `unshare --mount --net --pid --fork --propagation private sh -e -c '${outside.join('\n')}'`,
-    `rm ${target}/install.sh`
-  )
+  await runInLayer(inside.join('\n'), target, work, base)
 }
