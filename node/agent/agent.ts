@@ -9,23 +9,27 @@ import { createInterface } from 'node:readline'
 import type { Duplex, Readable } from 'node:stream'
 import { Apt } from './apt.ts'
 import { directoryOf, touch, Upload } from './directories.ts'
-import { findSharingUnits, GRANTS_FILE, type Grant, readGrant } from './grants.ts'
+import { findSharingUnits, GRANTS_FILE, type Grant, MissingGrant, readGrant } from './grants.ts'
 import { withInstallationLock } from './installation-lock.ts'
-import { hasExitedByItself } from './own-exit.ts'
+import { type Cause, findCause } from './own-exit.ts'
+import { findLockHolder, PackagesLocked } from './package-lock.ts'
 import { type Installation, type Packages, parseRequest, type Request, readMessages, writeMessage } from './requests.ts'
 import { findLaterChanges } from './running-version.ts'
 import { output, type System } from './system.ts'
 import {
   checkProgram,
   checkUnprivileged,
+  DROP_IN,
   findHookAccount,
   formatDropIn,
+  formatExecStart,
   readDropIn,
   resolveCommand,
   STATE,
   setDropIn,
   show
 } from './systemd.ts'
+import { COMMAND_SETTINGS, checkCommand, describeOtherCommand, type Settings } from './unit-command.ts'
 
 /** These operations do not wait for others, so the peer can watch and stop a unit during a long download. */
 const CONCURRENT: ReadonlySet<Request['op']> = new Set([
@@ -68,7 +72,7 @@ export async function serve(connection: Duplex, system: System): Promise<void> {
     const done: Promise<void> = perform(message)
       .then(
         (result = null) => (result === HANDED_OVER ? undefined : writeMessage(connection, { id, result })),
-        (error: Error) => writeMessage(connection, { id, error: error.message })
+        (error: Error) => writeMessage(connection, { id, ...describeFailure(error) })
       )
       .finally(() => pending.delete(done))
     pending.add(done)
@@ -84,6 +88,13 @@ export async function serve(connection: Duplex, system: System): Promise<void> {
   session.close()
 }
 
+/** A peer of release 0.3.0 reads only `error`. */
+function describeFailure(error: Error): object {
+  const problem = error.message
+  if (!(error instanceof MissingGrant)) return { error: problem, isTemporary: error instanceof PackagesLocked }
+  return { error: `${problem}; correct ${GRANTS_FILE} on the host`, problem, missing: error.missing }
+}
+
 /** The result of a request to which another program responds. */
 const HANDED_OVER = Symbol('handed over')
 
@@ -93,12 +104,10 @@ class Session {
   readonly #apt: Apt
   #upload: Upload | undefined
   #journal: Readable | undefined
-  /** The state of the host's packages when this connection last made systemd read the unit files. */
-  #reloadedAt = ''
   /** The unit that this connection last found to be unprivileged, and the state of the host's packages at that time. */
-  #examined: { unit: string; stamp: string; at: number } | undefined
+  #examined: { unit: string; stamp: string; at: number; settings: Settings } | undefined
   /** Why a unit is inactive. The peer inspects such a unit every second, which is too often to search the journal. */
-  #cause: { change: string; isOwnExit: Promise<boolean>; at: number } | undefined
+  #cause: { change: string; found: Promise<Cause>; at: number } | undefined
 
   constructor(connection: Duplex, system: System) {
     this.#connection = connection
@@ -120,24 +129,25 @@ class Session {
         return void (await output(system, ['systemctl', 'start', '--no-block', '--', unit]))
       case 'stop':
         await output(system, ['systemctl', 'stop', '--', unit])
-        return await this.#inspect(unit, true)
+        return { ...(await this.#inspect(unit, true)), arePackagesLocked: findLockHolder(system) !== undefined }
       case 'reload':
       case 'reset-failed':
         return void (await output(system, ['systemctl', request.op, '--', unit]))
       case 'journal':
-        return this.#followJournal(unit)
+        // The journal knows no aliases.
+        return this.#followJournal((await show(system, unit, ['Id']))['Id'] || unit)
       case 'hooks':
-        system.becomeHookRunner(await findHookAccount(system, unit, grant), request.id)
+        system.becomeHookRunner(await findHookAccount(system, unit, grant, false), request.id)
         return HANDED_OVER
       case 'keep':
         return void (await this.#apt.keep(request.packages))
       case 'prepare':
         this.#examined = undefined
         await this.#check(unit, request, grant)
-        await findHookAccount(system, unit, grant)
-        return void (await this.#apt.prepare(request.packages, { unit, ...grant }))
+        await findHookAccount(system, unit, grant, true)
+        return await this.#apt.prepare(request.packages, grant.packages)
       case 'prepare-rollback':
-        return await this.#apt.prepareRollback(request.packages, request.after, { unit, ...grant })
+        return await this.#apt.prepareRollback(request.packages, request.after, grant.packages)
       case 'compare':
         return await this.#compare(unit, request)
       case 'compare-running': {
@@ -172,7 +182,7 @@ class Session {
     this.#journal?.destroy()
   }
 
-  /** Returns the unit's properties, and adds `isOwnExit` if its server is known to have exited with 0 by itself. */
+  /** Returns the unit's properties, and the `Cause` if the unit is inactive. */
   async #inspect(unit: string, isAfterStop: boolean): Promise<object> {
     const names = [...STATE, 'Id', 'StateChangeTimestampMonotonic']
     const { Id, StateChangeTimestampMonotonic: changedAt, ...state } = await show(this.#system, unit, names)
@@ -181,20 +191,15 @@ class Session {
       return state
     }
     const [change, at] = [`${unit} ${changedAt}`, performance.now()]
-    if (this.#cause?.change !== change || at >= this.#cause.at + CAUSE_MS)
-      this.#cause = { change, at, isOwnExit: isAfterStop ? Promise.resolve(false) : this.#isOwnExit(Id || unit) }
-    return (await this.#cause.isOwnExit) ? { ...state, isOwnExit: true } : state
+    if (isAfterStop || this.#cause?.change !== change || at >= this.#cause.at + CAUSE_MS) {
+      const warn = (line: string): void => writeMessage(this.#connection, { line })
+      this.#cause = { change, at, found: isAfterStop ? Promise.resolve({}) : findCause(this.#system, Id || unit, warn) }
+    }
+    return { ...state, ...(await this.#cause.found) }
   }
 
-  /** Without evidence the unit counts as stopped by an administrator, so that the peer leaves it alone. */
-  #isOwnExit(id: string): Promise<boolean> {
-    return hasExitedByItself(this.#system, id).catch((error: Error) => {
-      writeMessage(this.#connection, { line: `the journal does not tell why ${id} is inactive: ${error.message}` })
-      return false
-    })
-  }
-
-  async #check(unit: string, installation: Installation, grant: Grant): Promise<void> {
+  /** Returns the drop-in that the installation needs, or an empty string. @throws Error if the installation is not allowed */
+  async #check(unit: string, installation: Installation, grant: Grant): Promise<string> {
     // Another version of a package may bring a unit file that runs the command of a drop-in as root.
     if (Object.keys(installation.packages).length > 0) {
       if (installation.command !== null) throw new Error('a command cannot be combined with packages')
@@ -204,45 +209,43 @@ class Session {
           `${other} runs a program from a bundle, and shares packages with ${unit}; list the packages for only one of them`
         )
     }
-    if (installation.command === null) return
-    await this.#examine(unit)
+    const words = resolveCommand(this.#system, unit, installation)
+    if (words === undefined) return ''
+    const [settings, directory] = [await this.#examine(unit), directoryOf(this.#system, unit, installation.directory!)]
     checkProgram(this.#system, unit, installation)
+    checkCommand(this.#system, unit, words[0]!, directory, settings)
+    return formatDropIn(words, settings['NoExecPaths'] === '' ? undefined : directory)
   }
 
   /** @throws Error if a command of a bundle could get privileges through the unit */
-  async #examine(unit: string): Promise<void> {
+  async #examine(unit: string): Promise<Settings> {
     const [last, stamp, at] = [this.#examined, this.#apt.stamp(), performance.now()]
-    if (last?.unit === unit && last.stamp === stamp && at < last.at + EXAMINED_MS) return
-    // systemd may not have read the unit file that a package has brought, and would do so together with the drop-in.
-    if (stamp !== this.#reloadedAt) await output(this.#system, ['systemctl', 'daemon-reload'])
-    this.#reloadedAt = stamp
+    if (last?.unit === unit && last.stamp === stamp && at < last.at + EXAMINED_MS) return last.settings
+    // systemd would read new files together with the drop-in, and `NeedDaemonReload` misses a new directory of drop-ins.
+    await output(this.#system, ['systemctl', 'daemon-reload'])
     await checkUnprivileged(this.#system, unit)
-    this.#examined = { unit, stamp, at }
+    this.#examined = { unit, stamp, at, settings: await show(this.#system, unit, COMMAND_SETTINGS) }
+    return this.#examined.settings
   }
 
   /** Describes each way in which the host differs from an installation. */
   async #compare(unit: string, installation: Installation): Promise<string[]> {
-    const { packages } = installation
-    const differing = [...(await this.#apt.compare(packages))]
-    const differences = differing.map(([name, found]) => `${name} is ${found} instead of ${packages[name]}`)
-    const words = resolveCommand(this.#system, unit, installation)
-    if (readDropIn(this.#system, unit) !== formatDropIn(words))
-      differences.push(`the drop-in upstart-peer.conf of ${unit} is missing or has another command`)
-    else if (words !== undefined && !(await show(this.#system, unit, ['ExecStart']))['ExecStart']!.includes(words[0]!))
-      differences.push(`${unit} does not use the command in its drop-in upstart-peer.conf`)
-    return differences
+    const differing = await this.#apt.compare(installation.packages)
+    const differences = differing.map(({ name, found, version }) => `${name} is ${found} instead of ${version}`)
+    const [words, dropIn] = [resolveCommand(this.#system, unit, installation), readDropIn(this.#system, unit)]
+    if (words === undefined ? dropIn !== '' : !dropIn.startsWith(formatExecStart(words)))
+      return [...differences, `the drop-in ${DROP_IN} of ${unit} is missing or has another command`]
+    const other = words && (await describeOtherCommand(this.#system, unit, words[0]!))
+    return other === undefined ? differences : [...differences, other]
   }
 
   /** Returns whether the unit's command may have changed although no package's scripts have restarted the unit since. */
   async #install(unit: string, installation: Installation, grant: Grant): Promise<boolean> {
-    await this.#check(unit, installation, grant)
     // The drop-in goes first, because a package's scripts start the unit.
-    const isReloaded = await setDropIn(
-      this.#system,
-      unit,
-      formatDropIn(resolveCommand(this.#system, unit, installation))
-    )
-    return !(await this.#apt.install(installation.packages, { unit, ...grant })) && isReloaded
+    const isReloaded = await setDropIn(this.#system, unit, await this.#check(unit, installation, grant))
+    const [difference] = installation.command === null ? [] : await this.#compare(unit, installation)
+    if (difference !== undefined) throw new Error(difference)
+    return !(await this.#apt.install(installation.packages, grant.packages)) && isReloaded
   }
 
   async #openDirectory(unit: string, id: string): Promise<void> {
@@ -273,7 +276,5 @@ class Session {
 function checkListed(packages: Packages, unit: string, grant: Grant): void {
   const unlisted = Object.keys(packages).filter((name) => !grant.packages.includes(name))
   if (unlisted.length === 0) return
-  throw new Error(
-    `${GRANTS_FILE} does not list ${unlisted.join(', ')} for ${unit}; list them with "upstart host add --manage ${unit} --package ${unlisted.join(' --package ')}"`
-  )
+  throw new MissingGrant(`${GRANTS_FILE} does not list ${unlisted.join(', ')} for ${unit}`, { packages: unlisted })
 }

@@ -2,6 +2,9 @@
  * Downloads and installs versions of the packages that root has listed for a unit (SPEC X33). A package comes only from the host's
  * own repositories, and apt verifies it. The agent keeps the downloaded files, because a repository drops a version as soon as it
  * has a newer one, and a rollback needs the older version.
+ *
+ * In a request, a name stands for every installed architecture of its package. Internally, a package of a foreign architecture is
+ * called NAME:ARCHITECTURE, as in apt's output.
  */
 import {
   copyFileSync,
@@ -18,12 +21,14 @@ import {
 } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { makeDraft, prune, sync, touch } from './directories.ts'
-import { GRANTS_FILE } from './grants.ts'
+import { GRANTS_FILE, MissingGrant } from './grants.ts'
+import { awaitPackageLock } from './package-lock.ts'
 import type { Packages } from './requests.ts'
 import { NOT_FOUND, output, type System } from './system.ts'
 
 const CACHE = 'var/cache/upstart-agent'
 const [STATUS, JOURNAL, LISTS] = ['var/lib/dpkg/status', 'var/lib/dpkg/updates', 'var/lib/apt/lists']
+const ABSENT = ['not-installed', 'config-files']
 /** How many versions of each package are kept. */
 const KEPT = 4
 /** The shortest interval between two runs of `apt-get update`, in milliseconds. A postponed upgrade is retried more often. */
@@ -34,53 +39,82 @@ const INSTALL = [
   ...['-o', 'Dpkg::Options::=--force-confold', '-o', 'DPkg::Lock::Timeout=300', '-o', 'Dpkg::Use-Pty=0']
 ]
 
+/** Without sources, apt cannot prefer a repository's copy to a file. It must not store that view of the host in its caches. */
+const OFFLINE = [
+  'Etc::SourceList=/dev/null',
+  'Etc::SourceParts=/dev/null',
+  'Cache::pkgcache=',
+  'Cache::srcpkgcache='
+].flatMap((setting) => ['-o', `Dir::${setting}`])
+
+const withoutArchitecture = (name: string): string => name.split(':')[0]!
+
 /** Returns the option that makes dpkg print a line with these fields for each package. */
 const formatOf = (...fields: string[]): string => `--showformat=${fields.map((field) => `\${${field}}`).join(' ')}\\n`
 
 /** The packages that root has listed for a unit. */
-interface Listed {
-  unit: string
-  packages: readonly string[]
+type Listed = readonly string[]
+
+interface Wanted {
+  name: string
+  version: string
 }
+/** `found` is the installed version, or the status of a package that is not completely installed. */
+type Compared = Wanted & { found: string }
+type Step = Wanted & { isNew: boolean }
 
 /** Manages the packages of one unit for one connection. */
 export class Apt {
   readonly #system: System
   /** The last installation that passed its simulation. Remembering it keeps the simulation out of the server's downtime. */
-  #approved = ''
+  #approved: { stamp: string; installed: string; steps: Step[] } | undefined
   #approvedRollback = ''
+  #architecture: string | undefined
   #updatedAt = Number.NEGATIVE_INFINITY
 
   constructor(system: System) {
     this.#system = system
   }
 
-  /** Returns the packages that are not completely installed in their version, each with a description of what is installed. */
-  async compare(packages: Packages): Promise<Map<string, string>> {
+  /** Returns the packages that are not completely installed in their version. */
+  async compare(packages: Packages): Promise<Compared[]> {
+    return (await this.#query(packages)).filter(({ found, version }) => found !== version)
+  }
+
+  /** Returns an entry for each installed architecture of each package, and for each package that is not installed. */
+  async #query(packages: Packages): Promise<Compared[]> {
     const names = Object.keys(packages)
-    if (names.length === 0) return new Map()
-    const format = formatOf('Package', 'Version', 'db:Status-Status', 'db:Status-Eflag')
+    if (names.length === 0) return []
+    const format = formatOf('binary:Package', 'Version', 'db:Status-Status', 'db:Status-Eflag')
     const { code, stdout, stderr } = await this.#system.run(['dpkg-query', '--show', format, '--', ...names])
     if (code === NOT_FOUND)
       throw new Error('"packages" needs apt and dpkg, which this host does not have; use "directory" instead')
     // The exit code is 1 if a package is unknown.
     if (code > 1) throw new Error(`dpkg-query exited with code ${code}: ${stderr.trim()}`)
     const rows = stdout.split('\n').map((line) => line.split(' '))
-    const differing = new Map<string, string>()
-    for (const name of names) {
-      const [, version, status, flag] = rows.find((row) => row[0] === name && row[2] !== 'not-installed') ?? []
-      if (status !== 'installed' || flag !== 'ok') differing.set(name, status?.replace('-', ' ') ?? 'not installed')
-      else if (version !== packages[name]) differing.set(name, version!)
-    }
-    return differing
+    if (rows.some(([name]) => name!.includes(':')))
+      this.#architecture ??= (await output(this.#system, ['dpkg', '--print-architecture'])).trim()
+    return Object.entries(packages).flatMap(([name, version]) => {
+      const own = rows.filter((row) => withoutArchitecture(row[0]!) === name && !ABSENT.includes(row[2]!))
+      if (own.length === 0) return [{ name, version, found: 'not installed' }]
+      return own.map(([qualified, installed, status, flag]) => ({
+        name: qualified === `${name}:${this.#architecture}` ? name : qualified!,
+        version,
+        found: status === 'installed' && flag === 'ok' ? installed! : status!.replace('-', ' ')
+      }))
+    })
   }
 
   /** Downloads packages, unless their files are kept already. @returns the paths of the files */
   async keep(packages: Packages): Promise<string[]> {
+    return await this.#fetch(await this.#query(packages))
+  }
+
+  async #fetch(wanted: readonly Wanted[]): Promise<string[]> {
     const paths: string[] = []
-    for (const [name, version] of Object.entries(packages)) {
+    for (const { name, version } of wanted) {
       // apt takes a colon in the path of a file for the start of an architecture.
-      const path = join(this.#system.root, CACHE, name, `${version.replaceAll(':', '_')}.deb`)
+      const path = join(this.#system.root, CACHE, `${name}/${version}.deb`.replaceAll(':', '_'))
       if (!touch(path)) await this.#download(name, version, path)
       paths.push(path)
     }
@@ -101,7 +135,11 @@ export class Apt {
       const isFile = file !== undefined && others.length === 0 && lstatSync(file).isFile()
       const format = formatOf('Package', 'Version')
       // apt may read a name as a pattern, so the file has to say what it is.
-      if (!isFile || (await output(system, ['dpkg-deb', '--show', format, '--', file])) !== `${name} ${version}\n`)
+      if (
+        !isFile ||
+        (await output(system, ['dpkg-deb', '--show', format, '--', file])) !==
+          `${withoutArchitecture(name)} ${version}\n`
+      )
         throw new Error(`apt did not download ${name} ${version}`)
       const copy = join(work, 'copy')
       copyFileSync(file, copy)
@@ -113,28 +151,33 @@ export class Apt {
     }
   }
 
-  /**
-   * Downloads what an installation needs, and simulates it. Nothing is installed.
-   * @returns the files to install
-   */
-  async prepare(packages: Packages, listed: Listed): Promise<string[]> {
+  /** Downloads what an installation needs, and simulates it. Nothing is installed. @throws Error unless it could begin now */
+  async prepare(packages: Packages, listed: Listed): Promise<void> {
     const differing = await this.compare(packages)
-    const changed = Object.fromEntries(Object.entries(packages).filter(([name]) => differing.has(name)))
-    if (differing.size === 0) return []
-    const files = await this.keep(changed).catch(async (error: unknown) => {
+    if (differing.length === 0) return
+    // In the middle of another installation, the simulation may fail for a reason that will pass.
+    await this.#plan(differing, packages, listed).finally(() => awaitPackageLock(this.#system))
+  }
+
+  /** Returns every package that the installation changes, once the files of those packages are kept. */
+  async #plan(differing: readonly Wanted[], packages: Packages, listed: Listed): Promise<Step[]> {
+    const files = await this.#fetchOrUpdate(differing)
+    const [last, stamp] = [this.#approved, this.stamp(packages, listed)]
+    const installed = this.#stampOf([STATUS, JOURNAL], [packages, listed])
+    const steps = last?.stamp === stamp ? last.steps : await this.#simulate(files, packages, listed, [])
+    await this.#fetchOrUpdate(steps)
+    this.#approved = { stamp, installed, steps }
+    return steps
+  }
+
+  async #fetchOrUpdate(wanted: readonly Wanted[]): Promise<string[]> {
+    return await this.#fetch(wanted).catch(async (error: unknown) => {
       if (performance.now() < this.#updatedAt + UPDATE_MS) throw error
       this.#updatedAt = performance.now()
       // One broken source fails the update, but another source may have the package. The download then tells.
       await this.#system.run(['apt-get', 'update', '--quiet'])
-      return await this.keep(changed)
+      return await this.#fetch(wanted)
     })
-    const stamp = this.stamp(packages, listed)
-    if (stamp === this.#approved) return files
-    await this.#simulate(files, packages, listed, [])
-    // apt fetches new dependencies, and may prefer a repository's copy of a package to the file.
-    await output(this.#system, [...INSTALL, '--no-remove', '--download-only', '--', ...files])
-    this.#approved = stamp
-    return files
   }
 
   /** Downloads the packages of a rollback, and simulates their installation on a host that has the packages `after`. */
@@ -172,39 +215,56 @@ export class Apt {
     // apt refuses to work after an interrupted dpkg. The repair fails if a package is half unpacked, which the installation mends.
     if (Object.keys(packages).length > 0 && existsSync(journal) && readdirSync(journal).length > 0)
       await system.run(['dpkg', '--force-confold', '--configure', '--pending'])
-    const files = await this.prepare(packages, listed)
-    if (files.length === 0) return false
-    await output(system, [...INSTALL, '--no-remove', '--', ...files])
+    const differing = await this.compare(packages)
+    if (differing.length === 0) return false
+    // Newer lists do not change a prepared plan, because they could call for a download while the server is down.
+    const isPrepared = this.#approved?.installed === this.#stampOf([STATUS, JOURNAL], [packages, listed])
+    const steps = isPrepared ? this.#approved!.steps : await this.#plan(differing, packages, listed)
+    const files = new Set(await this.#fetch([...differing, ...steps]))
+    await output(system, [...INSTALL, ...OFFLINE, '--no-remove', '--', ...files])
     const [wrong] = await this.compare(packages)
-    if (wrong !== undefined) throw new Error(`${wrong[0]} is ${wrong[1]} after its installation`)
+    if (wrong !== undefined) throw new Error(`${wrong.name} is ${wrong.found} after its installation`)
+    // apt takes every file for the administrator's own choice, and would never remove these dependencies.
+    const added = steps.filter(({ name, isNew }) => isNew && !Object.hasOwn(packages, name)).map(({ name }) => name)
+    if (added.length > 0) await output(system, ['apt-mark', ...OFFLINE, 'auto', '--', ...added])
     return true
   }
 
   /** Identifies a request together with the state on which apt's plan depends. */
   stamp(...request: object[]): string {
-    const times = [STATUS, JOURNAL, LISTS].map(
+    return this.#stampOf([STATUS, JOURNAL, LISTS], request)
+  }
+
+  #stampOf(paths: readonly string[], request: readonly object[]): string {
+    const times = paths.map(
       (path) => statSync(join(this.#system.root, path), { bigint: true, throwIfNoEntry: false })?.mtimeNs
     )
     return `${JSON.stringify(request)} ${times.join()}`
   }
 
   /** @throws Error if the installation would remove a package, or would change a package that it must not change */
-  async #simulate(files: string[], packages: Packages, listed: Listed, options: string[]): Promise<void> {
+  async #simulate(files: string[], packages: Packages, listed: Listed, options: string[]): Promise<Step[]> {
     const plan = await output(this.#system, [...INSTALL, ...options, '--simulate', '--', ...files])
     const steps = [...plan.matchAll(/^(Inst|Remv|Purg) (\S+)(?: \[(\S+)\])?(?: \((\S+))?/gm)].map(
-      ([, action, name = '', before, version]) => ({ isRemoval: action !== 'Inst', name, before, version })
+      ([, action, name = '', before, version = '']) => ({
+        isRemoval: action !== 'Inst',
+        name,
+        isNew: before === undefined,
+        version
+      })
     )
     const names = (some: typeof steps): string => some.map(({ name }) => name).join(', ')
     const removed = steps.filter(({ isRemoval }) => isRemoval)
     if (removed.length > 0)
       throw new Error(`the installation would remove ${names(removed)}; name matching versions in "packages"`)
-    const unlisted = steps.filter(({ name, before }) => before !== undefined && !listed.packages.includes(name))
+    const unlisted = steps.filter(({ name, isNew }) => !isNew && !listed.includes(withoutArchitecture(name)))
     if (unlisted.length > 0)
-      throw new Error(
-        `the installation would change ${names(unlisted)}, which ${GRANTS_FILE} does not list; upgrade them yourself, or list them with "upstart host add --manage ${listed.unit} ${unlisted.map(({ name }) => `--package ${name}`).join(' ')}"`
-      )
+      throw new MissingGrant(`the installation would change ${names(unlisted)}, which ${GRANTS_FILE} does not list`, {
+        packages: [...new Set(unlisted.map(({ name }) => withoutArchitecture(name)))]
+      })
     const moved = steps.filter(({ name, version }) => Object.hasOwn(packages, name) && packages[name] !== version)
     if (moved.length > 0)
       throw new Error(`the other packages need different versions of ${names(moved)}; correct "packages"`)
+    return steps
   }
 }

@@ -14,6 +14,16 @@ export interface Grant {
   hookUser?: string
 }
 
+/** Root's file lacks something that a request needs. The peer builds the command that adds it. */
+export class MissingGrant extends Error {
+  readonly missing: { packages: string[]; hookUser: boolean }
+
+  constructor(problem: string, missing: Partial<MissingGrant['missing']> = {}) {
+    super(problem)
+    this.missing = { packages: [], hookUser: false, ...missing }
+  }
+}
+
 export function isGrant(value: unknown): value is Grant {
   if (!isRecord(value)) return false
   const { packages, hookUser = 'default' } = value
@@ -39,10 +49,11 @@ export function findSharingUnits(system: System, unit: string, { packages }: Gra
 /** The file is read for each request, so a change takes effect at once. @throws Error unless the file lists the unit */
 export function readGrant(system: Place, unit: string): Grant {
   const grants = readGrants(system)
-  if (!Object.hasOwn(grants, unit))
-    throw new Error(
-      `this host does not let its peer manage ${unit}; run "upstart host add --manage ${unit}" for the host`
-    )
+  if (!Object.hasOwn(grants, unit)) {
+    // The recipe may name an alias of a listed unit.
+    const others = Object.keys(grants).join(', ')
+    throw new MissingGrant(`this host does not let its peer manage ${unit}${others && `, but only ${others}`}`)
+  }
   const grant = grants[unit]
   if (!isGrant(grant)) throw new Error(`the entry of ${unit} in ${GRANTS_FILE} is not valid`)
   return grant

@@ -1,8 +1,9 @@
 /**
- * Tells a server that has exited with 0 from a unit that a command has stopped (SPEC X35). Both leave the same properties behind, and
- * a job is forgotten when it ends. Only systemd's own entries in the journal differ, and they are there even if no peer was running.
+ * Tells a server that has exited with 0 from a unit that a command has stopped (SPEC X35). Both leave the same state behind, and
+ * a job is forgotten when it ends. systemd's entries in the journal and the unit's timestamps differ, even if no peer was running.
  */
 import { output, type System } from './system.ts'
+import { show } from './systemd.ts'
 
 /** These ids are defined in systemd's message catalog. A stop job logs `stopping`, `succeeded` and `stopped`, in that order. */
 export const MESSAGE_IDS = {
@@ -13,18 +14,55 @@ export const MESSAGE_IDS = {
   stopped: '9d1aaa27d60140bd96365438aad20286'
 } as const
 
-/**
- * Whether the journal shows that the last run of an inactive unit has ended without a stop job.
- * @param id the unit's main name, because the journal knows no aliases
- * @throws Error if the journal cannot be read
- */
-export async function hasExitedByItself(system: System, id: string): Promise<boolean> {
+/** What is known about an inactive unit. Neither field is set if a command has stopped the unit, or if nobody has started it. */
+export interface Cause {
+  isOwnExit?: true
+  isCauseUnknown?: true
+}
+
+/** @param id the unit's main name, because the journal knows no aliases */
+export async function findCause(system: System, id: string, warn: (line: string) => void): Promise<Cause> {
+  const ids = await readLastEntries(system, id).catch((error: Error) => {
+    warn(`the journal does not tell why ${id} is inactive: ${error.message}`)
+    return undefined
+  })
+  if (ids?.at(-1) === MESSAGE_IDS.stopped || ids?.includes(MESSAGE_IDS.stopping) === true) return {}
+  if (ids?.at(-1) === MESSAGE_IDS.succeeded) return { isOwnExit: true }
+  return (await compareTimestamps(system, id)) ?? (ids?.length === 0 ? {} : { isCauseUnknown: true })
+}
+
+/** Returns the ids of the unit's last two entries. @throws Error if the journal cannot be read, or stores nothing */
+async function readLastEntries(system: System, id: string): Promise<string[]> {
   // The journal may lag behind the state that systemd has reported.
   await output(system, ['journalctl', '--sync'])
   // Any process can log these ids, but it cannot choose the field `_PID`.
-  const matches = ['_PID=1', `UNIT=${id}`, ...Object.values(MESSAGE_IDS).map((one) => `MESSAGE_ID=${one}`)]
-  const format = ['--quiet', '--output=cat', '--output-fields=MESSAGE_ID']
-  const text = await output(system, ['journalctl', '--boot', '--lines=2', ...format, ...matches])
-  const ids = text.trim().split('\n')
-  return ids.at(-1) === MESSAGE_IDS.succeeded && ids.at(-2) !== MESSAGE_IDS.stopping
+  const matches = ['_PID=1', ...Object.values(MESSAGE_IDS).map((one) => `MESSAGE_ID=${one}`)]
+  const query = [
+    'journalctl',
+    '--boot',
+    '--lines=2',
+    '--quiet',
+    '--output=cat',
+    '--output-fields=MESSAGE_ID',
+    ...matches
+  ]
+  const ids = (await output(system, [...query, `UNIT=${id}`])).match(/\w+/g) ?? []
+  if (ids.length === 0 && (await output(system, query)).trim() === '') throw new Error('it has no entries of systemd')
+  return ids
+}
+
+/**
+ * A stop job takes the unit out of `active` before its main process exits. Returns undefined if the times do not tell, for example
+ * because systemd has unloaded a unit that is not enabled.
+ */
+async function compareTimestamps(system: System, id: string): Promise<Cause | undefined> {
+  const times = ['ExecMainExitTimestampMonotonic', 'ActiveExitTimestampMonotonic']
+  const values = await show(system, id, [...times, 'ExecMainStatus', 'Restart', 'RemainAfterExit'])
+  // With these settings, an exit with 0 never leaves the unit inactive.
+  if (values['RemainAfterExit'] === 'yes' || ['always', 'on-success'].includes(values['Restart']!)) return {}
+  const [exitedAt, leftAt] = times.map((name) => Number(values[name]))
+  if (!exitedAt || !leftAt) return undefined
+  if (exitedAt > leftAt) return {}
+  // A command may have stopped the unit while it was waiting for its restart after a failure.
+  return values['ExecMainStatus'] === '0' ? { isOwnExit: true } : undefined
 }

@@ -14,6 +14,8 @@ export interface System {
   root: string
   /** The id of the only user who may own the list of managed units. */
   owner: number
+  /** How long a request waits for dpkg's lock before it is refused, in milliseconds. */
+  lockWaitMs: number
   /** Runs a program without a shell. */
   run(words: readonly string[], cwd?: string): Promise<Result>
   /** Starts a program, and returns its output. Destroying the stream stops the program. */
@@ -42,6 +44,7 @@ const HOOK_RUNNER = join(import.meta.dirname, `../units/hook-main${extname(impor
 export const HOST: System = {
   root: '/',
   owner: 0,
+  lockWaitMs: 10_000,
   run: ([program, ...args], cwd = '/') =>
     new Promise((resolve) => {
       const options = { cwd, env: ENVIRONMENT, maxBuffer: MAX_OUTPUT_BYTES }

@@ -11,7 +11,7 @@ import {
 } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { DIRECTORIES, directoryOf, sync } from './directories.ts'
-import type { Grant } from './grants.ts'
+import { type Grant, MissingGrant } from './grants.ts'
 import type { Installation } from './requests.ts'
 import { type Account, output, type System } from './system.ts'
 
@@ -40,14 +40,19 @@ const STEPS = [
 const HARMLESS: ReadonlySet<string> = new Set(['cap_net_bind_service', 'cap_ipc_lock', 'cap_sys_nice'])
 
 /** The members of these groups can become root. The group of the peer's account leads to the peer's key and to this agent. */
-const PRIVILEGED_GROUPS: ReadonlySet<string> = new Set([
+export const PRIVILEGED_GROUPS: ReadonlySet<string> = new Set([
+  'admin',
   'disk',
   'docker',
   'incus-admin',
   'libvirt',
   'lxd',
-  'upstart-peer'
+  'sudo',
+  'upstart-peer',
+  'wheel'
 ])
+/** systemd allocates the accounts of `DynamicUser` from this range. */
+export const isDynamicId = (uid: number): boolean => uid >= 61_184 && uid <= 65_519
 
 export async function show(system: System, unit: string, names: readonly string[]): Promise<Record<string, string>> {
   const text = await output(system, ['systemctl', 'show', `--property=${names.join()}`, '--', unit])
@@ -60,23 +65,42 @@ export async function show(system: System, unit: string, names: readonly string[
 
 const wordsOf = (text = ''): string[] => text.split(/\s+/).filter((word) => word !== '')
 
-/** Returns undefined if the account has the id of root, or belongs to a privileged group. */
+/** Some distributions let every account use sudo with root's password, which gives no account any power. */
+async function hasRootShell(system: System, user: string): Promise<boolean> {
+  const isAllowed = async (name: string): Promise<boolean> =>
+    (await system.run(['sudo', '--non-interactive', '--list', `--other-user=${name}`, '/bin/sh'])).code === 0
+  return (await isAllowed(user)) && !(await isAllowed('nobody'))
+}
+
+/** Returns undefined if the account has the id of root, belongs to a privileged group, or gets a root shell from sudo. */
 async function findUnprivileged(system: System, user: string): Promise<Account | undefined> {
   if (user === '') return undefined
   const [uid] = wordsOf(await output(system, ['id', '--user', '--', user])).map(Number)
   const groups = wordsOf(await output(system, ['id', '--groups', '--', user])).map(Number)
   const names = wordsOf(await output(system, ['id', '--groups', '--name', '--', user]))
-  if (names.some((name) => PRIVILEGED_GROUPS.has(name))) return undefined
+  if (names.some((name) => PRIVILEGED_GROUPS.has(name)) || (await hasRootShell(system, user))) return undefined
   return uid! > 0 && groups.length > 0 && groups.every((gid) => gid > 0) ? { uid: uid!, gid: groups[0]! } : undefined
 }
 
-/** @throws Error unless the hooks of the unit have an unprivileged account */
-export async function findHookAccount(system: System, unit: string, { hookUser }: Grant): Promise<Account> {
-  const account = await findUnprivileged(system, hookUser ?? (await show(system, unit, ['User']))['User']!)
-  if (account !== undefined) return account
-  throw new Error(
-    `the hooks of ${unit} would run as root, or in a privileged group; name an unprivileged account with "upstart host add --manage ${unit} --hook-user ACCOUNT"`
-  )
+/**
+ * @param mustLast whether to refuse an account that exists only while the unit runs. A rollback needs its hooks after a failure.
+ * @throws Error unless the hooks of the unit have an unprivileged account
+ */
+export async function findHookAccount(system: System, unit: string, grant: Grant, mustLast: boolean): Promise<Account> {
+  const { User, DynamicUser, LoadState } = await show(system, unit, ['User', 'DynamicUser', 'LoadState'])
+  // A masked unit has no settings, even while it is still running.
+  if (grant.hookUser === undefined && LoadState !== 'loaded')
+    throw new Error(`systemd reports ${unit} as ${LoadState}; install or unmask the unit`)
+  const user = grant.hookUser ?? User!
+  const refuse = (why: string): never => {
+    throw new MissingGrant(`the hooks of ${unit} ${why}`, { hookUser: true })
+  }
+  if (DynamicUser === 'yes' && user === User) {
+    const { code, stdout } = await system.run(['id', '--user', '--', user])
+    if (code !== 0 || (mustLast && isDynamicId(Number(stdout))))
+      refuse('have no permanent account, because the unit has DynamicUser=yes')
+  }
+  return (await findUnprivileged(system, user)) ?? refuse('would run as root, or as an account that can become root')
 }
 
 /** @throws Error if files of a bundle could get privileges through this unit */
@@ -93,7 +117,7 @@ export async function checkUnprivileged(system: System, unit: string): Promise<v
     /^[a-z_]/i.test(user) &&
     (await system.run(['id', '--user', '--', user])).code !== 0
   if (!isDynamic && (await findUnprivileged(system, user)) === undefined)
-    refuse('runs as root, or in a privileged group')
+    refuse('runs as root, or as an account that can become root')
   for (const group of wordsOf(`${values['Group']} ${values['SupplementaryGroups']}`)) {
     const { stdout } = await system.run(['getent', 'group', '--', group])
     const [name = '', , gid] = stdout.split(':')
@@ -105,8 +129,9 @@ export async function checkUnprivileged(system: System, unit: string): Promise<v
   if (step !== undefined) refuse(`refers to ${DIRECTORIES} in ${step}`)
 }
 
+export const DROP_IN = 'upstart-peer.conf'
 export const dropInOf = (system: System, unit: string): string =>
-  join(system.root, 'etc/systemd/system', `${unit}.d`, 'upstart-peer.conf')
+  join(system.root, 'etc/systemd/system', `${unit}.d`, DROP_IN)
 
 /** Returns an empty string if the unit has no drop-in. */
 export function readDropIn(system: System, unit: string): string {
@@ -151,8 +176,13 @@ export function checkProgram(system: System, unit: string, installation: Install
 /** Within double quotes, systemd still interprets backslashes, specifiers (%) and variables ($). */
 const quote = (word: string): string => `"${word.replace(/[\\"]/g, '\\$&').replace(/[%$]/g, '$&$&')}"`
 
-export const formatDropIn = (words: readonly string[] | undefined): string =>
-  words === undefined ? '' : `[Service]\nExecStart=\nExecStart=${words.map(quote).join(' ')}\n`
+/** This is all that release 0.3.0 wrote, so a drop-in has a command if it starts with this text. */
+export const formatExecStart = (words: readonly string[]): string =>
+  `[Service]\nExecStart=\nExecStart=${words.map(quote).join(' ')}\n`
+
+/** @param executable a directory that the unit's `NoExecPaths` must not cover */
+export const formatDropIn = (words: readonly string[], executable: string | undefined): string =>
+  `${formatExecStart(words)}NoNewPrivileges=yes\n${executable === undefined ? '' : `ExecPaths=${executable}\n`}`
 
 /** Replaces the drop-in, or removes it if `text` is empty. A crash before the reload is made up for by the next call. Returns whether systemd was reloaded. */
 export async function setDropIn(system: System, unit: string, text: string): Promise<boolean> {

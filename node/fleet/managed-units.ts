@@ -2,10 +2,11 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import { Refusal } from '../../src/errors.ts'
-import { advise, option, step, upstart } from '../../src/remedy.ts'
+import { advise, option, step, system, upstart } from '../../src/remedy.ts'
 import { tryParseJson } from '../../src/text-decoding.ts'
 import { GRANTS_FILE, type Grant, isGrant } from '../agent/grants.ts'
 import { ACCOUNT_NAME, isRecord, PACKAGE_NAME, UNIT_NAME } from '../agent/requests.ts'
+import { isDynamicId, PRIVILEGED_GROUPS } from '../agent/systemd.ts'
 import type { RemoteHost, UnitFacts } from './remote-host.ts'
 
 export interface ManageOptions {
@@ -58,22 +59,40 @@ export function parseGrants({ grants }: Pick<UnitFacts, 'grants'>, host: string)
 export function planGrant(unit: string, host: string, facts: UnitFacts, options: ManageOptions): Grant {
   if (facts.loadState !== 'loaded')
     throw new Refusal('Usage', `systemd on ${host} reports ${unit} as ${facts.loadState}`, {
-      fix: 'check the name with "systemctl list-units --type service"'
+      fix:
+        facts.loadState === 'masked'
+          ? advise('repair', 'unmask it', system`systemctl unmask ${unit}`, { at: 'host', peer: null, name: host })
+          : 'check the name with "systemctl list-units --type service"'
     })
   if (facts.id !== unit)
     throw new Refusal('Usage', `${unit} is an alias on ${host}`, { fix: `pass --manage ${facts.id}` })
   const present = Object.entries(parseGrants(facts, host)).find(([name]) => name === unit)?.[1]
   const hookUser = options.hookUser ?? present?.hookUser
   const isKnown = options.hookUser === undefined && hookUser !== undefined
-  if (!isKnown && !(facts.accountIds.length > 0 && facts.accountIds.every((id) => id > 0))) {
-    const problem =
-      hookUser === undefined
-        ? `${unit} has no unprivileged user on ${host}, and hooks never run as root`
-        : `${hookUser} is not an unprivileged account on ${host}`
-    throw new Refusal('Usage', problem, { fix: 'name the account for hooks, like --hook-user postgres' })
-  }
+  const problem = isKnown ? undefined : describeUnfitAccount(unit, host, facts, hookUser)
+  if (problem !== undefined)
+    throw new Refusal('Usage', problem, { fix: 'name an unprivileged account for hooks with --hook-user ACCOUNT' })
   const packages = [...new Set([...(present?.packages ?? facts.ownPackages), ...(options.package ?? [])])].sort()
   return { packages, ...(hookUser === undefined ? {} : { hookUser }) }
+}
+
+/** Says why the agent would refuse the account for hooks. */
+function describeUnfitAccount(
+  unit: string,
+  host: string,
+  { accountIds, account }: UnitFacts,
+  hookUser: string | undefined
+): string | undefined {
+  const [uid] = accountIds
+  if (account?.isDynamic === true && (uid === undefined || isDynamicId(uid)))
+    return `${unit} has DynamicUser=yes on ${host}, so its account disappears when the unit fails`
+  if (uid === undefined || accountIds.includes(0))
+    return hookUser === undefined
+      ? `${unit} has no unprivileged user on ${host}, and hooks never run as root`
+      : `${hookUser} is not an unprivileged account on ${host}`
+  const [name, group] = [hookUser ?? `the user of ${unit}`, account?.groups.find((one) => PRIVILEGED_GROUPS.has(one))]
+  if (group !== undefined) return `${name} is in the privileged group ${group} on ${host}`
+  return account?.hasSudo === true ? `${name} can become root with sudo on ${host}` : undefined
 }
 
 /** Adds entries to root's file, and enables the agent's socket. @throws Refusal if the installed release has no agent */

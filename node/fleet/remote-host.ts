@@ -84,6 +84,8 @@ export interface UnitFacts {
   loadState: string
   /** The user id and the group ids of the account for hooks. The list is empty if there is no such account. */
   accountIds: number[]
+  /** `isDynamic` is set if that account is the `User` of a unit with `DynamicUser`, and `hasSudo` if sudo gives it a root shell. */
+  account?: { groups: string[]; isDynamic: boolean; hasSudo: boolean }
   /** The TCP ports on which the unit's processes listen, in ascending order. */
   ports: number[]
   /** The file names of the shared objects that the unit's processes have mapped. */
@@ -174,6 +176,11 @@ export class RemoteHost {
       id: facts.text('id') ?? '',
       loadState: facts.text('load') ?? '',
       accountIds: numbers('ids'),
+      account: {
+        groups: facts.text('groups')?.match(/\S+/g) ?? [],
+        isDynamic: facts.text('dynamic') === 'yes',
+        hasSudo: facts.text('sudo') === 'yes'
+      },
       ports: [...new Set(numbers('ports'))].sort((a, b) => a - b),
       libraries: lines('libraries'),
       installed: new Map(installed.map((line) => line.split(' ')).map(([, name, version]) => [name!, version!])),

@@ -27,6 +27,8 @@ export interface ServerVersion extends ServerPlan {
   log: Log
   /** For hooks that talk to a running server, the version of that server. The hooks share its temporary directories. */
   runningVersion?: number
+  /** Whether the version replaces another one, as a rollback or a correction does. */
+  isReplacing?: boolean | undefined
   /** Set if the server's own systemd unit runs this version. No hosted process is involved then. */
   openUnit?(exited?: OnExited): Promise<ServerRunner>
 }

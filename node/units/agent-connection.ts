@@ -2,7 +2,8 @@
 
 import { createConnection } from 'node:net'
 import type { Duplex } from 'node:stream'
-import { formatCommand, upstart } from '../../src/remedy.ts'
+import { z } from 'zod'
+import { advise, formatRemedy, type Remedy, upstart } from '../../src/remedy.ts'
 import { readMessages, SOCKET, writeMessage } from '../agent/requests.ts'
 import { NotStarted } from '../host-protocol/host.ts'
 
@@ -12,6 +13,29 @@ export const connectToAgent: ConnectToAgent = () => createConnection(SOCKET)
 
 /** The connection was lost, so the request may or may not have taken effect. */
 export class AgentLost extends NotStarted {}
+
+/** The agent has refused a request for a reason that passes by itself. */
+export class HostBusy extends NotStarted {}
+
+const missingSchema = z.object({ packages: z.array(z.string()), hookUser: z.boolean() })
+
+function adviseGrant(unit: string, { packages, hookUser }: z.infer<typeof missingSchema>): Remedy {
+  if (hookUser)
+    return advise(
+      'repair',
+      'name an unprivileged account',
+      upstart`host add DESTINATION --manage ${unit} --hook-user ACCOUNT`
+    )
+  const options = packages.flatMap((name) => ['--package', name])
+  return advise('repair', 'allow it', upstart`host add DESTINATION --manage ${unit} ${options}`)
+}
+
+/** The agent of release 0.3.0 sends only `error`, which includes its advice. */
+function parseFailure(unit: string, { error, problem, missing, isTemporary }: Record<string, unknown>): NotStarted {
+  const { data } = missingSchema.safeParse(missing)
+  if (data !== undefined) return new NotStarted(`${problem}; ${formatRemedy(adviseGrant(unit, data))}`)
+  return isTemporary === true ? new HostBusy(String(error)) : new NotStarted(String(error))
+}
 
 interface Pending {
   resolve(result: unknown): void
@@ -29,17 +53,17 @@ export class AgentConnection {
   /** @param onLine receives the lines of the unit's journal */
   constructor(stream: Duplex, unit: string, onLine: (line: string) => void = () => undefined) {
     this.#stream = stream
-    readMessages(stream, ({ id, result, error, line }) => {
+    readMessages(stream, ({ id, result, line, ...failure }) => {
       const pending = this.#pending.get(id as number)
       if (typeof line === 'string') return (id === undefined ? onLine : pending?.onLine)?.(line)
       this.#pending.delete(id as number)
-      if (error === undefined) pending?.resolve(result)
-      else pending?.reject(new NotStarted(String(error)))
+      if (failure['error'] === undefined) pending?.resolve(result)
+      else pending?.reject(parseFailure(unit, failure))
     })
     stream.on('error', ({ code, message }: NodeJS.ErrnoException) =>
       this.#lose(
         code === 'ENOENT' || code === 'ECONNREFUSED' || code === 'EACCES'
-          ? `the peer cannot reach the agent that manages ${unit} (${code}); run "${formatCommand(upstart`host add --manage ${unit}`)}" for this host`
+          ? `the peer cannot reach the agent that manages ${unit} (${code}); ${formatRemedy(advise('repair', 'enable it', upstart`host add DESTINATION --manage ${unit}`))}`
           : `the connection to the agent was lost: ${message}`
       )
     )

@@ -12,7 +12,15 @@ import type { Log } from '../host-protocol/log-throttle.ts'
 import { OutputTail } from '../runtime/server/output-tail.ts'
 import { AgentConnection, AgentLost, type ConnectToAgent, connectToAgent } from './agent-connection.ts'
 import type { HookRequest } from './hook-runner.ts'
-import { awaitsRestart, describeDown, isEmpty, isRunning, type UnitState, unitStateSchema } from './unit-state.ts'
+import {
+  awaitsRestart,
+  describeDown,
+  hasNoTasks,
+  isEmpty,
+  isRunning,
+  type UnitState,
+  unitStateSchema
+} from './unit-state.ts'
 
 export interface ManagedUnitInit {
   name: string
@@ -54,10 +62,15 @@ export class ManagedUnit {
   stopped: UnitState | undefined
   /** Settles when the uploads that have been requested so far are over. */
   uploads: Promise<unknown> = Promise.resolve()
-  /** Whether the last stop found a unit that somebody else had already stopped. */
-  wasStoppedBefore = false
+  /** The state that the last stop found, unless the peer had already stopped the unit. */
+  beforeStop: UnitState | undefined
   /** Until when the stop of a restart is due. After an exit, no runner watches the unit, so the next runner has to stop it. */
   restartDueUntil = 0
+  /**
+   * Whether the server has been ready while systemd was tracking its processes. An active unit without processes proves nothing
+   * otherwise, because the unit may only have told another program, such as Docker, to start the server.
+   */
+  holdsServer = false
   readonly #connect: ConnectToAgent
   #agent: AgentConnection | undefined
   #hooks: { connection: AgentConnection; greeted: Promise<unknown> } | undefined
@@ -103,7 +116,8 @@ export class ManagedUnit {
   }
 
   async inspect(): Promise<UnitState> {
-    return unitStateSchema.parse(await this.request('inspect', {}))
+    const state = unitStateSchema.parse(await this.request('inspect', {}))
+    return this.holdsServer && state.SubState === 'exited' && hasNoTasks(state) ? { ...state, hasDied: true } : state
   }
 
   /**
@@ -183,7 +197,7 @@ export class ManagedUnit {
   /** Called when the peer has started the unit. From then on, every end of a run is an exit. */
   onStarted(): void {
     this.stopped = undefined
-    this.wasStoppedBefore = false
+    this.beforeStop = undefined
     this.#tail = new OutputTail()
     this.#run = { id: undefined, restarts: 0, isReported: false }
   }
@@ -204,7 +218,10 @@ export class ManagedUnit {
     const unseen = restarts - last.restarts - (last.isReported ? 1 : 0)
     if (!hasEnded && unseen <= 0 && (runs || isSameRun)) return undefined
     const isCommanded =
-      restarts <= last.restarts && state.Result === 'success' && !awaitsRestart(state) && state.isOwnExit !== true
+      restarts <= last.restarts &&
+      state.Result === 'success' &&
+      !awaitsRestart(state) &&
+      (state.isOwnExit ?? state.hasDied) !== true
     const times = restarts === 1 ? 'once' : `${restarts} times`
     const restarted = isCommanded
       ? `${this.name} was restarted, but not by the peer`

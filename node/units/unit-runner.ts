@@ -10,7 +10,7 @@
 
 import { setTimeout as delay } from 'node:timers/promises'
 import { z } from 'zod'
-import { formatCommand, upstart } from '../../src/remedy.ts'
+import { advise, formatRemedy, option, step, system, upstart } from '../../src/remedy.ts'
 import type { HookName } from '../../src/upgrade/server-recipe.ts'
 import { within } from '../host-protocol/deadlines.ts'
 import { NotStarted } from '../host-protocol/host.ts'
@@ -20,12 +20,13 @@ import { factsOf, type ServerFacts } from '../runtime/server/server-facts.ts'
 import type { StagedFiles } from '../runtime/server/server-files.ts'
 import type { OnExited, RunnerLifetime, ServerRunner } from '../server/server-runner.ts'
 import type { ServerContents } from '../server/version-change.ts'
-import { AgentLost } from './agent-connection.ts'
+import { AgentLost, HostBusy } from './agent-connection.ts'
 import type { ManagedUnit } from './managed-unit.ts'
 import { readRecord, type UnitRecord, writeRecord } from './unit-record.ts'
 import {
   describeDown,
   describeKill,
+  hasStarted,
   isAtRest,
   isEmpty,
   isRunning,
@@ -107,16 +108,17 @@ export class UnitRunner implements ServerRunner {
     const [unit, { installation, attemptDirectory }] = [this.#unit, this.#version]
     const record = await readRecord(attemptDirectory)
     const state = await unit.inspect()
-    if (record?.isStoppedByPeer === false && (isStopped(state) || isStopping(state))) throw this.#leftStopped()
     if (state.LoadState !== 'loaded')
       throw new NotStarted(`${describeDown(unit.name, state)}; install or unmask the unit`)
+    if (record?.isStoppedByPeer === false && this.#mustStayStopped(state)) throw this.#leftStopped(state)
     if (record === undefined && !isAtRest(state)) await this.#checkFirstInstallation()
     await this.#provideDirectory()
     // The running version is fetched first, because fetching the new one may update apt's lists, which then lack the old one.
     if (record !== undefined) await this.#keep(record.packages)
     await unit.request('prepare', installation).catch((error: Error) => {
-      if (error instanceof AgentLost) throw error
-      const hint = `if the recipe is wrong, run "${formatCommand(upstart`abort ${this.#version.version}`)}"`
+      if (error instanceof AgentLost || error instanceof HostBusy) throw error
+      const abort = step('withdraw the version', upstart`abort ${this.#version.version}`)
+      const hint = formatRemedy([option('abort', 'if the recipe is wrong', abort)])
       throw new NotStarted(`${error.message}; ${hint}`, { cause: error })
     })
     if (record !== undefined) await this.#prepareRollback(record)
@@ -124,9 +126,16 @@ export class UnitRunner implements ServerRunner {
     return NO_FILES
   }
 
-  #leftStopped(): NotStarted {
+  /** A rollback or a correction is the operator's own order, so it yields only to a stop that is known to be deliberate. */
+  #mustStayStopped(state: UnitState): boolean {
+    if (state.isCauseUnknown === true && this.#version.isReplacing === true) return false
+    return isStopped(state) || isStopping(state)
+  }
+
+  #leftStopped(state: UnitState): NotStarted {
     const { name } = this.#unit
-    return new NotStarted(`${name} is stopped, and the peer did not stop it; start it with "systemctl start ${name}"`)
+    const problem = isStopping(state) ? `${name} is stopping, and the peer did not stop it` : describeDown(name, state)
+    return new NotStarted(`${problem}; ${formatRemedy(advise('repair', 'start it', system`systemctl start ${name}`))}`)
   }
 
   /** All members install their first version at once and without a permit, so that installation must not stop a server. */
@@ -178,12 +187,18 @@ export class UnitRunner implements ServerRunner {
   async prepareCommit(): Promise<string | undefined> {
     const [unit, { attemptDirectory }] = [this.#unit, this.#version]
     const killed = unit.stopped === undefined ? await this.#stop() : undefined
-    if (!unit.wasStoppedBefore) return killed
+    const before = unit.beforeStop
+    if (before === undefined || !this.#mustStayStopped(before)) {
+      // The lock was free before the stop. Until the commit, the previous version can still serve while the upgrade waits.
+      if (unit.stopped?.arePackagesLocked === true && killed === undefined)
+        await unit.request('prepare', this.#version.installation)
+      return killed
+    }
     // An administrator has stopped the unit since the version was staged, so the previous version must not start it either.
     writeRecord(attemptDirectory, { ...(await readRecord(attemptDirectory))!, isStoppedByPeer: false })
     unit.stopped = undefined
-    unit.wasStoppedBefore = false
-    throw this.#leftStopped()
+    unit.beforeStop = undefined
+    throw this.#leftStopped(before)
   }
 
   get runId(): string | undefined {
@@ -346,10 +361,12 @@ export class UnitRunner implements ServerRunner {
     return state
   }
 
-  /** Returns the last state if it shows a main process that still exists, and asks the agent otherwise. */
+  /** Returns the last state if it shows a started unit with a main process that still exists, and asks the agent otherwise. */
   async #currentState(): Promise<UnitState> {
     const state = this.#seen?.state
-    return state !== undefined && state.MainPID !== 0 && !this.#hasLostProcess ? state : await this.#observe()
+    return state !== undefined && hasStarted(state) && state.MainPID !== 0 && !this.#hasLostProcess
+      ? state
+      : await this.#observe()
   }
 
   async findPid(): Promise<number | undefined> {
@@ -373,12 +390,15 @@ export class UnitRunner implements ServerRunner {
     this.hasNoProcess = false
     const latest = await this.#currentState()
     this.hasNoProcess = isEmpty(latest)
+    const { name } = this.#unit
+    const unready = (text: string) => ({ code: null, cause: 'own', hasRun: !isAtRest(latest), text }) as const
+    if (!isRunning(latest)) return unready(describeDown(name, latest))
+    if (!hasStarted(latest)) return unready(`systemd reports ${name} as ${latest.ActiveState}`)
     // The hook may hang, and the member must not count as stopped in the meantime.
-    if (isRunning(latest))
-      return wasEmpty
-        ? { code: null, cause: 'own', hasRun: true, text: `${this.#unit.name} has just started` }
-        : await this.#runHook('ready')
-    return { code: null, cause: 'own', hasRun: !isAtRest(latest), text: describeDown(this.#unit.name, latest) }
+    if (wasEmpty) return unready(`${name} has just started`)
+    const result = await this.#runHook('ready')
+    if (result.code === 0 && latest.SubState === 'running') this.#unit.holdsServer = true
+    return result
   }
 
   /** A unit that is down or stopping has nothing to restart, and each run of the unit gets the recipe's time to start. */
@@ -432,7 +452,7 @@ export class UnitRunner implements ServerRunner {
     const before = known?.MainPID && !this.#hasLostProcess ? known : await unit.inspect()
     // The result of a unit that is down is that of its last run. It is news only if an earlier process of the peer began the stop.
     const isNews = record.isStoppedByPeer || isRunning(before)
-    unit.wasStoppedBefore = !record.isStoppedByPeer && (isStopped(before) || isStopping(before))
+    unit.beforeStop = record.isStoppedByPeer ? undefined : before
     if (unit.isClosed) throw new NotStarted('the peer is stopping')
     if (!record.isStoppedByPeer) writeRecord(attemptDirectory, { ...record, isStoppedByPeer: true })
     unit.troubles.isStopped = false

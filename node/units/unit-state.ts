@@ -19,12 +19,19 @@ export const unitStateSchema = z.object({
   NRestarts: numberSchema,
   ExecMainCode: numberSchema,
   ExecMainStatus: numberSchema,
-  /** The agent has found in the journal that the unit became inactive without a stop job. */
-  isOwnExit: z.boolean().optional()
+  /** The agent has found that the unit became inactive without a stop job. */
+  isOwnExit: z.boolean().optional(),
+  /** The agent cannot tell whether the inactive unit has exited or was stopped. */
+  isCauseUnknown: z.boolean().optional(),
+  /** Another program held dpkg's lock at the end of a stop. */
+  arePackagesLocked: z.boolean().optional()
 })
-export type UnitState = z.infer<typeof unitStateSchema>
+export type UnitState = z.infer<typeof unitStateSchema> & {
+  /** The server has exited, but `RemainAfterExit` keeps its unit active. Only `ManagedUnit` can tell. */
+  hasDied?: true
+}
 /** The properties that tell whether a unit has a process. */
-export type UnitActivity = Pick<UnitState, 'ActiveState' | 'SubState' | 'ControlGroup' | 'TasksCurrent'>
+export type UnitActivity = Pick<UnitState, 'ActiveState' | 'SubState' | 'ControlGroup' | 'TasksCurrent' | 'hasDied'>
 
 /** The value of `ExecMainCode` for a process that has exited by itself. Other values mean that `ExecMainStatus` is a signal. */
 const CLD_EXITED = 1
@@ -34,15 +41,20 @@ export const awaitsRestart = ({ SubState }: UnitActivity): boolean => SubState.s
 
 /** Whether the unit has a process that may serve. A unit that waits for its automatic restart has none. */
 export const isRunning = (state: UnitActivity): boolean =>
-  !['inactive', 'failed'].includes(state.ActiveState) && !awaitsRestart(state)
+  !['inactive', 'failed'].includes(state.ActiveState) && !awaitsRestart(state) && state.hasDied !== true
+
+/** Whether systemd regards the start as complete, and is not stopping the unit. It kills a unit that stays `activating`. */
+export const hasStarted = (state: UnitActivity): boolean =>
+  isRunning(state) && !['activating', 'deactivating'].includes(state.ActiveState)
+
+export const hasNoTasks = (state: UnitActivity): boolean => state.ControlGroup === '' || state.TasksCurrent === '0'
 
 /** Whether the unit is known to have no process. With `KillMode=process`, even an inactive unit may have one that serves. */
-export const isEmpty = (state: UnitActivity): boolean =>
-  !isRunning(state) && (state.ControlGroup === '' || state.TasksCurrent === '0')
+export const isEmpty = (state: UnitActivity): boolean => !isRunning(state) && hasNoTasks(state)
 
 /** Whether the unit stays down until somebody starts it. */
-export const isAtRest = ({ ActiveState, Job }: UnitState): boolean =>
-  ['inactive', 'failed'].includes(ActiveState) && Job === ''
+export const isAtRest = ({ ActiveState, Job, hasDied }: UnitState): boolean =>
+  (['inactive', 'failed'].includes(ActiveState) || hasDied === true) && Job === ''
 
 /** Whether the unit is down without having failed or exited by itself, as it is after `systemctl stop`. */
 export const isStopped = (state: UnitState): boolean =>
@@ -59,6 +71,8 @@ function describeResult({ Result, ExecMainCode, ExecMainStatus }: UnitState): st
 /** Says why a unit is not running. */
 export function describeDown(unit: string, state: UnitState): string {
   if (state.LoadState !== 'loaded') return `systemd reports ${unit} as ${state.LoadState}`
+  if (state.hasDied === true) return `the server has exited, although systemd reports ${unit} as active`
+  if (state.isCauseUnknown === true) return `${unit} is inactive, and systemd does not tell whether it was stopped`
   if (isStopped(state)) return `${unit} is stopped, and the peer did not stop it`
   if (state.isOwnExit === true) return `${unit} has exited without a stop job, and systemd does not restart it`
   if (state.Result === 'success' && !awaitsRestart(state)) return `${unit} is about to start`

@@ -12,7 +12,7 @@ import { STATE_FILE } from '../sqlite/object-state.ts'
 import type { ManagedUnit } from './managed-unit.ts'
 
 export interface UnitVersion
-  extends Pick<ServerVersion, 'peer' | 'group' | 'version' | 'attemptDirectory' | 'isRollback'> {
+  extends Pick<ServerVersion, 'peer' | 'group' | 'version' | 'attemptDirectory' | 'isRollback' | 'isReplacing'> {
   recipe: UnitProgram
   installation: Installation
   /** The path of the archive with the files of `directory`. */
@@ -33,7 +33,7 @@ export async function readUnitVersion(
   described: ServerVersion,
   signed: { name: string; packages?: Record<string, string> }
 ): Promise<UnitVersion> {
-  const { peer, group, version, module, attemptDirectory, isRollback } = described
+  const { peer, group, version, module, attemptDirectory, isRollback, isReplacing } = described
   const known = existsSync(join(attemptDirectory, STATE_FILE)) ? modules.get(module) : undefined
   const read = known ?? (await readModule(described))
   modules.delete(module)
@@ -43,7 +43,7 @@ export async function readUnitVersion(
   const directory = packed?.sha256.slice(0, 16) ?? null
   const installation = { packages: signed.packages ?? {}, directory, command: recipe.command ?? null }
   const archive = packed && join(dirname(module), packed.archive)
-  return { peer, group, version, attemptDirectory, isRollback, recipe, installation, archive }
+  return { peer, group, version, attemptDirectory, isRollback, isReplacing, recipe, installation, archive }
 }
 
 async function readModule({ host, object, className, version, module, attemptDirectory, log }: ServerVersion) {

@@ -185,6 +185,11 @@ inspect_unit() {
   fact_of_command load property LoadState
   account=${2:-$(property User)}
   { [ -z "$account" ] || { id -u -- "$account" && id -G -- "$account"; } || true; } 2>/dev/null | fact ids
+  { [ -z "$account" ] || id -Gn -- "$account" || true; } 2>/dev/null | fact groups
+  [ "$account" != "$(property User)" ] || fact_of_command dynamic property DynamicUser
+  # The agent makes the same test. A rule that also covers nobody asks for root's password.
+  has_root_shell() { sudo -n -l -U "$1" /bin/sh >/dev/null 2>&1; }
+  if [ -n "$account" ] && has_root_shell "$account" && ! has_root_shell nobody; then printf yes | fact sudo; fi
   pids=$(list_processes "$(property ControlGroup)")
   ss -Hltnp 2>/dev/null | grep -F "$(echo "$pids" | sed 's/.*/pid=&,/')" | awk '{ sub(/.*:/, "", $4); print $4 }' | fact ports
   # A process may exit while it is being examined.

@@ -156,7 +156,7 @@ export class HostedServer {
   async #describe(version: number, attemptDirectory: string): Promise<ServerVersion> {
     const { object, host, peer, group, schema, bundlePath, log } = this.#init
     const { module, className } = await currentLink(schema(version), object, version, bundlePath)
-    const { upgrade } = schema(version).at(object, version)!
+    const { upgrade, entry } = schema(version).at(object, version)!
     const plan = {
       peer,
       group,
@@ -165,7 +165,8 @@ export class HostedServer {
       attemptDirectory,
       isRollback: findDowngrade(upgrade) !== undefined
     }
-    const described = { ...plan, host, object, className, needs: upgrade.needs, log }
+    const isReplacing = entry.manifest.replaces !== undefined
+    const described = { ...plan, isReplacing, host, object, className, needs: upgrade.needs, log }
     const signed = findUnit(upgrade)
     if (signed === undefined) return described
     const { name } = signed

@@ -240,11 +240,11 @@ describe('the agent', () => {
       assert.equal(host.dropIn, '')
     })
 
-    it('is started by a drop-in that holds only an escaped ExecStart', async () => {
+    it('is started by a drop-in that has an escaped ExecStart, and forbids new privileges', async () => {
       await upload()
       await withCommand(['./server', './settings', '"; +/bin/sh', '%n $HOME\\', ';'])
       const words = String.raw`"${directory()}/server" "${directory()}/settings" "\"; +/bin/sh" "%%n $$HOME\\" ";"`
-      assert.equal(host.dropIn, `[Service]\nExecStart=\nExecStart=${words}\n`)
+      assert.equal(host.dropIn, `[Service]\nExecStart=\nExecStart=${words}\nNoNewPrivileges=yes\n`)
     })
 
     it('loses its drop-in before a package can start the unit', async () => {
@@ -281,7 +281,10 @@ describe('the agent', () => {
       await prepare()
       host.commands.length = 0
       await withCommand(['./server'])
-      assert.deepEqual(host.commands, ['systemctl daemon-reload'])
+      assert.deepEqual(host.commands, [
+        'systemctl daemon-reload',
+        `systemctl show --property=ExecStart,DropInPaths -- ${UNIT}`
+      ])
       await prepare()
       await withPackages('install', { db: '2' })
       host.unit['User'] = ''
@@ -314,7 +317,7 @@ describe('the agent', () => {
     it('may bring a new dependency, which is downloaded in advance', async () => {
       host.plan = 'Inst libnew (1 Debian [amd64])'
       await withPackages('prepare', { db: '2' })
-      assert.ok(host.commands.some((one) => one.includes('--download-only')))
+      assert.ok(host.commands.some((one) => /^apt-get download .* libnew=1$/.test(one)))
       assert.deepEqual(host.events, [])
     })
 

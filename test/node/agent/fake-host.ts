@@ -109,6 +109,7 @@ export class FakeHost {
     this.#connections.add(far)
     const system: System = {
       root: this.root,
+      lockWaitMs: 0,
       owner: process.getuid!(),
       run: async (words, cwd) => {
         this.commands.push(words.join(' '))
@@ -177,7 +178,8 @@ export class FakeHost {
     const last = args.at(-1)!
     if (program === 'systemctl') return this.#systemctl(args)
     if (program === 'journalctl') return ok(`${this.#logged.slice(-2).join('\n')}\n`)
-    if (program === 'chown') return ok()
+    if (program === 'chown' || program === 'apt-mark') return ok()
+    if (program === 'sudo') return failed('', 1)
     if (program === 'getent') return ok(`${last}:x:${last === 'root' ? 0 : 50}:\n`)
     if (program === 'id') {
       const [uid, ...gids] = IDS[last] ?? []
@@ -205,7 +207,7 @@ export class FakeHost {
       this.end(this.stopResult)
     }
     const values: Record<string, string> = {
-      ExecStart: this.#loadedDropIn.replaceAll('\n', ' '),
+      ExecStart: `{ path=${/"(.*?)"/.exec(this.#loadedDropIn)?.[1] ?? '/usr/bin/db'} ; }`,
       NeedDaemonReload: this.#loadedDropIn === this.dropIn ? 'no' : 'yes',
       ...this.unit
     }

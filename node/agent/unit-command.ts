@@ -1,0 +1,118 @@
+/** Finds out, while the old server still runs, whether a unit would execute the command of a bundle (SPEC X32). */
+import {
+  accessSync,
+  closeSync,
+  constants,
+  existsSync,
+  openSync,
+  readFileSync,
+  readSync,
+  realpathSync,
+  statSync
+} from 'node:fs'
+import { basename, join } from 'node:path'
+import type { System } from './system.ts'
+import { DROP_IN, show } from './systemd.ts'
+
+/** The properties that decide which command a unit runs, and which files it can execute. */
+export const COMMAND_SETTINGS = [
+  ...['DropInPaths', 'NoExecPaths', 'ExecPaths', 'InaccessiblePaths', 'TemporaryFileSystem'],
+  ...['RootDirectory', 'RootImage', 'BindPaths', 'BindReadOnlyPaths']
+]
+export type Settings = Readonly<Record<string, string>>
+
+/** The kernel reads this much of a script to find its interpreter. */
+const HEADER_BYTES = 256
+
+/** systemctl quotes an item of a list as a shell would. */
+const itemsOf = (list = ''): string[] =>
+  [...list.matchAll(/"((?:\\.|[^"\\])*)"|\S+/g)].map(([word, quoted]) => quoted?.replace(/\\(.)/g, '$1') ?? word)
+
+/** systemd applies drop-ins in the order of their names, whatever their directories are. */
+function describeOverride(system: System, unit: string, settings: Settings): string | undefined {
+  const overrides = (path: string): boolean =>
+    basename(path) > DROP_IN && existsSync(path) && /^\s*ExecStart\s*=/m.test(readFileSync(path, 'utf8'))
+  const path = itemsOf(settings['DropInPaths']).find((one) => overrides(join(system.root, one)))
+  return path && `${path} overrides the command of ${unit}`
+}
+
+/** Says why a unit does not run the program of its drop-in. Returns undefined if it does. */
+export async function describeOtherCommand(system: System, unit: string, program: string): Promise<string | undefined> {
+  const settings = await show(system, unit, ['ExecStart', 'DropInPaths'])
+  const isUsed = settings['ExecStart']!.startsWith(`{ path=${program} ;`)
+  return (
+    describeOverride(system, unit, settings) ??
+    (isUsed ? undefined : `${unit} does not use the command in its drop-in ${DROP_IN}`)
+  )
+}
+
+/** Returns the length of the longest listed path that contains a file, or 0. systemd lets that path decide. */
+function depthOf(file: string, paths: readonly string[]): number {
+  const present = paths.map((path) => path.replace(/^[-+]+/, '')).filter((path) => existsSync(path))
+  const prefixes = present.map((path) => join(realpathSync(path), '/'))
+  return Math.max(0, ...prefixes.filter((prefix) => `${file}/`.startsWith(prefix)).map(({ length }) => length))
+}
+
+/** Returns the setting that hides a file from the unit. */
+function findHidingSetting(file: string, settings: Settings): string | undefined {
+  const fields = (name: string): string[][] => itemsOf(settings[name]).map((item) => item.split(':'))
+  const bound = depthOf(
+    file,
+    [...fields('BindPaths'), ...fields('BindReadOnlyPaths')].map(([from, to = from!]) => to)
+  )
+  if (depthOf(file, itemsOf(settings['InaccessiblePaths'])) > 0) return 'InaccessiblePaths'
+  if (
+    depthOf(
+      file,
+      fields('TemporaryFileSystem').map(([path]) => path!)
+    ) > bound
+  )
+    return 'TemporaryFileSystem'
+  return bound > 0 ? undefined : ['RootDirectory', 'RootImage'].find((name) => !['', '/'].includes(settings[name]!))
+}
+
+function findInterpreter(program: string): string[] {
+  const [header, descriptor] = [Buffer.alloc(HEADER_BYTES), openSync(program, 'r')]
+  try {
+    return /^#![ \t]*(\/[^ \t\n\0]*)/.exec(header.toString('utf8', 0, readSync(descriptor, header)))?.slice(1) ?? []
+  } finally {
+    closeSync(descriptor)
+  }
+}
+
+/** The kernel also denies this permission on a file system that is mounted with `noexec`. */
+function isExecutable(path: string): boolean {
+  try {
+    accessSync(path, constants.X_OK)
+    return statSync(path).isFile()
+  } catch {
+    return false
+  }
+}
+
+/**
+ * @param program a program that has passed `checkProgram`
+ * @param directory the version's directory, in which the drop-in allows execution
+ * @throws Error if the unit would run another command, or could not execute the program
+ */
+export function checkCommand(
+  system: System,
+  unit: string,
+  program: string,
+  directory: string,
+  settings: Settings
+): void {
+  const override = describeOverride(system, unit, settings)
+  if (override !== undefined) throw new Error(`${override}; remove ExecStart from that file`)
+  const hiding = findHidingSetting(realpathSync(directory), settings)
+  if (hiding !== undefined)
+    throw new Error(`${hiding} of ${unit} hides ${directory}; change that setting, or ship the server as a package`)
+  // Root reads no file that the peer names, other than the peer's own upload.
+  for (const path of [program, ...(program.startsWith(`${directory}/`) ? findInterpreter(program) : [])]) {
+    if (!isExecutable(path))
+      throw new Error(`${path} cannot be executed; check that it exists, and that it is not mounted with noexec`)
+    const [file, allowed] = [realpathSync(path), [directory, ...itemsOf(settings['ExecPaths'])]]
+    if (depthOf(file, itemsOf(settings['NoExecPaths'])) > depthOf(file, allowed))
+      throw new Error(`NoExecPaths of ${unit} forbids ${path}; add that program to the unit's ExecPaths`)
+  }
+}
