@@ -1,0 +1,142 @@
+/**
+ * `scripts/hosts --on systemd`: small units and packages on one host. A real peer takes a unit through faulty versions. The other
+ * cases use the host's agent directly, which is much cheaper.
+ */
+import assert from 'node:assert/strict'
+import { mkdir, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { APT_CASES, publish, startRepository, whileLocked } from './apt-cases.ts'
+import type { Machine } from './machine.ts'
+import type { Order } from './site.ts'
+import { OUTER_SOCKET, SLEEPS, SmallUnit, writeLines } from './small-unit.ts'
+import { prints, SshHosts } from './ssh-hosts.ts'
+import { SYSTEMD_CASES } from './systemd-cases.ts'
+import { formatVerdict } from './verdict.ts'
+
+const UNIT = 'small.service'
+const DROP_IN = `/etc/systemd/system/${UNIT}.d/zz.conf`
+const DEPLOY = 'timeout 600 upstart deploy small'
+
+const failsWith = (command: string, text: string): string => prints(`! ${command} 2>&1`, text)
+
+export class SystemdRun {
+  readonly #hosts: SshHosts
+  readonly #host: Machine
+  readonly #archive: string
+  readonly #say: (line: string) => void
+  readonly #isJson: boolean
+
+  constructor(directory: string, { image, json }: Order, say: (line: string) => void) {
+    this.#archive = join(directory, 'fleet/upstart-peer.tar.gz')
+    this.#say = say
+    this.#isJson = json
+    this.#hosts = new SshHosts(directory, ['db-1'], image, say)
+    this.#host = this.#hosts.machines[0]!
+  }
+
+  /** @returns whether every case passed @throws Error if a command of the operator fails */
+  async run(): Promise<boolean> {
+    await this.#hosts.boot()
+    await startRepository(this.#host)
+    await this.#takeOver()
+    await this.#rollBackCrashes()
+    await this.#waitForHost()
+    const held = await this.#runCases()
+    this.#say(`\n${formatVerdict(held)}`)
+    if (this.#isJson) this.#say(JSON.stringify({ held, on: 'systemd' }))
+    return held
+  }
+
+  logs(): Promise<string> {
+    return this.#hosts.logs()
+  }
+
+  async #takeOver(): Promise<void> {
+    const service = ['[Service]', SLEEPS, 'DynamicUser=yes', 'Restart=on-failure', 'RestartSec=10ms']
+    writeLines(this.#host, `etc/systemd/system/${UNIT}`, ['[Unit]', 'StartLimitIntervalSec=0', ...service])
+    writeLines(this.#host, 'etc/systemd/system/upstart-agent.socket.d/outer.conf', [
+      '[Socket]',
+      `ListenStream=${OUTER_SOCKET}`
+    ])
+    await this.#host.run(`systemctl start ${UNIT}`)
+    await this.#writeVersion(1, {})
+    const add = `upstart host add root@db-1 --group db --manage ${UNIT} --package small --archive ${this.#archive} --for 10m`
+    await this.#hosts.type('Take over a unit with a dynamic user', [
+      'upstart fleet new shop',
+      failsWith(add, 'DynamicUser=yes'),
+      failsWith(`${add} --hook-user admin`, 'can become root'),
+      `${add} --hook-user daemon`,
+      DEPLOY
+    ])
+  }
+
+  async #rollBackCrashes(): Promise<void> {
+    for (const [version, code] of [
+      [2, 0],
+      [4, 1]
+    ] as const) {
+      await this.#writeProgram(version, `sleep 1; exit ${code}`)
+      await this.#hosts.type(`Roll back a version that exits with ${code}`, [
+        failsWith(DEPLOY, 'upstart undo'),
+        'upstart undo',
+        `timeout 600 upstart wait ${version + 1}`,
+        prints(`ssh root@db-1 systemctl status ${UNIT}`, '/bin/sleep infinity')
+      ])
+    }
+  }
+
+  async #waitForHost(): Promise<void> {
+    const host = this.#host
+    const expectRefusal = async (title: string, text: string): Promise<void> => {
+      const readRun = () => host.run(`systemctl show --property InvocationID,ActiveState ${UNIT}`)
+      const before = await readRun()
+      await this.#hosts.type(title, [failsWith(DEPLOY, text), prints('upstart status', text)])
+      assert.equal(await readRun(), before)
+    }
+    // `wait` fails for as long as the obstacle is reported, which is until the peer's next attempt.
+    const resume = (version: number) =>
+      this.#hosts.type('The upgrade resumes by itself', [
+        `timeout 600 sh -c 'until upstart wait ${version}; do sleep 15; done'`
+      ])
+    writeLines(host, DROP_IN, ['[Service]', 'ExecStart=', SLEEPS])
+    await this.#writeProgram(6, 'exec sleep infinity')
+    await expectRefusal('A later drop-in overrides the command', 'zz.conf overrides')
+    await host.run(`rm ${DROP_IN}`)
+    await resume(6)
+    await publish(host, 'small', 1)
+    await this.#writeVersion(7, { packages: { small: '1' } })
+    await whileLocked(host, () => expectRefusal("Another program holds dpkg's lock", 'holds the lock of dpkg'))
+    await resume(7)
+  }
+
+  async #runCases(): Promise<boolean> {
+    let held = true
+    await this.#host.run('systemctl stop upstart-peer')
+    for (const [at, [title, run]] of Object.entries({ ...SYSTEMD_CASES, ...APT_CASES }).entries()) {
+      const unit = new SmallUnit(this.#host, `case${at}`)
+      const failure = await run(unit).catch((error: Error) => error)
+      unit.managed.close()
+      this.#say(failure === undefined ? `ok      ${title}` : `FAILED  ${title}\n${failure.stack}`)
+      held &&= failure === undefined
+    }
+    return held
+  }
+
+  async #writeProgram(version: number, script: string): Promise<void> {
+    const directory = await this.#writeVersion(version, { directory: './service', command: ['./server'] })
+    await mkdir(join(directory, 'service'))
+    await writeFile(join(directory, 'service/server'), `#!/bin/sh\n${script}\n`, { mode: 0o755 })
+  }
+
+  async #writeVersion(version: number, fields: object): Promise<string> {
+    const directory = join(this.#hosts.home, `small/v${version}`)
+    const server = { unit: UNIT, ready: ['true'], minReady: '5s', ...fields }
+    const upgrade = JSON.stringify({ version, description: 'Small', classes: { Small: { server } } })
+    await mkdir(directory, { recursive: true })
+    await writeFile(
+      join(directory, 'upgrade.ts'),
+      `import { defineUpgrade } from 'upstart-peer'\n\nexport default defineUpgrade(${upgrade})\n`
+    )
+    return directory
+  }
+}
