@@ -36,6 +36,7 @@ const USAGE = `scripts/hosts: runs the manual's commands on Debian hosts with sy
       zookeeper    Do the same with ZooKeeper.
       locked       Upgrade Galera, and lock the account of its hook. The cluster must keep its quorum under maintain,
                    restart, undo and a corrected version.
+      systemd      Try small units and packages on one host: exits, hardening, drop-ins, dpkg's lock, pins and more.
       hosts        Install the hosts manually, as docs/deploying.md describes. One host reboots during an upgrade.
       incidents    Run three hosts through a late IP address, a full log disk, a stolen key, a replaced disk,
                    and a switch to an earlier release and back.
@@ -64,6 +65,7 @@ const TOOLS_FOR: Readonly<Record<Place, Readonly<Record<string, string>>>> = {
   production: { 'systemd-nspawn': 'systemd-container', ssh: 'openssh-client', 'ansible-playbook': 'ansible-core' },
   maintenance: { 'systemd-nspawn': 'systemd-container', ssh: 'openssh-client', openssl: 'openssl' },
   units: WITH_SSH,
+  systemd: WITH_SSH,
   recipes: WITH_SSH,
   galera: WITH_SSH,
   zookeeper: WITH_SSH,

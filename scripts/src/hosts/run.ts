@@ -24,6 +24,7 @@ import { ProductionRun } from './production-run.ts'
 import { RecipeRun } from './recipe-run.ts'
 import { SimulatorRun } from './simulator-run.ts'
 import { BARE_PLACES, BRIDGE, GROUP, OPERATOR, type Order, type Site } from './site.ts'
+import { SystemdRun } from './systemd-run.ts'
 import { UnitRun } from './unit-run.ts'
 import { verdictOf } from './verdict.ts'
 
@@ -144,6 +145,7 @@ function runOf({ on }: Order): { run(): Promise<boolean>; logs(): Promise<string
   if (on === 'packages') return new PackageRun(directory, order, say)
   if (on === 'production') return new ProductionRun(directory, order, say)
   if (on === 'maintenance') return new MaintenanceRun(directory, order, say)
+  if (on === 'systemd') return new SystemdRun(directory, order, say)
   if (on === 'units') return new UnitRun(directory, order, say)
   if (on === 'recipes') return new RecipeRun(directory, order, say)
   if (on === 'galera' || on === 'zookeeper' || on === 'locked') return new ClusterRun(directory, order, say)

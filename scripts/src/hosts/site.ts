@@ -15,6 +15,7 @@ export const PLACES = [
   'galera',
   'zookeeper',
   'locked',
+  'systemd',
   'incidents',
   'patches',
   'virtual',
@@ -35,6 +36,7 @@ export const BARE_PLACES: readonly Place[] = [
   'galera',
   'zookeeper',
   'locked',
+  'systemd',
   'packages',
   'patches',
   'virtual'

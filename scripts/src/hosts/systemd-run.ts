@@ -11,7 +11,7 @@ import type { Order } from './site.ts'
 import { OUTER_SOCKET, SLEEPS, SmallUnit, writeLines } from './small-unit.ts'
 import { prints, SshHosts } from './ssh-hosts.ts'
 import { SYSTEMD_CASES } from './systemd-cases.ts'
-import { formatVerdict } from './verdict.ts'
+import { Checks } from './verdict.ts'
 
 const UNIT = 'small.service'
 const DROP_IN = `/etc/systemd/system/${UNIT}.d/zz.conf`
@@ -23,12 +23,12 @@ export class SystemdRun {
   readonly #hosts: SshHosts
   readonly #host: Machine
   readonly #archive: string
-  readonly #say: (line: string) => void
+  readonly #checks: Checks
   readonly #isJson: boolean
 
   constructor(directory: string, { image, json }: Order, say: (line: string) => void) {
     this.#archive = join(directory, 'fleet/upstart-peer.tar.gz')
-    this.#say = say
+    this.#checks = new Checks(say)
     this.#isJson = json
     this.#hosts = new SshHosts(directory, ['db-1'], image, say)
     this.#host = this.#hosts.machines[0]!
@@ -41,10 +41,8 @@ export class SystemdRun {
     await this.#takeOver()
     await this.#rollBackCrashes()
     await this.#waitForHost()
-    const held = await this.#runCases()
-    this.#say(`\n${formatVerdict(held)}`)
-    if (this.#isJson) this.#say(JSON.stringify({ held, on: 'systemd' }))
-    return held
+    await this.#runCases()
+    return this.#checks.conclude({ on: 'systemd', json: this.#isJson })
   }
 
   logs(): Promise<string> {
@@ -109,17 +107,14 @@ export class SystemdRun {
     await resume(7)
   }
 
-  async #runCases(): Promise<boolean> {
-    let held = true
+  async #runCases(): Promise<void> {
     await this.#host.run('systemctl stop upstart-peer')
     for (const [at, [title, run]] of Object.entries({ ...SYSTEMD_CASES, ...APT_CASES }).entries()) {
       const unit = new SmallUnit(this.#host, `case${at}`)
       const failure = await run(unit).catch((error: Error) => error)
       unit.managed.close()
-      this.#say(failure === undefined ? `ok      ${title}` : `FAILED  ${title}\n${failure.stack}`)
-      held &&= failure === undefined
+      this.#checks.note(failure === undefined, failure === undefined ? title : `${title}\n${failure.stack}`)
     }
-    return held
   }
 
   async #writeProgram(version: number, script: string): Promise<void> {
