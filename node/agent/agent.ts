@@ -152,7 +152,8 @@ class Session {
         return await this.#compare(unit, request)
       case 'compare-running': {
         const differences = await this.#compare(unit, request)
-        return differences.length > 0 ? differences : await findLaterChanges(system, unit, request)
+        if (differences.length > 0) return differences
+        return (await findLaterChanges(system, unit, request)) ?? [`systemd does not tell when ${unit} started`]
       }
       case 'install':
         return await withInstallationLock(system, () => this.#install(unit, request, grant))
@@ -239,13 +240,15 @@ class Session {
     return other === undefined ? differences : [...differences, other]
   }
 
-  /** Returns whether the unit's command may have changed although no package's scripts have restarted the unit since. */
+  /** Returns whether the unit, if it is running, may have been started before its command or its packages changed. */
   async #install(unit: string, installation: Installation, grant: Grant): Promise<boolean> {
     // The drop-in goes first, because a package's scripts start the unit.
     const isReloaded = await setDropIn(this.#system, unit, await this.#check(unit, installation, grant))
     const [difference] = installation.command === null ? [] : await this.#compare(unit, installation)
     if (difference !== undefined) throw new Error(difference)
-    return !(await this.#apt.install(installation.packages, grant.packages)) && isReloaded
+    if (!(await this.#apt.install(installation.packages, grant.packages)) && isReloaded) return true
+    // A client of the unit's socket may have started the old program, and not every package restarts its unit.
+    return ((await findLaterChanges(this.#system, unit, installation)) ?? []).length > 0
   }
 
   async #openDirectory(unit: string, id: string): Promise<void> {

@@ -279,13 +279,13 @@ export class UnitRunner implements ServerRunner {
     if (unit.stopped === undefined && (await this.#compare()).length > 0) await this.#stopAgain()
     const late = () => new Error(`its installation has not finished within ${this.#version.recipe.start.within}`)
     const installing = within(unit.request('install', this.#version.installation), this.facts.startMs, late)
-    const hasNewCommand = await installing.catch((error: unknown) => {
+    const mayBeOutdated = await installing.catch((error: unknown) => {
       // A package's scripts may have started the unit before the failure.
       unit.stopped = undefined
       throw error
     })
-    // A socket, a timer or another unit may have started the previous command in the meantime.
-    if (hasNewCommand === true && isRunning(await unit.inspect())) await this.#stopAgain()
+    // A socket, a timer or another unit may have started the previous version in the meantime.
+    if (mayBeOutdated === true && isRunning(await unit.inspect())) await this.#stopAgain()
   }
 
   /** Stops the unit after the commit, when a kill can only be logged. */

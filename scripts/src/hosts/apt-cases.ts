@@ -119,6 +119,13 @@ export const APT_CASES: Readonly<Record<string, UnitCase>> = {
     await assert.rejects(unit.stage(at(unit, 2)), /held/i)
   },
 
+  'A unit that something starts just before the installation is restarted': async (unit) => {
+    await takeOver(unit)
+    const file = `/etc/apt/apt.conf.d/${unit.name}`
+    writeLines(unit.host, file, [`DPkg::Pre-Invoke { "systemctl start ${unit.name}"; };`])
+    await goThereAndBack(unit).finally(() => unit.host.run(`rm ${file}`))
+  },
+
   'A package that was installed under a running server needs a restart': async (unit) => {
     await takeOver(unit)
     await unit.host.run(`dpkg --install ${REPOSITORY}/${unit.name}_2_all.deb`)
