@@ -8,16 +8,17 @@ export interface PackageReport {
   owner: readonly string[]
   /** The package of the main process's program. If the unit has no main process, these are the packages of all its programs. */
   runners: readonly string[]
-  /** The packages of the shared objects that the unit's processes have mapped. */
+  /** The packages of the unversioned shared objects that the unit's processes have mapped. */
   mapped: readonly string[]
   /** The name, the section and the dependencies of each package in the last three lists, separated by semicolons. */
   relations: readonly string[]
 }
 
-/** The sections in which Debian keeps libraries and language runtimes. Those are patched with the host, and not with one server. */
-const GENERAL_SECTIONS = new Set(
-  'libs oldlibs admin utils misc interpreters java javascript perl php python ruby'.split(' ')
-)
+/** The sections in which Debian keeps language runtimes, their modules, and parts of the system. */
+const GENERAL_SECTIONS = new Set('admin utils interpreters java javascript perl php python ruby'.split(' '))
+
+/** Such a package is patched with the host, and not with one server. The section "libs" tells nothing, because Galera is in it. */
+const isGeneral = (name: string, section: string): boolean => name.startsWith('lib') || GENERAL_SECTIONS.has(section)
 
 function parseRelations(line: string) {
   const [name = '', section = '', dependencies = ''] = line.split(';')
@@ -34,11 +35,10 @@ export function findOwnPackages(report: PackageReport): string[] {
   if (owner === undefined) return []
   // The unit of PostgreSQL belongs to a package that all its major versions depend on. An interpreter does not depend on its users.
   const server = among(report.runners).find(({ needs }) => needs.includes(owner.name)) ?? owner
-  // An extension depends on its server. MariaDB depends on Galera just as it does on libssl3, and only the section tells them apart.
+  // An extension of PostgreSQL depends on its server, whereas MariaDB depends on Galera.
   const plugins = among(report.mapped).filter(
     ({ name, section, needs }) =>
-      needs.includes(server.name) ||
-      (server.needs.includes(name) && section === server.section && !GENERAL_SECTIONS.has(section))
+      needs.includes(server.name) || (server.needs.includes(name) && !isGeneral(name, section))
   )
   const sourceOf = new Map(report.installed.map((line) => line.split(' ')).map(([, name, , from]) => [name!, from]))
   const sources = new Set([server, ...plugins].map(({ name }) => sourceOf.get(name)))

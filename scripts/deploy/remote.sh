@@ -204,7 +204,8 @@ inspect_unit() {
   main=$(property MainPID)
   [ "$main" != 0 ] || main=$pids
   runners=$(echo "$main" | sed 's|.*|/proc/&/exe|' | xargs readlink | list_owners)
-  mapped=$(echo "$libraries" | list_owners)
+  # A library that programs link to has a version after ".so", and a plugin has none.
+  mapped=$(echo "$libraries" | grep '\.so$' | list_owners)
   echo "$owner" | fact owner
   echo "$runners" | fact runners
   echo "$mapped" | fact mapped

@@ -5,7 +5,7 @@ import { findOwnPackages, parseCandidates } from '../../../node/fleet/unit-packa
 
 /** The source, followed by the name, the section and the dependencies. */
 const PACKAGES = [
-  ['galera-4', 'galera-4;database;libc6 (>= 2.34), libssl3 (>= 3.0.0),'],
+  ['galera-4', 'galera-4;libs;libc6 (>= 2.34), libssl3 (>= 3.0.0),'],
   ['haproxy', 'haproxy;net;libc6 (>= 2.34), libssl3 (>= 3.0.0),'],
   ['glibc', 'libc6;libs;libgcc-s1,libidn2-0 (>= 2.0.5~)'],
   ['openssl', 'libssl3;libs;libc6 (>= 2.34),'],
@@ -13,11 +13,11 @@ const PACKAGES = [
   ['mariadb', 'mariadb-server-core;database;libc6 (>= 2.34), libssl3 (>= 3.0.0),'],
   ['openjdk-17', 'openjdk-17-jre-headless;java;libc6 (>= 2.34),'],
   ['postgresql-15', 'postgresql-15;database;postgresql-common (>= 241~), libc6 (>= 2.35), libssl3 (>= 3.0.0),'],
-  ['pg-cron', 'postgresql-15-cron;libs;postgresql-15, libc6 (>= 2.4),'],
+  ['pg-cron', 'postgresql-15-cron;database;postgresql-15, libc6 (>= 2.14),'],
   ['postgresql-common', 'postgresql-common;database;adduser, perl:any,'],
   ['zookeeper', 'zookeeper;java;adduser, default-jre,'],
-  ['zookeeper', 'zookeeperd;java;zookeeper (= 3.8.0-11+deb12u1),'],
-  // This package is invented. It depends directly on a runtime in its own section.
+  ['zookeeper', 'zookeeperd;net;zookeeper (= 3.8.0-11+deb12u1),'],
+  // This package is invented. It depends directly on a runtime.
   ['broker', 'broker;universe/java;openjdk-17-jre-headless,']
 ] as const
 const JAVA = 'openjdk-17-jre-headless'
