@@ -34,13 +34,20 @@ const hasPassed = (name: TriedHook, { code }: HookExit): boolean => code === 0 |
  * @throws NotStarted if the trial has to be repeated later
  */
 export async function tryHooks(trial: HookTrial): Promise<HookFailure | undefined> {
-  const { triedHooks, isTrialAdvisory, run, control, patienceMs = shortened(LASTING_MS) } = trial
+  const { triedHooks, isTrialAdvisory, control, patienceMs = shortened(LASTING_MS) } = trial
+  // If the process that runs the hooks fails, that says nothing about the version.
+  const run = (name: TriedHook): Promise<HookExit> =>
+    trial.run(name).catch((error: Error) => ({
+      ...{ code: null, cause: 'no-resources' as const },
+      text: `the "${name}" hook could not be run: ${error.message}`
+    }))
   let excused: HookFailure | undefined
   for (const name of triedHooks) {
     // A replacing version may be an urgent repair.
     const until = isTrialAdvisory ? 0 : performance.now() + patienceMs
     let exit = await run(name)
-    while (!hasPassed(name, exit) && performance.now() < until) exit = await delay(patienceMs / TRIES, name).then(run)
+    while (!hasPassed(name, exit) && !isHostFault(exit.cause) && performance.now() < until)
+      exit = await delay(patienceMs / TRIES, name).then(run)
     if (hasPassed(name, exit)) continue
     const reason = `in a trial against the running server, ${exit.text}`
     if (isTrialAdvisory) return { reason, isAdvisory: true }

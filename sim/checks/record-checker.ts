@@ -80,10 +80,12 @@ export class RecordChecker {
   /** @param links returns the versions of an object that the host currently serves */
   onSealed(machine: ObservedMachine, record: PeerRecord, links: (object: string) => ServedVersions | undefined): void {
     for (const name in record.objects) {
-      const { serving, version, lowest, highest } = record.objects[name]!
+      const { serving, version, lowest, highest, phase } = record.objects[name]!
       if (!serving) continue
       const hosted = links(name)
       if (hosted !== undefined && hosts(hosted, lowest) && hosts(hosted, version) && hosts(hosted, highest)) continue
+      // A server that keeps its process already runs the program of the version when that version is committed (X26).
+      if (hosted && phase === 'activating' && machine.clusters?.haveSameProgram?.(hosted.version, version)) continue
       const served = hosted === undefined ? [] : listVersions(hosted)
       const missing = [lowest, version, highest].find((one) => !served.includes(one))
       const serves = served.join(', ') || 'none'

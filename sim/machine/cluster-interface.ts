@@ -16,6 +16,7 @@ export type Course = { durationMs?: number } & Partial<
 export interface HostClusters {
   /** Returns a version's server recipe, or undefined if the version is not a server. */
   recipeOf(version: number): ServerVersion | undefined
+  haveSameProgram?(a: number, b: number): boolean
   onLaunched(node: number, object: string, version: number): void
   /** Called instead of `onLaunched` if a version keeps the running process. */
   onKept?(node: number, version: number): void

@@ -2,12 +2,15 @@
  * The interfaces through which the checkers observe a machine. An observer sees the effects of each step, durable writes and
  * host commands. It does not rely on the peer's own reports, so a faulty peer cannot hide a violation.
  */
+
 import type { Effect, Event } from '../../src/overlay/protocol/events.ts'
 import type { ObjectState } from '../../src/overlay/protocol/lifecycle.ts'
 import type { PeerRecord } from '../../src/overlay/protocol/record.ts'
+import type { HostClusters } from './cluster-interface.ts'
 import type { Disk } from './disk.ts'
 
 export interface ObservedMachine {
+  readonly clusters?: Pick<HostClusters, 'haveSameProgram'> | undefined
   readonly index: number
   readonly id: string
   /** The index of the machine's group, or −1 if it has no group. */

@@ -88,6 +88,10 @@ export class ToyRunner implements HostClusters {
     return this.#fleet.world.servers.get(version)
   }
 
+  haveSameProgram(a: number, b: number): boolean {
+    return this.#cluster.haveSameProgram(a, b)
+  }
+
   onLaunched(node: number, _object: string, version: number): void {
     const [host, member, { now }] = [this.#hosts[node]!, this.#cluster.members[node]!, this.#fleet.kernel]
     if (!this.#isUnit || host.isStoppedByPeer) {

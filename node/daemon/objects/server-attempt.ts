@@ -5,6 +5,7 @@
  * An attempt with a migration builds its new state like any other attempt. An attempt without a migration reuses the existing
  * directory.
  */
+import { findDowngrade } from '../../../src/upgrade/server.ts'
 import type { HookName } from '../../../src/upgrade/server-recipe.ts'
 import { NotStarted, type ObjectProcess } from '../../host-protocol/host.ts'
 import type { Log } from '../../host-protocol/log-throttle.ts'
@@ -121,6 +122,8 @@ export class ServerAttempt implements Attempt {
     if (old === undefined) return await this.#assessFirst()
     const { process: running } = old
     if (!(running instanceof ServerProcess)) return {}
+    // Such a rollback has no trial and always restarts, so it is spared the time and the space for unpacking its hooks.
+    if (this.#migration && findDowngrade(this.#init.signed(this.#init.version).upgrade) !== undefined) return {}
     await Promise.race([running.launching, running.ended])
     if (!running.isLaunched) return {}
     this.#examination ??= this.#examine(old, running)
