@@ -553,7 +553,21 @@ const BACKUPS: Record<string, Entry> = {
       pauseMs: 'downtime in milliseconds',
       bytes: '',
       leftOut: 'sockets, FIFOs and devices',
-      unkept: 'descriptions of anything that the target file system could not preserve'
+      unkept: 'descriptions of anything that the target file system could not preserve',
+      'shortfall?': 'what the backup lacks, compared with the last complete one',
+      'remedy?': remedy
+    }
+  },
+  rescue: {
+    summary: 'put back deleted files that are still open',
+    isLocal: true,
+    examples: { 'rescue Cart --data /var/lib/upstart-peer/data': 'save a database that was deleted by mistake' },
+    answer: {
+      outcome: '`rescued`, `discarded`, `intact` or `time is over`',
+      object: '',
+      files: 'the deleted files',
+      reason: 'what the object was still waiting for',
+      'notes?': notes
     }
   },
   restore: {

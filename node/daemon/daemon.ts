@@ -175,7 +175,7 @@ class Daemon implements StartedPeer {
   }
 
   get stopMs(): number {
-    return this.#parts.listeners.drainMs + this.#parts.objects.stopMs
+    return this.#parts.listeners.drainMs + this.#parts.objects.stopMs + this.#parts.stateGuard.stopMs
   }
 
   addresses(): string[] {
@@ -210,7 +210,7 @@ class Daemon implements StartedPeer {
     await this.#endpoints.start()
     // A peer that has left opens no listeners, because a service that has taken over its data may be using the same ports.
     if (!this.#isBooted) await (core.isAway ? listeners.closeInherited() : listeners.start())
-    this.#stopTasks.push(keepPeerHints(this.#parts), watchTurns(this.#parts))
+    this.#stopTasks.push(keepPeerHints(this.#parts), watchTurns(this.#parts), this.#parts.stateGuard.start())
     if (source !== undefined) await settings.watchFile(source, (changed) => listeners.configure(changed))
 
     const { name } = core.annexOf(this.id)

@@ -55,7 +55,7 @@ export interface Upcalls {
   /** A dial requested by the core has finished. `error` is set if it failed. */
   dialled: [peer: string, addresses: readonly string[], error?: unknown]
   /** Another process signs records with this peer's key. The addresses come from those records. */
-  contested: [addresses: readonly string[]]
+  contested: [addresses: readonly string[], isOwnIncarnation: boolean]
   /** This process has yielded to another process with the same identity, which has these addresses. */
   withdrawn: [reason: string, duplicates: readonly string[]]
   /** An object has to start, but the files of `upstart-peer` have been replaced by a different release. */
@@ -335,7 +335,7 @@ export class EventLoop {
       case 'watch-load':
         return void upcalls.emit('watchLoad', effect.thresholds)
       case 'contested':
-        return void upcalls.emit('contested', effect.addresses)
+        return void upcalls.emit('contested', effect.addresses, effect.isOwnIncarnation === true)
       case 'left':
         return void upcalls.emit('left')
       case 'wake':

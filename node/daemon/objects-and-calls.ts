@@ -34,6 +34,7 @@ import { PreviousStates } from './objects/previous-states.ts'
 import { RehearsalService } from './rehearsal/rehearsal-service.ts'
 import { OldCalls } from './reports/old-calls.ts'
 import { findUnreversed } from './reports/server-report.ts'
+import { StateGuard } from './rescue/state-guard.ts'
 import type { Resources } from './resources.ts'
 import type { RunningCore } from './running-core.ts'
 
@@ -44,6 +45,7 @@ type Below = Resources & RunningCore & Monitors
 
 export interface ObjectsAndCalls {
   readonly objects: ObjectSupervisor
+  readonly stateGuard: StateGuard
   /** For each object, the fraction of its state that has been migrated. */
   readonly progress: ReadonlyMap<string, number>
   readonly metrics: CallMetrics
@@ -74,7 +76,9 @@ export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
   const progress = new Map<string, number>()
   const counters = new LazyClassCounters(logs.objects)
   const locality = createLocality(below, (object) => objects.hasDied(object))
+  const stateGuard = new StateGuard({ ...below, objects: () => objects })
   const objects: ObjectSupervisor = createSupervisor(below, locality, {
+    stateGuard,
     post: (event) => {
       post(event)
       if (event.type === 'died') annex.onDied(event)
@@ -113,11 +117,7 @@ export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
 
   let stopped: Promise<unknown> | undefined
   return {
-    objects,
-    progress,
-    metrics,
-    served,
-    counters,
+    ...{ objects, stateGuard, progress, metrics, served, counters },
     authorization,
     calls,
     incomingCalls,
@@ -144,7 +144,7 @@ function createLocality(
 function createSupervisor(
   { options, host, sandbox, release, network, core, loop, upcalls, logs, settings, annex }: Below,
   locality: Locality,
-  handlers: Pick<ObjectSupervisorInit, 'post' | 'progress' | 'served' | 'stops' | 'outward'>
+  handlers: Pick<ObjectSupervisorInit, 'post' | 'progress' | 'served' | 'stops' | 'outward' | 'stateGuard'>
 ): ObjectSupervisor {
   const kept = new KeptStates(join(options.data, 'kept'), (object, text) => {
     loop.alarm('StateKept', `${object}: ${text}`)

@@ -9,7 +9,7 @@ import { errorCode, errorMessage } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import { writeAtomically } from '../files/whole-file.ts'
 import { obstacle } from '../os/system-errors.ts'
-import { storeFile } from '../store/data-directory.ts'
+import { BACKUP_CONTENTS, storeFile } from '../store/data-directory.ts'
 import type { OwnProblem } from './problems/kinds.ts'
 
 const FILE = 'backups.json'
@@ -29,7 +29,9 @@ const recordSchema = z.object({
   /** The value of `--every`. */
   everyMs: z.number().positive().optional(),
   /** The last attempt, if it failed. */
-  failure: z.object({ at: timeSchema, reason: z.string() }).optional()
+  failure: z.object({ at: timeSchema, reason: z.string() }).optional(),
+  /** The last backup that was written, if it lacks data that the last good one had (SPEC D45). */
+  shortfall: z.object({ at: timeSchema, reason: z.string() }).optional()
 })
 
 export type BackupRecord = z.infer<typeof recordSchema>
@@ -39,7 +41,11 @@ export function readBackupRecord(data: string): BackupRecord {
   const path = join(data, FILE)
   if (!existsSync(path)) return { goodAt: [] }
   try {
-    return recordSchema.safeParse(JSON.parse(readFileSync(path, 'utf8'))).data ?? { goodAt: [] }
+    const record: BackupRecord = recordSchema.safeParse(JSON.parse(readFileSync(path, 'utf8'))).data ?? { goodAt: [] }
+    const { shortfall, ...rest } = record
+    // The operator accepts a smaller backup by deleting what it was compared with.
+    const isAccepted = shortfall !== undefined && !existsSync(join(data, BACKUP_CONTENTS))
+    return isAccepted ? { ...rest, goodAt: [...rest.goodAt, shortfall.at] } : record
   } catch (error) {
     if (error instanceof SyntaxError || errorCode(error) !== undefined) return { goodAt: [] }
     throw error
@@ -74,7 +80,11 @@ export interface RecordedBackupInit {
 }
 
 /** Runs a backup, and records its outcome. A mistyped manual command is not recorded, because it says nothing about regular backups. */
-export async function withBackupRecord<Made>(init: RecordedBackupInit, backUp: () => Promise<Made>): Promise<Made> {
+export async function withBackupRecord<Made>(
+  init: RecordedBackupInit,
+  backUp: () => Promise<Made>,
+  shortfallOf?: (made: Made) => string | undefined
+): Promise<Made> {
   const { data, everyMs, warn, now = Date.now } = init
   const record = (change: (known: BackupRecord) => BackupRecord): void => {
     if (!existsSync(storeFile(data))) return
@@ -82,7 +92,12 @@ export async function withBackupRecord<Made>(init: RecordedBackupInit, backUp: (
   }
   try {
     const made = await backUp()
-    record(({ failure: _, goodAt, ...known }) => ({ ...known, goodAt: [...goodAt, now()].slice(-REGULAR_COUNT) }))
+    const reason = shortfallOf?.(made)?.slice(0, MAX_REASON_LENGTH)
+    record(({ failure: _, shortfall: __, ...known }) =>
+      reason === undefined
+        ? { ...known, goodAt: [...known.goodAt, now()].slice(-REGULAR_COUNT) }
+        : { ...known, shortfall: { at: now(), reason } }
+    )
     return made
   } catch (error) {
     const reason = (error instanceof Refusal ? error.problem : errorMessage(error)).slice(0, MAX_REASON_LENGTH)
@@ -93,19 +108,25 @@ export async function withBackupRecord<Made>(init: RecordedBackupInit, backUp: (
 }
 
 /** Returns how often backups are expected, in milliseconds, or undefined if they are not made regularly. */
-function intervalOf({ everyMs, goodAt }: BackupRecord): number | undefined {
+export function intervalOf({ everyMs, goodAt }: BackupRecord): number | undefined {
   if (everyMs !== undefined || goodAt.length < REGULAR_COUNT) return everyMs
   const gapsMs = goodAt.slice(1).map((at, index) => at - goodAt[index]!)
   const [shortestMs, longestMs] = [Math.min(...gapsMs), Math.max(...gapsMs)]
   return shortestMs >= SHORTEST_INFERRED_MS && longestMs <= OVERDUE_FACTOR * shortestMs ? longestMs : undefined
 }
 
-/** Returns a problem if backups are made regularly, and the last one has failed or the next one is overdue. */
 export function findBackupProblem(record: BackupRecord, now: number): OwnProblem[] {
+  const [detail, stopped] = [record.shortfall?.reason, findStoppedBackups(record, now)]
+  if (detail === undefined) return stopped
+  return [{ kind: 'backup-incomplete', subject: {}, severity: 'bad', facts: {}, detail }, ...stopped]
+}
+
+/** Returns a problem if backups are made regularly, and the last one has failed or the next one is overdue. */
+function findStoppedBackups(record: BackupRecord, now: number): OwnProblem[] {
   const { goodAt, failure } = record
   const [intervalMs, lastAt] = [intervalOf(record), goodAt.at(-1)]
   if (intervalMs === undefined) return []
-  const overdueAt = lastAt === undefined ? Number.POSITIVE_INFINITY : lastAt + OVERDUE_FACTOR * intervalMs
+  const overdueAt = (record.shortfall?.at ?? lastAt ?? Number.POSITIVE_INFINITY) + OVERDUE_FACTOR * intervalMs
   if (failure === undefined && now < overdueAt) return []
   return [
     {

@@ -109,7 +109,7 @@ function* filesOf(pid: number): Iterable<{ file: string; isWritable(): boolean }
   for (const [file, isShared] of mapped) yield { file, isWritable: () => isShared }
 }
 
-function isOpenForWriting(pid: number, descriptor: string): boolean {
+export function isOpenForWriting(pid: number, descriptor: string): boolean {
   const text = readProcessFile(pid, `fdinfo/${descriptor}`)
   const flags = Number.parseInt(/^flags:\s+(\d+)/m.exec(text)?.[1] ?? '0', 8)
   // The lowest two bits are the access mode, and 0 means read-only.

@@ -78,3 +78,11 @@ export function readFrame(wal: number, number: number, { salts, pageBytes }: Wal
   const page = frame.readUInt32BE(0)
   return page > 0 && frame.readBigUInt64BE(8) === salts ? { page, databasePages: frame.readUInt32BE(4) } : undefined
 }
+
+/** Returns the size of a database without its free pages, which VACUUM hardly changes, or undefined for any other file. */
+export function readUsedBytes(file: number, size: number): number | undefined {
+  if (readFully(file, header, 0) < header.length || header.toString('latin1', 0, MAGIC.length) !== MAGIC)
+    return undefined
+  const pageBytes = header.readUInt16BE(16) === 1 ? 65_536 : header.readUInt16BE(16)
+  return Math.max(0, size - pageBytes * header.readUInt32BE(36))
+}

@@ -13,7 +13,7 @@ import { move, moveDurably, refuseLink } from '../files/directories.ts'
 import { syncNow } from '../files/file-sync.ts'
 import { canReach, type Owner, withRightsOf } from '../files/owner-rights.ts'
 import { removeFile, removeTreeSync } from '../files/removed-trees.ts'
-import { Draft } from '../files/whole-file.ts'
+import { Draft, writeAtomically } from '../files/whole-file.ts'
 import { obstacle } from '../os/system-errors.ts'
 import { openDatabase, SQLITE_BUSY, sqliteCodeOf } from '../sqlite/sqlite.ts'
 
@@ -99,6 +99,12 @@ export function ownDirectory(directory: string, user = process.geteuid?.()): voi
 /** The files through which a command on this host takes a turn. A restore leaves them alone, because it may run within a turn. */
 export const TURN_FILES = { request: 'turn-request.json', report: 'turn.json', lock: 'turn.lock' } as const
 
+/** The directories with the records and copies of deleted files, and with the requests of `upstart rescue`. */
+export const RESCUE_FILES = { losses: 'deleted-files', requests: 'rescue-requests' } as const
+
+/** The file that describes the last complete backup. */
+export const BACKUP_CONTENTS = 'backup-contents.json'
+
 /** The file that records when the restored backup was made and when it was restored. */
 const NOTICE = 'restored.json'
 
@@ -112,9 +118,10 @@ export const PEER_FILES: readonly string[] = [
     'ballast',
     'return-requested',
     'delivered.ticket',
+    BACKUP_CONTENTS,
     NOTICE
   ],
-  ...['objects', 'bundles', 'adoptions', 'logs', 'compiled', 'host']
+  ...['objects', 'bundles', 'adoptions', 'logs', 'compiled', 'host', ...Object.values(RESCUE_FILES)]
 ]
 
 /** The directory with a complete restored copy that has not yet replaced the peer's previous data (SPEC D35). */
@@ -192,17 +199,31 @@ export function lockRestore(directory: string): () => void {
 /** How long operators are reminded of a restore. */
 const NOTICE_MS = 24 * 3_600_000
 
-export function noteRestore(draft: string, at: string): void {
-  const notice = { at, restored: new Date().toISOString() }
-  writeFileSync(join(draft, NOTICE), `${JSON.stringify(notice)}\n`, { mode: 0o600 })
+interface RestoreNotice {
+  at: string
+  restored: string
+  /** Set if the peer has found out by itself that its data is an older copy. `at` is then in 1970 if the copy's age is unknown. */
+  isDetected?: true | undefined
+}
+
+export function readRestore(directory: string): RestoreNotice | undefined {
+  const file = join(directory, NOTICE)
+  return existsSync(file) ? (JSON.parse(readFileSync(file, 'utf8')) as RestoreNotice) : undefined
+}
+
+export function noteRestore(directory: string, at: string, isDetected?: true): void {
+  const notice: RestoreNotice = { at, restored: new Date().toISOString(), isDetected }
+  writeAtomically(join(directory, NOTICE), `${JSON.stringify(notice)}\n`, { mode: 0o600 })
 }
 
 /** Returns a notice that tells operators how old the restored data is, or undefined if there was no restore in the last day. */
 export function describeRestore(directory: string): string | undefined {
-  const file = join(directory, NOTICE)
-  if (!existsSync(file)) return undefined
-  const { at, restored } = JSON.parse(readFileSync(file, 'utf8')) as { at: string; restored: string }
-  if (Date.now() - Date.parse(restored) > NOTICE_MS) return undefined
+  const notice = readRestore(directory)
+  if (notice === undefined || Date.now() - Date.parse(notice.restored) > NOTICE_MS) return undefined
+  const { at, restored, isDetected } = notice
+  const age = Date.parse(at) === 0 ? 'or none' : `from ${at.slice(0, 19)}Z or later`
+  if (isDetected)
+    return `this peer came back with an older copy of its data (${age}), as after a snapshot: the writes since that copy are lost, unless other members of the group have them`
   return `this peer was restored from a backup taken at ${at.slice(0, 19)}Z: all writes to its objects between that time and ${restored.slice(0, 19)}Z are lost, unless other members of the group have a copy`
 }
 

@@ -36,6 +36,7 @@ import { entriesUnder, hostedStates, keptBytes, keptObjects } from './protocol/s
 import type { LocalTurnState } from './protocol/turn.ts'
 import { type ComponentName, Reconciler } from './reconcile.ts'
 import type { Adoption } from './rollout/adoptions.ts'
+import { DeletedFiles } from './rollout/deleted-files.ts'
 import { type Resolved, resolveClass } from './rollout/hosted-objects.ts'
 import type { HostedObject } from './rollout/object-upgrade.ts'
 import type { OutageRecord } from './rollout/outage-record.ts'
@@ -334,6 +335,7 @@ export class Peer {
         return this.#onAdopt(event)
       case 'turn':
       case 'forced-restart':
+      case 'deleted-files':
         return this.#onTurnRequest(event)
       case 'allow':
       case 'lock':
@@ -343,8 +345,7 @@ export class Peer {
       case 'ticket':
         return this.admission.renew(event.ticket)
       case 'addresses':
-        this.#context.addresses = event.addresses
-        return this.#context.report('identity')
+        return this.#onAddresses(event)
       case 'annex':
         return this.#onAnnex(event.fields)
       default:
@@ -381,11 +382,20 @@ export class Peer {
     }
   }
 
-  #onTurnRequest(event: EventOf<'turn' | 'forced-restart'>): void {
+  #onTurnRequest(event: EventOf<'turn' | 'forced-restart' | 'deleted-files'>): void {
     this.#context.report('objectEvent')
     const turns = this.#components.objects.openTurns()
     if (event.type === 'turn') turns.onLocalRequest(event.request)
-    else turns.onForcedOrder(event, this.now)
+    else if (event.type === 'forced-restart') turns.onForcedOrder(event, this.now)
+    else {
+      this.#host.deletedFiles ??= new DeletedFiles()
+      this.#host.deletedFiles.onReport(event)
+    }
+  }
+
+  #onAddresses({ addresses }: EventOf<'addresses'>): void {
+    this.#context.addresses = addresses
+    this.#context.report('identity')
   }
 
   #onAdopt(event: EventOf<'adopt'>): void {
@@ -612,7 +622,8 @@ export class Peer {
     if (isNew || incarnation < (this.view.get(this.id)?.incarnation ?? 0)) this.#host.permit.recall(permit)
     if (!isNew) return
     this.#gossip.ownRecord.onForeignRecord(incarnation, this.now)
-    this.#context.outbox.send({ type: 'contested', addresses })
+    const isOwnIncarnation = incarnation === this.#gossip.ownRecord.incarnation
+    this.#context.outbox.send({ type: 'contested', addresses, ...(isOwnIncarnation && { isOwnIncarnation }) })
   }
 
   /** Returns false for a forgery. The only consequence of a forgery is that its sender is disconnected. */

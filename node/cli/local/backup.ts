@@ -9,14 +9,17 @@ import { join, resolve } from 'node:path'
 import { promisify } from 'node:util'
 import { Refusal } from '../../../src/errors.ts'
 import { shortPeer } from '../../../src/format.ts'
+import { formatRemedy } from '../../../src/remedy.ts'
 import type { Owner } from '../../files/owner-rights.ts'
 import { describeUnignored } from '../../keys/work-tree.ts'
-import { recordRestoredBackup } from '../../operator/backup-record.ts'
+import { intervalOf, readBackupRecord, recordRestoredBackup, withBackupRecord } from '../../operator/backup-record.ts'
+import { INCOMPLETE_BACKUP_REMEDY } from '../../operator/problems/state-kinds.ts'
 import { sayBytes, sinceWhen } from '../../os/text-layout.ts'
 import { describeAmnesia } from '../../relocation/backup/amnesia.ts'
 import { backUp } from '../../relocation/backup/backup.ts'
 import { type About, readAbout } from '../../relocation/backup/contents.ts'
 import { type RestoredObject, restore } from '../../relocation/backup/restore.ts'
+import { findShortfall } from '../../relocation/backup/shortfall.ts'
 import { RELEASE } from '../../startup/package.ts'
 import { type Answer, noteLines, printMessage, type Terminal } from '../command-output.ts'
 import { type Connect, type ConnectionOptions, canConnect, fetchStatus, toUnreachable } from '../connection.ts'
@@ -25,12 +28,35 @@ import { BackupTurn } from './backup-turn.ts'
 export interface BackupOptions {
   data: string
   atMost: number
+  every?: number
 }
 
 /** The upper limit for `--at-most`. The peer restarts any object that is unresponsive for 30 seconds. */
 const LONGEST_PAUSE_MS = 20_000
 
-export async function backupCommand(to: string, { data, atMost }: BackupOptions, terminal: Terminal): Promise<Answer> {
+export async function backupCommand(to: string, options: BackupOptions, terminal: Terminal): Promise<Answer> {
+  const data = resolve(options.data)
+  const warn = (text: string): void => printMessage(terminal, `warning: ${text}`)
+  const init = { data, everyMs: options.every, warn }
+  const { shortfall, ...answer } = await withBackupRecord(
+    init,
+    () => makeBackup(to, options, terminal),
+    (made) => made.shortfall
+  )
+  if (shortfall === undefined) return answer
+  const problem = `${to} was written, but must not replace the last complete backup: ${shortfall}`
+  // A regular job deletes an older backup when this command succeeds.
+  if ((options.every ?? intervalOf(readBackupRecord(data))) !== undefined)
+    throw new Refusal('DamagedStore', problem, { fix: INCOMPLETE_BACKUP_REMEDY })
+  warn(`${problem}; ${formatRemedy(INCOMPLETE_BACKUP_REMEDY)}`)
+  return { ...answer, json: { ...answer.json, shortfall, remedy: INCOMPLETE_BACKUP_REMEDY } }
+}
+
+async function makeBackup(
+  to: string,
+  { data, atMost }: BackupOptions,
+  terminal: Terminal
+): Promise<Answer & { shortfall: string | undefined }> {
   if (atMost > LONGEST_PAUSE_MS)
     throw new Refusal(
       'Usage',
@@ -44,6 +70,7 @@ export async function backupCommand(to: string, { data, atMost }: BackupOptions,
   const made = await backUp({ data: resolve(data), to: resolve(to), release: RELEASE, atMostMs: atMost, turn, say })
   if (turn.note !== undefined) made.notes.push(turn.note)
   const { at, peer, fleet, objects, bytes, leftOut, unkept, notes, configuration = {}, spareBundles = [] } = made
+  const shortfall = findShortfall(resolve(data), resolve(to), objects, (text) => notes.push(text))
   const pauseMs = Math.ceil(made.pauseMs)
   const versions = Object.entries(objects).map(([object, { version }]) => `${object} ${version}`)
   const lines = [
@@ -79,7 +106,7 @@ export async function backupCommand(to: string, { data, atMost }: BackupOptions,
     spareBundles,
     notes
   }
-  return { json, text: lines.join('\n') }
+  return { json, text: lines.join('\n'), shortfall }
 }
 
 async function warnIfUnignored(directory: string, terminal: Terminal): Promise<void> {

@@ -1,6 +1,6 @@
 /**
  * Defines the commands that run on a peer's host and are authorized by access to its data directory: `lock` and `unlock` (SPEC
- * S26), `return`, `logs`, `ready`, and `backup` and `restore` (D34, D35).
+ * S26), `return`, `logs`, `ready`, `backup` and `restore` (D34, D35), and `rescue` (D44).
  */
 
 import { existsSync } from 'node:fs'
@@ -11,7 +11,7 @@ import { MAX_LOCK_MS } from '../../../src/overlay/rollout/upgrade-locks.ts'
 import { formatCommand, formatRemedy, option, step, upstart } from '../../../src/remedy.ts'
 import { parseDuration } from '../../../src/schedule/duration.ts'
 import { combinedCondition, conditionsOf, type Schedule } from '../../../src/schedule/schedule.ts'
-import { type Answer, noteLines, printMessage, type Terminal, withAction, withNotes } from '../command-output.ts'
+import { type Answer, noteLines, type Terminal, withAction, withNotes } from '../command-output.ts'
 import { type Connect, type Connection, type ConnectionOptions, withConnection } from '../connection.ts'
 import {
   dataOption,
@@ -28,6 +28,7 @@ import type { LogsOptions } from '../watching/logs.ts'
 import type { ReadyOptions } from '../watching/ready.ts'
 import type { BackupOptions, RestoreOptions } from './backup.ts'
 import type { FindingsOptions } from './rehearsal-commands.ts'
+import type { RescueOptions } from './rescue.ts'
 
 interface LockOptions extends ConnectionOptions {
   data: string
@@ -208,6 +209,28 @@ export function localPeerCommands(program: Command, terminal: Terminal, connect:
   rehearsalCommands(program, terminal, connect)
   readyCommand(program, terminal)
   backupCommands(program, terminal, connect)
+  rescueCommand(program, terminal)
+}
+
+function rescueCommand(program: Command, terminal: Terminal): void {
+  withAction<RescueOptions>(
+    program
+      .command('rescue')
+      .description(
+        'put back the files that were deleted while an object on this host had them open, and restart the object in its turn'
+      )
+      .argument('<object>', 'name of the object, as "upstart status" shows it')
+      .addOption(dataOption().makeOptionMandatory())
+      .option('--discard', 'give up the data in those files, and restart the object without them')
+      .option(
+        '--use-copy',
+        'if a crash of the peer has closed the files, put back its last copy and lose the later writes'
+      )
+      .option('--force', "restart without the group's permit and without hooks")
+      .addOption(durationOption('--for <duration>', 'how long to wait for the turn and the restart', '10m')),
+    terminal,
+    async (options, [object]) => (await import('./rescue.ts')).rescue(object!, options, terminal)
+  )
 }
 
 function rehearsalCommands(program: Command, terminal: Terminal, connect: Connect): void {
@@ -248,7 +271,7 @@ function readyCommand(program: Command, terminal: Terminal): void {
 }
 
 function backupCommands(program: Command, terminal: Terminal, connect: Connect): void {
-  withAction<BackupOptions & { every?: number }>(
+  withAction<BackupOptions>(
     program
       .command('backup')
       .description('copy the data of the peer on this host to a new directory, even while the peer is running')
@@ -267,13 +290,7 @@ function backupCommands(program: Command, terminal: Terminal, connect: Connect):
         milliseconds
       ),
     terminal,
-    async (options, [directory]) => {
-      const { backupCommand } = await import('./backup.ts')
-      const { withBackupRecord } = await import('../../operator/backup-record.ts')
-      const warn = (text: string): void => printMessage(terminal, `warning: ${text}`)
-      const init = { data: resolve(options.data), everyMs: options.every, warn }
-      return await withBackupRecord(init, () => backupCommand(directory!, options, terminal))
-    }
+    async (options, [directory]) => (await import('./backup.ts')).backupCommand(directory!, options, terminal)
   )
   withAction<RestoreOptions>(
     program

@@ -43,6 +43,7 @@ import { PassedRequests } from '../calls/passed-requests.ts'
 import { sampleCall } from '../rehearsal/call-sampling.ts'
 import { RequestSample } from '../rehearsal/request-sample.ts'
 import { CrashEvidence } from './crash-cause.ts'
+import type { StateGuard } from '../rescue/state-guard.ts'
 import type { HostedServer } from './hosted-server.ts'
 import type { KeptStates } from './kept-states.ts'
 import type { PreviousStates } from './previous-states.ts'
@@ -55,6 +56,8 @@ import {
   UpgradeAttempt,
   type Versions
 } from './upgrade-attempt.ts'
+
+const FILES_DELETED = 'files of its state were deleted during the upgrade'
 
 const HEALTH_MS = 10_000
 /** `status` announces the expected downtime if it is at least this many milliseconds. */
@@ -123,6 +126,8 @@ export interface ObjectSupervisorInit extends ObjectServiceInit {
   kept?: KeptStates
   /** Keeps the old state after a hand-written migration. @default the state is deleted */
   previous?: PreviousStates
+  /** Finds deleted files before a stop, and puts them back after it. @default they are lost */
+  stateGuard?: Pick<StateGuard, 'look' | 'lookAtAll' | 'settle' | 'onEnded'>
   /** Whether code gets network access only if its upgrade declares that it needs the network. @default true */
   isConfined?: boolean
   /**
@@ -238,7 +243,10 @@ export class ObjectSupervisor {
     // The files may have been replaced while the command was running.
     const toFailure = (error: unknown): Error => this.#refuseStart(hosted, command) ?? asError(error)
     const result = refusal ?? (await this.#perform(hosted, command).catch(toFailure))
-    const failure = result instanceof Error ? result : undefined
+    // The core must learn of deleted files before it stops the object, and they are not the fault of the new version.
+    const isPreparing = command.command === 'copy' || command.command === 'warm'
+    const lacksFiles = isPreparing && (await this.#init.stateGuard?.look(hosted.name))
+    const failure = result instanceof Error ? (lacksFiles ? new NotStarted(FILES_DELETED) : result) : undefined
     const attempt = 'attempt' in command ? command.attempt : 0
     const version = 'version' in command ? command.version : 0
     hosted.commands -= 1
@@ -369,10 +377,13 @@ export class ObjectSupervisor {
     // A server that its own unit runs outlives the peer, so the peer lets go of the unit before it stops its objects.
     for (const { server } of objects) server?.unit?.close()
     const ended = objects.map(({ next }) => next?.end())
+    const { stateGuard } = this.#init
+    if (stateGuard !== undefined) await stateGuard.lookAtAll(false)
     await Promise.all(objects.map(({ service }) => service.close(boundMs)))
     await Promise.all(objects.map(({ server }) => server?.ports.close()))
     // Closing the host kills the processes of running commands, so that nothing writes to the data directory afterwards.
     await this.#init.host.close()
+    await Promise.all(objects.map(({ name }) => stateGuard?.onEnded(name)))
     await Promise.allSettled([this.#init.previous?.close(), ...ended, ...objects.map(({ queue }) => queue)])
   }
 
@@ -409,6 +420,7 @@ export class ObjectSupervisor {
 
   async #start(hosted: Hosted, { attempt, version, past, future }: CommandOf<'start'>): Promise<Started> {
     await hosted.service.running?.process.kill()
+    await this.#init.stateGuard?.settle(hosted.name)
     checkState(this.directoryOf(hosted.name, attempt))
     const process = await this.#warmProcess(hosted, attempt, { past, current: version, future }, 'committed')
     const started = await startOrKill(process)
@@ -477,6 +489,8 @@ export class ObjectSupervisor {
   }
 
   async #drain({ name, service, next, server }: Hosted, { boundMs, restarts }: CommandOf<'drain'>): Promise<Outcome> {
+    const { stateGuard } = this.#init
+    if (stateGuard !== undefined) await stateGuard.look(name)
     const attempt = service.running?.attempt
     if (restarts === true && server?.unit !== undefined)
       server.unit.restartDueUntil = performance.now() + RESTART_DUE_MS
@@ -484,6 +498,8 @@ export class ObjectSupervisor {
     if (attempt !== undefined) this.#init.stops?.(name, attempt)
     const { cut, killed } = await stopped
     if (cut > 0) this.#init.cut?.(name, cut)
+    // The copy for an upgrade lacks the files that have only now come back.
+    if ((await stateGuard?.settle(name)) && next !== undefined) throw new NotStarted(FILES_DELETED)
     // If the stop is neither for an upgrade nor for a restart, the object is stopping permanently, and the service that takes
     // its data back needs the ports.
     if (next === undefined && restarts !== true) await server?.ports.close()
@@ -492,6 +508,7 @@ export class ObjectSupervisor {
 
   async #transform(hosted: Hosted, command: CommandOf<'transform'>): Promise<void> {
     const { attempt, from, adopted } = command
+    if (await this.#init.stateGuard?.settle(hosted.name)) throw new NotStarted(FILES_DELETED)
     if (from !== null) return await this.#attempt(hosted, command).transform(from)
     makeDirectories(this.directoryOf(hosted.name, attempt))
     if (adopted !== undefined) await this.#adopt(hosted.name, attempt)
@@ -580,6 +597,7 @@ export class ObjectSupervisor {
     void running.process.ended.then((reason) => {
       endWatch()
       if (!hosted.service.onEnded(running)) return
+      void this.#init.stateGuard?.onEnded(hosted.name)
       const replaced = this.#init.replaced?.()
       if (replaced !== undefined) this.#mustEnd(replaced)
       if (this.#closing) return
@@ -599,7 +617,7 @@ export class ObjectSupervisor {
   }
 
   /** Restarts an object that fails three probes in a row, since it may never recover by itself. */
-  #watchHealth({ sample }: Hosted, { process }: Running, evidence: CrashEvidence): () => void {
+  #watchHealth({ name, sample }: Hosted, { process }: Running, evidence: CrashEvidence): () => void {
     let failures = 0
     return repeatWithoutOverlap(this.#init.healthMs ?? HEALTH_MS, async () => {
       sample.expire(performance.now())
@@ -614,6 +632,7 @@ export class ObjectSupervisor {
         const reason = `it failed ${failures} health checks in a row: ${errorMessage(error)}`
         if (failures < UNHEALTHY) return
         evidence.isKilledAsHung = process.onUnhealthy === undefined
+        await this.#init.stateGuard?.look(name, false)
         if (process.onUnhealthy === undefined) void process.kill(reason)
         else process.onUnhealthy(reason)
       }

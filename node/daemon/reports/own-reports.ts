@@ -12,35 +12,44 @@ import { entranceOf } from '../../operator/entrances.ts'
 import type { OwnProblem } from '../../operator/problems/kinds.ts'
 import { findMissingListeners } from '../../operator/problems/missing-listeners.ts'
 import { findRebootNeed } from '../../os/reboot-need.ts'
-import { describeRestore } from '../../store/data-directory.ts'
+import { describeRestore, noteRestore, readRestore } from '../../store/data-directory.ts'
 import type { Monitors } from '../monitors.ts'
 import type { ObjectsAndCalls } from '../objects-and-calls.ts'
 import type { Resources } from '../resources.ts'
 import type { RunningCore } from '../running-core.ts'
 import { type ClientReportsInit, connectClientReports } from './client-reports.ts'
 import { DeafNeighbours } from './deaf-neighbours.ts'
+import { DiskMarks, type StoredMarks } from './disk-marks.ts'
 import { LostPeers } from './lost-peers.ts'
 import { publishTurns } from './recent-turns.ts'
 import { SERVER_KILLS, type ServerKills, ServerTroubles } from './server-troubles.ts'
 import { findUnitProblems } from './unit-problems.ts'
 
-/** A store key. */
+/** A peer whose objects write publishes a new mark after this many report intervals. */
+const INTERVALS_PER_MARK = 3
+/** The peer sees only some writes of a server, and assumes one in each period of this length. */
+const SERVER_WRITE_MS = 600_000
+
+/** Store keys. */
+const DISK_MARKS = 'disk-marks'
 const LOST_PEERS = 'lost-peers'
 
 /** Bundles count as a problem once they use this percentage of their quota. */
 const NEARLY_FULL_PERCENT = 90
 const REBOOT_NEED_MS = 60_000
 
-type Below = Pick<Resources, 'snapshot' | 'options' | 'bundles'> &
+type Below = Pick<Resources, 'snapshot' | 'store' | 'options' | 'bundles'> &
   Pick<RunningCore, 'core' | 'upcalls' | 'now'> &
   Pick<Monitors, 'annex' | 'problems'> &
-  Pick<ObjectsAndCalls, 'objects'> &
+  Pick<ObjectsAndCalls, 'objects' | 'stateGuard'> &
   ClientReportsInit & { host: ServerHost }
 
 export function connectReports(below: Below): LostPeers {
   const { snapshot, core, upcalls, now, annex, problems } = below
   watchData(below)
   watchObjects(below)
+  watchDisk(below)
+  problems.add(() => below.stateGuard.problems())
   // Only systemd sets this variable. A peer on a developer's machine has no business reporting that machine's updates.
   if (process.env['NOTIFY_SOCKET']) watchRebootNeed(below)
 
@@ -93,6 +102,44 @@ function watchRebootNeed({ annex, now, options: { log } }: Below): void {
     }
     return { rebootNeed }
   })
+}
+
+function watchDisk({ options, snapshot, store, core, upcalls, annex, stateGuard }: Below): void {
+  const { data, log, reportIntervalMs } = options
+  let failure = ''
+  const succeeds = (work: () => void): boolean => {
+    try {
+      work()
+      return true
+    } catch (error) {
+      const reason = errorMessage(error)
+      if (reason !== failure) log.warn({ reason }, 'a return to an older copy of the data may go unnoticed')
+      failure = reason
+      return false
+    }
+  }
+  const restore = readRestore(data)
+  const marks = new DiskMarks({
+    ...{ core, now: Date.now, intervalMs: INTERVALS_PER_MARK * reportIntervalMs },
+    stored: snapshot.get(DISK_MARKS) as StoredMarks | undefined,
+    restoredAt: restore === undefined ? 0 : Date.parse(restore.restored),
+    activity: () => {
+      const signs: unknown[] = []
+      for (const [object, { state, server, publishedTraffic }] of core.objects) {
+        signs.push(state.current, publishedTraffic, server && Math.floor(Date.now() / SERVER_WRITE_MS))
+        succeeds(() => signs.push(stateGuard.watchOf(object).activity))
+      }
+      return JSON.stringify(signs)
+    },
+    store: (value) => succeeds(() => store.commit({ put: [[DISK_MARKS, value]], delete: [] })),
+    wentBack: (mark) =>
+      succeeds(() => {
+        noteRestore(data, new Date(mark).toISOString(), true)
+        log.error(describeRestore(data))
+      })
+  })
+  upcalls.on('contested', (_, isOwnIncarnation) => marks.onContested(isOwnIncarnation))
+  annex.addFields(() => marks.poll())
 }
 
 function watchObjects({ snapshot, host, core, upcalls, now, annex, problems, objects, listeners }: Below): void {

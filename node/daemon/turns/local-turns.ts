@@ -33,6 +33,11 @@ export class LocalTurns {
     })
   }
 
+  get hasNewRequest(): boolean {
+    const { data } = this.#init.options
+    return existsSync(join(data, TURN_FILES.request)) && (readRequest(data)?.id ?? this.#seen) !== this.#seen
+  }
+
   /** @throws if the request cannot be read, in which case the turn stays as it is */
   poll(): void {
     const request = this.#readStanding()

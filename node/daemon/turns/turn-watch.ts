@@ -10,7 +10,9 @@ import type { LocalTurns, LocalTurnsInit } from './local-turns.ts'
 const POLL_MS = 500
 
 /** Returns a function that ends the watch. */
-export function watchTurns(init: LocalTurnsInit & Pick<RunningCore, 'upcalls'>): () => void {
+export function watchTurns(
+  init: LocalTurnsInit & Pick<RunningCore, 'upcalls'> & { stateGuard?: { lookAtAll(): Promise<void> } }
+): () => void {
   const { options, core, upcalls } = init
   const has = (name: string): boolean => existsSync(join(options.data, name))
   let turns: LocalTurns | undefined
@@ -22,7 +24,9 @@ export function watchTurns(init: LocalTurnsInit & Pick<RunningCore, 'upcalls'>):
       if (isClosed) return
       turns ??= new LocalTurns(init)
     }
-    turns.poll()
+    // A file may have been deleted since the last periodic scan.
+    if (turns.hasNewRequest) await init.stateGuard?.lookAtAll()
+    if (!isClosed) turns.poll()
     failure = ''
   }
   const pollAndLog = (): Promise<void> =>

@@ -11,6 +11,7 @@ import type { DerivedRow, ReportedRow } from './kind-definition.ts'
 import { OPERATION_KINDS } from './operation-kinds.ts'
 import type { Observation } from './problem.ts'
 import { REHEARSAL_KINDS } from './rehearsal-kinds.ts'
+import { STATE_KINDS } from './state-kinds.ts'
 import { TURN_KINDS } from './turn-kinds.ts'
 import { UNIT_KINDS } from './unit-kinds.ts'
 import { VERSION_KINDS } from './version-kinds.ts'
@@ -22,6 +23,7 @@ const KINDS = {
   ...HOST_KINDS,
   ...TURN_KINDS,
   ...OPERATION_KINDS,
+  ...STATE_KINDS,
   ...UNIT_KINDS,
   ...CLIENT_KINDS,
   ...DECISION_KINDS

@@ -41,7 +41,7 @@ export const OPERATION_KINDS = {
     example: { subject: {}, severity: 'poor', facts: { hasFailed: false, lastGood: '2029-12-24T02:10:00.000Z' } }
   }),
   restored: reportedKind({
-    title: 'the peer was restored from a backup, so writes may be lost',
+    title: 'the peer was restored from a backup or a snapshot, so writes may be lost',
     concern: 'host',
     facts: NO_FACTS,
     remedy: () => [

@@ -25,6 +25,7 @@ import { copyConfiguration } from './configuration-files.ts'
 import { type About, describe } from './contents.ts'
 import { giveNotice } from './notices.ts'
 import { hasObjects, pauseObjects } from './paused-objects.ts'
+import { checkNothingDeleted } from './whole-state.ts'
 
 /**
  * What a backup contains in addition to the store. Caches, the disk reserve and process records are omitted, because the peer
@@ -114,6 +115,7 @@ async function copyData(init: BackupInit, draft: string): Promise<Backup> {
     init.turn?.end()
   })
   await databases.close()
+  const unjudged = await checkNothingDeleted(data, store)
   const { bytes, leftOut, unkept } = await copier.copy(COPIED.filter((name) => name !== 'objects'))
   const { paths, notes } = copyConfiguration(data, draft, store.hints)
   const about = {
@@ -130,7 +132,7 @@ async function copyData(init: BackupInit, draft: string): Promise<Backup> {
   await describe(draft, about)
   return {
     ...{ format: 1, ...about, pauseMs, bytes: bytes + objects.bytes },
-    notes: [...notes, ...(pauseMs === 0 ? [] : compared)],
+    notes: [...notes, ...unjudged, ...(pauseMs === 0 ? [] : compared)],
     leftOut: [...leftOut, ...objects.leftOut],
     unkept: [...new Set([...unkept, ...objects.unkept])]
   }

@@ -98,7 +98,11 @@ async function stopObjects(data: string, longestMs: number, find: FindProcesses)
 export const hasObjects = async (data: string): Promise<boolean> => (await runningProcesses(data)).length > 0
 
 /** Returns the PIDs of all object processes on Linux. On other systems it returns their process groups, as negative numbers. */
-async function runningProcesses(data: string, known: readonly number[] = [], since?: TaskCounts): Promise<number[]> {
+export async function runningProcesses(
+  data: string,
+  known: readonly number[] = [],
+  since?: TaskCounts
+): Promise<number[]> {
   const directory = join(data, 'host')
   const leaders = await new ProcessRecords(join(directory, 'processes')).running()
   if (process.platform !== 'linux') return leaders.map((pid) => -pid)

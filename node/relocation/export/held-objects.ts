@@ -8,6 +8,7 @@ import { Refusal } from '../../../src/errors.ts'
 import { advise, upstart } from '../../../src/remedy.ts'
 import { findServer, findUnit } from '../../../src/upgrade/server.ts'
 import { type InstalledObject, readStoredPeer, type StoredPeer } from '../../store/stored-peer.ts'
+import { checkNothingDeleted } from '../backup/whole-state.ts'
 
 export interface HeldObject {
   /** The name of the object, which is the name that its class had in version 1. */
@@ -35,6 +36,7 @@ export type HeldData = Pick<StoredPeer, 'peer' | 'fleet' | 'group' | 'isAway' | 
 
 export async function readHeld(data: string): Promise<HeldData> {
   const stored = await readStoredPeer(data)
+  await checkNothingDeleted(data, stored)
   const { peer, fleet, group, isAway, incarnation, isLeaving } = stored
   // A server that its own unit runs has no data here, so there is nothing to export or to return.
   const held = stored.installed.filter((one) => findUnit(stored.findClass(one)?.upgrade) === undefined)

@@ -50,8 +50,14 @@ export type Deed =
   | { what: 'kill-peer'; member: number; signal: 'SIGKILL' | 'SIGTERM'; downMs: number | null }
   | ({ what: 'break-hook' } & WrongHook)
 
+/** `old-copy` replaces a data directory with its last copy, and makes one first if there is none. */
+type StateDeed =
+  | { what: 'delete-files'; member: number; service: 'Notes' | 'Toy' }
+  | { what: 'copy-data'; member: number }
+  | { what: 'old-copy'; member: number }
+
 /** Unless a step is awaited, the next step begins while its roll-out, restart or maintenance is still in progress. */
-export type Step = Deed & { pauseMs: number; isAwaited: boolean }
+export type Step = (Deed | StateDeed) & { pauseMs: number; isAwaited: boolean }
 
 export interface Episode {
   seed: number
@@ -68,7 +74,22 @@ export const WEIGHTS: Readonly<Record<Deed['what'], number>> = {
   ...{ roster: 1, join: 1, leave: 1, exclude: 1, 'kill-server': 1, 'kill-peer': 4, 'break-hook': 4 }
 }
 
+/** The steps that destroy state come from a random stream of their own, so that they do not change the other steps of a seed. */
 export function drawEpisode(seed: number): Episode {
+  const [episode, random] = [drawEpisodeWithoutLosses(seed), new Generator(seed, 65)]
+  const insert = (deed: StateDeed, from = 0): number => {
+    const at = from + random.below(episode.steps.length + 1 - from)
+    episode.steps.splice(at, 0, { ...deed, pauseMs: 0, isAwaited: false })
+    return at
+  }
+  if (random.chance(0.4))
+    insert({ what: 'delete-files', member: random.below(MEMBERS), service: random.pick(['Notes', 'Toy'] as const) })
+  const member = random.below(MEMBERS)
+  if (random.chance(0.3)) insert({ what: 'old-copy', member }, insert({ what: 'copy-data', member }) + 1)
+  return episode
+}
+
+export function drawEpisodeWithoutLosses(seed: number): Episode {
   const random = new Generator(seed, 64)
   const quirks = drawClusterQuirks(random, TICK_MS)
   // Each episode omits some kinds of steps, so that the remaining kinds meet each other more often.

@@ -1,4 +1,5 @@
 /** The random operator, who takes the steps of an episode. A command may be refused, as long as it obeys law 5. */
+
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Status } from '../../../node/operator/status.ts'
@@ -8,6 +9,7 @@ import { GROUP, type Host, isUp } from './hosts.ts'
 import { holdsWithin } from './patience.ts'
 import { FRAGILE_KEY } from './services/sources.ts'
 import type { Site } from './site.ts'
+import { StateFaults } from './state-faults.ts'
 
 type StepOf<What> = Extract<Step, { what: What }>
 
@@ -22,6 +24,7 @@ export const newestOf = ({ log }: Pick<Status, 'log'>, service: Service): number
 
 export class Operator {
   readonly #site: Site
+  readonly #faults: StateFaults
   readonly #background: Promise<unknown>[] = []
   readonly #backups = new Map<Host, { path: string; beganAtMs: number }>()
   /** When each stopped peer is due to start again. Peers start between steps, so that no two steps control one peer at once. */
@@ -29,6 +32,7 @@ export class Operator {
 
   constructor(site: Site) {
     this.#site = site
+    this.#faults = new StateFaults(site)
   }
 
   async take(step: Step): Promise<void> {
@@ -87,6 +91,13 @@ export class Operator {
         return await this.#backUp(host)
       case 'restore':
         return await this.#restore(host)
+      case 'delete-files':
+        return await this.#faults.deleteFiles(host, step.service)
+      case 'copy-data':
+      case 'old-copy':
+        // No command on a host outlives the return to a snapshot.
+        await Promise.all(this.#background)
+        return await (step.what === 'copy-data' ? this.#faults.copyData(host) : this.#faults.bringBackCopy(host))
       case 'join':
         return await this.#join()
       case 'leave':

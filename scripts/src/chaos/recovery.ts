@@ -2,9 +2,11 @@
  * The end of an episode. No new fault occurs, and no fault ends unless a remedy ends it. When the fleet is healthy, the operator
  * ships one more version, because a group that looks healthy may still be locked.
  */
+
 import { setTimeout as delay } from 'node:timers/promises'
 import type { DescribedProblem } from '../../../node/operator/problems/problem.ts'
 import type { Status } from '../../../node/operator/status.ts'
+import { readLoss } from '../../../node/store/rescue-files.ts'
 import { isGoodVersion } from '../../../sim/toy/quirks.ts'
 import { SERVICE_DIRECTORY } from './author.ts'
 import type { Breach } from './breach.ts'
@@ -129,6 +131,8 @@ export class FleetRecovery implements Recovery {
     const { hosts } = this.#site
     const named = hosts.members.filter(({ peer }) => peers.includes(peer))
     if (kind === 'unreachable') return named.length === peers.length && named.every(isUp)
+    if (kind === 'deleted')
+      return named.length > 0 && named.every(({ name }) => readLoss(name, subject.object!) === undefined)
     if (kind !== 'unhealthy') return false
     // A member can be unready because of another member, so all of them have to be well.
     const clients = hosts.members.flatMap((host) => this.#site.clientsOf(host))

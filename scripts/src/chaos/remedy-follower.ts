@@ -53,7 +53,10 @@ export class RemedyFollower {
     return this.#site.hosts.all.filter(({ peer }) => peers.includes(peer))
   }
 
-  #applies({ kind, peers, subject }: DescribedProblem, { action, steps }: RemedyOption): boolean {
+  #applies({ kind, peers, subject, remedy = [] }: DescribedProblem, { action, steps }: RemedyOption): boolean {
+    // Data is given up only if no other command can bring it back.
+    const rescues = remedy.filter((one) => one.steps[0]?.command?.argv[1] === 'rescue')
+    if (steps[0]?.command?.argv.includes('--discard') && rescues.length > 1) return false
     // No version loses data on purpose.
     if (action === 'accept' && this.#site.author.losesData(subject.version!)) return false
     if (action === 'remove-peer')
@@ -87,7 +90,10 @@ export class RemedyFollower {
 
   async #run(name: string, flags: readonly string[], places: readonly Host[] | undefined): Promise<void> {
     const { commands, toy, hosts } = this.#site
-    const stops = name === 'restart' || name === 'maintain'
+    const stops = name === 'restart' || name === 'maintain' || name === 'rescue'
+    if (name === 'rescue' && (flags.includes('--use-copy') || flags.includes('--discard')))
+      for (const client of (places ?? []).flatMap((host) => this.#site.clientsOf(host)))
+        if (client.service === flags[0]) client.forget(() => true)
     const forced = stops && flags.includes('--force') ? (places ?? hosts.members) : []
     const limit = forced.length > 0 ? FORCED_LIMIT : stops || flags.includes('--wait') ? LIMIT : []
     const args = [name, ...limit, ...flags]

@@ -18,6 +18,8 @@ export const MAX_OLD_CALLS = 8
 export const MAX_OPERATOR_TICKETS = 8
 export const MAX_RECENT_TURNS = 4
 export const MAX_TURN_NOTE = 60
+export const MAX_GAPS = 3
+export const MAX_FORGOTTEN = 4
 const MAX_FAULT_FIELDS = 8
 
 /** `memory-limit` is the peer's own limit, and `out-of-memory` is the kernel's. */
@@ -99,6 +101,11 @@ const operatorTicketSchema = z.object({ peer: peerIdSchema, number: count, expir
 /** A state from before a hand-written migration, which the peer keeps until a time in Unix seconds. */
 const previousStateSchema = z.object({ object: nameSchema, version: versionSchema, until: count.max(2 ** 40) })
 
+/** The newest mark on the peer's disk, and the ranges in which that disk knows of no mark (SPEC D46). */
+const markSchema = z.int().min(0).max(Date.UTC(9999, 0))
+const diskMarkSchema = z.object({ mark: markSchema, gaps: z.array(z.tuple([markSchema, markSchema])).max(MAX_GAPS) })
+
+export type DiskMark = Readonly<z.infer<typeof diskMarkSchema>>
 export type ReportedPreviousState = Readonly<z.infer<typeof previousStateSchema>>
 export type ObjectHealth = Readonly<z.infer<typeof objectHealthSchema>>
 export type Fault = Readonly<z.infer<typeof faultSchema>>
@@ -114,6 +121,9 @@ export const reportFields = {
   oldCalls: lenient(z.array(oldCallSchema).max(MAX_OLD_CALLS)),
   faults: lenient(z.array(faultSchema).max(MAX_FAULTS)),
   lost: lenient(z.array(lostPeerSchema).max(MAX_LOST)),
+  disk: lenient(diskMarkSchema),
+  /** The marks that other peers have published, and that their disks no longer know. */
+  forgotten: lenient(z.array(z.object({ peer: peerIdSchema, mark: markSchema })).max(MAX_FORGOTTEN)),
   /** For each object, the result of its last rehearsal. */
   rehearsals: lenient(byObjectSchema(rehearsalResultSchema)),
   health: lenient(byObjectSchema(objectHealthSchema)),

@@ -30,7 +30,7 @@ import type { Annex, DriverFields, SignedAnnex } from './annex.ts'
 import type { CrashCause } from './annex-reports.ts'
 import type { Message } from './messages.ts'
 import type { PeerRecord, SignedRecord } from './record.ts'
-import type { LocalRequest, OrderMark } from './turn.ts'
+import type { LocalRequest, OrderMark, RescueWish } from './turn.ts'
 
 /** The fields of a trust root that the overlay reads. */
 export interface TrustedRoot extends Readonly<Head> {
@@ -334,6 +334,8 @@ export type Event =
    * copy could not keep up.
    */
   | { type: 'copy-lost'; object: string; attempt: number }
+  /** Whether files of an object's state are deleted and, if so, whether they are still open (SPEC D43). */
+  | { type: 'deleted-files'; object: string; files: 'intact' | 'open' | 'closed'; rescue?: RescueWish | undefined }
   /**
    * The calls that an attempt's process has served since the last such event, as a `CallSample` (SPEC S24). `fault` describes
    * the last failure.
@@ -440,7 +442,7 @@ export type Effect =
    */
   | { type: 'watch-load'; thresholds: number[] }
   /** Another process signs records with this peer's key, and lists these addresses in them (SPEC I7). */
-  | { type: 'contested'; addresses: readonly string[] }
+  | { type: 'contested'; addresses: readonly string[]; isOwnIncarnation?: true }
   /** This peer has left the fleet and sent its last record. The process should exit cleanly and keep all data. */
   | { type: 'left' }
   /** Requests a `wake` event at an absolute time. It replaces the previous request. */

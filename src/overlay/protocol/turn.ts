@@ -90,6 +90,12 @@ export interface LocalRequest {
   readonly hasManagedUnit?: boolean
 }
 
+/** The request of `upstart rescue` for the restart of an object. */
+export interface RescueWish {
+  readonly id: string
+  readonly isForced: boolean
+}
+
 /** What a command on this host needs to know about its request. */
 export interface LocalTurnState {
   readonly held:

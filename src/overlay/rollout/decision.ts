@@ -172,7 +172,7 @@ export class Decision {
     if (now < this.#notBefore) return wait({ kind: 'turn', sentence: this.#obstacle }, this.#notBefore - now)
     if (host.forced !== undefined && !this.#isForced(target))
       return wait({ kind: 'turn', sentence: `waits for the forced ${host.forced.purpose}` })
-    const obstacle = this.#owner.obstacle(target.version)
+    const obstacle = host.deletedFiles?.findObstacle(state.object) ?? this.#owner.obstacle(target.version)
     if (obstacle !== undefined) return wait({ kind: 'turn', sentence: obstacle })
     const ofServer = server?.obstacle(target, isRepair)
     if (ofServer !== undefined) return wait(ofServer)

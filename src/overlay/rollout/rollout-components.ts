@@ -24,6 +24,7 @@ import { Acceptances } from './acceptances.ts'
 import { AdoptedClasses } from './adoptions.ts'
 import { Callees } from './callees.ts'
 import { CustomSchedules } from './custom-schedules.ts'
+import type { DeletedFiles } from './deleted-files.ts'
 import { Departure } from './departure.ts'
 import { Guards, type Kill } from './guard-evidence.ts'
 import { LocalConditions } from './local-conditions.ts'
@@ -66,6 +67,8 @@ export class ObjectHost {
   observesPeers = false
   /** The forced request that is waiting. If it is an order, a pending repair of its object carries it out. */
   forced: Work['request']
+  /** This is undefined until the driver reports a deleted file. */
+  deletedFiles: DeletedFiles | undefined
   #customSchedules: CustomSchedules | undefined
   readonly #histories: ReadonlyMap<string, TrafficHistory> | undefined
 

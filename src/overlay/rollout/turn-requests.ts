@@ -31,6 +31,7 @@ interface TurnRequest extends Partial<Omit<LocalRequest, 'purpose'>> {
   /** When the request arrived, in Unix seconds. */
   readonly since: number
   readonly onlyIfDown?: boolean
+  readonly isRescue?: true
   /** The object to restart or reload. This is undefined for a local request. */
   readonly object?: string
   readonly order?: OrderMark
@@ -110,13 +111,31 @@ export class TurnRequests {
       (one) => one.id !== outage.record?.id && (one.incarnation ?? incarnation) === incarnation && !isDone(one)
     )
     for (const request of this.#requests) if (request !== this.#active?.request) this.#review(request, now)
+    this.#reviewDeletedFiles()
     for (const object of this.#objects.values()) this.#reviewHang(object, now)
     this.#host.forced = this.#requests.find(({ isForced, purpose }) => isForced && purpose !== 'backup')
+  }
+
+  /** While an object has deleted files open, only its rescue or forced work may stop it (D43). */
+  #reviewDeletedFiles(): void {
+    const { deletedFiles } = this.#host
+    if (deletedFiles === undefined) return
+    const { rescues } = deletedFiles
+    this.#requests = this.#requests.filter(({ id, isRescue }) => !isRescue || rescues.some((one) => one.id === id))
+    for (const request of this.#requests) {
+      const obstacle =
+        request.isRescue || request.isForced ? undefined : deletedFiles.findObstacleToStop(request.object)
+      if (obstacle !== undefined) this.#refuse(request, 'failed', obstacle)
+    }
+    for (const rescue of rescues)
+      if (!this.#requests.some(({ object }) => object === rescue.object))
+        this.#add({ ...rescue, purpose: 'restart', note: 'files were deleted', isRescue: true, lapsesAt: NEVER })
   }
 
   /** Requests a restart for as long as the `alive` hook calls for it. An operator's order takes the place of that request. */
   #reviewHang(hosted: HostedObject, now: number): void {
     const [{ object }, hang, { departure, incarnation }] = [hosted.state, hosted.server?.readiness?.hang, this.#host]
+    if (this.#host.deletedFiles?.findObstacle(object) !== undefined) return
     const request = this.#requests.find((one) => one.object === object)
     // A drain may be why the server is not ready, and a server whose `beforeStop` has not agreed stops only on an operator's order.
     const mayRepair = hosted.state.handedOver === undefined && needsRepair(hosted, now)
@@ -181,12 +200,12 @@ export class TurnRequests {
   /** Takes the steps that precede the request for a permit. Returns what they are waiting for, or undefined if all are done. */
   #prepare(request: TurnRequest, { isRepair }: Claim): string | undefined {
     const { order, isForced, onlyIfDown, checked } = request
-    if (isForced && order === undefined) return undefined
+    if (isForced && request.object === undefined) return undefined
     const busy = [...this.#objects.values()].find((object) => object.busy)
     if (busy !== undefined) return `waits until the upgrade of ${busy.state.object} on this host is over`
     if (request.object === undefined) return undefined
     const object = this.#objects.get(request.object)!
-    if (isForced && object.state.phase.name === 'fetching' && object.isReplaced) return 'downloads its repair'
+    if (isForced && order && object.state.phase.name === 'fetching' && object.isReplaced) return 'downloads its repair'
     const obstacle = object.obstacle(0)
     if (obstacle !== undefined || order === undefined) return obstacle
     if (object.server?.recipe !== undefined && checked !== object.state.current!.version) {
@@ -242,6 +261,7 @@ export class TurnRequests {
       },
       start: () => {
         this.#active = undefined
+        if (request.isRescue) this.#host.deletedFiles!.endRescue(object!, id)
         if (order?.isReload && running.length > 0) outage.run(objects[0]!, hookOf('reload', objects[0]!))
         else if (object !== undefined) outage.restart(objects[0]!)
       },
@@ -264,11 +284,12 @@ export class TurnRequests {
     this.#requests = [{ ...request, since }, ...this.#requests.filter(({ object }) => object !== request.object)]
   }
 
-  #refuse({ id, object, order }: TurnRequest, outcome: RestartResult['outcome'], reason: string): void {
+  #refuse({ id, object, order, isRescue }: TurnRequest, outcome: RestartResult['outcome'], reason: string): void {
     this.#requests = this.#requests.filter((one) => one.id !== id)
     const hang = object === undefined ? undefined : this.#objects.get(object)?.server?.readiness?.hang
     if (order !== undefined) this.#host.outage.report(order, outcome, reason)
     else if (object === undefined) this.#refused = { id, outcome, reason }
+    else if (isRescue) this.#host.deletedFiles!.endRescue(object, id, reason)
     else if (hang !== undefined) hang.isRefused = true
   }
 

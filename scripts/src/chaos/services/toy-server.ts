@@ -1,5 +1,5 @@
 /** The toy server as a real process. It follows the rules in sim/toy, and sends what happens to it to the tester's journal. */
-import { appendFileSync, readFileSync } from 'node:fs'
+import { appendFileSync, openSync, readFileSync } from 'node:fs'
 import { createServer } from 'node:http'
 import { Socket } from 'node:net'
 import {
@@ -25,6 +25,8 @@ const index = readSettings().members.findIndex(({ peer }) => peer === process.en
 const { name, port } = readSettings().members[index]!
 const own: ToyProcess = { startedAtMs: Date.now(), defect: readCode(build).defect }
 const journal = new Socket().setNoDelay()
+/** Like a database, the server keeps its file open, and so does not notice if the file is deleted. */
+const writes = openSync('writes', 'a')
 let wasServing = false
 
 const record = (what: Sighting['what'], more: { note?: string } = {}): void =>
@@ -72,9 +74,9 @@ function respond([route, argument, of]: string[]): unknown {
   if (route === 'undrain') setDrain(undefined)
   if (!isServing(situation)) return undefined
   if (route === 'build') return build
-  if (route === 'list') return readFileSync('writes', 'utf8').split('\n')
+  if (route === 'list') return readFileSync(`/proc/self/fd/${writes}`, 'utf8').split('\n')
   if (route !== 'put' || !acceptsWrites(situation)) return undefined
-  appendFileSync('writes', `${argument}\n`)
+  appendFileSync(writes, `${argument}\n`)
   return null
 }
 
@@ -91,7 +93,6 @@ function serve(): void {
   journal.on('close', () => process.kill(process.pid, 'SIGKILL'))
   own.startedAtMs = Date.now()
   record('started', { note: `build ${build}` })
-  appendFileSync('writes', '')
   const exit = findExit(readSettings().quirks, own.defect)
   if (exit !== undefined) setTimeout(() => process.exit(exit.code), exit.afterMs)
   setInterval(look, LOOK_MS)

@@ -9,7 +9,10 @@ describe('the episodes of scripts/chaos', () => {
 
   it('a hundred seeds draw every kind of step', () => {
     const steps = Array.from({ length: 100 }, (_, seed) => drawEpisode(seed).steps).flat()
-    assert.deepEqual(new Set(steps.map(({ what }) => what)), new Set(Object.keys(WEIGHTS)))
+    assert.deepEqual(
+      new Set(steps.map(({ what }) => what)),
+      new Set([...Object.keys(WEIGHTS), 'delete-files', 'copy-data', 'old-copy'])
+    )
   })
 
   it('shrinking keeps only the steps that a failure needs, within its number of runs', async () => {

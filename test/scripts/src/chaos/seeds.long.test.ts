@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { trySandbox } from '../../../../node/host/sandbox.ts'
 import { PACKAGE_DIRECTORY } from '../../../../node/startup/package.ts'
-import { drawEpisode } from '../../../../scripts/src/chaos/episode.ts'
+import { drawEpisodeWithoutLosses } from '../../../../scripts/src/chaos/episode.ts'
 import { runEpisode } from '../../../../scripts/src/chaos/search.ts'
 
 /** These seeds pass whatever the timing. Add a seed here when the fault that it has found is fixed. */
@@ -14,7 +14,7 @@ describe('scripts/chaos --operator', () => {
     it(`seed ${seed} breaks no law, and the peers log their planned stops`, async function () {
       if ((await trySandbox()).bwrap === null) return this.skip() // lacks: bubblewrap
       const directory = join(PACKAGE_DIRECTORY, `.tmp/chaos/seed-${seed}`)
-      const { breach, error, acknowledged } = await runEpisode(drawEpisode(seed), () => directory)
+      const { breach, error, acknowledged } = await runEpisode(drawEpisodeWithoutLosses(seed), () => directory)
       assert.equal(breach?.text ?? error, undefined, `${breach?.text ?? error}; the trace is in ${directory}`)
       assert.ok(acknowledged > 50, `only ${acknowledged} writes were acknowledged`)
       // Every episode upgrades the toy server.

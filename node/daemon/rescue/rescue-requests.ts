@@ -1,0 +1,118 @@
+/** The daemon's side of `upstart rescue` (SPEC D44). The peer does all the work, so the command may be killed at any moment. */
+import { existsSync, readdirSync } from 'node:fs'
+import { join } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
+import { errorMessage } from '../../../src/error-codes.ts'
+import type { Peer } from '../../../src/overlay/peer.ts'
+import type { RescueWish } from '../../../src/overlay/protocol/turn.ts'
+import { removeFile } from '../../files/removed-trees.ts'
+import { readJson, writeJson } from '../../relocation/adoption/adoption-directory.ts'
+import { RESCUE_FILES } from '../../store/data-directory.ts'
+import {
+  REQUEST,
+  RESPONSE,
+  type RescueRequest,
+  type RescueResponse,
+  rescueRequestSchema
+} from '../../store/rescue-files.ts'
+import type { StateLoss } from './state-loss.ts'
+import type { StateWatch } from './state-watch.ts'
+
+const POLL_MS = 100
+
+interface Guard {
+  watchOf(object: string): StateWatch
+  wish(object: string, wish: RescueWish | undefined): void
+}
+
+type Outcome = RescueResponse['outcome']
+
+export class RescueRequests {
+  readonly #directory: string
+  readonly #core: Peer
+  readonly #guard: Guard
+  /** The present response to each request that is in progress. */
+  readonly #responses = new Map<string, RescueResponse>()
+  /** The newest request for each object. It takes the place of an earlier one, whose command may have been killed. */
+  readonly #newest = new Map<string, string>()
+
+  constructor(data: string, core: Peer, guard: Guard) {
+    this.#directory = join(data, RESCUE_FILES.requests)
+    this.#core = core
+    this.#guard = guard
+  }
+
+  async poll(): Promise<void> {
+    for (const name of readdirSync(this.#directory).filter((one) => one.endsWith(REQUEST))) {
+      const id = name.slice(0, -REQUEST.length)
+      const response = this.#responses.get(id) ?? this.#begin(id)
+      // The time shows the command that the peer is still at work.
+      writeJson(join(this.#directory, id + RESPONSE), { ...response, at: Date.now() }, false)
+      if (response.outcome === 'waiting') continue
+      removeFile(join(this.#directory, name))
+      this.#responses.delete(id)
+    }
+  }
+
+  #begin(id: string): RescueResponse {
+    const response: RescueResponse = { outcome: 'waiting', reason: '', paths: [] }
+    this.#responses.set(id, response)
+    this.#perform(id, response).then(
+      (outcome) => Object.assign(response, { outcome }),
+      (error: unknown) => Object.assign(response, { outcome: 'failed', reason: errorMessage(error) })
+    )
+    return response
+  }
+
+  async #perform(id: string, response: RescueResponse): Promise<Outcome> {
+    const request = rescueRequestSchema.parse(readJson(join(this.#directory, id + REQUEST)))
+    const { object, action, until } = request
+    if (this.#core.objects.get(object)?.state.current == null) return 'unknown'
+    if (Date.now() >= until) return 'time is over'
+    const watch = this.#guard.watchOf(object)
+    await watch.look()
+    const { loss } = watch
+    if (loss?.record === undefined) return 'intact'
+    response.paths = loss.record.paths
+    response.copiedAt = loss.isClosed ? loss.record.copy?.at : undefined
+    const isPossible =
+      !loss.isClosed || action === 'discard' || (action === 'use copy' && response.copiedAt !== undefined)
+    if (action === 'look' || !isPossible) return loss.isClosed ? 'closed' : 'open'
+    this.#newest.set(object, id)
+    loss.choice = action === 'rescue' ? undefined : action
+    try {
+      return await this.#restart(id, request, loss, response)
+    } finally {
+      if (this.#newest.get(object) === id) {
+        loss.choice = undefined
+        this.#guard.wish(object, undefined)
+      }
+    }
+  }
+
+  async #restart(id: string, request: RescueRequest, loss: StateLoss, response: RescueResponse): Promise<Outcome> {
+    const [{ object, action, isForced, until }, core] = [request, this.#core]
+    loss.failure = undefined
+    response.reason = 'copies the files'
+    if (action !== 'discard' && core.objects.get(object)!.isServing) await loss.copyEarly()
+    if (loss.failure !== undefined) throw new Error(loss.failure)
+    if (this.#newest.get(object) === id) this.#guard.wish(object, { id, isForced })
+    for (; ; await delay(POLL_MS, undefined, { ref: false })) {
+      const [hosted, isInTurn] = [core.objects.get(object)!, core.outage?.id === id]
+      const isOver = Date.now() >= until || !existsSync(join(this.#directory, id + REQUEST))
+      response.reason = (isInTurn ? core.turn?.held?.reason : core.turn?.reason) || hosted.reason
+      if (loss.record === undefined) {
+        if (loss.result === undefined) return 'intact'
+        if (!hosted.isUp && !isOver) continue
+        response.displaced = loss.result.displaced
+        response.reason = hosted.isUp ? '' : response.reason || 'it is starting'
+        return loss.result.verdict === 'discard' ? 'discarded' : 'rescued'
+      }
+      if (this.#newest.get(object) !== id) throw new Error('a later command has taken its place')
+      const failure =
+        hosted.host.deletedFiles?.refusalOf(object, id) ?? (hosted.service === 'failing' ? loss.failure : undefined)
+      if (failure !== undefined) throw new Error(failure)
+      if (isOver && (!isInTurn || hosted.service === 'failing')) return 'time is over'
+    }
+  }
+}

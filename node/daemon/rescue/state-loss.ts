@@ -1,0 +1,309 @@
+/**
+ * Keeps the deleted files of one object, and puts them back when its process has exited (SPEC D43, D44). The invariants are:
+ *
+ * 1. The peer has a lost file open until a final copy of it is durable, so no exit of the object destroys the data.
+ * 2. The record names only a complete copy, and the verdict is durable before the state is touched.
+ * 3. The object does not start while there is a record. Only the operator accepts a copy that is not final, or none.
+ */
+import { constants, existsSync, fstatSync } from 'node:fs'
+import { basename, dirname, join } from 'node:path'
+import type { Logger } from 'pino'
+import { errorMessage } from '../../../src/error-codes.ts'
+import { makeDirectories } from '../../files/directories.ts'
+import { syncNow } from '../../files/file-sync.ts'
+import { HeldFile } from '../../files/held-directory.ts'
+import { emptyDirectory, removeFile, removeTree } from '../../files/removed-trees.ts'
+import { copyOpenFiles, moveCopiesBack } from '../../files/rescued-files.ts'
+import { allocatedBytes, freeBytes } from '../../files/state-files.ts'
+import { writeAtomically } from '../../files/whole-file.ts'
+import { type DeletedFile, isSuperseded, statusIn } from '../../host/deleted-files.ts'
+import { HOST_DEFAULTS } from '../../host/options.ts'
+import type { OwnProblem } from '../../operator/problems/kinds.ts'
+import { unlessGone } from '../../os/processes.ts'
+import { sayBytes } from '../../os/text-layout.ts'
+import { readUsedBytes } from '../../sqlite/file-format.ts'
+import { ObjectState, STATE_FILE } from '../../sqlite/object-state.ts'
+import { type LossRecord, listStatePaths, lossDirectory, lossFile, readLoss } from '../../store/rescue-files.ts'
+import type { Running } from '../calls/object-service.ts'
+
+/** A program that deletes a file on purpose closes it within this time. Redis, for example, does so in a background thread. */
+const GRACE_MS = 2_000
+/** After a copy, this many times its duration passes before the next periodic copy. */
+const REST_FACTOR = 20
+
+export interface StateLossInit {
+  data: string
+  object: string
+  log: Pick<Logger, 'warn' | 'error'>
+  directoryOf(attempt: number): string
+  serving(): Running | undefined
+  /** Whether the object serves and, if it is a server, is ready. */
+  isUp(): boolean
+  /** Called when `record` has changed. */
+  changed(): void
+  /** Called with the new paths of files that had taken the place of deleted files. */
+  displaced(paths: string[]): void
+}
+
+interface Held {
+  readonly path: string
+  readonly file: HeldFile
+  readonly isDatabase: boolean
+  readonly isWritable: boolean
+  readonly since: number
+  isLost: boolean
+  /** Since when the object has not had the file open. */
+  closedAt?: number | undefined
+}
+
+export class StateLoss {
+  /** This is undefined while nothing is lost. */
+  record: LossRecord | undefined
+  /** What the operator has chosen instead of a complete rescue. */
+  choice: 'use copy' | 'discard' | undefined
+  /** How the last loss has ended. */
+  result: { verdict: LossRecord['verdict']; displaced: string[] } | undefined
+  /** Why the files could not be copied or put back at the last attempt. */
+  failure: string | undefined
+  readonly #init: StateLossInit
+  readonly #held = new Map<number, Held>()
+  /** The modification times of the deleted files that seem to be obsolete, by inode. A later write proves that one is not. */
+  #obsolete = new Map<number, number>()
+  #attempt = 0
+  #copying: Promise<void> | undefined
+  #copied = { stamp: '', notBefore: 0 }
+
+  constructor(init: StateLossInit) {
+    this.#init = init
+    this.record = readLoss(init.data, init.object)
+  }
+
+  get holdsFiles(): boolean {
+    return this.#held.size > 0
+  }
+  /** Whether a scan may find something new although no directory has changed. */
+  get isWary(): boolean {
+    return this.holdsFiles || this.#obsolete.size > 0
+  }
+  /** Whether the files went away with an earlier process of the peer. */
+  get isClosed(): boolean {
+    return this.record !== undefined && this.record.verdict === undefined && !this.holdsFiles
+  }
+  get bytes(): number {
+    return [...this.#held.values()].reduce((sum, { file }) => sum + allocatedBytes(fstatSync(file.descriptor)), 0)
+  }
+  /** The time after which another scan decides about a file that has just been deleted or closed. */
+  get undecidedMs(): number | undefined {
+    const isUndecided = (one: Held): boolean => !one.isLost || (one.closedAt !== undefined && !this.#isOfDatabase(one))
+    // A timer may fire a little early.
+    return [...this.#held.values()].some(isUndecided) ? GRACE_MS + 10 : undefined
+  }
+
+  get problems(): OwnProblem[] {
+    if (this.record === undefined) return []
+    const { paths, copy } = this.record
+    const facts = { isOpen: !this.isClosed, copiedAt: this.isClosed ? (copy?.at ?? 0) : 0 }
+    const detail = listStatePaths(paths) + (this.failure === undefined ? '' : ` (${this.failure})`)
+    return [{ kind: 'deleted', subject: { object: this.#init.object }, severity: 'bad', facts, detail }]
+  }
+
+  /** Takes the result of a scan. @param known the paths that are known to have been more than anonymous files */
+  review(attempt: number, deleted: ReadonlyMap<number, DeletedFile>, known: ReadonlySet<string>): void {
+    const [now, obsolete] = [performance.now(), new Map<number, number>()]
+    this.#attempt = attempt
+    // A database precedes its WAL, and the files that are written precede those that are only read.
+    const rank = ({ isWritable, path }: DeletedFile): number => (isWritable ? Number(path.endsWith('-wal')) : 2)
+    for (const one of [...deleted.values()].sort((a, b) => rank(a) - rank(b)))
+      if (!this.#held.has(one.status.ino)) this.#consider(one, known.has(one.path), obsolete)
+    this.#obsolete = obsolete
+    for (const [inode, held] of this.#held) {
+      // A process that is exiting closes its files too, but has not given them up.
+      held.closedAt = deleted.has(inode) || (held.isLost && !this.#init.isUp()) ? undefined : (held.closedAt ?? now)
+      if (held.closedAt === undefined) held.isLost ||= now - held.since >= GRACE_MS
+      else if (!held.isLost || (now - held.closedAt >= GRACE_MS && !this.#isOfDatabase(held))) this.#release(inode)
+    }
+    // A file that is only read is saved together with the others, but is no loss by itself.
+    if (![...this.#held.values()].some(({ isWritable }) => isWritable))
+      for (const inode of this.#held.keys()) this.#release(inode)
+    this.#updateRecord()
+    if (this.record !== undefined && now >= this.#copied.notBefore) void this.copyEarly()
+  }
+
+  #consider({ path, source, status, isWritable }: DeletedFile, isKnown: boolean, obsolete: Map<number, number>): void {
+    if (!isWritable && !this.holdsFiles) return
+    using stack = new DisposableStack()
+    const file = stack.use(unlessGone(() => new HeldFile(source, constants.O_RDONLY | constants.O_NONBLOCK)))
+    if (file === null || fstatSync(file.descriptor).ino !== status.ino) return
+    const isDatabase = isWritable && readUsedBytes(file.descriptor, status.size) !== undefined
+    const held = { path, file, isDatabase, isWritable, since: performance.now(), isLost: false }
+    if (!this.#isOfDatabase(held)) {
+      if (!isKnown) return
+      // PostgreSQL empties the file of a dropped table before it deletes the file.
+      const isWritten = (this.#obsolete.get(status.ino) ?? status.mtimeMs) !== status.mtimeMs
+      if (status.size === 0 || (!isWritten && isSuperseded(this.#init.directoryOf(this.#attempt), path)))
+        return void obsolete.set(status.ino, status.mtimeMs)
+    }
+    // Only one file can return to a path, and the first one has the older data.
+    if ([...this.#held.values()].some((one) => one.path === path)) return
+    this.#held.set(status.ino, held)
+    stack.move()
+  }
+
+  /** A pool closes idle connections, so a SQLite database that is no longer open is still wanted. */
+  #isOfDatabase({ path, isDatabase }: Held): boolean {
+    return isDatabase || [...this.#held.values()].some((one) => one.isDatabase && `${one.path}-wal` === path)
+  }
+
+  #release(inode: number): void {
+    const { file } = this.#held.get(inode)!
+    this.#held.delete(inode)
+    // A copy may still be reading from the descriptor.
+    void Promise.resolve(this.#copying).then(() => file[Symbol.dispose]())
+  }
+
+  get #lost(): Held[] {
+    return [...this.#held.values()].filter(({ isLost }) => isLost)
+  }
+
+  #updateRecord(): void {
+    const [{ object, log, changed }, paths] = [this.#init, this.#lost.map(({ path }) => path)]
+    if (paths.join('\0') === (this.record?.paths ?? []).join('\0')) return
+    if (paths.length === 0) return this.#forget()
+    log.error({ object, files: listStatePaths(paths) }, 'files of the state were deleted while they are in use')
+    // The problem is reported even if the disk has no room for the record.
+    this.record = { ...this.record, attempt: this.#attempt, paths }
+    this.result = undefined
+    try {
+      this.#store(this.record)
+    } catch (error) {
+      this.failure = errorMessage(error)
+    }
+    changed()
+  }
+
+  #store(record: LossRecord): void {
+    const { data, object } = this.#init
+    makeDirectories(this.#directory, 0o700)
+    for (const parent of [data, dirname(this.#directory)]) syncNow(parent)
+    writeAtomically(lossFile(data, object), `${JSON.stringify(record)}\n`, { mode: 0o600 })
+    this.record = record
+  }
+
+  #forget(): void {
+    const { data, object, changed } = this.#init
+    removeFile(lossFile(data, object))
+    if (existsSync(this.#directory)) syncNow(this.#directory)
+    this.record = this.choice = this.failure = undefined
+    this.#copied = { stamp: '', notBefore: 0 }
+    void this.#inBackground(() => this.#sweep())
+    changed()
+  }
+
+  get #directory(): string {
+    return lossDirectory(this.#init.data, this.#init.object)
+  }
+
+  /** Removes the copies that the record does not name. */
+  async #sweep(): Promise<void> {
+    const kept = [basename(lossFile('', '')), String(this.record?.copy?.at)]
+    if (existsSync(this.#directory)) await emptyDirectory(this.#directory, (name) => kept.includes(name))
+  }
+
+  #inBackground(task: () => Promise<void>): Promise<void> {
+    const running = Promise.resolve(this.#copying)
+      .then(task)
+      .catch((error: unknown) => {
+        this.failure = errorMessage(error)
+      })
+      .finally(() => {
+        if (this.#copying === running) this.#copying = undefined
+      })
+    this.#copying = running
+    return running
+  }
+
+  /** Copies the files while the object serves, so that a crash of the host does not lose everything. An error is put into `failure`. */
+  copyEarly(): Promise<void> {
+    this.#copied.notBefore = Number.POSITIVE_INFINITY
+    return this.#inBackground(async () => {
+      const begun = performance.now()
+      const stamp = this.#lost.map(({ file }) => fstatSync(file.descriptor).ctimeMs).join()
+      try {
+        if (stamp !== '' && stamp !== this.#copied.stamp) await this.#copy(undefined)
+        this.#copied.stamp = stamp
+        // The final copy needs room of its own.
+        this.#checkRoom(0)
+        this.failure = undefined
+      } finally {
+        this.#copied.notBefore = begun + REST_FACTOR * (performance.now() - begun)
+      }
+    })
+  }
+
+  #checkRoom(reserveBytes: number): void {
+    const missing = this.bytes + reserveBytes - freeBytes(this.#init.data)
+    if (missing > 0) throw new Error(`a copy needs ${sayBytes(missing)} more free space`)
+  }
+
+  async #copy(verdict: 'put back' | undefined): Promise<void> {
+    const [lost, at] = [this.#lost, Math.max(Date.now(), (this.record?.copy?.at ?? 0) + 1)]
+    makeDirectories(this.#directory, 0o700)
+    this.#checkRoom(verdict === undefined ? HOST_DEFAULTS.reserveBytes : 0)
+    try {
+      const descriptors = lost.map(({ file }) => file.descriptor)
+      await copyOpenFiles(descriptors, join(this.#directory, String(at)))
+      if (this.record !== undefined)
+        this.#store({ ...this.record, copy: { at, paths: lost.map(({ path }) => path) }, verdict })
+    } finally {
+      await this.#sweep()
+    }
+  }
+
+  /** Called while the object has no process. Returns whether the state has changed. @throws if the state still lacks files */
+  async settle(): Promise<boolean> {
+    if (this.holdsFiles) {
+      // There is no time left to see whether the object would have closed a file, and putting it back can be undone.
+      for (const held of this.#held.values())
+        held.isLost ||= statusIn(this.#init.directoryOf(this.#attempt), held.path) === undefined
+      this.#updateRecord()
+    }
+    while (this.#copying !== undefined) await this.#copying
+    const isLost = this.record !== undefined
+    try {
+      if (isLost) await this.#decide(this.record!)
+      for (const inode of this.#held.keys()) this.#release(inode)
+      if (isLost) await this.#apply(this.record!)
+    } catch (error) {
+      if (!this.isClosed) this.failure = errorMessage(error)
+      this.#init.changed()
+      throw error
+    }
+    await this.#copying
+    await removeTree(this.#directory)
+    return isLost
+  }
+
+  async #decide(record: LossRecord): Promise<void> {
+    if (this.choice === 'discard') return this.#store({ ...record, verdict: 'discard' })
+    if (record.verdict !== undefined) return
+    if (this.holdsFiles) return await this.#copy('put back')
+    if (this.choice === 'use copy' && record.copy !== undefined) return this.#store({ ...record, verdict: 'put back' })
+    throw new Error(`its state lacks files that were deleted: ${listStatePaths(record.paths)}`)
+  }
+
+  async #apply({ attempt, paths, copy, verdict }: LossRecord): Promise<void> {
+    const { object, directoryOf, log } = this.#init
+    const state = directoryOf(attempt)
+    const displaced =
+      verdict === 'put back' && copy !== undefined
+        ? await moveCopiesBack(join(this.#directory, String(copy.at)), copy.paths, state, `.displaced-${copy.at}`)
+        : []
+    // No object starts without a store. A server has an empty one, which it does not keep open.
+    if (!existsSync(join(state, STATE_FILE))) new ObjectState(state).close()
+    if (displaced.length > 0) this.#init.displaced(displaced)
+    const what = verdict === 'discard' ? 'given up' : 'put back'
+    log.warn({ object, files: listStatePaths(paths) }, `the deleted files of the state were ${what}`)
+    this.result = { verdict, displaced }
+    this.#forget()
+  }
+}

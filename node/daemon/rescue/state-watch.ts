@@ -1,0 +1,139 @@
+/** Watches the open files of one object, as cheaply as possible while none of them is deleted (SPEC D43). */
+import { existsSync } from 'node:fs'
+import { uptime } from 'node:os'
+import { dirname, join } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
+import { scanOpenState, statusIn } from '../../host/deleted-files.ts'
+import { familyOf, statusOf } from '../../os/processes.ts'
+import { RESCUE_FILES } from '../../store/data-directory.ts'
+import type { Running } from '../calls/object-service.ts'
+import type { StateLoss, StateLossInit } from './state-loss.ts'
+
+/** While no directory changes, the time between two scans doubles up to this limit. */
+const LONGEST_GAP_MS = 120_000
+/** After a scan, this many times its duration passes before the next periodic scan. */
+const REST_FACTOR = 20
+/** All processes of the host are searched this rarely, for those that have left their parents. */
+const SCANS_PER_SEARCH = 10
+const [MAX_DIRECTORIES, MAX_SAMPLED_FILES] = [64, 16]
+const TICK_MS = 10
+
+interface Watched {
+  readonly running: Running
+  readonly directory: string
+  readonly since: number
+  /** The processes from which all others descend, and the Unix time in milliseconds at which the first one started. */
+  roots: number[]
+  startedAt: number
+  scans: number
+  /** The open files that were seen under their names. A program deletes an anonymous file before anyone can see it. */
+  known: Set<string>
+  /** A deletion changes its directory, so a scan is due when the stamp of these directories changes. */
+  parents: string[]
+  stamp: string
+  notBefore: number
+  dueAt: number
+}
+
+const stampOf = (directory: string, paths: readonly string[]): string =>
+  paths.map((path) => statusIn(directory, path)?.ctimeMs).join()
+
+/** Runs one task at a time, so that no scan overlaps with the return of the files. */
+export class StateWatch {
+  /** This is loaded on demand, when a deleted file or the record of one is found. */
+  loss: StateLoss | undefined
+  readonly #init: StateLossInit
+  #watched: Watched | undefined
+  #queue: Promise<unknown> = Promise.resolve()
+
+  constructor(init: StateLossInit) {
+    this.#init = init
+  }
+
+  /** A value that changes when the object writes to its files. */
+  get activity(): string {
+    if (this.#watched === undefined) return ''
+    const { directory, known, stamp } = this.#watched
+    return stamp + stampOf(directory, [...known].slice(-MAX_SAMPLED_FILES))
+  }
+
+  /** Whether `look` may find something new. */
+  get isDue(): boolean {
+    const [watched, now] = [this.#watched, performance.now()]
+    if (this.#init.serving() === undefined) return false
+    if (watched === undefined || watched.running !== this.#init.serving()) return true
+    if (now < watched.notBefore) return false
+    return (
+      now >= watched.dueAt ||
+      this.loss?.isWary === true ||
+      watched.stamp !== stampOf(watched.directory, watched.parents)
+    )
+  }
+
+  /** Scans the open files. @param isPatient whether to wait and see if the object closes a file that has just been deleted */
+  async look(isPatient = true): Promise<void> {
+    await this.#enqueue(() => this.#scan())
+    const waitMs = this.loss?.undecidedMs
+    if (waitMs === undefined || !isPatient) return
+    await delay(waitMs)
+    await this.#enqueue(() => this.#scan())
+  }
+
+  /**
+   * Puts deleted files back, unless the object is serving. Returns whether the state has changed.
+   * @throws if the state lacks files, and so must not be used
+   */
+  settle(): Promise<boolean> {
+    return this.#enqueue(async () => {
+      const { data, object, serving } = this.#init
+      if (serving() !== undefined) return false
+      if (existsSync(join(data, RESCUE_FILES.losses, object))) await this.#load()
+      if (this.loss?.holdsFiles === true) await this.#watched?.running.process.ended
+      return (await this.loss?.settle()) ?? false
+    })
+  }
+
+  #enqueue<Result>(task: () => Promise<Result>): Promise<Result> {
+    const result = this.#queue.then(task)
+    this.#queue = Promise.allSettled([result])
+    return result
+  }
+
+  async #load(): Promise<void> {
+    this.loss ??= new (await import('./state-loss.ts')).StateLoss(this.#init)
+  }
+
+  async #scan(): Promise<void> {
+    const running = this.#init.serving()
+    if (running === undefined) return
+    if (this.#watched?.running !== running)
+      this.#watched = {
+        ...{ running, directory: this.#init.directoryOf(running.attempt), since: performance.now() },
+        ...{ roots: [], startedAt: 0, scans: 0, known: new Set(), parents: [], stamp: '', notBefore: 0, dueAt: 0 }
+      }
+    const watched = this.#watched
+    if (watched.scans % SCANS_PER_SEARCH === 0) await findRoots(watched)
+    const [{ directory, known, startedAt }, begun] = [watched, performance.now()]
+    // The stamp precedes the scan, so that a deletion during the scan causes another one.
+    const stamp = stampOf(directory, watched.parents)
+    const { named, deleted } = await scanOpenState(directory, watched.roots.flatMap(familyOf))
+    const now = performance.now()
+    for (const { path, status } of deleted.values())
+      if (known.has(path) || (status.birthtimeMs > 0 && status.birthtimeMs < startedAt)) named.add(path)
+    if (deleted.size > 0) await this.#load()
+    this.loss?.review(running.attempt, deleted, named)
+    watched.scans += 1
+    watched.known = named
+    watched.stamp = stamp
+    watched.parents = [...new Set(['files/object', ...[...named].map(dirname)])].slice(0, MAX_DIRECTORIES)
+    watched.notBefore = now + Math.min(LONGEST_GAP_MS, REST_FACTOR * (now - begun))
+    watched.dueAt = now + Math.min(LONGEST_GAP_MS, now - watched.since)
+  }
+}
+
+async function findRoots(watched: Watched): Promise<void> {
+  const pids = (await watched.running.process.pids?.()) ?? []
+  watched.roots = pids.filter((pid) => !pids.includes(statusOf(pid)?.parent ?? pid))
+  const ticks = watched.roots.map((pid) => Number(statusOf(pid)?.started ?? 0))
+  if (ticks.length > 0) watched.startedAt ||= Date.now() - 1000 * uptime() + TICK_MS * Math.min(...ticks)
+}
