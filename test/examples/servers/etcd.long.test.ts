@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { assertNothingLost, assertRelease, exportAll } from './operator.ts'
-import { abortWrongHook, adoptUnderLoad, rollOutUnderFaults, siteOfSuite } from './story.ts'
-import { ETCD } from './systems.ts'
+import { abortWrongHook, adoptUnderLoad, rollOutUnderFaults, siteOfSuite, tidyWithoutAlarm } from './story.ts'
+import { ETCD, etcdctl } from './systems.ts'
 
 describe('examples/etcd: three members lose no acknowledged write', function () {
   this.timeout(900_000)
@@ -11,6 +11,9 @@ describe('examples/etcd: three members lose no acknowledged write', function () 
     await adoptUnderLoad(site())
     await assertRelease(site(), /^3\.3\./)
   })
+
+  it('D43: when a member replaces its database by a defragmented one', () =>
+    tidyWithoutAlarm(site(), (member) => etcdctl(member, site(), 'defrag')))
 
   it('when a version with a wrong hook halts at the first member, and is aborted', async () => {
     // The hook passes its trial, because it works with the old release.

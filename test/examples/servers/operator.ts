@@ -77,6 +77,8 @@ export async function assertNothingLost(site: Site): Promise<void> {
       () => passes(hasAll()),
       () => ({ lost: lost.length, first: lost[0] })
     )
+    const alarms = member.daemon?.stderr.filter((line) => /files of the state were|an older copy of/.test(line)) ?? []
+    assert.deepEqual(alarms, [], `${member.name} has raised a false alarm`)
   }
 }
 

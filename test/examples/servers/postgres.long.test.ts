@@ -1,6 +1,7 @@
+import assert from 'node:assert/strict'
 import { assertNothingLost, assertRelease, exportAll } from './operator.ts'
-import { abortWrongHook, adoptUnderLoad, rollOutUnderFaults, siteOfSuite } from './story.ts'
-import { POSTGRES } from './systems.ts'
+import { abortWrongHook, adoptUnderLoad, rollOutUnderFaults, siteOfSuite, tidyWithoutAlarm } from './story.ts'
+import { POSTGRES, psql } from './systems.ts'
 
 describe('examples/postgres: a server loses no acknowledged write', function () {
   this.timeout(900_000)
@@ -9,6 +10,25 @@ describe('examples/postgres: a server loses no acknowledged write', function () 
   it('when it is adopted', async () => {
     await adoptUnderLoad(site())
     await assertRelease(site(), /^15\./)
+  })
+
+  it('D43: when it removes a table and a WAL segment that a session has open', async () => {
+    const run = (query: string) => psql(site().members[0]!, site(), query)
+    // Old segments would otherwise be renamed and reused.
+    await run('ALTER SYSTEM SET wal_recycle = off')
+    await run('SELECT pg_reload_conf()')
+    const session = assert.rejects(
+      run('BEGIN; CREATE TABLE passing AS SELECT generate_series(1, 9999); COMMIT; SELECT pg_sleep(800)'),
+      /terminating connection/
+    )
+    const sleepers = "FROM pg_stat_activity WHERE wait_event = 'PgSleep'"
+    await site().until('the session is idle', async () => Number(await run(`SELECT count(*) ${sleepers}`)) === 1)
+    await tidyWithoutAlarm(site(), async () => {
+      for (const query of ['VACUUM FULL passing', 'DROP TABLE passing', 'SELECT pg_switch_wal()', 'CHECKPOINT'])
+        await run(query)
+    })
+    await run(`SELECT pg_terminate_backend(pid) ${sleepers}`)
+    await session
   })
 
   it('when version 18 has served with a wrong hook, and is aborted', async () => {

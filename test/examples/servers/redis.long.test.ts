@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { assertNothingLost, assertRelease, exportAll, findLeader } from './operator.ts'
-import { abortWrongHook, adoptUnderLoad, rollOutUnderFaults, siteOfSuite } from './story.ts'
+import { abortWrongHook, adoptUnderLoad, rollOutUnderFaults, siteOfSuite, tidyWithoutAlarm } from './story.ts'
 import { REDIS, redisCli } from './systems.ts'
 
 const HAND_OVER = join(import.meta.dirname, '../../../examples/redis/v2/service/hand-over.sh')
@@ -14,6 +14,16 @@ describe('examples/redis: a primary and two replicas lose no acknowledged write'
     await adoptUnderLoad(site())
     await assertRelease(site(), /^7\./)
   })
+
+  it('D43: when a member rewrites its files', () =>
+    tidyWithoutAlarm(site(), async (member) => {
+      const isIdle = async () =>
+        !/(_in_progress|_scheduled):1/.test(await redisCli(member, site(), 'info', 'persistence'))
+      for (const command of ['bgrewriteaof', 'save']) {
+        await site().until('it is not saving', isIdle)
+        await redisCli(member, site(), command)
+      }
+    }))
 
   it('when the primary is killed after a failover, before its new role is in its file', async () => {
     const former = await findLeader(site())

@@ -35,6 +35,20 @@ export async function adoptUnderLoad(site: Site): Promise<void> {
   await assertNothingLost(site)
 }
 
+/** Lets a server delete and replace its own files between two regular backups, each of which fails if it finds a loss. */
+export async function tidyWithoutAlarm(site: Site, tidy: (member: Member) => Promise<unknown>): Promise<void> {
+  const member = site.members[0]!
+  const inspect = async (name: string): Promise<void> => {
+    const run = (...args: string[]) => site.upstart([...args, '--data', member.data, '--json'], member)
+    assert.match(await run('rescue', site.system.name), /"outcome": ?"intact"/)
+    await run('backup', `${member.data}-${name}`, '--every', '1d', '--at-most', '20s')
+  }
+  await inspect('before')
+  await tidy(member)
+  await inspect('after')
+  await assertNothingLost(site)
+}
+
 /**
  * Rolls out version 2 with a typo in its `ready` hook, and aborts it while the first member runs the new release.
  * @returns that member

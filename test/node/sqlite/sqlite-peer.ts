@@ -37,8 +37,8 @@ export class SqlitePeer {
     this.data = join(fleet.directory, daemon.name)
   }
 
-  static async start(fleet: LiveFleet): Promise<SqlitePeer> {
-    const daemon = await fleet.spawn('p0', 'g0', [])
+  static async start(fleet: LiveFleet, flags: string[] = []): Promise<SqlitePeer> {
+    const daemon = await fleet.spawn('p0', 'g0', [], { flags })
     const peer = new SqlitePeer(fleet, daemon, await fleet.client(daemon.addresses))
     await peer.upgrade(await peer.packNext())
     return peer

@@ -1,0 +1,68 @@
+import assert from 'node:assert/strict'
+import { DiskMarks, type DiskMarksInit, type StoredMarks } from '../../../node/daemon/reports/disk-marks.ts'
+import type { AnnexFields } from '../../../src/overlay/protocol/annex.ts'
+
+/** The peer `a`, whose objects write all the time, and its neighbour `b`. */
+class Pair {
+  now = 1e9
+  readonly disks: Record<string, StoredMarks | undefined> = {}
+  readonly running: Record<string, DiskMarks> = {}
+  readonly reports: number[] = []
+  readonly #annexes: Record<string, AnnexFields> = {}
+  #incarnation = 0
+
+  start(id: string, restoredAt = 0, duplicates?: string[]): this {
+    this.now += 1_000
+    this.#incarnation += 1
+    const view = {
+      all: () => ['a', 'b'].map((peer) => ({ record: { peer } })),
+      get: () => ({ incarnation: this.#incarnation })
+    }
+    const neighbours = { all: () => [id === 'a' ? 'b' : 'a'] }
+    const core = { id, view, neighbours, duplicates, annexOf: (peer: string) => this.#annexes[peer] ?? {} }
+    this.running[id] = new DiskMarks({
+      ...{ core: core as unknown as DiskMarksInit['core'], stored: this.disks[id], restoredAt, intervalMs: 30_000 },
+      now: () => this.now,
+      activity: () => (id === 'a' ? String(this.now) : 'idle'),
+      store: (marks) => Reflect.set(this.disks, id, marks),
+      wentBack: (mark) => this.reports.push(mark) > 0
+    })
+    return this
+  }
+
+  run(): this {
+    for (let round = 0; round < 6; round++, this.now += 30_000)
+      for (const id of ['a', 'b']) this.#annexes[id] = this.running[id]!.poll()
+    return this
+  }
+}
+
+describe('an older copy of a data directory (SPEC D46)', () => {
+  const begin = (): Pair => new Pair().start('a').start('b').run()
+
+  for (const isClockBack of [false, true])
+    it(`D46: a snapshot of a running peer is reported once, ${isClockBack ? 'with' : 'without'} its clock`, () => {
+      const pair = begin()
+      const [copy, then] = [pair.disks['a']!, pair.now]
+      pair.run().disks['a'] = copy
+      if (isClockBack) pair.now = then
+      assert.deepEqual(pair.start('a').start('b').run().start('a').run().reports, [copy.own.mark])
+    })
+
+  it('D46: restarts, a clock that is set back and an announced restore report nothing', () => {
+    const pair = begin()
+    const [copy, idle] = [pair.disks['a'], pair.disks['b']!.own]
+    pair.start('a').run().disks['a'] = copy
+    pair.start('a', pair.now).run().now -= 1e7
+    assert.deepEqual(pair.start('a').run().reports, [])
+    assert.deepEqual(pair.disks['b']!.own, idle)
+  })
+
+  it('D46: a later record of the same process is reported, unless a clone is running', () => {
+    for (const duplicates of [undefined, []]) {
+      const pair = begin().start('a', 0, duplicates).run()
+      pair.running['a']!.onContested(true)
+      assert.equal(pair.run().reports.length, duplicates ? 0 : 1)
+    }
+  })
+})

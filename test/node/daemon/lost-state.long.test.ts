@@ -1,0 +1,149 @@
+/** Lost state on real peers. The tests continue each other. */
+import assert from 'node:assert/strict'
+import { cpSync, existsSync, globSync, renameSync, rmSync } from 'node:fs'
+import { join } from 'node:path'
+import { openFilesBelow } from '../../../node/os/open-files.ts'
+import { readLoss } from '../../../node/store/rescue-files.ts'
+import { LiveFleet, until } from '../../harness/fleet.ts'
+import { inProcess } from '../cli/in-process.ts'
+import { SqlitePeer } from '../sqlite/sqlite-peer.ts'
+
+describe('lost state (SPEC D43 to D46; real peers)', function () {
+  this.timeout(400_000)
+  const fleet = LiveFleet.ofSuite()
+  let peer: SqlitePeer
+  let backups = 0
+  const upstart = (name: string, ...args: string[]) =>
+    inProcess(fleet.directory, [name, '--data', 'p0', ...args], 'upstart')
+  const backUp = () => upstart('backup', `backup-${++backups}`, '--every', '1d', '--at-most', '20s')
+  const find = (pattern: string): string[] => globSync(join(peer.data, 'objects/Shop', pattern))
+  const kinds = (): string[] =>
+    fleet.peers[0]!.status().fleetProblems!.flatMap(({ kind }) =>
+      /^(deleted|displaced|restored|backup-)/.test(kind) ? kind : []
+    )
+  const untilShown = (...wanted: string[]) =>
+    until(`the other peer shows [${wanted}]`, () => `${kinds()}` === `${wanted}`, 120_000, kinds)
+  const untilWhole = () =>
+    until('all writes are there', async () => (await peer.call('receipts').catch(String)) === peer.written, 120_000)
+  async function deleteAndWrite(pattern = '*/files/object/app.db*'): Promise<void> {
+    assert.notEqual(find(pattern).length, 0)
+    for (const path of find(pattern)) rmSync(path, { recursive: true })
+    await peer.call('write')
+    peer.written += 1
+  }
+  async function rescue(...flags: string[]): Promise<string> {
+    const { code, out, error } = await upstart('rescue', 'Shop', '--json', '--for', '2m', ...flags)
+    assert.equal(code, 0, out + error)
+    return JSON.parse(out).outcome
+  }
+
+  before(async () => {
+    peer = await SqlitePeer.start(fleet, ['--report-interval', '500ms'])
+    await fleet.embed('p1', null, { reportIntervalMs: 500 })
+  })
+
+  it('D43, D45: VACUUM raises nothing in either journal mode, although the file shrinks', async () => {
+    await peer.fill(8)
+    await peer.call('run', 'DELETE FROM item WHERE id > 200; PRAGMA wal_checkpoint(TRUNCATE)')
+    assert.equal((await backUp()).code, 0)
+    await peer.call('run', `PRAGMA temp_store_directory = '${find('*/files/object')}'; PRAGMA temp.cache_size = 1`)
+    await peer.call('run', 'CREATE TEMP TABLE spilled AS SELECT * FROM item')
+    for (const mode of ['DELETE', 'WAL']) {
+      let isOver = false
+      const outcome = rescue().finally(() => (isOver = true))
+      while (!isOver) await peer.call('run', `PRAGMA main.journal_mode = ${mode}; VACUUM`)
+      assert.equal(await outcome, 'intact')
+    }
+    assert.equal((await backUp()).code, 0)
+    assert.deepEqual(
+      peer.daemon.stderr.filter((line) => line.includes('deleted')),
+      []
+    )
+  })
+
+  it('D43, D44: backups, maintenance and an upgrade wait for a rescue, which loses no write', async () => {
+    const next = await peer.packNext()
+    await deleteAndWrite()
+    const upgraded = peer.upgrade(next)
+    for (const { code, error } of [await backUp(), await upstart('maintain', '--', 'true')]) {
+      assert.notEqual(code, 0)
+      assert.match(error, /upstart rescue Shop/)
+    }
+    assert.equal(existsSync(join(fleet.directory, `backup-${backups}`)), false)
+    await untilShown('deleted')
+    await peer.writeDuring(10, async () => assert.equal(await rescue(), 'rescued'))
+    await upgraded
+    await untilWhole()
+    await untilShown()
+  })
+
+  it('D44: the files survive a crash of the program, and a whole state survives a stop of the peer', async () => {
+    const [program] = openFilesBelow(find('*/files/object/app.db'), true)
+    await deleteAndWrite()
+    await untilShown('deleted')
+    process.kill(program!.pid, 'SIGKILL')
+    await untilShown()
+    await untilWhole()
+    await deleteAndWrite('*')
+    await fleet.processes.stop(peer.daemon, 'SIGTERM')
+    await fleet.processes.restart(peer.daemon)
+    await untilWhole()
+  })
+
+  it('D44: after a crash of the peer, the object waits until the operator accepts the last copy', async () => {
+    await deleteAndWrite()
+    const writtenAt = Date.now()
+    await until('there is a copy', () => (readLoss(peer.data, 'Shop')?.copy?.at ?? 0) > writtenAt, 120_000)
+    await fleet.processes.stop(peer.daemon, 'SIGKILL')
+    await fleet.processes.restart(peer.daemon)
+    assert.match((await upstart('rescue', 'Shop')).error, /--use-copy/)
+    assert.deepEqual(find('*/files/object/app.db'), [])
+    assert.equal(await rescue('--use-copy'), 'rescued')
+    await untilWhole()
+  })
+
+  it('D44, D45: data that is given up makes every backup incomplete, until the operator accepts that', async () => {
+    await deleteAndWrite()
+    assert.equal(await rescue('--discard'), 'discarded')
+    peer.written = 0
+    await untilWhole()
+    for (const { code, error } of [await backUp(), await backUp()]) {
+      assert.notEqual(code, 0)
+      assert.match(error, /Shop has shrunk/)
+    }
+    await untilShown('backup-incomplete')
+    rmSync(join(peer.data, 'backup-contents.json'))
+    await untilShown()
+  })
+
+  it('D45: a backup that lacks a database is incomplete', async () => {
+    const other = `${find('*/files/object')}/other`
+    await peer.call('run', `VACUUM INTO '${other}'`)
+    assert.equal((await backUp()).code, 0)
+    renameSync(other, join(fleet.directory, 'other'))
+    assert.match((await backUp()).error, /Shop lacks other/)
+    renameSync(join(fleet.directory, 'other'), other)
+    assert.equal((await backUp()).code, 0)
+    await untilShown()
+  })
+
+  it('D46: a peer that returns to a snapshot of the same run reports a restore', async () => {
+    const copy = join(fleet.directory, 'snapshot')
+    peer.daemon.process.kill('SIGSTOP')
+    cpSync(peer.data, copy, { recursive: true, filter: (path) => !/\/p0\/(host|compiled|ballast)$/.test(path) })
+    peer.daemon.process.kill('SIGCONT')
+    // By the time the other peer shows this problem, it has also seen the marks of the writes before it.
+    await peer.writeDuring(5, async () => {
+      await rescue()
+      for (const path of find('*/files/object/app.db*')) rmSync(path)
+      await untilShown('deleted')
+    })
+    await fleet.processes.stop(peer.daemon, 'SIGTERM')
+    rmSync(peer.data, { recursive: true })
+    renameSync(copy, peer.data)
+    await fleet.processes.restart(peer.daemon)
+    await untilShown('restored')
+    rmSync(join(peer.data, 'restored.json'))
+    await untilShown()
+  })
+})
