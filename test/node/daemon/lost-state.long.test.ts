@@ -1,9 +1,11 @@
 /** Lost state on real peers. The tests continue each other. */
+
 import assert from 'node:assert/strict'
 import { cpSync, existsSync, globSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { openFilesBelow } from '../../../node/os/open-files.ts'
 import { readLoss } from '../../../node/store/rescue-files.ts'
+import { freePort } from '../../harness/daemons.ts'
 import { LiveFleet, until } from '../../harness/fleet.ts'
 import { inProcess } from '../cli/in-process.ts'
 import { SqlitePeer } from '../sqlite/sqlite-peer.ts'
@@ -38,7 +40,13 @@ describe('lost state (SPEC D43 to D46; real peers)', function () {
   }
 
   before(async () => {
-    peer = await SqlitePeer.start(fleet, ['--report-interval', '500ms'])
+    peer = await SqlitePeer.start(fleet, [
+      '--report-interval',
+      '500ms',
+      '--listen',
+      `/ip4/127.0.0.1/tcp/${await freePort()}`
+    ])
+    await fleet.rosters(fleet.clients[0]!, 1)
     await fleet.embed('p1', null, { reportIntervalMs: 500 })
   })
 

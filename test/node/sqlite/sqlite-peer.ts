@@ -45,7 +45,14 @@ export class SqlitePeer {
   }
 
   call(method: string, ...args: Value[]): Promise<Value> {
-    return this.#client.call({ class: 'Shop', version: 1, method, args, timeoutMs: LONGEST_MS })
+    return this.#client.call({
+      class: 'Shop',
+      version: 1,
+      method,
+      args,
+      to: { peer: this.daemon.peer },
+      timeoutMs: LONGEST_MS
+    })
   }
 
   async fill(mib: number): Promise<void> {
