@@ -31,6 +31,7 @@ const ELSEWHERE = [
   'dev',
   'backup',
   'restore',
+  'rescue',
   'undo',
   ...Object.keys(FLEET_ENTRIES)
 ]
