@@ -4,14 +4,14 @@ import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { System } from './system.ts'
 
-const LOCKS = ['var/lib/dpkg/lock-frontend', 'var/lib/dpkg/lock', 'var/cache/apt/archives/lock']
+export const LOCKS = ['var/lib/dpkg/lock-frontend', 'var/lib/dpkg/lock', 'var/cache/apt/archives/lock']
 const RETRY_MS = 200
 
 const statusOf = (path: string) => statSync(path, { bigint: true, throwIfNoEntry: false })
 
 /** Returns the name and the id of the process, or undefined if an installation could begin now. */
-export function findLockHolder({ root }: System): string | undefined {
-  const files = LOCKS.flatMap((path) => statusOf(join(root, path)) ?? [])
+export function findLockHolder({ root }: System, paths = LOCKS): string | undefined {
+  const files = paths.flatMap((path) => statusOf(join(root, path)) ?? [])
   if (files.length === 0) return undefined
   const locks = readFileSync(join(root, 'proc/locks'), 'utf8')
   for (const [, pid = '', inode] of locks.matchAll(/^\d+: POSIX +\w+ +\w+ +(\d+) \w+:\w+:(\d+) /gm)) {
@@ -35,9 +35,9 @@ export function findLockHolder({ root }: System): string | undefined {
 export class PackagesLocked extends Error {}
 
 /** @throws PackagesLocked if the lock is still held after a short wait */
-export async function awaitPackageLock(system: System): Promise<void> {
+export async function awaitPackageLock(system: System, paths = LOCKS): Promise<void> {
   for (const bound = performance.now() + system.lockWaitMs; ; await delay(RETRY_MS)) {
-    const holder = findLockHolder(system)
+    const holder = findLockHolder(system, paths)
     if (holder === undefined) return
     if (performance.now() >= bound)
       throw new PackagesLocked(`${holder} holds the lock of dpkg; wait until that program has finished`)

@@ -28,7 +28,7 @@ export function findRebootNeed(boot = readBoot()): string | undefined {
   return findNewerKernel(boot) ?? (isRequested ? `a package has created ${REQUEST}` : undefined)
 }
 
-function findNewerKernel({ root, kernel, at }: Boot): string | undefined {
+export function findNewerKernel({ root, kernel, at }: Boot): string | undefined {
   // A container runs the kernel of its host, whatever it has installed.
   if (existsSync(join(root, 'run/systemd/container'))) return undefined
   const newest = unlessCode(() => readdirSync(join(root, 'boot')), [], 'ENOENT')
@@ -37,7 +37,7 @@ function findNewerKernel({ root, kernel, at }: Boot): string | undefined {
     .sort(compare)
     .at(-1)
   if (newest !== undefined && compare(newest, kernel) > 0) return `kernel ${newest} is installed, but ${kernel} runs`
-  // An update that keeps the kernel's ABI also keeps its name.
-  const changedAt = statSync(join(root, 'boot', `${IMAGE}${kernel}`), { throwIfNoEntry: false })?.ctimeMs ?? 0
+  // An update that keeps the kernel's ABI also keeps its name. dpkg then creates a new file.
+  const changedAt = statSync(join(root, 'boot', `${IMAGE}${kernel}`), { throwIfNoEntry: false })?.birthtimeMs ?? 0
   return changedAt > at ? `kernel ${kernel} was replaced after the boot` : undefined
 }

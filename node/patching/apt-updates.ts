@@ -1,7 +1,8 @@
 /** Plans, downloads and installs the updates of all packages except those that belong to a recipe (SPEC C90). */
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { unlessMissing } from '../../src/error-codes.ts'
+import { errorMessage, unlessMissing } from '../../src/error-codes.ts'
+import { awaitPackageLock, LOCKS } from '../agent/package-lock.ts'
 import { output, type System } from '../agent/system.ts'
 
 export interface Update {
@@ -19,6 +20,8 @@ export interface UpdatePlan {
   keptBack: Update[]
   /** Whether dpkg has left work unfinished. */
   isInterrupted: boolean
+  /** Why apt does not work on the interrupted host. The lists of updates are then empty. */
+  aptFailure?: string
 }
 
 export interface PatchedSystem extends System {
@@ -58,12 +61,19 @@ export class AptUpdates implements Disposable {
     rmSync(this.#directory, { recursive: true })
   }
 
-  /** By default, apt only warns about a source that it cannot reach, and the host would then seem to be up to date. */
-  async refresh(): Promise<void> {
-    await output(this.#system, ['apt-get', 'update', '--quiet', '-o', 'APT::Update::Error-Mode=any'])
+  async plan(isRefreshed: boolean): Promise<UpdatePlan> {
+    await this.#awaitLocks()
+    try {
+      return await this.#plan(isRefreshed)
+    } catch (error) {
+      if (!(await this.#pin()).isInterrupted) throw error
+      return { updates: [], forRecipes: [], keptBack: [], isInterrupted: true, aptFailure: errorMessage(error) }
+    }
   }
 
-  async plan(): Promise<UpdatePlan> {
+  async #plan(isRefreshed: boolean): Promise<UpdatePlan> {
+    // By default, apt only warns about a source that it cannot reach, and the host would then seem to be up to date.
+    if (isRefreshed) await output(this.#system, ['apt-get', 'update', '--quiet', '-o', 'APT::Update::Error-Mode=any'])
     const { updates, isInterrupted } = await this.#simulate()
     const listed = await output(this.#system, ['apt', 'list', '--upgradable'])
     const rest = [...listed.matchAll(/^([^\s/]+)\/\S* (\S+) \S+ \[upgradable from: (\S+)\]/gm)]
@@ -84,13 +94,18 @@ export class AptUpdates implements Disposable {
 
   /** Completes an interrupted installation, and installs the updates. @throws Error unless every package is then configured */
   async install(): Promise<Update[]> {
-    const { command, updates, isInterrupted } = await this.#simulate()
     // This fails if a package is half unpacked, which apt then installs again.
-    if (isInterrupted) this.#system.perform(['dpkg', ...KEEP_EDITS, '--configure', '--pending'])
+    if ((await this.#pin()).isInterrupted) this.#system.perform(['dpkg', ...KEEP_EDITS, '--configure', '--pending'])
+    const { command, updates, isInterrupted } = await this.#simulate()
     if ((isInterrupted || updates.length > 0) && !this.#system.perform(command))
       throw new Error('apt could not install the updates')
     if ((await this.#pin()).isInterrupted) throw new Error('some packages are not configured; see "dpkg --audit"')
     return updates
+  }
+
+  /** The work of a running dpkg looks interrupted, and apt does not wait for all of its locks by itself. */
+  #awaitLocks(): Promise<void> {
+    return awaitPackageLock(this.#system, [...LOCKS, 'var/lib/apt/lists/lock'])
   }
 
   #isOwned({ name }: { name: string }): boolean {
@@ -99,6 +114,7 @@ export class AptUpdates implements Disposable {
 
   /** Pins the recipes' packages at their installed versions, and returns the command that upgrades the rest. */
   async #pin(): Promise<{ command: string[]; isInterrupted: boolean }> {
+    await this.#awaitLocks()
     const { root } = this.#system
     const format = `--showformat=${FIELDS.map((field) => `\${${field}}`).join(' ')}\\n`
     const present = (await output(this.#system, ['dpkg-query', '--show', format]))

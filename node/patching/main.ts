@@ -10,6 +10,8 @@ import { writeAtomically } from '../files/whole-file.ts'
 import { readBoot } from '../os/reboot-need.ts'
 import { download, patch, survey } from './patch-steps.ts'
 
+const LOCK_WAIT_MS = 600_000
+
 function perform([program, ...args]: readonly string[]): boolean {
   const { status, error } = spawnSync(program!, args, { cwd: '/', env: ENVIRONMENT, stdio: ['ignore', 2, 2] })
   if (error !== undefined) throw error
@@ -20,7 +22,7 @@ try {
   const options = { refresh: { type: 'boolean' }, reboot: { type: 'boolean' } } as const
   const { values, positionals } = parseArgs({ options, allowPositionals: true })
   const [step, ...owned] = positionals
-  const host = { system: { ...HOST, perform }, boot: readBoot(), owned }
+  const host = { system: { ...HOST, perform, lockWaitMs: LOCK_WAIT_MS }, boot: readBoot(), owned }
   if (step === 'survey') process.stdout.write(JSON.stringify(await survey(host, values.refresh === true)))
   else if (step === 'download') await download(host)
   else if (step === 'patch')

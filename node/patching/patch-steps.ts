@@ -3,7 +3,7 @@
  * interrupted at any instant is continued by the next one.
  */
 import { listGrants } from '../agent/grants.ts'
-import { type Boot, findRebootNeed } from '../os/reboot-need.ts'
+import { type Boot, findNewerKernel, findRebootNeed } from '../os/reboot-need.ts'
 import { AptUpdates, type PatchedSystem, type UpdatePlan } from './apt-updates.ts'
 import { findReplacedFiles, PEER_UNIT } from './replaced-files.ts'
 
@@ -12,6 +12,8 @@ export interface Survey extends UpdatePlan {
   rebootNeed: string | null
   /** For each unit of the fleet, the replaced files that it still uses. */
   replaced: Record<string, string[]>
+  /** The units outside of the fleet that use replaced files. */
+  otherUnits: string[]
 }
 
 /** What a host has done in its turn so far. */
@@ -19,28 +21,44 @@ export interface PatchProgress {
   stage: 'installing' | 'restarting' | 'rebooting' | 'done'
   installed: string[]
   restarted: string[]
+  /** The reason for the reboot, if it is a kernel. If that reason remains, the reboot has failed. */
+  newerKernel?: string | undefined
 }
 
 export interface PatchedHost {
   system: PatchedSystem
   boot: Boot
-  /** The packages that recipes name. */
+  /** The packages that recipes name, each as `UNIT=PACKAGE`, or `ALL_GRANTED`. */
   owned: readonly string[]
+}
+
+/** Stands for all packages of the managed units, when the recipes cannot be read. */
+export const ALL_GRANTED = 'all'
+
+/** A recipe owns its packages only on the hosts whose peer manages its unit. */
+function openApt({ system, owned }: PatchedHost): AptUpdates {
+  const names = [...listGrants(system)].flatMap(([unit, { packages }]) =>
+    owned.flatMap((one) =>
+      one === ALL_GRANTED ? packages : one.startsWith(`${unit}=`) ? one.slice(unit.length + 1) : []
+    )
+  )
+  return new AptUpdates(system, names)
 }
 
 /** The peer comes last, so that it can watch the other restarts. */
 const listUnits = ({ system }: PatchedHost): string[] => [...listGrants(system).keys(), PEER_UNIT]
 
 export async function survey(host: PatchedHost, isRefreshed: boolean): Promise<Survey> {
-  using apt = new AptUpdates(host.system, host.owned)
-  if (isRefreshed) await apt.refresh()
-  const plan = await apt.plan()
-  const replaced = findReplacedFiles(listUnits(host), host.system.root)
-  return { ...plan, rebootNeed: findRebootNeed(host.boot) ?? null, replaced }
+  using apt = openApt(host)
+  const plan = await apt.plan(isRefreshed)
+  const units = listUnits(host)
+  const replaced = findReplacedFiles(units, host.system.root)
+  const otherUnits = Object.keys(findReplacedFiles('all', host.system.root)).filter((one) => !units.includes(one))
+  return { ...plan, rebootNeed: findRebootNeed(host.boot) ?? null, replaced, otherUnits: otherUnits.sort() }
 }
 
-export async function download({ system, owned }: PatchedHost): Promise<void> {
-  using apt = new AptUpdates(system, owned)
+export async function download(host: PatchedHost): Promise<void> {
+  using apt = openApt(host)
   await apt.download()
 }
 
@@ -50,13 +68,13 @@ export async function patch(
   mayReboot: boolean,
   record: (progress: PatchProgress) => void
 ): Promise<void> {
-  const { system, boot, owned } = host
-  using apt = new AptUpdates(system, owned)
+  const { system, boot } = host
+  using apt = openApt(host)
   record({ stage: 'installing', installed: [], restarted: [] })
   const installed = (await apt.install()).map(({ name }) => name)
   const restarted: string[] = []
   if (mayReboot && findRebootNeed(boot) !== undefined) {
-    record({ stage: 'rebooting', installed, restarted })
+    record({ stage: 'rebooting', installed, restarted, newerKernel: findNewerKernel(boot) })
     // This shares the present turn, and makes it last through the reboot.
     if (system.perform(['/usr/local/bin/upstart', 'maintain', '--reboot'])) return
     record({ stage: 'restarting', installed, restarted })

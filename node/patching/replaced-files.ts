@@ -16,13 +16,13 @@ const DELETED = /^(\/.*?)(?:\.dpkg-(?:new|tmp))? \(deleted\)$/
  * @param root the directory that contains `proc` and `usr`
  * @throws Error if a process cannot be read
  */
-export function findReplacedFiles(units: readonly string[], root = '/'): Record<string, string[]> {
+export function findReplacedFiles(units: readonly string[] | 'all', root = '/'): Record<string, string[]> {
   const found: Record<string, string[]> = {}
   for (const pid of readdirSync(join(root, 'proc')).filter((name) => /^\d+$/.test(name)))
     unlessGone(() => {
       const directory = join(root, 'proc', pid)
       const groups = readFileSync(join(directory, 'cgroup'), 'utf8').split(/[/\n]/)
-      const unit = units.find((one) => groups.includes(one))
+      const unit = groups.find((one) => (units === 'all' ? one.endsWith('.service') : units.includes(one)))
       const paths = unit === undefined ? [] : listReplaced(directory, root)
       if (paths.length > 0) found[unit!] = [...new Set([...(found[unit!] ?? []), ...paths])].sort()
     })

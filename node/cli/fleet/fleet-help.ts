@@ -108,7 +108,7 @@ export const FLEET_ENTRIES = {
     },
     answer: {
       hosts:
-        '`name` and `state`; what was done (`installed`, `restarted`, `rebooted`); and what is left (`updates`, `forRecipes`, `keptBack`, `replaced`, `rebootNeed`, `isInterrupted`)',
+        '`name` and `state`; what was done (`installed`, `restarted`, `rebooted`); and what is left (`updates`, `forRecipes`, `keptBack`, `replaced`, `otherUnits`, `rebootNeed`, `isInterrupted`)',
       notes: '',
       remedy: 'the advice in the notes, as a list of options'
     }

@@ -78,12 +78,15 @@ export function describePatch(
   { dryRun = false, reboot }: { dryRun?: boolean; reboot: boolean }
 ): Answer {
   const notes = byHosts(patches, (patch) => {
-    const { updates, forRecipes, keptBack, rebootNeed } = patch
+    const { updates, forRecipes, keptBack, rebootNeed, otherUnits, aptFailure } = patch
     return [
       forRecipes.length > 0 && `these updates are left to their recipe: ${withVersions(forRecipes)}`,
       keptBack.length > 0 &&
         `apt keeps back these updates, because of a hold or of their dependencies: ${withVersions(keptBack)}`,
       rebootNeed !== null && !(dryRun && reboot) && `a reboot is still needed, because ${rebootNeed}`,
+      aptFailure !== undefined && `the updates are unknown until dpkg has been repaired: ${aptFailure}`,
+      otherUnits.length > 0 &&
+        `these units outside of the fleet use replaced files until you restart them: ${otherUnits.join(', ')}`,
       !dryRun && updates.length > 0 && `these updates are still due: ${withVersions(updates)}`,
       ...(dryRun ? [] : describeReplaced(patch))
     ].filter((note) => note !== false)

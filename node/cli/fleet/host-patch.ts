@@ -10,11 +10,12 @@ import { exactDuration } from '../../../src/schedule/duration.ts'
 import { findUnit } from '../../../src/upgrade/server.ts'
 import type { FleetHost } from '../../fleet/context-file.ts'
 import { PATCH_LOG, type PatchJob, RemotePatch } from '../../fleet/remote-patch.ts'
+import { ALL_GRANTED } from '../../patching/patch-steps.ts'
 import type { Answer } from '../command-output.ts'
 import { toUnreachable } from '../connection.ts'
 import { describePatch, describePlan, describeStates, type HostPatch, hasWork } from './host-patch-text.ts'
 import { type HostOptions, HostSetup } from './host-setup.ts'
-import { notStopped, onAllHosts, takeTurn, visitInOrder, withProgress } from './host-turns.ts'
+import { checkEnabled, isDown, notStopped, onAllHosts, takeTurn, visitInOrder, withProgress } from './host-turns.ts'
 import type { Invocation } from './steps.ts'
 
 export interface PatchOptions extends HostOptions {
@@ -30,7 +31,8 @@ export async function patchHosts(
   const setup = await HostSetup.create(invocation, options)
   const hosts = setup.selectHosts(names)
   const runs = hosts.map((host) => new HostRun(setup, host, options))
-  await onAllHosts(runs, (run) => run.examine())
+  // ssh may ask the user about each host's key.
+  for (const run of runs) await run.examine()
   const owned = await findRecipePackages(setup)
   const patches = await onAllHosts(runs, (run) => run.survey(owned))
   if (options.dryRun === true) return describePatch(patches, options)
@@ -38,12 +40,14 @@ export async function patchHosts(
   if (due.length > 0) setup.steps.say(describePlan(patches, options.reboot))
   try {
     await onAllHosts(due, (run) => run.download(owned))
-    // A host on which an earlier run has failed goes first, so that a bad update does not spread with each attempt.
-    const unfinished = runs.filter(({ isUnfinished }) => isUnfinished)
-    for (const run of unfinished) await (due.includes(run) ? run.takeTurn(false) : run.awaitServices())
-    const rest = new Map(due.filter((run) => !unfinished.includes(run)).map((run) => [run.host, run]))
+    // No healthy host is touched until the others have recovered, so that a bad update does not spread with each attempt. The hosts
+    // that are down may need each other for a quorum, so all of them are patched before any is awaited.
+    const troubled = runs.filter(({ isDown, isUnfinished }) => isDown || isUnfinished)
+    troubled.sort((a, b) => Number(b.isDown) - Number(a.isDown))
+    for (const run of troubled) if (due.includes(run)) await run.takeTurn(false)
+    for (const run of troubled) if (run.patch.state !== 'patched') await run.awaitServices()
+    const rest = new Map(due.filter((run) => !troubled.includes(run)).map((run) => [run.host, run]))
     await visitInOrder(setup, [...rest.keys()], (host, mayPostpone) => rest.get(host)!.takeTurn(mayPostpone))
-    for (const run of runs) if (run.patch.state === 'not ready') await run.awaitServices()
   } catch (error) {
     const { code, problem, remedy, fix } = toRefusal(error)
     setup.steps.say(describeStates(patches))
@@ -54,8 +58,15 @@ export async function patchHosts(
   return describePatch(patches, options)
 }
 
-/** Returns the packages that the recipes name, in every version that a peer runs or may still install. */
-function findRecipePackages(setup: HostSetup): Promise<string[]> {
+async function findRecipePackages(setup: HostSetup): Promise<string[]> {
+  const named = await readRecipePackages(setup).catch(toUnreachable)
+  if (!(named instanceof Refusal)) return named
+  setup.steps.say('warning: no peer responds, so all packages of the managed units are left to their recipes')
+  return [ALL_GRANTED]
+}
+
+/** Returns `UNIT=PACKAGE` for each package that a recipe names, in every version that a peer runs or may still install. */
+function readRecipePackages(setup: HostSetup): Promise<string[]> {
   return setup.steps.connected(setup.addressesWithout(), async (connection) => {
     const { log, peers } = await connection.status()
     const running = peers.flatMap(({ objects }) => Object.values(objects).map(({ version }) => version))
@@ -63,7 +74,7 @@ function findRecipePackages(setup: HostSetup): Promise<string[]> {
     for (const { hash, version, aborted } of log.toReversed())
       for (const one of (await connection.upgrade(hash)).envelope.content.classes) {
         if (running.includes(version) || !(aborted || superseded.has(one.to)))
-          for (const name of Object.keys(findUnit(one)?.packages ?? {})) names.add(name)
+          for (const name of Object.keys(findUnit(one)?.packages ?? {})) names.add(`${findUnit(one)!.name}=${name}`)
         if (running.includes(version)) superseded.add(one.to)
       }
     return [...names]
@@ -74,12 +85,16 @@ function findRecipePackages(setup: HostSetup): Promise<string[]> {
 class HostRun {
   readonly host: FleetHost
   patch!: HostPatch
-  /** Whether an earlier run has left this host with a broken installation, or in its turn. */
+  /** Whether an earlier run has failed on this host, or has left it in its turn. */
   isUnfinished = false
+  /** Whether its peer or one of its services was not serving when the command began. */
+  isDown = false
   readonly #setup: HostSetup
   readonly #options: PatchOptions
   readonly #remote: RemotePatch
-  #isEnabled = true
+  /** Whether the peer is meant to run. */
+  #hasPeer = true
+  #earlier: PatchJob | undefined
 
   constructor(setup: HostSetup, host: FleetHost, options: PatchOptions) {
     this.host = host
@@ -91,7 +106,8 @@ class HostRun {
   /** @throws Refusal if the host cannot be patched. */
   async examine(): Promise<void> {
     const [setup, { host }] = [this.#setup, this]
-    const { hasApt, hasPatcher, isRunning } = await this.#remote.readJob()
+    this.#earlier = await this.#remote.readJob()
+    const { hasApt, hasPatcher, isRunning } = this.#earlier
     if (!hasApt)
       throw new Refusal('Usage', `${host.name} does not have apt, so no host was patched`, {
         fix: advise(
@@ -101,14 +117,16 @@ class HostRun {
           ITS_HOST
         )
       })
-    this.#isEnabled = (await setup.inspectListed(host)).isEnabled
+    const state = await setup.inspectListed(host)
+    this.#hasPeer = state.isActive || state.isEnabled
+    if (this.#options.reboot) checkEnabled(host, state)
     if (!hasPatcher)
       throw new Refusal('Usage', `${host.name} has an earlier release of upstart-peer, so no host was patched`, {
         fix: advise('repair', 'update the hosts first', upstart`host update`)
       })
     if (!isRunning) return
     setup.say(host, 'waiting for the updates that an earlier command has started')
-    await this.#awaitJob()
+    this.#earlier = await this.#awaitJob()
   }
 
   async survey(owned: readonly string[]): Promise<HostPatch> {
@@ -119,9 +137,11 @@ class HostRun {
     this.patch = { name: host.name, state, ...survey, installed: [], restarted: [], rebooted: false }
     const status = await setup.statusOf(host)
     const turn = status instanceof Refusal ? undefined : status.peers.find(({ self }) => self)?.turn
-    // The update may also be the reason why the peer does not respond.
-    const isSilent = status instanceof Refusal && this.#isEnabled
-    this.isUnfinished = survey.isInterrupted || isSilent || (turn !== undefined && turn.stage !== 'waiting')
+    this.isDown = this.#hasPeer && isDown(status)
+    const { stage = 'done', newerKernel } = this.#earlier?.progress ?? {}
+    const isSameKernelDue = survey.rebootNeed === newerKernel
+    const hasFailed = state === 'not patched' && (stage === 'rebooting' ? isSameKernelDue : stage !== 'done')
+    this.isUnfinished = survey.isInterrupted || hasFailed || (turn !== undefined && turn.stage !== 'waiting')
     return this.patch
   }
 
@@ -147,8 +167,7 @@ class HostRun {
     if (job.id !== id) throw lost ?? this.#refuse('its job did not start')
     if (job.turn?.outcome === 'leader') return false
     this.#recordResult(job)
-    // The services of a host that was down may need the hosts after it to form a quorum.
-    if (job.turn?.basis !== 'down') await this.awaitServices()
+    if (!this.isDown) await this.awaitServices()
     await this.#verify(owned)
     return true
   }
@@ -159,7 +178,7 @@ class HostRun {
     let job: PatchJob | Refusal | undefined
     const findObstacle = async (): Promise<string | undefined> => {
       job = await withProgress(setup, host, this.#remote.readJob(true).catch(toRefusal))
-      if (job instanceof Refusal) return `${host.name} cannot be reached, as is usual during a reboot`
+      if (job instanceof Refusal) return `${host.name} does not respond, and may be rebooting (${job.problem})`
       if (job.isRunning) return `${host.name} is ${job.progress?.stage ?? 'waiting for its turn'}`
       const isDue = job.progress?.stage === 'rebooting' && !job.hasBooted
       return isDue ? `${host.name} has not gone down for its reboot yet` : undefined
@@ -173,7 +192,11 @@ class HostRun {
   /** @throws Refusal unless the job has done all of its work. */
   #recordResult({ progress, turn, hasBooted, log }: PatchJob): void {
     if (progress === undefined && turn !== undefined && turn.exitCode === undefined)
-      throw notStopped(this.host, turn.error?.message ?? `its turn did not come: ${turn.reason}`)
+      throw notStopped(
+        this.host,
+        turn.error?.message ?? `its turn did not come: ${turn.reason}`,
+        upstart`host patch ${this.host.name} --force`
+      )
     const { stage, installed = [], restarted = [] } = progress ?? {}
     const isComplete = stage === 'done' || stage === 'rebooting'
     const state = isComplete ? 'not ready' : stage === undefined ? 'not patched' : 'partly patched'
@@ -185,7 +208,7 @@ class HostRun {
     const [setup, { host, patch }] = [this.#setup, this]
     const after = patch.state === 'nothing to do' ? patch.state : 'patched'
     patch.state = 'not ready'
-    if (this.#isEnabled && this.#options.force !== true) {
+    if (this.#hasPeer) {
       await takeTurn(setup, host, 'wait')
       await setup.awaitPeer(host, true)
     }
@@ -194,9 +217,16 @@ class HostRun {
 
   /** Looks at the host again, so that the result reports what was observed and not what was ordered. */
   async #verify(owned: readonly string[]): Promise<void> {
-    const { name, rebooted, rebootNeed } = Object.assign(this.patch, await this.#remote.survey(owned, false))
-    if (!rebooted || rebootNeed === null) return
+    const { name, rebooted, rebootNeed, isInterrupted, replaced } = Object.assign(
+      this.patch,
+      await this.#remote.survey(owned, false)
+    )
+    const [stale] = Object.keys(replaced)
+    if (!isInterrupted && stale === undefined && (!rebooted || rebootNeed === null)) return
     this.patch.state = 'partly patched'
+    if (isInterrupted) throw this.#refuse('some packages are not configured')
+    if (stale !== undefined)
+      throw this.#refuse(`a process of ${stale} still uses ${replaced[stale]![0]} as it was before`)
     throw new Refusal('HostFailed', `${name} has rebooted, and still needs a reboot: ${rebootNeed}`, {
       fix: [
         option('repair', null, step('make its boot loader start the newest kernel, and run this command again')),

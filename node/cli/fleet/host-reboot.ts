@@ -7,7 +7,7 @@ import type { HostState } from '../../fleet/remote-host.ts'
 import type { Answer } from '../command-output.ts'
 import { toUnreachable } from '../connection.ts'
 import { type HostOptions, HostSetup, remoteOf } from './host-setup.ts'
-import { takesTurns, takeTurn, visitInOrder } from './host-turns.ts'
+import { checkEnabled, takesTurns, takeTurn, visitInOrder } from './host-turns.ts'
 import type { Invocation } from './steps.ts'
 
 export async function rebootHosts(
@@ -32,6 +32,7 @@ export async function rebootHosts(
           ]
         }
       )
+    if (!isForced) checkEnabled(host, state)
     states.set(host, state)
   }
 

@@ -8,7 +8,7 @@
 
 import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal, toRefusal } from '../../../src/errors.ts'
-import { advise, option, step, upstart } from '../../../src/remedy.ts'
+import { advise, option, type RemedyCommand, step, upstart } from '../../../src/remedy.ts'
 import { exactDuration } from '../../../src/schedule/duration.ts'
 import type { FleetHost } from '../../fleet/context-file.ts'
 import type { HostState, TurnAction, TurnResult } from '../../fleet/remote-host.ts'
@@ -28,6 +28,17 @@ export interface TurnRequest {
   mayPostpone?: boolean
 }
 
+export const isDown = (status: Status | Refusal): boolean =>
+  status instanceof Refusal || Object.values(status.objects).some((one) => one.version > 0 && !one.serving)
+
+/** @throws Refusal if the peer would take its group's permit into a reboot from which it does not return. */
+export function checkEnabled(host: FleetHost, { isActive, isEnabled }: HostState): void {
+  if (isActive && !isEnabled)
+    throw new Refusal('Usage', `the peer of ${host.name} would not start after a reboot, so no host was changed`, {
+      fix: advise('repair', 'enable it', remoteOf(host).ssh.commandFor('systemctl enable upstart-peer'))
+    })
+}
+
 /**
  * Visits hosts one at a time. Hosts that are down come first, because the others cannot get a turn before these hosts are back.
  * @param visit Returns false if it has postponed the host, which then goes to the end of the queue.
@@ -39,11 +50,7 @@ export async function visitInOrder(
 ): Promise<void> {
   const down = new Set<FleetHost>()
   if (hosts.length > 1)
-    for (const host of hosts) {
-      const status = await setup.statusOf(host).catch(toRefusal)
-      if (status instanceof Refusal || Object.values(status.objects).some((one) => one.version > 0 && !one.serving))
-        down.add(host)
-    }
+    for (const host of hosts) if (isDown(await setup.statusOf(host).catch(toRefusal))) down.add(host)
   const queue = [...down, ...hosts.filter((host) => !down.has(host))].map((host) => ({ host, postponed: 0 }))
   for (let next = queue.shift(); next !== undefined; next = queue.shift()) {
     const { host, postponed } = next
@@ -156,11 +163,11 @@ export async function withProgress<Result>(setup: HostSetup, host: FleetHost, wo
   return result
 }
 
-export const notStopped = ({ name }: FleetHost, obstacle: string): Refusal =>
+export const notStopped = ({ name }: FleetHost, obstacle: string, forced?: RemedyCommand): Refusal =>
   new Refusal('StillNeeded', `${name} was not stopped, because ${obstacle}`, {
     fix: [
       option('repair', null, step('find the cause', upstart`status`), step('run this command again')),
-      option('force', 'to continue anyway', step('pass --force'))
+      option('force', 'to continue anyway', forced === undefined ? step('pass --force') : step('run', forced))
     ]
   })
 

@@ -8,6 +8,7 @@ import { bootArmMachine } from './arm-machine.ts'
 import { requestOnce } from './single-request.ts'
 import type { SshHosts } from './ssh-hosts.ts'
 import { waitFor } from './unit-servers.ts'
+import type { Checks } from './verdict.ts'
 import type { VirtualMachine } from './virtual-machine.ts'
 
 const ARM = { name: 'arm-1', address: '203.0.113.9' }
@@ -78,7 +79,7 @@ export async function migrateWithPowerCut(
   directory: string,
   hosts: SshHosts,
   victim: VirtualMachine,
-  note: (holds: boolean, line: string) => void
+  checks: Checks
 ): Promise<void> {
   const addresses = [...hosts.machines, ARM].map(({ address }) => address)
   const [first] = addresses as [string]
@@ -121,15 +122,18 @@ export async function migrateWithPowerCut(
 
   const status = await readStatus(first)
   const compared = status.peers.flatMap(({ rehearsals }) => rehearsals?.['Cart']?.compared ?? [])
-  note(compared.length > 0, `the rehearsal has compared ${compared[0] ?? 'nothing'}`)
-  note(findArm(status)?.version === 3, `the ARM64 machine went from version 2 to version ${findArm(status)?.version}`)
+  checks.note(compared.length > 0, `the rehearsal has compared ${compared[0] ?? 'nothing'}`)
+  checks.note(
+    findArm(status)?.version === 3,
+    `the ARM64 machine went from version 2 to version ${findArm(status)?.version}`
+  )
   let lost = 0
   for (const [host, names] of written) {
     const stored = new Set(JSON.parse(await call(host, 'list')))
     lost += names.filter((name) => !stored.has(name)).length
   }
   const total = [...written.values()].flat().length
-  note(
+  checks.note(
     wasCut && lost === 0,
     `${wasCut ? 'with' : 'without'} a power cut during the migration, the class has lost ${lost} of ${total} acknowledged entries; ${failed} writes failed`
   )

@@ -12,7 +12,7 @@ import { commandsUnder, type Order } from './site.ts'
 import { prints, SshHosts } from './ssh-hosts.ts'
 import { ClusterWatch, REDIS } from './unit-clients.ts'
 import { startRedis, waitFor } from './unit-servers.ts'
-import { formatVerdict } from './verdict.ts'
+import { Checks } from './verdict.ts'
 import { VirtualMachine } from './virtual-machine.ts'
 
 /** The first host runs the primary. */
@@ -35,13 +35,13 @@ export class PatchRun {
   readonly #say: (line: string) => void
   readonly #hosts: SshHosts
   readonly #virtual: VirtualMachine[] = []
-  readonly #lines: string[] = []
-  #held = true
+  readonly #checks: Checks
 
   constructor(directory: string, order: Order, say: (line: string) => void) {
     this.#directory = directory
     this.#order = order
     this.#say = say
+    this.#checks = new Checks(say)
     this.#hosts = new SshHosts(directory, HOSTS, order.image, say)
   }
 
@@ -52,12 +52,10 @@ export class PatchRun {
     await this.#patchKernel(watch)
     await this.#patchLibrary(watch)
     const [primary] = this.#virtual
-    if (primary !== undefined) await migrateWithPowerCut(this.#directory, this.#hosts, primary, this.#note)
+    if (primary !== undefined) await migrateWithPowerCut(this.#directory, this.#hosts, primary, this.#checks)
     const { acknowledged, lost } = await watch.finish()
-    this.#note(acknowledged > 0 && lost === 0, `Redis has lost ${lost} of ${acknowledged} acknowledged writes`)
-    this.#say(`\n${formatVerdict(this.#held)}\n${this.#lines.join('\n')}`)
-    if (this.#order.json) this.#say(JSON.stringify({ held: this.#held, on: this.#order.on }))
-    return this.#held
+    this.#checks.note(acknowledged > 0 && lost === 0, `Redis has lost ${lost} of ${acknowledged} acknowledged writes`)
+    return this.#checks.conclude(this.#order)
   }
 
   async logs(): Promise<string> {
@@ -116,7 +114,7 @@ export class PatchRun {
     await this.#hosts.type('Patch all hosts', commandsUnder('Patch hosts', {}, 'hosts'))
     this.#expectOutages('host patch with a reboot', watch, HOSTS.length)
     const after = await read()
-    this.#note(
+    this.#checks.note(
       after.every((now) => (now[0] !== kernel || this.#virtual.length === 0) && now[1] !== library && now[2] === redis),
       `the kernel, libssl3 and Redis went from ${kernel}, ${library}, ${redis} to ${[...new Set(after.map((now) => now.join(', ')))].join(' and ')}`
     )
@@ -127,7 +125,7 @@ export class PatchRun {
     const before = await readRuns()
     await this.#hosts.type('Patch them again', [prints('upstart host patch', 'left to their recipe: redis-server')])
     const isSame = before === (await readRuns())
-    this.#note(
+    this.#checks.note(
       isSame,
       `the same command again ${isSame ? 'took no turn and restarted nothing' : 'took a turn or restarted a unit'}`
     )
@@ -155,22 +153,19 @@ export class PatchRun {
     await Promise.all([strike(), this.#hosts.type('Interrupt dpkg', [prints('! upstart host patch 2>&1', states)])])
     await this.#hosts.type('Continue', [prints('upstart host patch 2>&1', 'an interrupted installation')])
     const left = await this.#on(primary, 'dpkg --audit; dpkg-query --show gated')
-    this.#note(left === 'gated\t2', `after dpkg was interrupted and the command was run again, dpkg reports: ${left}`)
+    this.#checks.note(
+      left === 'gated\t2',
+      `after dpkg was interrupted and the command was run again, dpkg reports: ${left}`
+    )
   }
 
   #expectOutages(title: string, watch: ClusterWatch, count: number): void {
     const { outagesMs, mostDown } = watch.takeReport()
     const seconds = outagesMs.map((ms) => `${(ms / 1000).toFixed(1)} s`).join(', ')
-    this.#note(
+    this.#checks.note(
       outagesMs.length === count && mostDown <= 1,
       `${title}: ${seconds || 'no'} downtime, with at most ${mostDown} down at a time`
     )
-  }
-
-  readonly #note = (holds: boolean, line: string): void => {
-    this.#held &&= holds
-    this.#lines.push(holds ? line : `FAILED: ${line}`)
-    this.#say(this.#lines.at(-1)!)
   }
 
   #on(host: string, script: string): Promise<string> {

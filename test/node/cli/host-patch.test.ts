@@ -17,7 +17,9 @@ const connection = {
     peers: [{ objects: { Db: { version: 2 } } }]
   }),
   upgrade: async (at: number) => {
-    const constraints = [{ kind: 'unit', packages: Object.fromEntries(RECIPES[at]!.map((name) => [name, '1'])) }]
+    const constraints = [
+      { kind: 'unit', name: 'db', packages: Object.fromEntries(RECIPES[at]!.map((name) => [name, '1'])) }
+    ]
     return { envelope: { content: { classes: [{ to: 'Db', schedule: { constraints } }] } } }
   }
 }
@@ -29,11 +31,14 @@ const newHost = () => ({
     keptBack: [],
     isInterrupted: false,
     rebootNeed: null as string | null,
-    replaced: {}
+    replaced: {},
+    otherUnits: []
   },
   job: { hasApt: true, hasPatcher: true, isRunning: false, hasBooted: true, log: 'dpkg: error' },
   stage: 'rebooting',
   isReady: true,
+  isServing: true,
+  isEnabled: true,
   lostConnections: 0,
   turn: undefined as object | undefined
 })
@@ -55,13 +60,14 @@ function replace(prototype: object, methods: Record<string, (name: Name, ...args
 /** The host `a` runs the leader. */
 function start(name: Name, id: string, flags: string[], owned: string[]): void {
   const host = hosts[name]
-  assert.deepEqual(owned, ['server', 'added'])
+  assert.deepEqual(owned, ['db=server', 'db=added'])
   const isPostponed = name === 'a' && flags.includes('--unless-leader')
   Object.assign(host.job, { id, turn: isPostponed ? { outcome: 'leader' } : undefined })
   if (isPostponed) return
   events.push(`patch ${name}`)
   Object.assign(host.job, { progress: { stage: host.stage, installed: ['libssl3'], restarted: [] } })
   Object.assign(host.survey, { updates: [], isInterrupted: host.stage === 'installing' })
+  host.isServing = host.isReady
   host.turn = host.isReady ? undefined : { stage: 'recovering' }
   if (host.lostConnections > 0) throw new Refusal('Unreachable', 'the connection was lost')
 }
@@ -83,8 +89,11 @@ describe('host patch', () => {
     hosts = { a: newHost(), b: newHost(), c: newHost() }
     replace(Steps.prototype, { connected: (_, _peers, use: (one: object) => unknown) => use(connection) })
     replace(HostSetup.prototype, {
-      inspectListed: () => ({ isEnabled: true }),
-      statusOf: (_, { name }: { name: Name }) => ({ objects: {}, peers: [{ self: true, turn: hosts[name].turn }] })
+      inspectListed: (_, { name }: { name: Name }) => ({ isActive: true, isEnabled: hosts[name].isEnabled }),
+      statusOf: (_, { name }: { name: Name }) => ({
+        objects: { Db: { version: 2, serving: hosts[name].isServing } },
+        peers: [{ self: true, turn: hosts[name].turn }]
+      })
     })
     replace(RemoteHost.prototype, {
       maintain: (name) => {
@@ -131,6 +140,14 @@ describe('host patch', () => {
     hosts.b.isReady = false
     await assert.rejects(run(), /not patched: a, c; not ready: b.*Db crashes/)
     await assert.rejects(run(), /not patched: a, c; not ready: b/)
+    hosts.b.survey.updates = [UPDATE]
+    await assert.rejects(run({ force: true }), /not patched: a, c; not ready: b/)
+  })
+
+  it('C90: hosts that are down are all patched before any is awaited, and before the healthy ones', async () => {
+    hosts.b.isServing = hosts.c.isServing = false
+    await run()
+    assert.equal(events.slice(3).join(), 'patch b,patch c,wait b,wait c,patch a,wait a')
   })
 
   it('C90: a reboot into the old kernel is a failure, and --no-reboot only reports the need', async () => {
@@ -142,6 +159,8 @@ describe('host patch', () => {
   it('C90: a host without apt, or with an earlier release, is refused before any host changes', async () => {
     hosts.c.job.hasPatcher = false
     await assert.rejects(run(), /upstart host update/)
+    hosts.c.isEnabled = false
+    await assert.rejects(run(), /would not start after a reboot/)
     hosts.c.job.hasApt = false
     await assert.rejects(run(), /c does not have apt.*upstart maintain/)
     assert.deepEqual(events, [])

@@ -25,6 +25,7 @@ export class AptHost {
     for (const one of [...DIRECTORIES, 'var/lib/apt/lists/partial', 'var/cache/apt/archives/partial'])
       mkdirSync(join(this.root, one), { recursive: true })
     this.write('var/lib/dpkg/status', '')
+    this.write('proc/locks', '')
     this.write('repository/Packages', '')
     this.write('etc/apt/sources.list', `deb [trusted=yes] copy:${this.root}/repository ./\n`)
     this.write('.dpkg.cfg', `force-not-root\nforce-script-chrootless\nforce-unsafe-io\nlog ${this.root}/var/log/dpkg\n`)

@@ -18,10 +18,11 @@ describe('patching a host @long', function () {
     })
 
   beforeEach(function () {
-    if (!existsSync('/usr/bin/apt-get')) this.skip()
+    if (!existsSync('/usr/bin/apt-get')) this.skip() // lacks: apt
     system = new AptHost()
     const boot = { root: system.root, kernel: '6.1.0-9-amd64', at: Date.now() }
-    host = { system, boot, owned: ['server'] } as unknown as PatchedHost
+    system.write('etc/upstart-agent.json', JSON.stringify({ 'db.service': { packages: ['server'] } }))
+    host = { system, boot, owned: ['db.service=server', 'elsewhere.service=library'] } as unknown as PatchedHost
   })
   afterEach(() => system?.remove())
 
@@ -43,6 +44,7 @@ describe('patching a host @long', function () {
       ['server'],
       ['held', 'plugin', 'rival']
     ])
+    assert.deepEqual((await survey({ ...host, owned: ['all'] }, false)).forRecipes, forRecipes)
     await download(host)
     rmSync(join(system.root, 'repository'), { recursive: true })
     await work()
@@ -64,6 +66,8 @@ describe('patching a host @long', function () {
       await survey(host, true)
       await assert.rejects(work(), /could not install/)
       assert.deepEqual([progress.stage, (await survey(host, true)).isInterrupted], ['installing', true])
+      system.write('etc/apt/apt.conf.d/hook', 'APT::Update::Pre-Invoke:: "false";\n')
+      assert.match((await survey(host, true)).aptFailure!, /apt-get exited/)
       await download(host)
       await work()
       assert.deepEqual(
@@ -86,6 +90,7 @@ describe('patching a host @long', function () {
       )
       mkdirSync(join(system.root, `proc/${pid}/fd`))
     }
+    assert.deepEqual((await survey(host, false)).otherUnits, ['other.service'])
     await work()
     assert.deepEqual([progress.stage, system.performed.splice(0)], ['rebooting', ['maintain --reboot']])
     await work(false)

@@ -53,7 +53,7 @@ describe('the need for updates', () => {
       { name: 'c', rebootNeed: 'of this', turn: {} }
     ]
     assert.deepEqual(describeRebootNeeds({ peers } as Status), [
-      'note: a needs a reboot, because of this; run: upstart host patch'
+      'note: a …one needs a reboot, because of this; run: upstart host patch'
     ])
   })
 
@@ -80,7 +80,7 @@ describe('the need for updates', () => {
   })
 
   it('C91: the printed settings end the warnings about unattended-upgrades', function () {
-    if (!existsSync('/usr/bin/apt-config')) this.skip()
+    if (!existsSync('/usr/bin/apt-config')) this.skip() // lacks: apt
     write('usr/bin/unattended-upgrade')
     write('apt.conf', `Dir::Etc "${host.root}/etc/apt";\nUnattended-Upgrade::Automatic-Reboot "true";\n`)
     assert.deepEqual(troubles(), [])
@@ -96,7 +96,7 @@ describe('the need for updates', () => {
   })
 
   it('C91: the printed setting ends the warning about needrestart, and so does its list mode', function () {
-    if (!existsSync('/usr/bin/perl')) this.skip()
+    if (!existsSync('/usr/bin/perl')) this.skip() // lacks: Perl
     const file = 'etc/needrestart/needrestart.conf'
     write('usr/sbin/needrestart')
     write(file, '$nrconf{override_rc} = { qr(^dbus) => 0 };\n')
