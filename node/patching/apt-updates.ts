@@ -34,7 +34,9 @@ const SETTINGS = [
   ...KEEP_EDITS.map((flag) => `Dpkg::Options::=${flag}`),
   ...['Dpkg::Use-Pty=0', 'DPkg::Lock::Timeout=600', 'APT::Get::AutomaticRemove=false']
 ].flatMap((setting) => ['-o', setting])
-const UPGRADE = ['apt-get', 'upgrade', '--with-new-pkgs', '--no-remove', '--yes', '--quiet', ...SETTINGS]
+/** apt would keep back a new kernel if the sources lack a package that the kernel only recommends. */
+const SCOPE = ['--with-new-pkgs', '--no-install-recommends', '--no-remove']
+const UPGRADE = ['apt-get', 'upgrade', ...SCOPE, '--yes', '--quiet', ...SETTINGS]
 const FIELDS = ['binary:Package', 'Version', 'db:Status-Status', 'db:Status-Eflag']
 const ABSENT = ['not-installed', 'config-files']
 

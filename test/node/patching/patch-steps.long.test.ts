@@ -33,7 +33,7 @@ describe('patching a host @long', function () {
     system.write('etc/library.conf', 'edited')
     system.write('etc/apt/preferences.d/own', 'Package: server\nPin: version 2\nPin-Priority: 2000\n')
     system.expect('apt-mark', 'hold', 'held')
-    for (const name of ['server', 'held', 'extra']) system.publish(name, '2')
+    for (const name of ['server', 'held', 'extra']) system.publish(name, '2', 'Recommends: absent\n')
     system.publish('library', '2', 'Depends: extra\n', settings('new'))
     system.publish('plugin', '2', 'Depends: server (>= 2)\n')
     system.publish('rival', '2', 'Conflicts: victim\n')
