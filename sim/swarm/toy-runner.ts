@@ -202,7 +202,7 @@ export class ToyRunner implements HostClusters {
     if (process === undefined) return
     host.isOwnExit = how === 'zero'
     if (this.#isUnit && how !== 'clean' && how !== 'zero' && !process.isStopping)
-      host.restartsAtMs = this.#fleet.kernel.now + UNIT_RESTART_MS
+      host.restartsAtMs = this.#fleet.kernel.now + (this.#cluster.quirks.restartMs ?? UNIT_RESTART_MS)
     this.#cluster.exit(node, cause)
     if (host.watch === undefined) return
     this.#report(node, { ...host.watch, ready: false, overdue: false, failures: 0 }, { reason: '' })

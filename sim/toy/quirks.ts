@@ -15,6 +15,8 @@ export interface ClusterQuirks {
   catchUpMs: number
   /** How long `beforeStop` responds "not yet" after it has begun a drain, or null if that hook does not drain. */
   drainMs: number | null
+  /** The `RestartSec` of a simulated unit, if it is not the usual one. With 0, the peer never sees the unit without a process. */
+  restartMs?: number
   /** The hooks that the recipe has. `ready` is always among them. */
   hooks: HookName[]
 }

@@ -744,7 +744,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   // ---- callbacks for `Decision`, `FutureSos` and `Outage`
 
   get isUp(): boolean {
-    return this.isServing && (this.server?.readiness === undefined || this.server.readiness.last?.ready === true)
+    return this.isServing && (this.server?.isReady(this.#current.crashes > 0) ?? true)
   }
   get isServing(): boolean {
     return this.service === 'serving'

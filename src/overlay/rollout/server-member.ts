@@ -41,6 +41,7 @@ export class ServerMember {
   order: ServerOrder | undefined
   readonly assessment: ServerAssessment
   readonly #owner: Owner
+  #hasExitedSinceReplaced = false
 
   constructor(owner: Owner) {
     this.#owner = owner
@@ -54,6 +55,7 @@ export class ServerMember {
     if (state.stayedReady !== undefined) host.publish('stayedReady', state.object, state.stayedReady)
     this.isUnit = findUnit(current?.upgrade) !== undefined
     this.order = undefined
+    this.#hasExitedSinceReplaced = false
     this.recipe = findServer(current?.upgrade)
     this.readiness = this.recipe && new ServerReadiness(this.#owner.isUp ? this.readiness : undefined)
     this.finish = this.recipe && new ServerFinish(this.#owner, current!, this.recipe)
@@ -69,6 +71,15 @@ export class ServerMember {
       restricted: listRestricted(this.#owner, committed),
       ...(isRolledBack ? { rolledBack: version } : {})
     }
+  }
+
+  /**
+   * systemd may restart a unit so fast that it is never seen stopped, while each crash cancels the steps towards its replacement.
+   * Such a unit counts as unready, which makes the replacement a repair (X5).
+   */
+  isReady(isUnstable: boolean): boolean {
+    if (this.isUnit && isUnstable && this.#hasExitedSinceReplaced) return false
+    return this.readiness === undefined || this.readiness.last?.ready === true
   }
 
   /** Why a ready member holds up the roll-out of its version, or undefined if it does not. */
@@ -116,7 +127,10 @@ export class ServerMember {
     if (this.#owner.busy || this.#owner.service === 'stopped') return undefined
     if (this.#owner.isUp) return this.hold ?? (reason === '' ? this.finish?.reason : undefined)
     const isHeld = typeof reason !== 'string' && (reason.kind === 'downgrade' || reason.kind === 'pause')
-    return isHeld ? undefined : this.readiness?.reason
+    if (isHeld) return undefined
+    return this.readiness?.last?.ready === true && this.#hasExitedSinceReplaced
+      ? 'its server keeps crashing'
+      : this.readiness?.reason
   }
 
   onReadiness(event: ReadinessEvent, now: number): void {
@@ -139,6 +153,7 @@ export class ServerMember {
   onStopped(fault: string): void {
     const [{ host, state }, { trial }] = [this.#owner, this]
     if (fault !== '' && trial?.hasCrashed === false) host.outage.setTrial(state.object, { ...trial, hasCrashed: true })
+    this.#hasExitedSinceReplaced = fault !== '' && this.#owner.isReplaced
     this.readiness?.onStopped(fault)
   }
 

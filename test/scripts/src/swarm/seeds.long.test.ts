@@ -31,6 +31,24 @@ describe('scripts/swarm: fixed episodes', function () {
   for (const seed of SEEDS)
     it(`M82: the episode of seed ${seed}, with hosts that always restart`, () =>
       assert.deepEqual(play({ ...drawEpisode(seed), assessing: [] }).breaches, []))
+  it('X5: units that systemd restarts at once take their replacement, although each crash cancels the drain', () => {
+    const { breaches, lines } = play({
+      ...{ seed: 3, members: 3, service: 'unit', first: { defect: { kind: 'crashes-late', afterMs: 8000 } } },
+      quirks: {
+        readiness: 'self',
+        needsBootstrap: false,
+        catchUpMs: 1000,
+        drainMs: 20_000,
+        restartMs: 0,
+        hooks: ['ready', 'beforeStop']
+      },
+      steps: [
+        { atMs: 90_000, what: 'deploy', code: {}, replaces: true, isInterrupted: false },
+        { atMs: 400_000, what: 'resume' }
+      ]
+    })
+    assert.deepEqual([breaches, lines.filter((line) => line.includes('--force'))], [[], []])
+  })
   for (const seed of ASSESSED_SEEDS)
     it(`M82: scripts/swarm --operator --seed ${seed} --seeds 1`, () =>
       assert.deepEqual(play(drawEpisode(seed)).breaches, []))

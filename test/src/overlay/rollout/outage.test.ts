@@ -117,6 +117,27 @@ describe('an outage: running is not down (SPEC X5, X23)', () => {
     assert.deepEqual([member.shown.version, member.peer.outage?.basis], [3, 'down'])
   })
 
+  it('X5: a unit that keeps crashing counts as unready once it is replaced, until it is stable again', () => {
+    const member = new ClusterMember({}, UNIT)
+    const faulty = member.inject(scheduleOf({ kind: 'server' }, { kind: 'unit', name: UNIT }))
+    member.exchange()
+    member.install()
+    member.probe(true)
+    const servesAfterCrash = (): boolean => {
+      member.passes(8_000)
+      crash(member)
+      while (member.pending.length > 0) member.answer(member.pending[0]!)
+      member.probe(true)
+      return member.shown.serving
+    }
+    assert.deepEqual([servesAfterCrash(), servesAfterCrash()], [true, true])
+    member.fellows({ denies: true })
+    member.release({}, [faulty])
+    assert.deepEqual([member.shown.serving, servesAfterCrash()], [true, false])
+    member.passes(61_000)
+    assert.deepEqual([member.shown.serving, member.shown.version], [true, 2])
+  })
+
   it('X5: a unit skips the permit only once its control group is known to be empty', () => {
     const member = new ClusterMember({}, UNIT)
     member.fellows({ denies: true })
