@@ -215,7 +215,7 @@ class Session {
     const [settings, directory] = [await this.#examine(unit), directoryOf(this.#system, unit, installation.directory!)]
     checkProgram(this.#system, unit, installation)
     checkCommand(this.#system, unit, words[0]!, directory, settings)
-    return formatDropIn(words, settings['NoExecPaths'] === '' ? undefined : directory)
+    return formatDropIn(words, readDropIn(this.#system, unit), settings['NoExecPaths'] === '' ? undefined : directory)
   }
 
   /** @throws Error if a command of a bundle could get privileges through the unit */
@@ -248,7 +248,7 @@ class Session {
     if (difference !== undefined) throw new Error(difference)
     if (!(await this.#apt.install(installation.packages, grant.packages)) && isReloaded) return true
     // A client of the unit's socket may have started the old program, and not every package restarts its unit.
-    return ((await findLaterChanges(this.#system, unit, installation)) ?? []).length > 0
+    return (await findLaterChanges(this.#system, unit, installation))?.length !== 0
   }
 
   async #openDirectory(unit: string, id: string): Promise<void> {

@@ -157,6 +157,15 @@ export class Apt {
     if (differing.length === 0) return
     // In the middle of another installation, the simulation may fail for a reason that will pass.
     await this.#plan(differing, packages, listed).finally(() => awaitPackageLock(this.#system))
+    await this.#checkOthersFinished(listed)
+  }
+
+  /** An installation would complete another program's work during the downtime, and fail with it. The unit's own work is resumed. */
+  async #checkOthersFinished(listed: Listed): Promise<void> {
+    const all = await output(this.#system, ['dpkg-query', '--show', formatOf('Package', 'Version', 'db:Status-Status')])
+    const unfinished = [...all.matchAll(/^(\S+) \S* (?:half-|unpacked)/gm)].map(([, name]) => name!)
+    if (unfinished.length > 0 && !unfinished.some((name) => listed.includes(name)))
+      throw new Error(`dpkg has not finished installing ${unfinished.join(', ')}; complete that installation first`)
   }
 
   /** Returns every package that the installation changes, once the files of those packages are kept. */

@@ -9,6 +9,7 @@ import { show } from './systemd.ts'
 export const MESSAGE_IDS = {
   starting: '7d4958e842da4a758f6c1cdc7b36dcc5',
   started: '39f53479d3a045ac8e11786248231fbf',
+  notStarted: 'be02cf6855d2428ba40df7e9d022f03d',
   stopping: 'de5b426a63be47a7b6ac3eaac82e2f6f',
   succeeded: '7ad2d189f7e94e70a38c781354912448',
   stopped: '9d1aaa27d60140bd96365438aad20286'
@@ -28,7 +29,10 @@ export async function findCause(system: System, id: string, warn: (line: string)
   })
   if (ids?.at(-1) === MESSAGE_IDS.stopped || ids?.includes(MESSAGE_IDS.stopping) === true) return {}
   if (ids?.at(-1) === MESSAGE_IDS.succeeded) return { isOwnExit: true }
-  return (await compareTimestamps(system, id)) ?? (ids?.length === 0 ? {} : { isCauseUnknown: true })
+  const cause = await compareTimestamps(system, id)
+  // The last job was a start, which may have failed or been skipped. The timestamps are then those of an earlier stop.
+  if (ids !== undefined && ids.length > 0 && cause?.isOwnExit !== true) return { isCauseUnknown: true }
+  return cause ?? (ids === undefined ? { isCauseUnknown: true } : {})
 }
 
 /** Returns the ids of the unit's last two entries. @throws Error if the journal cannot be read, or stores nothing */
@@ -56,11 +60,12 @@ async function readLastEntries(system: System, id: string): Promise<string[]> {
  * because systemd has unloaded a unit that is not enabled.
  */
 async function compareTimestamps(system: System, id: string): Promise<Cause | undefined> {
-  const times = ['ExecMainExitTimestampMonotonic', 'ActiveExitTimestampMonotonic']
+  const times = ['ExecMainExitTimestampMonotonic', 'ActiveExitTimestampMonotonic', 'ConditionTimestampMonotonic']
   const values = await show(system, id, [...times, 'ExecMainStatus', 'Restart', 'RemainAfterExit'])
+  const [exitedAt = 0, leftAt = 0, triedAt = 0] = times.map((name) => Number(values[name]))
+  if (triedAt > Math.max(exitedAt, leftAt)) return undefined
   // With these settings, an exit with 0 never leaves the unit inactive.
   if (values['RemainAfterExit'] === 'yes' || ['always', 'on-success'].includes(values['Restart']!)) return {}
-  const [exitedAt, leftAt] = times.map((name) => Number(values[name]))
   if (!exitedAt || !leftAt) return undefined
   if (exitedAt > leftAt) return {}
   // A command may have stopped the unit while it was waiting for its restart after a failure.

@@ -2,14 +2,21 @@
 import { readdirSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Installation } from './requests.ts'
-import { type System } from './system.ts'
+import type { System } from './system.ts'
 import { dropInOf } from './systemd.ts'
 
 /** dpkg writes a package's list here once its files are in place. dpkg-query reports that time only in whole seconds. */
 const LISTS = 'var/lib/dpkg/info'
 
-/** Describes each part of an installation that is not known to be older than the unit's last run. Returns undefined if systemd does not tell when that run began. */
-export async function findLaterChanges(system: System, unit: string, installation: Installation): Promise<string[] | undefined> {
+/**
+ * Describes each part of an installation that is not known to be older than the unit's last run. Returns undefined if systemd does
+ * not tell when that run began.
+ */
+export async function findLaterChanges(
+  system: System,
+  unit: string,
+  installation: Installation
+): Promise<string[] | undefined> {
   const property = '--property=InactiveExitTimestamp'
   // Before version 247, systemctl rejects this format.
   const { stdout: text } = await system.run(['systemctl', 'show', property, '--timestamp=us+utc', '--', unit])

@@ -67,9 +67,11 @@ const wordsOf = (text = ''): string[] => text.split(/\s+/).filter((word) => word
 
 /** Some distributions let every account use sudo with root's password, which gives no account any power. */
 async function hasRootShell(system: System, user: string): Promise<boolean> {
-  const isAllowed = async (name: string): Promise<boolean> =>
-    (await system.run(['sudo', '--non-interactive', '--list', `--other-user=${name}`, '/bin/sh'])).code === 0
-  return (await isAllowed(user)) && !(await isAllowed('nobody'))
+  const isAllowed = async (one: string): Promise<boolean> =>
+    (await system.run(['sudo', '--non-interactive', '--list', `--other-user=${one}`, '/bin/sh'])).code === 0
+  // A unit may name its user by a number.
+  const name = (await output(system, ['id', '--user', '--name', '--', user])).trim()
+  return (await isAllowed(name)) && !(await isAllowed('nobody'))
 }
 
 /** Returns undefined if the account has the id of root, belongs to a privileged group, or gets a root shell from sudo. */
@@ -180,9 +182,16 @@ const quote = (word: string): string => `"${word.replace(/[\\"]/g, '\\$&').repla
 export const formatExecStart = (words: readonly string[]): string =>
   `[Service]\nExecStart=\nExecStart=${words.map(quote).join(' ')}\n`
 
-/** @param executable a directory that the unit's `NoExecPaths` must not cover */
-export const formatDropIn = (words: readonly string[], executable: string | undefined): string =>
-  `${formatExecStart(words)}NoNewPrivileges=yes\n${executable === undefined ? '' : `ExecPaths=${executable}\n`}`
+const NO_NEW_PRIVILEGES = 'NoNewPrivileges=yes\n'
+
+/**
+ * @param present the unit's drop-in. If release 0.3.0 wrote it, the server and its rollback may rely on a setuid program.
+ * @param executable a directory that the unit's `NoExecPaths` must not cover
+ */
+export function formatDropIn(words: readonly string[], present: string, executable: string | undefined): string {
+  const privileges = present === '' || present.includes(NO_NEW_PRIVILEGES) ? NO_NEW_PRIVILEGES : ''
+  return `${formatExecStart(words)}${privileges}${executable === undefined ? '' : `ExecPaths=${executable}\n`}`
+}
 
 /** Replaces the drop-in, or removes it if `text` is empty. A crash before the reload is made up for by the next call. Returns whether systemd was reloaded. */
 export async function setDropIn(system: System, unit: string, text: string): Promise<boolean> {

@@ -17,7 +17,7 @@ import { DROP_IN, show } from './systemd.ts'
 /** The properties that decide which command a unit runs, and which files it can execute. */
 export const COMMAND_SETTINGS = [
   ...['DropInPaths', 'NoExecPaths', 'ExecPaths', 'InaccessiblePaths', 'TemporaryFileSystem'],
-  ...['RootDirectory', 'RootImage', 'BindPaths', 'BindReadOnlyPaths']
+  ...['RootDirectory', 'RootImage', 'BindPaths', 'BindReadOnlyPaths', 'ProtectHome']
 ]
 export type Settings = Readonly<Record<string, string>>
 
@@ -53,6 +53,9 @@ function depthOf(file: string, paths: readonly string[]): number {
   return Math.max(0, ...prefixes.filter((prefix) => `${file}/`.startsWith(prefix)).map(({ length }) => length))
 }
 
+const findRootSetting = (settings: Settings): string | undefined =>
+  ['RootDirectory', 'RootImage'].find((name) => !['', '/'].includes(settings[name]!))
+
 /** Returns the setting that hides a file from the unit. */
 function findHidingSetting(file: string, settings: Settings): string | undefined {
   const fields = (name: string): string[][] => itemsOf(settings[name]).map((item) => item.split(':'))
@@ -68,7 +71,9 @@ function findHidingSetting(file: string, settings: Settings): string | undefined
     ) > bound
   )
     return 'TemporaryFileSystem'
-  return bound > 0 ? undefined : ['RootDirectory', 'RootImage'].find((name) => !['', '/'].includes(settings[name]!))
+  const homes = ['yes', 'tmpfs'].includes(settings['ProtectHome']!) ? ['/home', '/root', '/run/user'] : []
+  if (depthOf(file, homes) > bound) return 'ProtectHome'
+  return bound > 0 ? undefined : findRootSetting(settings)
 }
 
 function findInterpreter(program: string): string[] {
@@ -104,14 +109,20 @@ export function checkCommand(
 ): void {
   const override = describeOverride(system, unit, settings)
   if (override !== undefined) throw new Error(`${override}; remove ExecStart from that file`)
-  const hiding = findHidingSetting(realpathSync(directory), settings)
-  if (hiding !== undefined)
-    throw new Error(`${hiding} of ${unit} hides ${directory}; change that setting, or ship the server as a package`)
+  const checkVisible = (path: string): void => {
+    const hiding = findHidingSetting(realpathSync(path), settings)
+    if (hiding !== undefined) throw new Error(`${hiding} of ${unit} hides ${path}; change that setting`)
+  }
+  checkVisible(directory)
+  // The host's programs say nothing about a unit with a root of its own.
+  if (findRootSetting(settings) !== undefined) return
   // Root reads no file that the peer names, other than the peer's own upload.
-  for (const path of [program, ...(program.startsWith(`${directory}/`) ? findInterpreter(program) : [])]) {
+  const isUploaded = isExecutable(program) && depthOf(realpathSync(program), [directory]) > 0
+  for (const path of [program, ...(isUploaded ? findInterpreter(program) : [])]) {
     if (!isExecutable(path))
       throw new Error(`${path} cannot be executed; check that it exists, and that it is not mounted with noexec`)
     const [file, allowed] = [realpathSync(path), [directory, ...itemsOf(settings['ExecPaths'])]]
+    checkVisible(path)
     if (depthOf(file, itemsOf(settings['NoExecPaths'])) > depthOf(file, allowed))
       throw new Error(`NoExecPaths of ${unit} forbids ${path}; add that program to the unit's ExecPaths`)
   }

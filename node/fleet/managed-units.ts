@@ -68,12 +68,23 @@ export function planGrant(unit: string, host: string, facts: UnitFacts, options:
     throw new Refusal('Usage', `${unit} is an alias on ${host}`, { fix: `pass --manage ${facts.id}` })
   const present = Object.entries(parseGrants(facts, host)).find(([name]) => name === unit)?.[1]
   const hookUser = options.hookUser ?? present?.hookUser
-  const isKnown = options.hookUser === undefined && hookUser !== undefined
-  const problem = isKnown ? undefined : describeUnfitAccount(unit, host, facts, hookUser)
+  const problem = describeUnfitAccount(unit, host, facts, hookUser)
   if (problem !== undefined)
     throw new Refusal('Usage', problem, { fix: 'name an unprivileged account for hooks with --hook-user ACCOUNT' })
   const packages = [...new Set([...(present?.packages ?? facts.ownPackages), ...(options.package ?? [])])].sort()
   return { packages, ...(hookUser === undefined ? {} : { hookUser }) }
+}
+
+/** Reads a unit together with the account that will run its hooks, which an existing entry may name. */
+export async function inspectManaged(
+  remote: RemoteHost,
+  unit: string,
+  host: string,
+  { hookUser }: ManageOptions
+): Promise<UnitFacts> {
+  const facts = await remote.inspectUnit(unit, hookUser)
+  const stored = hookUser === undefined ? parseGrants(facts, host)[unit]?.hookUser : undefined
+  return stored === undefined ? facts : await remote.inspectUnit(unit, stored)
 }
 
 /** Says why the agent would refuse the account for hooks. */

@@ -67,10 +67,10 @@ export class ManagedUnit {
   /** Until when the stop of a restart is due. After an exit, no runner watches the unit, so the next runner has to stop it. */
   restartDueUntil = 0
   /**
-   * Whether the server has been ready while systemd was tracking its processes. An active unit without processes proves nothing
-   * otherwise, because the unit may only have told another program, such as Docker, to start the server.
+   * The last run in which the server was ready while systemd was tracking its processes. In any other run, a lack of processes
+   * proves nothing, because the unit may only have told another program, such as Docker, to start the server.
    */
-  holdsServer = false
+  trackedRun: string | undefined
   readonly #connect: ConnectToAgent
   #agent: AgentConnection | undefined
   #hooks: { connection: AgentConnection; greeted: Promise<unknown> } | undefined
@@ -117,7 +117,9 @@ export class ManagedUnit {
 
   async inspect(): Promise<UnitState> {
     const state = unitStateSchema.parse(await this.request('inspect', {}))
-    return this.holdsServer && state.SubState === 'exited' && hasNoTasks(state) ? { ...state, hasDied: true } : state
+    return this.trackedRun === state.InvocationID && state.SubState === 'exited' && hasNoTasks(state)
+      ? { ...state, hasDied: true }
+      : state
   }
 
   /**

@@ -27,6 +27,7 @@ import {
   describeDown,
   describeKill,
   hasStarted,
+  hasSurvivors,
   isAtRest,
   isEmpty,
   isRunning,
@@ -52,6 +53,8 @@ export interface WatchTimes {
 const WATCH_TIMES: WatchTimes = { pollMs: 250, activeMs: 5_000, inactiveMs: 1_000, compareMs: 30_000, keepMs: 600_000 }
 /** Extra time for the hook runner to start and respond, on top of the hook's own time limit, in milliseconds. */
 const MARGIN_MS = 30_000
+/** How many times the runner looks whether the processes that a stop has left behind are gone. */
+const SURVIVOR_LOOKS = 20
 const NO_FILES: StagedFiles = { unpacked: null, kept: [], removed: [] }
 
 const differencesSchema = z.array(z.string())
@@ -111,7 +114,7 @@ export class UnitRunner implements ServerRunner {
     if (state.LoadState !== 'loaded')
       throw new NotStarted(`${describeDown(unit.name, state)}; install or unmask the unit`)
     if (record?.isStoppedByPeer === false && this.#mustStayStopped(state)) throw this.#leftStopped(state)
-    if (record === undefined && !isAtRest(state)) await this.#checkFirstInstallation()
+    if (record === undefined && (!isAtRest(state) || hasSurvivors(state))) await this.#checkFirstInstallation()
     await this.#provideDirectory()
     // The running version is fetched first, because fetching the new one may update apt's lists, which then lack the old one.
     if (record !== undefined) await this.#keep(record.packages)
@@ -244,7 +247,7 @@ export class UnitRunner implements ServerRunner {
   }
 
   async findsServer(): Promise<boolean> {
-    return (await this.#unit.inspect()).ActiveState === 'active'
+    return hasStarted(await this.#unit.inspect())
   }
 
   async findRestartReasons(next: UnitRunner): Promise<string[]> {
@@ -267,7 +270,8 @@ export class UnitRunner implements ServerRunner {
 
   /** Writes the first record. A unit that is down gets the version installed, and any other unit is left as it is. */
   async #takeOver(installed: UnitRecord): Promise<UnitRecord> {
-    const isDue = isAtRest(await this.#unit.inspect()) && (await this.#compare()).length > 0
+    const state = await this.#unit.inspect()
+    const isDue = isAtRest(state) && !hasSurvivors(state) && (await this.#compare()).length > 0
     const record = isDue ? { version: 0, packages: {}, isStoppedByPeer: true } : installed
     writeRecord(this.#version.attemptDirectory, record)
     return record
@@ -352,7 +356,7 @@ export class UnitRunner implements ServerRunner {
     if (!this.#isActive) return state
     const isSameRun = this.#seen?.state.InvocationID === state.InvocationID
     this.#seen = isSameRun ? { ...this.#seen!, state } : { state, since: performance.now(), wasAlive: false }
-    this.#unit.troubles.isStopped = isStopped(state)
+    this.#unit.troubles.isStopped = isStopped(state) && state.isCauseUnknown !== true
     const exit = this.#unit.observe(state)
     if (exit === undefined) return state
     this.#isWatching = false
@@ -397,7 +401,7 @@ export class UnitRunner implements ServerRunner {
     // The hook may hang, and the member must not count as stopped in the meantime.
     if (wasEmpty) return unready(`${name} has just started`)
     const result = await this.#runHook('ready')
-    if (result.code === 0 && latest.SubState === 'running') this.#unit.holdsServer = true
+    if (result.code === 0 && latest.SubState === 'running') this.#unit.trackedRun = latest.InvocationID
     return result
   }
 
@@ -458,7 +462,20 @@ export class UnitRunner implements ServerRunner {
     unit.troubles.isStopped = false
     unit.troubles.drift = unit.troubles.unkept = undefined
     unit.stopped = unitStateSchema.parse(await unit.request('stop', {}))
-    return isNews ? describeKill(unit.name, unit.stopped) : undefined
+    if (!isNews) return undefined
+    return describeKill(unit.name, unit.stopped) ?? (await this.#awaitSurvivors(before, unit.stopped))
+  }
+
+  /** An init script with a stale pid file stops nothing, and the old server would then pass the new version's probes. */
+  async #awaitSurvivors({ MainPID }: UnitState, stopped: UnitState): Promise<string | undefined> {
+    // If the main process is known and gone, the others are children that `KillMode` spares on purpose.
+    const mayServe = (state: UnitState): boolean => hasSurvivors(state) && (MainPID === 0 || processExists(MainPID))
+    for (let [state, looks] = [stopped, 0]; mayServe(state); state = await this.#unit.inspect()) {
+      if (++looks > SURVIVOR_LOOKS)
+        return `processes of ${this.#unit.name} have survived its stop, so the old server may still be running`
+      await delay(this.#times.inactiveMs)
+    }
+    return undefined
   }
 }
 

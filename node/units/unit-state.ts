@@ -52,6 +52,10 @@ export const hasNoTasks = (state: UnitActivity): boolean => state.ControlGroup =
 /** Whether the unit is known to have no process. With `KillMode=process`, even an inactive unit may have one that serves. */
 export const isEmpty = (state: UnitActivity): boolean => !isRunning(state) && hasNoTasks(state)
 
+/** Whether processes are known to have outlived their unit. */
+export const hasSurvivors = (state: UnitActivity): boolean =>
+  !isRunning(state) && state.ControlGroup !== undefined && !hasNoTasks(state)
+
 /** Whether the unit stays down until somebody starts it. */
 export const isAtRest = ({ ActiveState, Job, hasDied }: UnitState): boolean =>
   (['inactive', 'failed'].includes(ActiveState) || hasDied === true) && Job === ''

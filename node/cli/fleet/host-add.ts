@@ -5,7 +5,7 @@ import { formatCommand, option, step, upstart } from '../../../src/remedy.ts'
 import type { Grant } from '../../agent/grants.ts'
 import { isReplicated } from '../../authoring/scaffold/replicated-scaffold.ts'
 import { type FleetHost, peerOfHost } from '../../fleet/context-file.ts'
-import { type ManageOptions, parseManaged, planGrant, writeGrants } from '../../fleet/managed-units.ts'
+import { inspectManaged, type ManageOptions, parseManaged, planGrant, writeGrants } from '../../fleet/managed-units.ts'
 import { type HostState, RemoteHost } from '../../fleet/remote-host.ts'
 import type { Status } from '../../operator/status.ts'
 import { type Answer, EXIT_CODES } from '../command-output.ts'
@@ -150,7 +150,7 @@ async function examine(setup: HostSetup, remote: RemoteHost, wantedGroup: string
 async function planGrants({ remote, name }: Candidate, units: readonly string[], options: ManageOptions) {
   const grants = new Map<string, Grant>()
   for (const unit of units)
-    grants.set(unit, planGrant(unit, name, await remote.inspectUnit(unit, options.hookUser), options))
+    grants.set(unit, planGrant(unit, name, await inspectManaged(remote, unit, name, options), options))
   return grants
 }
 

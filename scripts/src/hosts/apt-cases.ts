@@ -95,6 +95,14 @@ export const APT_CASES: Readonly<Record<string, UnitCase>> = {
     await goThereAndBack(unit)
   },
 
+  "Another program's unfinished installation is found before the stop": async (unit) => {
+    await takeOver(unit)
+    await publish(unit.host, 'unfinished', 1)
+    await unit.host.run(`dpkg --unpack ${REPOSITORY}/unfinished_1_all.deb`)
+    const staged = unit.stage(at(unit, 2)).finally(() => unit.host.run('dpkg --configure --pending'))
+    await assert.rejects(staged, /not finished installing unfinished/)
+  },
+
   'A package that is installed for two architectures changes in both': async (unit) => {
     const architectures = [await unit.host.run('dpkg --print-architecture'), 'i386']
     await takeOver(unit, architectures)

@@ -49,6 +49,26 @@ export const SYSTEMD_CASES: Readonly<Record<string, UnitCase>> = {
     await unit.deploy()
   },
 
+  'A server that survives its stop is reported': async (unit) => {
+    await unit.create(...FORKS, 'GuessMainPID=no', 'KillMode=process', 'RemainAfterExit=yes')
+    await unit.deploy()
+    assert.match((await unit.runner!.stop()) ?? '', /survived its stop/)
+  },
+
+  'A start that systemd skips or refuses holds up no rollback': async (unit) => {
+    await unit.create(SLEEPS, 'Restart=always')
+    await unit.deploy()
+    writeLines(unit.host, 'etc/systemd/system/failing.service', ['[Service]', 'Type=oneshot', 'ExecStart=/bin/false'])
+    for (const setting of ['ConditionPathExists=/none', 'AssertPathExists=/none', 'Requires=failing.service']) {
+      unit.addDropIn('start.conf', '[Unit]', 'After=failing.service', setting)
+      await unit.host.run('systemctl daemon-reload')
+      await unit.switchTo(await unit.stage())
+      await until(() => unit.exits.splice(0).length > 0)
+      unit.addDropIn('start.conf')
+      await unit.deploy(NOTHING, true)
+    }
+  },
+
   'A unit that has never had a process may still be serving': async (unit) => {
     await unit.create('Type=oneshot', 'RemainAfterExit=yes', 'ExecStart=/bin/true')
     await unit.deploy()
@@ -82,6 +102,9 @@ export const SYSTEMD_CASES: Readonly<Record<string, UnitCase>> = {
     assert.match(await unit.findProgram(), /^\/opt\/upstart-units/)
     await assert.rejects(unit.stage(await unit.upload(Buffer.from('#!/bin/sh\n'))), /forbids \/bin\/sh/)
     await assert.rejects(unit.stage({ ...version, command: ['/usr/bin/env'] }), /forbids \/usr\/bin\/env/)
+    writeLines(unit.host, 'home/server', [], 0o755)
+    unit.addDropIn('hide.conf', 'ProtectHome=yes')
+    await assert.rejects(unit.stage({ ...version, command: ['/home/server'] }), /ProtectHome of/)
     for (const setting of ['InaccessiblePaths=-/opt', 'TemporaryFileSystem=/opt:ro', 'RootDirectory=/srv']) {
       unit.addDropIn('hide.conf', setting)
       await assert.rejects(unit.stage(version), new RegExp(`${setting.split('=')[0]} of \\S+ hides`))

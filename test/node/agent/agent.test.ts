@@ -11,7 +11,8 @@ import {
   renameSync,
   rmSync,
   statSync,
-  symlinkSync
+  symlinkSync,
+  writeFileSync
 } from 'node:fs'
 import { join } from 'node:path'
 import { GRANTS_FILE } from '../../../node/agent/grants.ts'
@@ -146,12 +147,44 @@ describe('the agent', () => {
       ])
     })
 
-    for (const user of ['', 'root', 'toor', 'wheel', 'upstart-peer'])
+    for (const user of ['', 'root', 'toor', 'wheel', 'sudo', 'upstart-peer'])
       it(`never runs hooks as the user "${user}"`, async () => {
         host.unit['User'] = user
         await assert.rejects(ask('hooks'), /would run as root/)
         assert.deepEqual(host.hookAccounts, [])
       })
+
+    it("keeps running a dynamic user's hooks, but prepares no version that depends on them", async () => {
+      Object.assign(host.unit, { User: 'dynamic', DynamicUser: 'yes' })
+      await assert.rejects(
+        ask('prepare', NOTHING),
+        /upstart host add DESTINATION --manage db.service --hook-user ACCOUNT$/
+      )
+      await ask('hooks')
+    })
+
+    it('does not make the agent read a file of the host through a symlink', async () => {
+      writeFileSync(host.path('private'), '#!/missing\n', { mode: 0o700 })
+      await ask('open-directory', { directory: ID })
+      await ask('add-symlink', { path: 'link', target: host.path('private') })
+      await ask('close-directory')
+      await assert.doesNotReject(withCommand([`${directory()}/link`]))
+    })
+
+    it('keeps the privileges that a drop-in of release 0.3.0 has left to it', async () => {
+      await upload()
+      await withCommand(['./server'])
+      const path = host.path(`etc/systemd/system/${UNIT}.d/upstart-peer.conf`)
+      writeFileSync(path, host.dropIn.replace('NoNewPrivileges=yes\n', ''))
+      await withCommand(['./server', 'next'])
+      assert.match(host.dropIn, /"next"\n$/)
+    })
+
+    it('is not installed unless systemd then reports its program', async () => {
+      await upload()
+      host.unit['ExecStart'] = `{ path=/usr/bin/db ; argv[]=/usr/bin/db ${directory()}/server ; }`
+      await assert.rejects(withCommand(['./server']), /does not use the command/)
+    })
 
     const privileges = [
       { User: '' },
@@ -304,7 +337,7 @@ describe('the agent', () => {
     for (const [plan, message] of [
       [
         'Inst libc6 [2.36] (2.37 Debian [amd64])\nInst libssl3 [3.0] (3.1 Debian [amd64])',
-        /would change libc6, libssl3/
+        /would change libc6, libssl3.* --package libc6 --package libssl3$/
       ],
       ['Remv db-sentinel [1]', /would remove db-sentinel/]
     ] as const)
@@ -352,6 +385,18 @@ describe('the agent', () => {
         command.startsWith('dpkg-deb') ? { code: 0, stdout: 'dbx 2\n', stderr: '' } : undefined
       await assert.rejects(withPackages('install', { db: '2' }), /did not download/)
       assert.deepEqual(globSync('var/cache/**/*.deb', { cwd: host.root }), [])
+    })
+
+    it("wait for dpkg's lock, but not for a lock with the same inode number on another disk", async () => {
+      const lock = host.path('var/lib/dpkg/lock-frontend')
+      mkdirSync(host.path('proc/141/fd'), { recursive: true })
+      writeFileSync(lock, '')
+      writeFileSync(host.path('proc/141/comm'), 'apt-get\n')
+      writeFileSync(host.path('proc/locks'), `4: POSIX  ADVISORY  WRITE 141 00:6d:${statSync(lock).ino} 0 EOF\n`)
+      await withPackages('prepare', { db: '2' })
+      symlinkSync(lock, host.path('proc/141/fd/4'))
+      await assert.rejects(withPackages('prepare', { db: '2' }), /apt-get \(process 141\) holds/)
+      await withPackages('prepare', { db: '1' })
     })
 
     it('get a clear refusal on a host without apt', async () => {

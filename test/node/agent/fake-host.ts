@@ -16,6 +16,8 @@ const IDS: Readonly<Record<string, [uid: number, ...gids: number[]]>> = {
   wheel: [900, 900, 0],
   db: [101, 102],
   'upstart-peer': [105, 106],
+  dynamic: [62_000, 62_000],
+  sudo: [107, 27],
   probe: [103, 104]
 }
 

@@ -79,6 +79,21 @@ describe('the units of a host', () => {
       assert.throws(() => planGrant(UNIT, 'db', facts(changes), {}), { code: /^(Usage|HostFailed)$/ })
   })
 
+  it('X37: asks for --hook-user if the account is dynamic, or can become root', () => {
+    const plan = (accountIds: number[], more: object) =>
+      planGrant(
+        UNIT,
+        'db',
+        facts({ accountIds, account: { groups: [], isDynamic: false, hasSudo: false, ...more } }),
+        {}
+      )
+    for (const ids of [[], [62_000, 62_000]])
+      assert.throws(() => plan(ids, { isDynamic: true }), /DynamicUser.*--hook-user/)
+    for (const more of [{ groups: ['sudo'] }, { hasSudo: true }])
+      assert.throws(() => plan([101, 102], more), /sudo.*--hook-user/)
+    assert.ok(plan([101, 102], { isDynamic: true }), 'systemd uses an account that already exists')
+  })
+
   it('X37: accepts only the names of service units, and never the peer itself', () => {
     assert.deepEqual(parseManaged({ manage: ['redis-server', UNIT] }), [UNIT])
     for (const name of ['--all', 'a.socket', 'a@.service', 'a b', 'upstart-peer', 'upstart-agent@1.service'])

@@ -422,6 +422,24 @@ describe('a server under its own unit', function () {
       assert.deepEqual(host.events, ['install 2', 'start 2'])
     })
 
+  it('X35: a unit is not ready while it is activating', async () => {
+    Object.assign(host.unit, { ActiveState: 'activating', SubState: 'start' })
+    const process = await warm(1, false, { start: { within: '1s' } })
+    process.serve()
+    await until(() => process.isReady || readiness?.reason.includes('activating') === true)
+    assert.equal(process.isReady, false)
+    host.unit['ActiveState'] = 'active'
+    await until(() => process.isReady)
+  })
+
+  it('X35: a server that has died in a unit that stays active has crashed', async () => {
+    const process = await takeOver()
+    Object.assign(host.unit, { SubState: 'exited', MainPID: '0', ControlGroup: '', TasksCurrent: '[not set]' })
+    assert.match(await process.ended, /the server has exited/)
+    assert.equal(process.interrupted, false)
+    await until(() => readiness?.hasNoProcess === true)
+  })
+
   it('X35: an inactive unit is left alone if the journal cannot be read', async () => {
     await takeOver()
     host.intercept = (command) =>
