@@ -57,12 +57,13 @@ export class SystemdRun {
       `ListenStream=${OUTER_SOCKET}`
     ])
     await this.#host.run(`systemctl start ${UNIT}`)
+    writeLines(this.#host, 'etc/sudoers.d/backup', ['backup ALL=NOPASSWD: ALL'], 0o440)
     await this.#writeVersion(1, {})
     const add = `upstart host add root@db-1 --group db --manage ${UNIT} --package small --archive ${this.#archive} --for 10m`
     await this.#hosts.type('Take over a unit with a dynamic user', [
       'upstart fleet new shop',
       failsWith(add, 'DynamicUser=yes'),
-      failsWith(`${add} --hook-user admin`, 'can become root'),
+      failsWith(`${add} --hook-user backup`, 'can become root'),
       `${add} --hook-user daemon`,
       DEPLOY
     ])
