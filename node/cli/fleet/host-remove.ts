@@ -128,6 +128,9 @@ async function exclude(
   const { group, number } = roster ?? rosters.find((one) => one.group === host.group) ?? {}
   if (hasFailed && group !== undefined)
     await steps.runBriefly(['exclude', id, '--group', group, '--roster', String(number)], options)
+  // The next roster would otherwise readmit the other members that are excluded (SPEC P10).
+  for (const member of others.filter((one) => roster!.excluded?.includes(one)))
+    await steps.runBriefly(['exclude', member, '--group', group!, '--roster', String(number! + 1)], options)
   if (others.length > 0) await steps.runBriefly(['roster', '--group', group!, '--members', others.join(',')], options)
   else if (group === undefined) await steps.runBriefly(['leave', id], options)
 }

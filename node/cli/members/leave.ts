@@ -1,8 +1,8 @@
 /** Implements `leave`, which removes a peer from its fleet. */
 import { Refusal } from '../../../src/errors.ts'
-import { formatRemedy, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
+import { advise, formatRemedy, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { hostOf } from '../../operator/peer-remedies.ts'
-import { nameOf } from '../../operator/peer-status.ts'
+import { nameOf, namesIn } from '../../operator/peer-status.ts'
 import type { Status } from '../../operator/status.ts'
 import type { Answer } from '../command-output.ts'
 import { type Connect, fetchStatus } from '../connection.ts'
@@ -25,6 +25,23 @@ function leavingIn(status: Status, peer: string): Status['rosters'][number] | un
       fix: adviseOnReturn(status, peer)
     })
   return status.rosters.find(({ members }) => members.includes(peer) && members.length > 1)
+}
+
+/**
+ * Returns the exclusions to repeat for the next roster, which would otherwise readmit those members (SPEC P10). That roster cannot
+ * simply omit them, because it may make only one change (SPEC E1).
+ * @throws Refusal `Usage` if that roster would have no majority, so that no later roster could take effect (SPEC P6).
+ */
+function listLastingExclusions(status: Status, roster: Status['rosters'][number], leaver: string): string[] {
+  const { group, members } = roster
+  const excluded = roster.excluded?.filter((one) => one !== leaver) ?? []
+  if (2 * excluded.length < members.length - 1) return excluded
+  const drop = upstart`roster --group ${group} --members ${members.filter((one) => one !== excluded[0]).join(',')}`
+  throw new Refusal(
+    'Usage',
+    `group ${group} would be left without a majority, because its roster still lists the excluded ${namesIn(status, excluded)}`,
+    { fix: advise('repair', 'first sign a roster with one excluded member fewer', drop) }
+  )
 }
 
 /** A replicated class tolerates only one membership change at a time (SPEC E1). */
@@ -57,6 +74,10 @@ export async function sendLeave(
   // The roster is sent first, because a leaving peer waits for a roster that no longer lists it.
   if (roster !== undefined) {
     const { group, number, members } = roster
+    for (const member of listLastingExclusions(status, roster, peer)) {
+      const exclusion = { what: 'exclude' as const, group, peer: member, roster: number + 1 }
+      answers.push(await makeStatement(connect, options, async () => exclusion))
+    }
     const others = members.filter((one) => one !== peer)
     const next = { what: 'roster' as const, group, number: number + 1, members: others }
     answers.push(await makeStatement(connect, options, async () => next))
@@ -67,11 +88,11 @@ export async function sendLeave(
     throw new Refusal(error.code, text, { fix: error.remedy ?? error.fix, cause: error })
   })
   const { text, remedy } = consequenceFor(status, peer, roster)
-  // Both statements may have the same warning.
+  // Several statements may have the same warning.
   const lines = new Set([...answers, left].flatMap((one) => one.text.split('\n')))
   if (roster !== undefined) lines.add(BEFORE_THE_NEXT)
   if (!isExport) lines.add(remedy.length === 0 ? text : `${text}; ${formatRemedy(remedy)}`)
-  return { json: { ...left.json, roster: answers[0]?.json ?? null, remedy }, text: [...lines].join('\n') }
+  return { json: { ...left.json, roster: answers.at(-1)?.json ?? null, remedy }, text: [...lines].join('\n') }
 }
 
 function consequenceFor(

@@ -207,14 +207,17 @@ export class Commands {
 
   #remove({ rosters: [roster] }: Status, what: 'leave' | 'exclude', peer: string): void {
     if (roster === undefined) return
-    const { number, members } = roster
+    const { number, members, excluded = [] } = roster
     const { cluster, fleet } = this.#site
     // The operator connects only to members that stay, and a command that reaches no peer removes nobody.
     if (!cluster.listed.some(({ node }) => node !== indexOfPeer(peer) && fleet.machines[node]!.up)) return
     cluster.remove(indexOfPeer(peer))
     if (what === 'exclude') return this.#sign({ what, group: GROUP, peer, roster: number })
-    if (members.includes(peer))
+    if (members.includes(peer)) {
+      for (const other of excluded)
+        if (other !== peer) this.#sign({ what: 'exclude', group: GROUP, peer: other, roster: number + 1 })
       this.#sign({ what: 'roster', group: GROUP, number: number + 1, members: members.filter((one) => one !== peer) })
+    }
     this.#sign({ what, peer })
   }
 

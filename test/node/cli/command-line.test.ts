@@ -250,6 +250,25 @@ describe('upstart', function () {
     assert.equal((await json('leave', MEMBERS[0]!, ...out)).path, at('leave.json'))
   })
 
+  it('P10: leave keeps excluded members excluded, and refuses to sign a roster without a majority', async () => {
+    const line = ['leave', MEMBERS[1]!, '--root', at('root.json'), '--peer', ADDRESS, '--sign', at('dora.key')]
+    const [lost, other] = ['L', 'M'].map((letter) => MEMBERS[0]!.slice(0, -4) + letter.repeat(4)) as [string, string]
+    const [before, { rosters }, { left }] = [fleet.injected.length, fleet.status, fleet.status.peers[1]!]
+    fleet.status.peers[1]!.left = false
+    fleet.status.rosters = [{ group: 'g', number: 4, members: [...MEMBERS, lost], excluded: [lost] }]
+    await refused('Usage', ...line)
+    fleet.status.rosters[0]!.members.push(other)
+    assert.equal((await json(...line)).roster.statement.number, 5)
+    const [exclusion, ...later] = fleet.injected.slice(before).map((one) => JSON.parse(one))
+    assert.deepEqual([exclusion.what, exclusion.peer, exclusion.roster], ['exclude', lost, 5])
+    assert.deepEqual(
+      later.map(({ what }) => what),
+      ['roster', 'leave']
+    )
+    fleet.status.rosters = rosters
+    fleet.status.peers[1]!.left = left
+  })
+
   it('R6, R7: retire refuses while a current class calls the version, unless it is forced', async () => {
     const rest = ['--root', at('root.json'), '--peer', ADDRESS, '--sign', at('dora.key')]
     const [entry] = fleet.status.log
