@@ -110,7 +110,8 @@ class Outlook {
     const isStuck = (id: string): boolean => {
       const other = this.#peers.get(id)
       // A peer keeps the records of its whole group, so a member without a record has never been seen.
-      if (other === undefined) return kind === 'permit'
+      if (other === undefined || this.#status.rosters.some(({ awaited }) => awaited?.includes(id)))
+        return kind === 'permit'
       const { version = 0, phase, failed = [] } = other.objects[object] ?? {}
       const hasFailed = phase === 'idle' && version < target && failed.some((one) => one.version === target)
       return hasFailed || this.#isOutOfService(other) || (version < target && this.#isWaitStuck(other, object))

@@ -112,9 +112,11 @@ export function removePeer(
   const group = rosters.find(({ members }) => members.includes(peer))?.group
   // The end of an id selects only a peer whose record is known.
   const id = peers.some((one) => one.peer === peer) ? endOf(peer) : peer
-  // A peer that has been told to leave may still hold a permit under an earlier roster.
-  const former = rosters.find((roster) =>
-    peers.some((one) => one.peer === peer && one.group === roster.group && isGone(one))
+  // A former member may still hold a permit under an earlier roster.
+  const former = rosters.find(
+    (roster) =>
+      roster.awaited?.includes(peer) ||
+      peers.some((one) => one.peer === peer && one.group === roster.group && isGone(one))
   )
   const dismiss =
     former === undefined

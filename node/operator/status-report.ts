@@ -26,6 +26,7 @@ import { toSettings } from './problems/setting-problems.ts'
 import { readRehearsals } from './rehearsal-status.ts'
 import { withHaltedReasons } from './rollout-halts.ts'
 import { rolloutSteps } from './rollout-steps.ts'
+import { listRosters } from './roster-status.ts'
 import { quantileMs, type ServedCount } from './served-counts.ts'
 import { forbidRollback } from './server-rollback.ts'
 import type {
@@ -369,18 +370,6 @@ function ownObjects(peer: Peer): Record<string, ObjectRecord> {
     objects[name] = { ...object.record(), ...(since === undefined ? {} : { since }) }
   }
   return readableObjects(objects)
-}
-
-/** The newest roster of every group. */
-function listRosters(peer: Peer): Status['rosters'] {
-  const groups = new Set<string>()
-  for (const { body } of peer.statements.all()) if (body.what === 'roster') groups.add(body.group)
-  return [...groups].sort().map((group) => {
-    const number = peer.statements.newestRoster(group)
-    const { members = [], disputed = false } = peer.statements.roster(group, number) ?? {}
-    const excluded = members.filter((member) => peer.statements.excluded(group, member, number))
-    return { group, number, members: [...members], disputed, excluded }
-  })
 }
 
 // ---- What still uses a version

@@ -257,6 +257,8 @@ export interface RosterStatus {
   disputed?: boolean
   /** The members that are excluded from this roster. Peers of earlier releases omit this field. */
   excluded?: string[]
+  /** The former members that are gone, but for which the queried peer's own group still waits. It is omitted if there are none. */
+  awaited?: string[]
 }
 
 /** The newest root that the peer trusts. */

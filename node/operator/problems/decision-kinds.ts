@@ -7,7 +7,7 @@ import { advise, formatCommand, ITS_HOST, option, type Remedy, step, upstart } f
 import { commandToLift, endOfPause } from '../../../src/statements/describe.ts'
 import { shortened } from '../../../src/waiting-times.ts'
 import { waitKindOf } from '../earlier-releases.ts'
-import { hostOf, onItsHost, placeOn, signRoster } from '../peer-remedies.ts'
+import { hostOf, onItsHost, placeOn, removePeer, signRoster } from '../peer-remedies.ts'
 import { isCatchingUp, isGone, isStayingReady, nameIn, namesIn } from '../peer-status.ts'
 import { remedyForServer } from '../remedies.ts'
 import { findMembers, isFinishing } from '../server-rollback.ts'
@@ -68,7 +68,7 @@ const isFinishOverdue = ({ peer, object, kind, why, since }: Wait, status: Known
  * Builds the fix locally rather than from the reported reason. The reason comes from another peer and cannot be trusted, and
  * operators run whatever commands a fix suggests.
  */
-function remedyForHold(kind: string, group: string | undefined, { rosters }: Known): Remedy {
+function remedyForHold(kind: string, group: string | undefined, { rosters, peers }: Known): Remedy {
   if (kind === 'label')
     return advise('repair', 'add the label to the peers that should upgrade first (upstart-peer --label)')
   if (kind === 'unknown') return onItsHost('install a newer release of upstart-peer')
@@ -80,6 +80,11 @@ function remedyForHold(kind: string, group: string | undefined, { rosters }: Kno
   const roster = rosters.find((one) => one.group === group)
   if (roster?.disputed === true)
     return [signRoster(group, 'since two rosters have the same number', 'sign the next roster to resolve the conflict')]
+  // Another roster would wait for the same former members.
+  if (roster?.awaited !== undefined)
+    return roster.awaited.map((peer) =>
+      removePeer({ rosters, peers }, peer, `if the former member ${nameIn({ peers }, peer)} does not come back`)
+    )
   const regroup = option('repair', 'if its --group is wrong', step('start it with the correct group', null, ITS_HOST))
   return [signRoster(group, null), ...(roster === undefined ? [regroup] : [])]
 }

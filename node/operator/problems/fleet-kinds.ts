@@ -53,7 +53,7 @@ const expiringTicket = (as: ExpiringTicket['as'], name: (status: Known, peer: st
 
 /**
  * Returns the members that count as down although nobody misses them. Such a member went down before the others last started, so
- * it has no record, or it went down with the permit after it had been told to leave.
+ * it has no record, or it went down with the permit after it had been told to leave, or a roster has dropped it while it was down.
  */
 function listUnseen({
   peers,
@@ -70,11 +70,12 @@ function listUnseen({
   // Until its first version, a fleet is still being set up, and its roster may list peers that have yet to start.
   const expected = log.length === 0 ? [] : roster.members.filter((member) => !roster.excluded?.includes(member))
   const unrecorded = expected.filter((member) => !peers.some(({ peer }) => peer === member))
-  return [...new Set([...awaited, ...unrecorded])].flatMap((peer) => {
+  const former = roster.awaited ?? []
+  return [...new Set([...awaited, ...unrecorded, ...former])].flatMap((peer) => {
     const known = peers.find((one) => one.peer === peer)
     const isUnseen =
       known === undefined ? roster.members.includes(peer) : isGone(known) && !known.left && !known.excluded
-    return isUnseen ? [{ peer, objects: {}, unreached: null }] : []
+    return isUnseen || former.includes(peer) ? [{ peer, objects: {}, unreached: null }] : []
   })
 }
 

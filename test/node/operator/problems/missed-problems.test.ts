@@ -59,6 +59,22 @@ describe('problems that are easy to miss', () => {
     }
   })
 
+  it('P10: a former member for which the group waits is named with its exclusion, and no new roster is advised', () => {
+    status.peers.pop()
+    status.upMs = 61_000
+    status.rosters = [{ group: 'g', number: 3, members: status.peers.map(({ peer }) => peer), awaited: [THIRD] }]
+    change(second, { phase: 'waiting', target: 3, since: 1, why: { kind: 'permit', peers: [] } })
+    const { fleetProblems } = assess(status, [])
+    assert.deepEqual(
+      fleetProblems.map(({ kind }) => kind),
+      ['unreachable', 'held']
+    )
+    for (const { fix } of fleetProblems) {
+      assert.ok(fix.includes(`upstart exclude ${THIRD} --group g --roster 3`), fix)
+      assert.doesNotMatch(fix, /upstart roster/)
+    }
+  })
+
   it('C51: a peer is said to run an earlier release only if its annex shows that', () => {
     delete second.reportsAll
     assert.match(findUnobserved(status)[0]!.text, /an earlier release/)
