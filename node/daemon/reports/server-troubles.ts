@@ -1,4 +1,4 @@
-/** The source of the problems that only the process of a server knows: a kill at a stop, and a restart that is withheld (SPEC X4). */
+/** The source of the problems of a server that its record does not show: a kill at a stop, a withheld restart and flapping (SPEC X4). */
 import type { Peer } from '../../../src/overlay/peer.ts'
 import type { OwnProblem } from '../../operator/problems/kinds.ts'
 
@@ -19,7 +19,7 @@ export interface TroubledProcess {
 export type ServerKills = Record<string, { at: number; reason: string }>
 
 export interface ServerTroublesInit {
-  core: Pick<Peer, 'objects'>
+  core: Pick<Peer, 'objects' | 'now'>
   processOf(object: string): object | undefined
   stored: ServerKills
   store(kills: ServerKills): void
@@ -58,6 +58,18 @@ export class ServerTroubles {
       // If the hook cannot run, or `ready` contradicts it, the server may be perfectly healthy.
       const severity = facts.canProbe ? 'bad' : 'poor'
       yield { kind: 'restart-withheld', subject: { object }, severity, facts, detail }
+    }
+    const { core } = this.#init
+    for (const [object, { server, state }] of core.objects) {
+      const detail = server?.readiness?.findFlapping(core.now)
+      if (detail === undefined) continue
+      yield {
+        kind: 'flapping',
+        subject: { object, version: state.current!.version },
+        severity: 'poor',
+        facts: {},
+        detail
+      }
     }
   }
 

@@ -4,9 +4,10 @@ import { z } from 'zod'
 import { shortPeer } from '../../../src/format.ts'
 import { nameSchema, peerIdSchema, versionSchema } from '../../../src/names.ts'
 import { advise, ITS_HOST, option, step, system, upstart } from '../../../src/remedy.ts'
-import { hostOf, onItsHost } from '../peer-remedies.ts'
+import { hostOf, onItsHost, seeOutput } from '../peer-remedies.ts'
 import { CLOCK_FIX } from '../peer-status.ts'
-import { findNewestOf, replaceVersion } from '../version-remedies.ts'
+import { forceRestart } from '../repairs.ts'
+import { findNewestOf, leaveVersion, replaceVersion } from '../version-remedies.ts'
 import { NO_FACTS } from './host-kinds.ts'
 import { reportedKind } from './kind-definition.ts'
 
@@ -133,6 +134,18 @@ export const OPERATION_KINDS = {
               : 'make the hook runnable. Until then, the peer cannot notice that the server hangs'
           ),
     example: { subject: { object: 'Cart' }, severity: 'bad', facts: { canProbe: true }, detail: '/etc/cart is missing' }
+  }),
+  flapping: reportedKind({
+    title: 'a server keeps losing its readiness',
+    concern: 'host',
+    facts: NO_FACTS,
+    text: ({ subject }) => `${subject.object} keeps losing its readiness`,
+    remedy: ({ subject: { peer, object, version } }, status) => [
+      seeOutput(status, object!, peer),
+      ...leaveVersion(status, version!, 'if the version or its "ready" hook is faulty'),
+      forceRestart(object!)
+    ],
+    example: { subject: { object: 'Cart', version: 2 }, severity: 'poor', facts: {}, detail: 'no leader' }
   }),
   ignored: reportedKind({
     title: 'a connected peer ignores this peer',

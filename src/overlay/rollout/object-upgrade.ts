@@ -157,9 +157,9 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
 
   /** Takes every step that is possible now. Returns the time of the next run. */
   advance(now: number): number {
-    // A server that crashes late restarts at once, so this is its only moment to take its replacement without a permit (X5).
-    const hasCrashed = this.service === 'failing' && this.server?.isUnit === false
-    if (hasCrashed && this.isReplaced && this.state.phase.name === 'waiting') this.#considerUpgrade(now)
+    // A server that crashes late restarts at once, so this is its only moment to take a repair without a permit (X5).
+    if (this.service === 'failing' && this.server?.isUnit === false && this.server.awaitsReplacement)
+      this.#considerUpgrade(now)
     const steadyAt = this.#isChecking ? Number.POSITIVE_INFINITY : this.#current.tick(now)
     this.#futures.withholdStrays()
     const publishAt = this.traffic?.tick(now) ?? Number.POSITIVE_INFINITY

@@ -112,6 +112,13 @@ export class ServerMember {
     return this.#owner.host.outage.record?.trials[this.#owner.state.object]
   }
 
+  /** Whether the member waits to install a version that replaces another one, which the member itself may never have run. */
+  get awaitsReplacement(): boolean {
+    const { object, phase } = this.#owner.state
+    if (phase.name !== 'waiting') return false
+    return this.#owner.host.log.schemaOf(phase.entry).at(object, phase.target)?.entry.manifest.replaces !== undefined
+  }
+
   /** A server without a migration keeps its existing state directory (X3). */
   get inPlace(): { inPlace?: number } {
     const { current, object, phase } = this.#owner.state
@@ -142,6 +149,9 @@ export class ServerMember {
     const isOld = outage.record?.work === 'reload' && typeof readiness.reason === 'string'
     // A stopped unit postpones its upgrade, and a faulty version may not keep running until the next try.
     if (readiness.last?.hasNoProcess && event.hasNoProcess !== true) owner.decision.endPostponement()
+    // The planned stop of any member may cause an election.
+    const isPlanned = outage.record !== undefined || owner.host.permit.state.grants.length > 0
+    if (readiness.last?.ready === true && !event.ready && !isPlanned) readiness.onLapse(event.reason, now)
     readiness.onProbed(event, now)
     if (event.overdue && owner.isServing && !isOld) outage.onFault(owner, `it is not ready: ${event.reason}`)
     // A unit can restart unseen, as it does in a reboot.

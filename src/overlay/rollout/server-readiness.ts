@@ -3,9 +3,13 @@
  * server serves only while it is ready, so the other members count a server that is running but not ready as down.
  */
 import type { Reason } from '../../schedule/verdict.ts'
+import { shortened } from '../../waiting-times.ts'
 import type { EventOf } from '../protocol/events.ts'
 
 export type ReadinessEvent = EventOf<'readiness'>
+
+/** A server flaps if it has lost its readiness this often, and each time within this long of the time before. */
+const [MANY_LAPSES, CALM_MS] = [5, 60_000]
 
 export class ServerReadiness {
   /** The last report about the server's present run. */
@@ -16,6 +20,8 @@ export class ServerReadiness {
   hang: { readonly reason: string; isRefused?: true } | undefined
   /** The reason why the server is not ready, if that is a fault. It is kept across restarts of the server until the server is ready. */
   #fault = ''
+  /** The latest series of lapses in the server's present run. It is over at `endsAt`, unless another lapse follows. */
+  #lapses: { count: number; endsAt: number; reason: string } | undefined
 
   /** @param kept the readiness of a ready process that the version keeps. It counts until the new hook has run (X26). */
   constructor(kept?: ServerReadiness) {
@@ -42,9 +48,20 @@ export class ServerReadiness {
     else if (overdue) this.#fault = `its server is not ready: ${reason}`
   }
 
+  onLapse(reason: string, now: number): void {
+    const { count = 0, endsAt = 0 } = this.#lapses ?? {}
+    this.#lapses = { count: now < endsAt ? count + 1 : 1, endsAt: now + shortened(CALM_MS), reason }
+  }
+
+  /** Returns the reason of the last lapse if the server flaps. Each lapse may be too short to count as a fault. */
+  findFlapping(now: number): string | undefined {
+    const { count = 0, endsAt = 0, reason } = this.#lapses ?? {}
+    return count >= MANY_LAPSES && now < endsAt ? reason : undefined
+  }
+
   /** @param fault why the server exited, or an empty string if the peer stopped it */
   onStopped(fault: string): void {
-    this.last = this.hang = undefined
+    this.last = this.hang = this.#lapses = undefined
     this.#fault = fault
   }
 }

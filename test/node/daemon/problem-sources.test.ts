@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { DeafNeighbours } from '../../../node/daemon/reports/deaf-neighbours.ts'
 import { type ServerKills, ServerTroubles } from '../../../node/daemon/reports/server-troubles.ts'
 import type { Message } from '../../../src/overlay/protocol/messages.ts'
+import { ClusterMember } from '../../src/overlay/rollout/cluster-member.ts'
 
 const NOW = Date.UTC(2030, 0)
 const DAY_MS = 24 * 3_600_000
@@ -67,6 +68,30 @@ describe('the troubles of a server (SPEC X4)', () => {
     await killedAtStop
     assert.deepEqual(kinds(start(undefined)), ['stop-killed'])
     assert.deepEqual(kinds(start(undefined, 'idle', NOW + DAY_MS)), [])
+  })
+
+  function flap(member: ClusterMember, times: number, readyMs = 3000): string[] {
+    for (let lapse = 0; lapse < times; lapse++) {
+      member.probe(false)
+      member.passes(3000)
+      member.probe(true)
+      member.passes(readyMs)
+    }
+    const init = { processOf: () => undefined, stored, store: () => undefined, now: () => NOW }
+    return kinds(new ServerTroubles({ core: member.peer, ...init }))
+  }
+
+  it('five short lapses in a row are reported until a minute has passed without another', () => {
+    const member = new ClusterMember()
+    assert.deepEqual([flap(member, 4), flap(member, 1), flap(member, 1, 60_000)], [[], ['flapping'], []])
+    assert.deepEqual(flap(member, 4), [])
+  })
+
+  it('lapses during a planned stop are not reported as flapping', () => {
+    const member = new ClusterMember()
+    member.minReady = { firstMs: 60_000, othersMs: 60_000 }
+    member.upgrade()
+    assert.deepEqual(flap(member, 6), [])
   })
 
   it('a withheld restart is reported while it lasts', () => {

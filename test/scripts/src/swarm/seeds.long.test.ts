@@ -22,6 +22,10 @@ SEEDS.push(3113, 3336, 4007, 4408)
 // 5220, 5504: the remedy for a member that flapped at an older version did not replace that version.
 // 5453: a server came back during a backup that had begun without the permit, and counted as up.
 SEEDS.push(4079, 5220, 5504, 5453)
+// 20133, 21059: members that crashed late never took a replacement for a version that they had not run.
+// 20240: `leave` readmitted an excluded member. 21863: the group waited for a member that a roster had dropped.
+// 21312: a server was unready half of the time, but never for long enough to count as a fault.
+SEEDS.push(20133, 21059, 20240, 21863, 21312)
 
 const ASSESSED_SEEDS = [2, 3, 10]
 

@@ -138,6 +138,19 @@ describe('an outage: running is not down (SPEC X5, X23)', () => {
     assert.deepEqual([member.shown.serving, member.shown.version], [true, 2])
   })
 
+  it('X5: a server that has crashed also takes the replacement for a version that it has never run', () => {
+    const member = new ClusterMember()
+    member.fellows({ denies: true })
+    const faulty = member.release()
+    member.prepare()
+    member.release({}, [faulty])
+    member.answer('abandon')
+    member.prepare()
+    crash(member)
+    member.answerAll('abandon', 'warm', 'transform', 'prove', 'serve')
+    assert.deepEqual([member.shown.version, member.peer.outage?.basis], [3, 'down'])
+  })
+
   it('X5: a unit skips the permit only once its control group is known to be empty', () => {
     const member = new ClusterMember({}, UNIT)
     member.fellows({ denies: true })
