@@ -13,8 +13,8 @@ export interface TrialControl {
   isReady(): Promise<boolean>
   /** Runs it in the place where the new hooks are tried, which can neither write to the data nor see the server's processes. */
   isReadyFromOutside(): Promise<boolean>
-  /** Whether the server has been unready for longer than a start or an election takes. */
-  isOverdue(): boolean
+  /** Whether, before the trial, the server had been unready for longer than a start or an election takes. */
+  wasOverdue: boolean
 }
 
 export interface HookTrial extends Pick<VersionChange, 'triedHooks' | 'isTrialAdvisory'> {
@@ -54,7 +54,7 @@ export async function tryHooks(trial: HookTrial): Promise<HookFailure | undefine
     if (isHostFault(exit.cause)) throw new NotStarted(reason)
     if (control === undefined) return { reason }
     if (!(await control.isReady())) {
-      if (!control.isOverdue()) throw new NotStarted('the new hooks cannot be tried until the running server is ready')
+      if (!control.wasOverdue) throw new NotStarted('the new hooks cannot be tried until the running server is ready')
       return { reason: `${reason} (the "ready" hook of the running version fails too)` }
     }
     // The server may have become ready only just now.

@@ -24,7 +24,9 @@ export interface StartedServer {
 }
 
 /** Where a sandbox shows the host's installed software. */
-const SOFTWARE = ['/usr', '/lib', '/lib64', '/bin', '/sbin']
+const SOFTWARE = ['/usr', '/lib', '/lib64', '/bin', '/sbin', '/opt']
+/** Servers generate and unpack code in these places. */
+const VOLATILE = ['/tmp/', '/var/tmp/', '/run/', '/dev/', '/proc/', '/memfd:']
 const MAX_PATHS = 20_000
 const DELETED = ' (deleted)'
 
@@ -41,8 +43,9 @@ export async function findHostChange(server: StartedServer, directory: string): 
   const programs = findNeededPrograms(commandWords(recipe.command)).flatMap(({ name }) =>
     isAbsolute(name) ? name : name.includes('/') ? [] : (findProgram(name, searchPath) ?? [])
   )
-  const used = pids.flatMap(listUsedFiles).filter((path) => SOFTWARE.some((root) => isWithin(path, root)))
+  const used = pids.flatMap(listUsedFiles)
   const paths = new Set([...programs, ...used, ...needed])
+  const parents = new Set<string>()
   for (const path of paths) {
     if (path === environment?.file || isWithin(path, directory)) continue
     if (path.endsWith(DELETED)) return describe(path.slice(0, -DELETED.length))
@@ -50,6 +53,12 @@ export async function findHostChange(server: StartedServer, directory: string): 
     const status = await lstat(path)
     // A package manager sets the modification time to that of the build, but cannot set this time.
     if (status.ctimeMs >= at) return describe(path)
+    // Switching a symlink such as `current` to a release that was unpacked earlier changes no file.
+    for (let parent = dirname(path); !parents.has(parent); parent = dirname(parent)) {
+      parents.add(parent)
+      const link = await lstat(parent)
+      if (link.isSymbolicLink() && link.ctimeMs >= at) return describe(parent)
+    }
     if (status.isSymbolicLink()) paths.add(resolve(await realpath(dirname(path)), await readlink(path)))
     else if (status.isDirectory() && !used.includes(path))
       for (const name of await readdir(path)) paths.add(join(path, name))
@@ -59,14 +68,17 @@ export async function findHostChange(server: StartedServer, directory: string): 
 
 const describe = (path: string): string => `${path} has changed since the server started`
 
-/** Returns the files that a process has mapped, has open, or names in its arguments. A hook's process may exit at any time. */
+/** Returns the code that a process has mapped, the files in its arguments, and the installed software that it has open. */
 function listUsedFiles(pid: number): string[] {
   const read = (): string[] => [
-    ...(readFileSync(`/proc/${pid}/maps`, 'utf8').match(/\/.*/g) ?? []),
-    ...readdirSync(`/proc/${pid}/fd`).map((descriptor) => readProcessLink(pid, `fd/${descriptor}`)),
+    ...[...readFileSync(`/proc/${pid}/maps`, 'utf8').matchAll(/^\S+ ..x[^/\n]*(\/.*)/gm)].map(([, path]) => path!),
     ...readProcessFile(pid, 'cmdline', 'utf8')
-      .split('\0')
-      .filter((word) => isAbsolute(word) && existsSync(word) && statSync(word).isFile())
+      .split(/[\0=:]/)
+      .filter((word) => isAbsolute(word) && existsSync(word) && statSync(word).isFile()),
+    ...readdirSync(`/proc/${pid}/fd`)
+      .map((descriptor) => readProcessLink(pid, `fd/${descriptor}`))
+      .filter((path) => SOFTWARE.some((root) => path.startsWith(`${root}/`)))
   ]
-  return unlessGone(read) ?? []
+  // A child of the server may exit at any time.
+  return (unlessGone(read) ?? []).filter((path) => !VOLATILE.some((prefix) => path.startsWith(prefix)))
 }

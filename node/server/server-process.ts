@@ -54,6 +54,8 @@ export class ServerProcess implements ObjectProcess {
   #watch = new AbortController()
   /** Why the hooks of the current version are not in place yet. Each probe tries again. */
   #switchFailure: string | undefined
+  /** The last installation of hooks. It writes to the server's directory, so the end of this process waits for it. */
+  #switching = Promise.resolve()
   /** Aborted when the server is told to stop, or has exited. */
   readonly #over = new AbortController()
   #prepared: Promise<StagedFiles> | undefined
@@ -74,6 +76,7 @@ export class ServerProcess implements ObjectProcess {
     this.ended = channel.hosted.ended.then(async (reason) => {
       this.#leave()
       await this.#checking?.hosted.kill('the upgrade attempt has ended')
+      await this.#switching
       return reason
     })
   }
@@ -290,7 +293,12 @@ export class ServerProcess implements ObjectProcess {
     await Promise.race([reported.promise, this.ended])
   }
 
-  async #switchHooks(prepared: ServerRunner | undefined, init = this.#init): Promise<void> {
+  #switchHooks(prepared: ServerRunner | undefined, init = this.#init): Promise<void> {
+    if (!this.#over.signal.aborted) this.#switching = this.#installHooks(prepared, init)
+    return this.#switching
+  }
+
+  async #installHooks(prepared: ServerRunner | undefined, init: ServerProcessInit): Promise<void> {
     try {
       const next = prepared ?? (await (init.openUnit?.() ?? ServerChannel.open(init, 'server')))
       await this.#channel.switchTo(next).finally(() => next.hosted.halt('the running server is kept'))
@@ -315,7 +323,7 @@ export class ServerProcess implements ObjectProcess {
     const { ports, log } = this.#init
     const hadExited = this.#over.signal.aborted
     this.#leave()
-    await ports.settle()
+    await Promise.all([ports.settle(), this.#switching])
     const killed = await this.#channel.stop().catch(async (error: Error) => {
       if (!(error instanceof NotStarted))
         return hadExited ? undefined : `the server was killed because it could not be stopped: ${error.message}`

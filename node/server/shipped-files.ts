@@ -1,22 +1,24 @@
 /** Reads the archive of a server's `directory`, and finds the scripts in it that only hooks can run (SPEC X26). */
 import { createHash } from 'node:crypto'
 import { createReadStream } from 'node:fs'
-import { basename, extname, join } from 'node:path'
+import { basename, extname, isAbsolute, join } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { extract as tarExtract } from 'tar-stream'
 import type { ServerCommand } from '../../src/upgrade/server-recipe.ts'
-import { findNeededPrograms } from '../os/shell-line.ts'
-import { commandWords } from '../runtime/server/hook.ts'
 
 export interface ShippedFile {
   /** It covers the type, the permissions and the contents. */
   fingerprint: string
   isScript: boolean
+  /** Whether a hook that names the file probably runs it, and does not merely read it. */
+  isCode: boolean
   /** The searched strings that occur in the contents, or in the target of a symlink. */
   mentions: ReadonlySet<string>
 }
 
 export type ShippedFiles = ReadonlyMap<string, ShippedFile>
+
+const SOURCES: ReadonlySet<string> = new Set(['.py', '.js', '.mjs', '.cjs', '.ts', '.rb', '.pl', '.sql'])
 
 /** Returns the entries of an archive by their paths. It never holds a whole file in memory. */
 export async function readShipped(archive: string | undefined, searched: readonly string[]): Promise<ShippedFiles> {
@@ -38,18 +40,20 @@ export async function readShipped(archive: string | undefined, searched: readonl
       window = Buffer.concat([window.subarray(-overlap), chunk])
       for (const text of searched) if (window.includes(text)) mentions.add(text)
     }
-    files.set(name, { fingerprint: hash.digest('hex'), isScript: head === '#!', mentions })
+    const isScript = head === '#!' || extname(name) === '.sh'
+    const isCode = isScript || ((mode ?? 0) & 0o100) !== 0 || SOURCES.has(extname(name))
+    files.set(name, { fingerprint: hash.digest('hex'), isScript, isCode, mentions })
   }
   await reading
   return files
 }
 
-/** Returns the paths of the files that a hook may execute: its programs, and the first argument of an interpreter. */
-export function listHookPrograms(hook: ServerCommand | undefined): string[] {
-  if (hook === undefined) return []
-  const named = findNeededPrograms(commandWords(hook)).map(({ name }) => name)
-  const script = Array.isArray(hook) && !hook[0]!.startsWith('.') ? hook.slice(1, 2) : []
-  return [...named.filter((name) => name.includes('/')), ...script].map((path) => join(path))
+/** Returns the words of a hook that could be paths of shipped files. A file that is overlooked counts as the server's. */
+export function listHookPrograms(hook: ServerCommand = []): string[] {
+  const words = [hook].flat().flatMap((line) => line.split(/[\s;&|<>()'"`]/))
+  return words
+    .filter((word) => !isAbsolute(word) && (word.includes('/') || extname(word) !== ''))
+    .map((word) => join(word))
 }
 
 /** Returns the string by which other code would refer to a script. Most languages import a module without its extension. */

@@ -42,8 +42,8 @@ export interface VersionChange {
   triedHooks: TriedHook[]
   /** Whether a failed trial only causes a warning. */
   isTrialAdvisory: boolean
-  /** Set for a rollback whose `ready` hook is new, since rollbacks have no trial. */
-  isReadyUntried?: true
+  /** Set if the `ready` hook may behave differently but is not tried, as in a rollback. */
+  isReadyUnproven?: true
 }
 
 type Field = keyof ServerProgram | keyof UnitProgram
@@ -106,40 +106,44 @@ export async function compareVersions(
   const ofEnvironment = fields.filter((field) => AFFECTS[field] === 'environment')
   const ofProcess = [...fields.filter((field) => AFFECTS[field] === 'process'), ...(isUnit ? [] : ofEnvironment)]
   const hasOtherNeeds = !isUnit && !isDeepStrictEqual(listNeeds(old.upgrade.needs), listNeeds(upgrade.needs))
-  const { files, ofServer, readsVersion } = await compareFiles(old, next)
+  const { files, code, ofServer, readsVersion } = await compareFiles(old, next)
   const restartReasons = [
     ...(migrates ? ['the data is migrated'] : []),
     ...[...ofProcess, ...(hasOtherNeeds ? ['needs'] : [])].map((field) => `"${field}" changes`),
     ...(isUnit || old.hasReadOnlyRoot === next.hasReadOnlyRoot ? [] : ['the sandbox changes']),
+    // The agent compares only packages and shipped programs with the start of the unit.
+    ...(isUnit && recipe.command?.[0]?.startsWith('/') ? [`${recipe.command[0]} may have changed on the host`] : []),
     ...ofServer.slice(0, 1).map((path) => `the server may use ${path}, which changes`),
     ...(readsVersion ? [`the server may read ${VERSION_VARIABLE}`] : [])
   ]
   // If the process changes too, other variables and files may describe the new process, and not the running one.
   const hasOtherInputs = restartReasons.length === 0 && ofEnvironment.length + files.length > 0
   const isNew = (name: TriedHook): boolean =>
-    hasOtherInputs ||
+    (hasOtherInputs && !fields.includes('packages')) ||
     fields.includes(name) ||
     old.recipe.timeouts?.[name] !== recipe.timeouts?.[name] ||
-    listHookPrograms(recipe[name]).some((path) => files.includes(path))
+    listHookPrograms(recipe[name]).some((path) => code.includes(path))
   // With other `ports`, the hooks look for the server at an address that it does not have yet.
   const isTrialAdvisory = isReplacing || fields.includes('ports')
   const change = { fields, files, restartReasons, triedHooks: triable.filter(isNew), isTrialAdvisory }
-  return isNew('ready') && !triable.includes('ready') ? { ...change, isReadyUntried: true } : change
+  const isUnproven = (hasOtherInputs || isNew('ready')) && !change.triedHooks.includes('ready')
+  return isUnproven ? { ...change, isReadyUnproven: true } : change
 }
 
 async function compareFiles(
   old: ServerContents,
   next: ServerContents
-): Promise<{ files: string[]; ofServer: string[]; readsVersion: boolean }> {
+): Promise<{ files: string[]; code: string[]; ofServer: string[]; readsVersion: boolean }> {
   const programs = [old, next].flatMap(({ recipe }) => HOOKS.flatMap((name) => listHookPrograms(recipe[name])))
   const searched = [...new Set([VERSION_VARIABLE, ...programs.map(nameInCode)])]
   const [before, after] = await Promise.all([readShipped(old.archive, searched), readShipped(next.archive, searched)])
   const files = [...new Set([...before.keys(), ...after.keys()])]
     .filter((path) => before.get(path)?.fingerprint !== after.get(path)?.fingerprint)
     .sort()
+  const code = files.filter((path) => after.get(path)?.isCode !== false)
   const { command, variables } = next.recipe
   // The command of a unit names the directory of its own version. Without a command, the directory serves only the hooks.
-  if ('unit' in next.recipe) return { files, ofServer: command === undefined ? [] : files, readsVersion: false }
+  if ('unit' in next.recipe) return { files, code, ofServer: command === undefined ? [] : files, readsVersion: false }
   const settings = [command, Object.values(variables ?? {})].flat().join('\n')
   const used = new Map(
     [before, after].flatMap((shipped) => {
@@ -149,6 +153,7 @@ async function compareFiles(
   )
   return {
     files,
+    code,
     // Installing another archive moves the packages away from under the server.
     ofServer: old.hasPackages === true ? files : files.filter((path) => used.has(path)),
     readsVersion:

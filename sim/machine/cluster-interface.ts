@@ -10,7 +10,7 @@ export interface HookOutcome {
 
 /** How a server changes the course of a command. A `reason` makes the command fail. */
 export type Course = { durationMs?: number } & Partial<
-  Pick<Done, 'reason' | 'again' | 'killed' | 'keepsProcess' | 'isReadyUntried' | 'hookFailure'>
+  Pick<Done, 'reason' | 'again' | 'killed' | 'keepsProcess' | 'isReadyUnproven' | 'hookFailure'>
 >
 
 export interface HostClusters {

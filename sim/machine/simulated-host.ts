@@ -273,7 +273,7 @@ export class SimulatedHost {
     if (course?.again === true) done.again = true
     if (course?.killed !== undefined) done.killed = course.killed
     if (done.ok && course?.keepsProcess === true) done.keepsProcess = true
-    if (done.ok && course?.isReadyUntried === true) done.isReadyUntried = true
+    if (done.ok && course?.isReadyUnproven === true) done.isReadyUnproven = true
     if (done.ok && course?.hookFailure !== undefined) done.hookFailure = course.hookFailure
     this.#context.onEvent(done)
   }

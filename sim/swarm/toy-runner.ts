@@ -147,7 +147,7 @@ export class ToyRunner implements HostClusters {
     if (!cluster.assessing.includes(node) || watch === undefined || member.process === undefined) return undefined
     const kept: Course = cluster.haveSameProgram(member.version, version) ? { keepsProcess: true } : {}
     if (this.recipeOf(version)!.downgrades === true)
-      return cluster.isNewHook(node, 'ready', version) ? { ...kept, isReadyUntried: true } : kept
+      return cluster.isNewHook(node, 'ready', version) ? { ...kept, isReadyUnproven: true } : kept
     const hook = cluster.tryHooks(node, version)
     if (hook === undefined) return kept
     const reason = `the "${hook}" hook has failed its trial`

@@ -21,7 +21,7 @@ import { type ComparedVersion, compareVersions, readContents, type TriedHook } f
 
 /** What happens on the peers that take the version from the same earlier version. */
 export interface MemberPlan {
-  peers: string[]
+  peers: { peer: string; name: string | null }[]
   /** The version from which they upgrade, or null for a first installation. */
   from: number | null
   changes: string[]
@@ -59,6 +59,12 @@ type Version = Pick<LineageVersion, 'version' | 'upgrade' | 'entry'>
 type Verdict = Omit<MemberPlan, 'peers' | 'from'>
 
 const UNTRIED = { triedHooks: [], isTrialAdvisory: false }
+const unreadable = (version: number): Verdict => ({
+  changes: [],
+  restarts: null,
+  reasons: [`version ${version} cannot be fetched`],
+  ...UNTRIED
+})
 
 export async function planDeployment(input: PlanInput): Promise<ServicePlan[]> {
   const schema = input.chain.reduce((before, one) => before.after(toLogEntry(one)), new Schema())
@@ -86,10 +92,7 @@ class ServicePlanner {
     const server = findServer(upgrade)
     const members = await this.#planMembers()
     const stops = members.some(({ restarts }) => restarts !== false)
-    // The limit of the group and the leader's place apply only to members that stop.
-    const constraints = upgrade.schedule.constraints.filter(({ kind }) =>
-      kind === 'rolling' || kind === 'server' ? stops : kind !== 'recipe' && kind !== 'unit'
-    )
+    const constraints = upgrade.schedule.constraints.filter(({ kind }) => kind !== 'recipe' && kind !== 'unit')
     const names = this.#schema.versions(object).map(({ className }) => className)
     const steps = stepsOf({ ...upgrade.schedule, constraints }, names)
     if (steps.some(({ kind }) => kind === 'canary' || kind === 'waves'))
@@ -121,9 +124,11 @@ class ServicePlanner {
     const plans: MemberPlan[] = []
     for (const alike of Map.groupBy(peers, (one) => `${one.objects[object]?.entry ?? ''} ${isEarlier(one)}`).values()) {
       const old = this.#findPredecessor(alike[0]!)
-      const verdict = await this.#judge(old, isEarlier(alike[0]!))
+      const from = old?.version ?? (alike[0]!.objects[object]?.version || null)
+      const verdict =
+        old === undefined && from !== null ? unreadable(from) : await this.#judge(old, isEarlier(alike[0]!))
       if (verdict.triedHooks.length > 0) this.#unknown.add('whether the hooks pass their trial')
-      plans.push({ peers: alike.map(nameOf).sort(), from: old?.version ?? null, ...verdict })
+      plans.push({ peers: alike.map(({ peer, name = null }) => ({ peer, name })), from, ...verdict })
     }
     return plans
   }
@@ -165,13 +170,20 @@ class ServicePlanner {
 
   async #judgeServer(old: Version, migrates: boolean, isEarlier: boolean): Promise<Verdict> {
     const [before, next] = [await this.#read(old), (await this.#read(this.#target))!]
-    if (before === undefined)
-      return { changes: [], restarts: null, reasons: [`version ${old.version} cannot be fetched`], ...UNTRIED }
-    const { fields, files, restartReasons: reasons, ...trial } = await compareVersions(before, next, migrates)
+    if (before === undefined) return unreadable(old.version)
+    const {
+      fields,
+      files,
+      restartReasons: reasons,
+      triedHooks,
+      isTrialAdvisory
+    } = await compareVersions(before, next, migrates)
+    const trial = { triedHooks, isTrialAdvisory }
     const changes = [...fields.filter((field) => field !== 'packages').map((field) => `"${field}"`), ...files]
     if (isEarlier) {
-      // A peer of an earlier release cannot say what other peers support.
-      const isKnown = this.#input.status.peers.some(({ self, repairsInTurn }) => self && repairsInTurn === true)
+      // A peer of an earlier release cannot say what other peers support, and a peer's release may not have arrived yet.
+      const present = this.#input.status.peers.filter((peer) => !isGone(peer))
+      const isKnown = present.every(({ self, repairsInTurn, release }) => repairsInTurn || (!self && release != null))
       const reason = 'peers of release 0.3.0 and earlier always restart, and try no hooks'
       return { changes, restarts: isKnown || reasons.length > 0 || null, reasons: [...reasons, reason], ...UNTRIED }
     }
@@ -227,7 +239,9 @@ export function describePlan({ class: name, kind, members, order, rehearsal, rol
   return [
     `${name} (${kind})`,
     ...members.flatMap(describeMembers),
-    '  order:',
+    members.some(({ restarts, from }) => restarts === false && from !== null)
+      ? '  order (only members that restart take turns):'
+      : '  order:',
     ...order.map((text, at) => `    ${at + 1}. ${text}`),
     `  rehearsal: ${REHEARSALS[rehearsal]}`,
     `  rollback: ${ROLLBACKS[rollback]}`,
@@ -249,7 +263,7 @@ function describeMembers({
   const effect = isTrialAdvisory ? 'only warns' : 'changes nothing'
   const trial = `    tried against the running server: ${triedHooks.join(', ')} (a failure ${effect})`
   return [
-    `  on ${formatSome(peers)}${from === null ? '' : `, from version ${from}`}:`,
+    `  on ${formatSome(peers.map(nameOf).sort())}${from === null ? '' : `, from version ${from}`}:`,
     `    changes: ${changes.slice(0, MAX_CHANGES).join(', ') || 'none found'}${more}`,
     `    restart: ${restarts === null ? 'not known' : restarts ? 'yes' : 'no'}${why}`,
     ...(triedHooks.length === 0 ? [] : [trial])

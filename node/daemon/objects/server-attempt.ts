@@ -34,6 +34,9 @@ export interface ServerAttemptInit {
   log: Log
 }
 
+/** A member that has waited for longer than this, for example during a pause, tries the hooks again. */
+const EXAMINED_MS = 300_000
+
 type Examination = Omit<Assessment, 'keepsProcess'> & { restartReasons: string[] }
 
 export class ServerAttempt implements Attempt {
@@ -45,6 +48,7 @@ export class ServerAttempt implements Attempt {
   #process: ServerProcess | undefined
   #hooks: Promise<ServerRunner> | undefined
   #examination: Promise<Examination> | undefined
+  #expiresAt: number | undefined
   /** The process that was prepared when the running server was last found to need no restart. */
   #successor: ServerProcess | undefined
   #isAbandoned = false
@@ -126,8 +130,11 @@ export class ServerAttempt implements Attempt {
     if (this.#migration && findDowngrade(this.#init.signed(this.#init.version).upgrade) !== undefined) return {}
     await Promise.race([running.launching, running.ended])
     if (!running.isLaunched) return {}
+    if (performance.now() > (this.#expiresAt ?? Number.POSITIVE_INFINITY))
+      this.#examination = this.#expiresAt = undefined
     this.#examination ??= this.#examine(old, running)
     const { restartReasons, ...trial } = await this.#examination
+    this.#expiresAt ??= performance.now() + EXAMINED_MS
     const next = this.#process
     if (next === undefined || restartReasons.length > 0) return trial
     // The host may change while the member waits, so this part is repeated.
@@ -167,10 +174,10 @@ export class ServerAttempt implements Attempt {
         return { ...assumed, restartReasons: [error.message] }
       }
     )
-    if (change.isReadyUntried) return { restartReasons, isReadyUntried: true }
+    const found: Examination = { restartReasons, ...(change.isReadyUnproven && { isReadyUnproven: true }) }
     // A state that cannot be read counts as running.
     const isRunning = async () => running.isLaunched && (await running.runner.findsServer().catch(() => true))
-    if (change.triedHooks.length === 0 || !(await isRunning())) return { restartReasons }
+    if (change.triedHooks.length === 0 || !(await isRunning())) return found
     const control = {
       isReady: () =>
         running.runHook('ready').then(
@@ -178,10 +185,15 @@ export class ServerAttempt implements Attempt {
           () => false
         ),
       isReadyFromOutside: () => this.#probeFromOutside(old),
-      isOverdue: () => running.isOverdue
+      wasOverdue: running.isOverdue
     }
-    const hookFailure = await tryHooks({ ...change, run: (name) => this.runHook(old, name), control })
-    return hookFailure === undefined || !(await isRunning()) ? { restartReasons } : { restartReasons, hookFailure }
+    const run = async (name: HookName): Promise<HookOutcome> => {
+      const outcome = await this.runHook(old, name)
+      if (name === 'ready' && outcome.code !== 0) found.isReadyUnproven = true
+      return outcome
+    }
+    const hookFailure = await tryHooks({ ...change, run, control })
+    return hookFailure === undefined || !(await isRunning()) ? found : { ...found, hookFailure }
   }
 
   async #probeFromOutside(old: Running): Promise<boolean> {

@@ -80,7 +80,7 @@ export interface UpgradeAttemptInit {
   beforeStart?(): Promise<unknown> | undefined
 }
 
-export type Assessment = Pick<Done, 'keepsProcess' | 'isReadyUntried' | 'hookFailure'>
+export type Assessment = Pick<Done, 'keepsProcess' | 'isReadyUnproven' | 'hookFailure'>
 
 /** The interface through which the supervisor uses an attempt. `server-attempt.ts` contains the other implementation. */
 export type Attempt = Omit<UpgradeAttempt, 'prove'> & {

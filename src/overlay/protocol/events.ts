@@ -278,8 +278,8 @@ export type Event =
       killed?: string
       /** After `copy` or `warm`, present if the version changes nothing about the process of the running server. */
       keepsProcess?: true
-      /** The version is a rollback whose `ready` hook differs from the running one, and has not been tried. */
-      isReadyUntried?: true
+      /** The `ready` hook differs from the running one, and has had no trial or has passed it only when it was repeated. */
+      isReadyUnproven?: true
       hookFailure?: HookFailure
     }
   /** The unvalidated return value of a custom schedule, or the reason why it failed. */

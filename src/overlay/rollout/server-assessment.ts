@@ -27,15 +27,21 @@ export class ServerAssessment {
     const [{ host, state }, { attempt, version, keepsProcess, hookFailure }] = [this.#owner, event]
     if (attempt !== state.attempts) return event
     this.#keeping = keepsProcess === true ? attempt : undefined
-    this.#hasDoubtfulHooks = hookFailure !== undefined || event.isReadyUntried === true
+    this.#hasDoubtfulHooks = hookFailure !== undefined || event.isReadyUnproven === true
     if (hookFailure === undefined) return event
     // A hook may work only with its own version. A member that lags behind must still be able to follow the others.
-    const isProven = keepsProcess !== true && this.#isReadyElsewhere(version)
+    const isProven = keepsProcess !== true && this.#mayOverrule && this.#isReadyElsewhere(version)
     if (hookFailure.isAdvisory !== true && !isProven) return { ...event, ok: false, reason: hookFailure.reason }
     if (this.#warned !== attempt)
       host.outbox.alarm('HookTrialFailed', `${state.object} version ${version}: ${hookFailure.reason}`)
     this.#warned = attempt
     return event
+  }
+
+  /** The hook may also be wrong only on this host, so a running server stops for it only after the operator's `retry`. */
+  get #mayOverrule(): boolean {
+    const [{ statements, self }, { current, phase }] = [this.#owner.host, this.#owner.state]
+    return current === null || ('entry' in phase && statements.retries(phase.entry, self) > 0)
   }
 
   #isReadyElsewhere(version: number): boolean {

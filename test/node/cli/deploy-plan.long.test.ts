@@ -37,7 +37,14 @@ describe('the plan of a deployment', function () {
 
   function peerAt(name: string, version: number, repairsInTurn = true): PeerStatus {
     const record = { version, entry: chain[version - 1]?.hash.slice(0, 12) ?? '' }
-    return { peer: name, name, self: name === 'a', repairsInTurn, objects: { Db: record, Web: record } } as never
+    return {
+      peer: name,
+      name,
+      self: name === 'a',
+      repairsInTurn,
+      release: repairsInTurn ? '0.4.0' : '0.3.0',
+      objects: { Db: record, Web: record }
+    } as never
   }
   const plan = (version: number, ...peers: PeerStatus[]) =>
     planDeployment({
@@ -51,7 +58,12 @@ describe('the plan of a deployment', function () {
   it('C63: a corrected hook restarts only the member of an earlier release', async () => {
     const [db] = await plan(2, peerAt('a', 1), peerAt('old', 1, false), peerAt('empty', 0))
     assert.deepEqual(
-      db!.members.map(({ peers, from, restarts, triedHooks }) => [peers, from, restarts, triedHooks]),
+      db!.members.map(({ peers, from, restarts, triedHooks }) => [
+        peers.map(({ name }) => name),
+        from,
+        restarts,
+        triedHooks
+      ]),
       [
         [['a'], 1, false, ['ready']],
         [['old'], 1, true, []],

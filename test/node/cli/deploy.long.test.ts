@@ -69,7 +69,7 @@ describe('upstart deploy', function () {
     const { outcome, services } = await fleet.upstart('deploy shop --dry-run --effort short')
     const [{ kind, members, rehearsal, rollback }] = services
     assert.deepEqual([outcome, kind, rehearsal, rollback], ['dry run', 'class', 'canaries', 'yes'])
-    assert.deepEqual([members[0].peers, members[0].from, members[0].restarts], [['a'], 1, true])
+    assert.deepEqual([members[0].peers[0].name, members[0].from, members[0].restarts], ['a', 1, true])
     assert.deepEqual([head(), globSync(fleet.path('shop/*.upgrade*'))], [1, []])
     await rename(fleet.path('aside'), fleet.path('shop/v1.upgrade'))
   })

@@ -74,6 +74,8 @@ describe('the commands of authors, for servers (SPEC X; real peers)', function (
     await toy.upstart('init --running')
     assert.match(readFileSync(at('v6/service/server.sh'), 'utf8'), /start 1 /)
     assert.deepEqual(findServer((await definitionOf(6)).classes[0]), { kind: 'server', leader: true })
+    // Without a change, the generated sources would never be started.
+    writeFileSync(at('v6/service/newer'), '')
     await toy.upstart(toy.packLine(6))
     await toy.upstart('inject 6.upgrade')
     await cluster.allRun(6)

@@ -45,9 +45,18 @@ describe('what a version changes about a server', () => {
     ["a hook's script", {}, NEW_SCRIPT, false, ['ready']],
     ['a script that the start script runs too', { files: { 'start.sh': './ready.sh' } }, NEW_SCRIPT, true, ['ready']],
     ['a script that a variable names', { recipe: { variables: { A: 'ready.sh' } } }, NEW_SCRIPT, true, ['ready']],
+    ['a script in a shell line', { recipe: { ready: 'sh -e ready.sh || false' } }, NEW_SCRIPT, false, ['ready']],
+    [
+      'a variable that comes with a package',
+      UNIT,
+      { recipe: { packages: { db: '2' }, variables: { A: '' } } },
+      false,
+      []
+    ],
     ['a script next to packages', { more: { hasPackages: true } }, NEW_SCRIPT, true, ['ready']],
     ['a binary that a hook runs', { recipe: { check: ['./tool'] } }, { files: { tool: 'ELF' } }, true, []],
     ['a file that nothing names', {}, { files: { 'my.cnf': '' } }, true, []],
+    ["a host's program in a unit's command", { recipe: { unit: 'db.service', command: ['/opt/db'] } }, {}, true, []],
     ['the command', {}, { recipe: { command: ['./db'] } }, true, []],
     ['a variable', {}, { recipe: { variables: { A: '' } } }, true, []],
     ['the sandbox', {}, { more: { hasReadOnlyRoot: true } }, true, []],
@@ -57,7 +66,7 @@ describe('what a version changes about a server', () => {
     ["a file next to a unit's command", { recipe: { unit: 'db.service' } }, NEW_SCRIPT, true, ['ready']]
   ]
   for (const [what, both, change, restarts, tried] of CASES)
-    it(`X26: ${what} ${restarts ? 'restarts' : 'keeps'} the server`, async () => {
+    it(`X26: ${what} is ${restarts ? 'a' : 'no'} reason for a restart`, async () => {
       const found = await compareVersions(await build(both), await build(both, change), false)
       assert.deepEqual([found.restartReasons.length > 0, found.triedHooks], [restarts, tried])
     })
@@ -66,7 +75,7 @@ describe('what a version changes about a server', () => {
     const compare = async (more: Partial<ComparedVersion>) =>
       await compareVersions(await build(), await build(NEW_SCRIPT, { more }), false)
     const back = await compare({ upgrade: { schedule: { when, constraints: [{ kind: 'downgrade', to: 1 }] } } })
-    assert.deepEqual([back.triedHooks, back.isReadyUntried], [[], true])
+    assert.deepEqual([back.triedHooks, back.isReadyUnproven], [[], true])
     assert.equal((await compare({ replaces: ['hash'] })).isTrialAdvisory, true)
   })
 
@@ -83,6 +92,12 @@ describe('what a version changes about a server', () => {
       while (statSync(at(name)).ctimeMs < started.at) utimesSync(at(name), 0, 0)
       assert.ok((await find())?.startsWith(`${at(name)} `))
     }
+    symlinkSync('/bin', at('current'))
+    const switched = await findHostChange(
+      { ...started, values: {}, recipe: { command: [at('current/sh')] } },
+      at('data')
+    )
+    assert.ok(switched?.startsWith(`${at('current')} `))
     writeFileSync(at('env'), 'A=2')
     assert.ok((await find())?.startsWith(`${at('env')} `))
   })
@@ -94,7 +109,7 @@ describe('the trial of hooks', () => {
     tryHooks({
       ...{ triedHooks: [name], isTrialAdvisory: false, patienceMs: 0 },
       run: async () => ({ code: codes.shift()!, cause: 'own', text: 'its output' }),
-      control: { isReady: yes, isReadyFromOutside: yes, isOverdue: () => false, ...control }
+      control: { isReady: yes, isReadyFromOutside: yes, wasOverdue: false, ...control }
     })
 
   it('X25: exit code 1 fails "ready" but not "leader", and a passing lapse fails neither', async () => {
@@ -105,7 +120,7 @@ describe('the trial of hooks', () => {
 
   it('X25: a server that is still starting postpones the trial, and one that is overdue does not', async () => {
     await assert.rejects(attempt('ready', [1], { isReady: no }), { name: 'NotStarted' })
-    assert.deepEqual(Object.keys((await attempt('ready', [1], { isReady: no, isOverdue: () => true }))!), ['reason'])
+    assert.deepEqual(Object.keys((await attempt('ready', [1], { isReady: no, wasOverdue: true }))!), ['reason'])
   })
 
   it("X25: the trial only warns if the running version's hook would fail it too", async () =>

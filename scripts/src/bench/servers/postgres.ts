@@ -40,10 +40,14 @@ async function underLoad(site: Site, restart: () => Promise<void>): Promise<Writ
 }
 
 async function upgrade(site: Site, part: 'v1' | 'v2', version: number): Promise<Write[]> {
-  const file = await site.pack(part, version)
+  // An unchanged recipe would not restart the server.
+  const changed = `{ server: { ...server, variables: { ROUND: '${version}' } } }`
+  const file = await site.pack(part, version, (text) => text.replace('{ server }', changed))
+  const began = Date.now()
   return await underLoad(site, async () => {
     await site.upstart(['inject', file])
     await site.allRun(version)
+    if (!Number.isFinite(rollOutTimes(site, began).stoppedAt)) throw new Error(`version ${version} stopped no server`)
   })
 }
 

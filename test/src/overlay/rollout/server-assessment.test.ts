@@ -32,7 +32,7 @@ describe('the assessment of a version of a server', () => {
     assert.deepEqual([member.shown.phase, member.shown.serving], ['idle', true])
   })
 
-  for (const doubt of [WARNED, { isReadyUntried: true } as const])
+  for (const doubt of [WARNED, { isReadyUnproven: true } as const])
     it(`X26: with ${Object.keys(doubt)}, a ready member keeps its process, and the permit until it is ready`, () => {
       commit({ ...KEPT, ...doubt })
       member.probe(false)
@@ -83,9 +83,12 @@ describe('the assessment of a version of a server', () => {
     assert.match(member.shown.failed[0]!.reason, /access denied/)
   })
 
-  it('X25: a member follows a version that is ready on another member, although its trial fails', () => {
-    member.release()
+  it('X25: only a retry lets a member follow a version that fails its trial but is ready on another member', () => {
+    const { hash } = member.release()
     member.fellows({ version: 2 }, [B])
+    report('copy', FAILED)
+    member.answer('abandon')
+    member.state({ what: 'retry', target: hash, peer: null })
     report('copy', FAILED)
     report('warm', FAILED)
     assert.deepEqual(member.pending, ['drain'])
