@@ -1,7 +1,7 @@
 name: PostgreSQL
 unit: postgresql@(?<release>\d+)-(?<cluster>[\w.-]+)\.service
 port: 5432
-note: it performs no failover, so writes fail while the primary restarts. The hooks need the account postgres
+note: it performs no failover, so writes fail while the primary restarts. A standby is ready only while it streams, so adapt "ready" if you use log shipping. The hooks need the account postgres
 hooks:
   # The server must be able to read its configuration before it is stopped.
   check: /usr/lib/postgresql/<release>/bin/postgres -D /etc/postgresql/<release>/<cluster> -C port

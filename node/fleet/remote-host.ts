@@ -86,7 +86,7 @@ export interface UnitFacts {
   accountIds: number[]
   /** `isDynamic` is set if that account is the `User` of a unit with `DynamicUser`, and `hasSudo` if sudo gives it a root shell. */
   account?: { groups: string[]; isDynamic: boolean; hasSudo: boolean }
-  /** The TCP ports on which the unit's processes listen, in ascending order. */
+  /** The TCP ports on which the unit's processes can be reached at 127.0.0.1, in ascending order. */
   ports: number[]
   /** The file names of the shared objects that the unit's processes have mapped. */
   libraries: string[]

@@ -191,7 +191,8 @@ inspect_unit() {
   has_root_shell() { sudo -n -l -U "$1" /bin/sh >/dev/null 2>&1; }
   if [ -n "$account" ] && has_root_shell "$account" && ! has_root_shell nobody; then printf yes | fact sudo; fi
   pids=$(list_processes "$(property ControlGroup)")
-  ss -Hltnp 2>/dev/null | grep -F "$(echo "$pids" | sed 's/.*/pid=&,/')" | awk '{ sub(/.*:/, "", $4); print $4 }' | fact ports
+  ss -Hltnp 2>/dev/null | grep -F "$(echo "$pids" | sed 's/.*/pid=&,/')" |
+    awk '$4 ~ /^(\*|0\.0\.0\.0|127\.0\.0\.1|\[::ffff:127\.0\.0\.1\]):/ { sub(/.*:/, "", $4); print $4 }' | fact ports
   # A process may exit while it is being examined.
   libraries=$(echo "$pids" | sed 's|.*|/proc/&/maps|' | xargs cat 2>/dev/null | sed -n 's/ (deleted)$//; s|^[^/]*||; /\.so[.0-9]*$/p' | sort -u)
   echo "$libraries" | sed 's|.*/||' | fact libraries

@@ -2,7 +2,8 @@
 import { Refusal } from '../../../src/errors.ts'
 import type { NextServer } from '../../authoring/scaffold/server-scaffold.ts'
 import { type PackageOffer, RemoteHost } from '../../fleet/remote-host.ts'
-import { listSshHosts, selectManaging } from './init-managed.ts'
+import { findContext } from '../fleet-selection.ts'
+import { selectManaging } from './init-managed.ts'
 
 type Packages = Record<string, string>
 
@@ -12,6 +13,27 @@ export interface OfferingHost {
 }
 
 const packagesOf = ({ recipe }: NextServer): Packages => ('unit' in recipe ? (recipe.packages ?? {}) : {})
+
+/** A host that cannot be asked is only named, because it may run other services, and must not hold up a security update. */
+async function readGrants(contextFile: string | undefined) {
+  const hosts = (await findContext(contextFile ?? 'none'))?.hosts ?? []
+  const results = await Promise.allSettled(
+    hosts.map(async ({ name, ssh }) => {
+      if (ssh === undefined)
+        throw new Refusal('Usage', `the context file has no ssh destination for ${name}`, {
+          fix: 'add its "ssh" field'
+        })
+      return { name, ssh, facts: await new RemoteHost(ssh).inspectAgent() }
+    })
+  )
+  const all = results.flatMap((one) => (one.status === 'fulfilled' ? [one.value] : []))
+  const notes = results.flatMap((one, at) => {
+    if (one.status === 'fulfilled') return []
+    if (all.length === 0 || !(one.reason instanceof Refusal)) throw one.reason
+    return [`${hosts[at]!.name} was not asked, and may offer other versions: ${one.reason.message}`]
+  })
+  return { all, notes }
+}
 
 /** Returns the servers with the newest versions of their packages. @throws Refusal if no recipe names a package */
 export async function updatePackages(
@@ -23,12 +45,8 @@ export async function updatePackages(
     throw new Refusal('Usage', '--latest updates the "packages" of a recipe, and no class of this version has any', {
       fix: 'omit --latest, or choose another class with --class'
     })
-  const notes: string[] = []
   const updated: NextServer[] = []
-  const reachable = await listSshHosts(contextFile)
-  const all = await Promise.all(
-    reachable.map(async ({ name, ssh }) => ({ name, ssh, facts: await new RemoteHost(ssh).inspectAgent() }))
-  )
+  const { all, notes } = await readGrants(contextFile)
   // A host is asked once for all recipes, because each request refreshes its package lists.
   const offers = new Map<string, PackageOffer>()
   const ask = async ({ name, ssh }: { name: string; ssh: string }): Promise<OfferingHost> => {

@@ -27,12 +27,6 @@ export function classNameOf(unit: string): string {
   return /^[A-Z]/.test(name) ? name : `Server${name}`
 }
 
-/** Returns the hosts of the context file that have an ssh destination. */
-export async function listSshHosts(contextFile: string | undefined): Promise<{ name: string; ssh: string }[]> {
-  const hosts = (await findContext(contextFile ?? 'none'))?.hosts ?? []
-  return hosts.flatMap(({ name, ssh }) => (ssh === undefined ? [] : [{ name, ssh }]))
-}
-
 /** Returns the hosts that let their peers manage a unit. @throws Refusal if there is none */
 export function selectManaging<Host extends { name: string; facts: Pick<UnitFacts, 'grants'> }>(
   unit: string,
@@ -48,9 +42,9 @@ export function selectManaging<Host extends { name: string; facts: Pick<UnitFact
 /** Reads the unit on every host of the context file. */
 export async function inspectHosts(text: string, contextFile: string | undefined): Promise<[string, ManagingHost[]]> {
   const unit = parseUnitName(text)
-  const hosts = await listSshHosts(contextFile)
+  const hosts = ((await findContext(contextFile ?? 'none'))?.hosts ?? []).filter(({ ssh }) => ssh !== undefined)
   const inspected: ManagingHost[] = []
-  for (const { name, ssh } of hosts) inspected.push({ name, facts: await new RemoteHost(ssh).inspectUnit(unit) })
+  for (const { name, ssh } of hosts) inspected.push({ name, facts: await new RemoteHost(ssh!).inspectUnit(unit) })
   return [unit, inspected]
 }
 
@@ -72,14 +66,14 @@ function draftHooks(unit: string, hosts: readonly ManagingHost[]): DraftHooks & 
     return {
       ...unwritten,
       suggested: hooks,
-      note: `the recipe for ${name} connects to port ${port}, on which ${unit} does not listen on ${lacking.join(', ')}, so its hooks are only comments for you to adapt; ${note}`
+      note: `the recipe for ${name} connects to port ${port}, but "ss" did not show ${unit} at 127.0.0.1:${port} on ${lacking.join(', ')}, so its hooks are only comments for you to adapt; ${note}`
     }
   }
   const [port] = ports
   if (port === undefined)
     return {
       ...unwritten,
-      note: `${unit} listens on no TCP port that all hosts share, so write the "ready" hook yourself`
+      note: `"ss" did not show a port of ${unit} at 127.0.0.1 that all hosts share, so write the "ready" hook yourself`
     }
   return {
     ...unwritten,
@@ -113,9 +107,19 @@ export function describeManaged(
   const others = all.filter((host) => !hosts.includes(host))
   const label = others.length === 0 ? undefined : `unit-${name.toLowerCase()}`
   const { note, ...hooks } = draftHooks(unit, hosts)
+  // Root's list lacks a package if the server was down, or had not loaded that plugin, when its host was added.
+  const omitted = [...new Set(hosts.flatMap(({ facts }) => facts.ownPackages))].filter(
+    (one) => !Object.hasOwn(packages, one)
+  )
+  const flags = omitted.flatMap((one) => ['--package', one])
   const notes = [
     note,
-    ...(Object.keys(packages).length === 0
+    ...(omitted.length === 0
+      ? []
+      : [
+          `the recipe omits ${omitted.join(', ')}, which some hosts lack or do not let their peers install; allow that with "${formatCommand(upstart`host add USER@HOST --manage ${unit} ${flags}`)}"`
+        ]),
+    ...(Object.keys(packages).length + omitted.length === 0
       ? [
           `${unit} belongs to no apt package, so later versions have to bring a "directory" and a "command", unless you name its packages with "${formatCommand(upstart`host add USER@HOST --manage ${unit} --package NAME`)}"`
         ]

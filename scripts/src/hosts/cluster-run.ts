@@ -140,6 +140,7 @@ export class ClusterRun {
     const { acknowledged, failed, stopped, outagesMs, mostDown, mostRefusing } = this.#watch.takeReport()
     const outages = stopped.map((host, at) => `${host} for ${outagesMs[at]} ms`).join(', ')
     const keptServing = count === 0 ? failed === 0 : mostRefusing <= 1 || this.#cluster.isLeader !== undefined
+    // Galera's recovery step opens the port for a moment, so one restart can show as two outages.
     this.#checks.note(
       new Set(stopped).size === count && mostDown <= 1 && keptServing && acknowledged > 0,
       `${title}: ${outages === '' ? 'no member was down' : `${outages} down, at most ${mostDown} at a time`}; ${failed} of ${acknowledged + failed} writes failed, on at most ${mostRefusing} of the members at a time`

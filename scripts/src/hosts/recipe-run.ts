@@ -74,6 +74,11 @@ export class RecipeRun {
     await last.run(`systemctl start ${unit}`)
     await waitFor(`a response of ${name}`, async () => (await runHook('leader', last)) === 1)
     note((await runHook('ready', last)) !== 0, 'a member that starts without its cluster is not ready')
+    if (start === startNats) {
+      await last.run('sed -i /^jetstream/d /etc/nats-server.conf', `systemctl restart ${unit}`)
+      await waitFor(`a response of ${name}`, async () => (await runHook('leader', last)) === 1)
+      note((await runHook('ready', last)) !== 0, 'the same holds without JetStream')
+    }
     await last.run(`systemctl stop ${unit}`)
   }
 }

@@ -1,5 +1,6 @@
 /** The recipe of a server under its own unit, and what `host add --manage` and `init --manage` derive from a host (SPEC X30, X37). */
 import assert from 'node:assert/strict'
+import { spawnSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { nats } from '../../../examples/nats/recipe.ts'
 import { refuseServersInDev } from '../../../node/authoring/pack/server-checks.ts'
@@ -148,6 +149,20 @@ describe('the units of a host', () => {
     const { source, server } = generate(UNIT, {}, { ports: [6380] })
     assert.deepEqual(server, { unit: UNIT, ready: PLACEHOLDER_HOOK })
     assert.match(source, /\/\/ ready: 'redis-cli/)
+  })
+
+  it("X37: names the server's packages that root's list lacks", () => {
+    const { notes } = describeManaged(UNIT, [{ name: 'db', facts: facts({ grants }) }], 'Redis', 1)
+    assert.match(notes.join(), /--manage redis-server\.service --package redis-tools"/)
+  })
+
+  it('X37: a Redis replica without its primary is ready only if the link broke recently', () => {
+    const isReady = (seconds: number): boolean => {
+      const input = `loading:0\r\nrole:slave\r\nmaster_link_status:down\r\nmaster_link_down_since_seconds:${seconds}\r\n`
+      const script = `redis-cli() { cat; }; ${findRecipe(UNIT)!.hooks.ready}`
+      return spawnSync('bash', ['--norc', '-c', script], { input }).status === 0
+    }
+    assert.deepEqual([-1, 0, 99, 100, 1_700_000_000].filter(isReady), [0, 99])
   })
 
   it('X37: the manual and the NATS example show the tested hooks', () => {
