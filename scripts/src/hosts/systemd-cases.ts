@@ -102,9 +102,9 @@ export const SYSTEMD_CASES: Readonly<Record<string, UnitCase>> = {
     assert.match(await unit.findProgram(), /^\/opt\/upstart-units/)
     await assert.rejects(unit.stage(await unit.upload(Buffer.from('#!/bin/sh\n'))), /forbids \/bin\/sh/)
     await assert.rejects(unit.stage({ ...version, command: ['/usr/bin/env'] }), /forbids \/usr\/bin\/env/)
-    writeLines(unit.host, 'home/server', [], 0o755)
+    await unit.host.run('install -D /bin/sleep /run/user/server')
     unit.addDropIn('hide.conf', 'ProtectHome=yes')
-    await assert.rejects(unit.stage({ ...version, command: ['/home/server'] }), /ProtectHome of/)
+    await assert.rejects(unit.stage({ ...version, command: ['/run/user/server'] }), /ProtectHome of/)
     for (const setting of ['InaccessiblePaths=-/opt', 'TemporaryFileSystem=/opt:ro', 'RootDirectory=/srv']) {
       unit.addDropIn('hide.conf', setting)
       await assert.rejects(unit.stage(version), new RegExp(`${setting.split('=')[0]} of \\S+ hides`))

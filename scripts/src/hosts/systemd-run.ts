@@ -76,7 +76,9 @@ export class SystemdRun {
     ] as const) {
       await this.#writeProgram(version, `sleep 1; exit ${code}`)
       await this.#hosts.type(`Roll back a version that exits with ${code}`, [
-        failsWith(DEPLOY, 'upstart undo'),
+        // A lone member has no minimum ready time, so `deploy` may finish before the exit.
+        `${DEPLOY} || true`,
+        `timeout 300 sh -c 'until ssh root@db-1 journalctl -u upstart-peer | grep "ObjectFailing.*version ${version}"; do sleep 3; done'`,
         'upstart undo',
         `timeout 600 upstart wait ${version + 1}`,
         prints(`ssh root@db-1 systemctl status ${UNIT}`, '/bin/sleep infinity')
@@ -126,7 +128,7 @@ export class SystemdRun {
 
   async #writeVersion(version: number, fields: object): Promise<string> {
     const directory = join(this.#hosts.home, `small/v${version}`)
-    const server = { unit: UNIT, ready: ['true'], minReady: '5s', ...fields }
+    const server = { unit: UNIT, ready: ['true'], ...fields }
     const upgrade = JSON.stringify({ version, description: 'Small', classes: { Small: { server } } })
     await mkdir(directory, { recursive: true })
     await writeFile(
