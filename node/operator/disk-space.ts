@@ -1,5 +1,6 @@
 /** Grades the free space and the free inodes on a peer's disk. The peer and `upstart doctor` use the same thresholds (SPEC O31). */
-import { accessSync, constants, statfsSync } from 'node:fs'
+import { accessSync, closeSync, constants, openSync, statfsSync } from 'node:fs'
+import { join } from 'node:path'
 import { hasCode } from '../../src/error-codes.ts'
 
 export const MIB = 2 ** 20
@@ -44,9 +45,13 @@ export function inodesIn(directory: string, before: Room['grade'] = 'good'): Ino
   return { grade: isBad ? 'bad' : free < few ? 'poor' : 'good', free, all }
 }
 
+/** @param directory a peer's data directory, in which nothing is changed */
 export function isReadOnly(directory: string): boolean {
   try {
     accessSync(directory, constants.W_OK)
+    // After an error, ext4 in recent kernels stays mounted read-write, but opens no file for writing. The store is no candidate,
+    // because closing it would release its lock.
+    closeSync(openSync(join(directory, 'owner'), constants.O_WRONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK))
     return false
   } catch (error) {
     return hasCode(error, 'EROFS')

@@ -190,7 +190,7 @@ export function statusCommands(program: Command, terminal: Terminal, connect: Co
       program
         .command('history')
         .description(
-          'list what a peer has seen: upgrades, operator commands, problems that began and ended, and crashes'
+          'list what a peer has seen: upgrades, operator commands, problems, crashes, turns and reboots'
         )
     ).option('--last <n>', 'number of recent items to show', wholeNumber, 40),
     terminal,

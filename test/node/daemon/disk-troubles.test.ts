@@ -104,7 +104,7 @@ describe("troubles with a peer's disk (SPEC D41, D42, J4, J21)", function () {
     assert.deepEqual([status, stdout, existsSync(at('disk'))], [1, 'FDSTOREREMOVE=1\nFDNAME=127.0.0.1%3A80\n', false])
   })
 
-  it('D41: a peer whose file system has failed tells its neighbour why it exits @long', async function () {
+  it('D41: a peer whose file system has become read-only tells its neighbour why it exits @long', async function () {
     const run = (script: string) => spawnSync('sh', ['-ec', script], { cwd: fleet.directory }).status
     if (
       run(
@@ -118,14 +118,13 @@ describe("troubles with a peer's disk (SPEC D41, D42, J4, J21)", function () {
       await until('they know each other', () =>
         other.status().peers.some(({ self, reportsAll }) => !self && reportsAll)
       )
-      assert.equal(run('mount -o remount,abort sick'), 0)
+      assert.equal(run('echo test > /sys/fs/ext4/$(basename $(findmnt -no SOURCE sick))/trigger_fs_error'), 0)
       const client = await fleet.client(other.addresses())
       await client.injectStatement(fleet.statement({ what: 'roster', group: 'g1', number: 1, members: [sick.peer] }))
       await until('it has exited', () => sick.process.exitCode === 1)
       const find = (wanted: string) => other.status().fleetProblems!.find(({ kind }) => kind === wanted)
       await until('it is missed', () => find('unreachable') !== undefined, 120_000)
-      // Depending on the kernel, the file system is now read-only or fails all access.
-      assert.match(find('exited')!.text, /has exited because its disk (is read-only|has failed)/)
+      assert.match(find('exited')!.text, /has exited because its disk is read-only/)
       assert.match(find('unreachable')!.fix, /^on the host of .*, check the system log for disk errors/)
       await until('the history has the cause', () =>
         readFileSync(at('other/history.json'), 'utf8').includes('has exited (its disk')
