@@ -10,7 +10,7 @@ import { holdsNoPeer } from '../store/data-directory.ts'
 
 /** @param file the configuration file, if there is one @throws Refusal `Usage` */
 export function refuseMissingDisk(
-  { data, ticket }: Pick<Configuration, 'data' | 'ticket'>,
+  { data, root, ticket }: Pick<Configuration, 'data' | 'root' | 'ticket'>,
   file: string | undefined
 ): void {
   if (!holdsNoPeer(data)) return
@@ -25,7 +25,7 @@ export function refuseMissingDisk(
       option(
         'force',
         'to start a new peer instead',
-        step("create its key from the peer's account", system`upstart-peer --data ${data} --peer-id`)
+        step("create its key from the peer's account", system`upstart-peer --data ${data} --root ${root} --peer-id`)
       )
     ]
   })

@@ -189,9 +189,7 @@ export function statusCommands(program: Command, terminal: Terminal, connect: Co
     withFleet(
       program
         .command('history')
-        .description(
-          'list what a peer has seen: upgrades, operator commands, problems, crashes, turns and reboots'
-        )
+        .description('list what a peer has seen: upgrades, operator commands, problems, crashes, turns and reboots')
     ).option('--last <n>', 'number of recent items to show', wholeNumber, 40),
     terminal,
     (options) => history(connect, options, columnsOf(terminal))

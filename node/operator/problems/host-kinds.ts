@@ -91,7 +91,7 @@ export const HOST_KINDS = {
     concern: 'host',
     facts: exitSchema,
     publicCause: (facts) => explainExit(facts).why,
-    text: ({ facts }) => `the peer has exited because ${explainExit(facts).why}`,
+    text: ({ facts }) => `the peer has exited: ${explainExit(facts).why}`,
     remedy: ({ facts }) => explainExit(facts).remedy,
     example: { subject: {}, severity: 'bad', facts: { cause: 'read-only' }, detail: 'disk I/O error' }
   }),

@@ -73,7 +73,8 @@ describe("troubles with a peer's disk (SPEC D41, D42, J4, J21)", function () {
   })
 
   it('D42: a ticket or the mark of the unit forbids a fresh start, but not one with a key or a restored copy', () => {
-    const check = (data: string) => refuseMissingDisk({ data: at(data), ticket: at('ticket') }, at('peer.yaml'))
+    const check = (data: string) =>
+      refuseMissingDisk({ data: at(data), root: at('root.json'), ticket: at('ticket') }, at('peer.yaml'))
     for (const path of ['keyed/peer.key', 'restoring/restored']) mkdirSync(at(path), { recursive: true })
     for (const evidence of ['ticket', 'peer.yaml.started']) {
       check('empty')
@@ -124,7 +125,7 @@ describe("troubles with a peer's disk (SPEC D41, D42, J4, J21)", function () {
       await until('it has exited', () => sick.process.exitCode === 1)
       const find = (wanted: string) => other.status().fleetProblems!.find(({ kind }) => kind === wanted)
       await until('it is missed', () => find('unreachable') !== undefined, 120_000)
-      assert.match(find('exited')!.text, /has exited because its disk is read-only/)
+      assert.match(find('exited')!.text, /has exited: its disk is read-only/)
       assert.match(find('unreachable')!.fix, /^on the host of .*, check the system log for disk errors/)
       await until('the history has the cause', () =>
         readFileSync(at('other/history.json'), 'utf8').includes('has exited (its disk')
