@@ -59,6 +59,7 @@ async function main(args: string[], onStarted: OnStarted): Promise<void> {
     }
     case 'peer-id': {
       const { data } = request.configuration
+      refuseMissingDisk(request.configuration, request.file)
       ownDirectory(data)
       const { loadPeerKey } = await import('../keys/peer-key.ts')
       const { describeUnignored } = await import('../keys/work-tree.ts')

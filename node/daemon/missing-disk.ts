@@ -10,14 +10,16 @@ import { holdsNoPeer } from '../store/data-directory.ts'
 
 /** @param file the configuration file, if there is one @throws Refusal `Usage` */
 export function refuseMissingDisk(
-  { data, root, ticket }: Pick<Configuration, 'data' | 'root' | 'ticket'>,
+  { data, ticket }: Pick<Configuration, 'data' | 'ticket'>,
   file: string | undefined
 ): void {
   if (!holdsNoPeer(data)) return
   // A ticket is issued for an existing key. An open fleet has no tickets, so the systemd unit also leaves a mark after each start.
-  const evidence = [ticket, file && `${file}.started`].find((path) => path != null && existsSync(path))
-  if (evidence === undefined) return
-  const problem = `${data} has neither a key nor data, although ${evidence} shows that a peer was set up here. Is its disk mounted? Nothing was created`
+  const evidence = [ticket, file && `${file}.started`].filter(
+    (path): path is string => path != null && existsSync(path)
+  )
+  if (evidence.length === 0) return
+  const problem = `${data} has neither a key nor data, although ${evidence[0]} shows that a peer was set up here. Is its disk mounted? Nothing was created`
   throw new Refusal('Usage', problem, {
     fix: [
       option('repair', null, step('mount the disk, and start the peer again')),
@@ -25,7 +27,7 @@ export function refuseMissingDisk(
       option(
         'force',
         'to start a new peer instead',
-        step("create its key from the peer's account", system`upstart-peer --data ${data} --root ${root} --peer-id`)
+        step('delete the traces of the earlier peer', system`rm ${evidence}`)
       )
     ]
   })

@@ -225,8 +225,8 @@ export class RemoteHost {
   }
 
   /** Generates the peer's key on the host. The key never leaves the host, except in a backup. @returns The ID of the peer. */
-  async createKey(): Promise<string> {
-    return (await this.#run("creating the peer's key", ['identify_peer'])).text('peer')!
+  async createKey(ticketFile: string): Promise<string> {
+    return (await this.#run("creating the peer's key", ['create_key', ticketFile])).text('peer')!
   }
 
   async readConfiguration(): Promise<Buffer> {

@@ -78,6 +78,14 @@ identify_peer() {
   fact_of_command peer as_peer upstart-peer --config $configuration --peer-id
 }
 
+# create_key TICKET: a peer creates no key while there are traces of an earlier peer, whose disk may merely be unmounted. The caller
+# has made sure that the fleet expects no peer on this host.
+create_key() {
+  rm -f $configuration.started
+  if [ -e "$1" ]; then move_file "$1" "$1.replaced"; fi
+  identify_peer
+}
+
 identify_boot() {
   fact_of_file boot /proc/sys/kernel/random/boot_id
 }

@@ -173,7 +173,7 @@ async function install(setup: HostSetup, candidate: Candidate): Promise<void> {
   if (isInstalled) candidate.state = await setup.inspect(remote)
   const { state } = candidate
   await setup.provideRoot(remote, state)
-  state.peer ??= await remote.createKey()
+  state.peer ??= await remote.createKey(state.ticketFile)
 }
 
 /** Issues the ticket of a host, and records the host in the context file. */

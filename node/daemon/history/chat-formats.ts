@@ -6,14 +6,14 @@ import type { NotifyFormat } from '../../config/notify-target.ts'
 
 export type BodyFormat = Exclude<NotifyFormat, 'auto'>
 
-/** Teams has webhooks of connectors, and of workflows under their earlier and their present domain. */
-const TEAMS_HOST = /\.(webhook\.office\.com|logic\.azure\.(com|us)|api\.powerplatform\.com)$/
+/** The workflows of Teams share these domains with all other Logic Apps and Power Automate flows. */
+const WORKFLOW_HOST = /\.(logic\.azure\.(com|us)|api\.powerplatform\.com)$/
 
 export function recogniseFormat({ hostname, pathname }: URL): BodyFormat {
   // The triggers of Slack's workflows, under other paths, read variables from any JSON object.
   if (/^hooks\.slack(-gov)?\.com$/.test(hostname)) return pathname.startsWith('/services/') ? 'slack' : 'json'
   if (hostname === 'chat.googleapis.com') return 'google-chat'
-  if (TEAMS_HOST.test(hostname)) return 'teams'
+  if (hostname.endsWith('.webhook.office.com') || WORKFLOW_HOST.test(hostname)) return 'teams'
   // Discord's paths have a numeric id and a token. Other programs also receive JSON below /api/webhooks/.
   if (/^\/api(\/v\d+)?\/webhooks\/\d+\/[^/]+(\/slack)?\/?$/.test(pathname)) return 'discord'
   // Mattermost runs under any host name, and its keys have 26 characters.
@@ -71,6 +71,9 @@ const CHATS: Readonly<Record<Exclude<BodyFormat, 'json'>, (text: string, url: UR
   }
 }
 
-/** A chat gets only the text, because some services reject a field that they do not know. */
-export const formatBody = (format: BodyFormat, message: { text: string }, url: URL): string =>
-  JSON.stringify(format === 'json' ? message : CHATS[format](message.text.replaceAll(/\s+/g, ' '), url))
+export function formatBody(format: BodyFormat, message: { text: string }, url: URL): string {
+  if (format === 'json') return JSON.stringify(message)
+  // These two ignore unknown fields, and a receiver that only looks like them keeps the fields that it has always got.
+  const keepsFields = format === 'mattermost' || (format === 'teams' && WORKFLOW_HOST.test(url.hostname))
+  return JSON.stringify({ ...(keepsFields && message), ...CHATS[format](message.text.replaceAll(/\s+/g, ' '), url) })
+}

@@ -18,12 +18,16 @@ export type HostMark = z.infer<typeof hostMarkSchema>
 
 /** It exceeds the number of turns that a peer publishes, so that a turn is never recorded twice. */
 const REMEMBERED_TURNS = 8
+/** A peer that is seen for the first time may have been seen and forgotten before, so only turns of up to this age count. */
+const FRESH_MS = 10 * 60_000
+
+const CAUSES = { hang: 'the "alive" hook has failed', rescue: 'its open files were deleted' } as const
 
 type HostEvent = Pick<FleetEvent, 'at' | 'event' | 'kind' | 'object' | 'text'>
 
-function describeTurn({ purpose, object, note, isHung }: ReportedTurn): string {
+function describeTurn({ purpose, object, note, cause }: ReportedTurn): string {
   const what = `${purpose === 'maintenance' ? '' : 'a '}${purpose}${object === undefined ? '' : ` of ${object}`}`
-  const why = isHung ? 'the "alive" hook has failed' : note?.replaceAll(/\s+/g, ' ')
+  const why = cause !== undefined ? CAUSES[cause] : note?.replaceAll(/\s+/g, ' ')
   return `takes its turn for ${what}${why === undefined ? '' : ` (${why})`}`
 }
 
@@ -40,8 +44,8 @@ export function findHostEvents(
   const news = turns.filter((one) => !before?.turns.includes(keyOfTurn(one)))
   const known = [...(before?.turns ?? []), ...news.map(keyOfTurn)].slice(-REMEMBERED_TURNS)
   const mark = { incarnation, release, boot, turns: known }
-  if (before === undefined) return { mark, events: [] }
-  const events = news.map(
+  const isFresh = ({ since }: ReportedTurn): boolean => before !== undefined || Date.parse(at) - since * 1000 < FRESH_MS
+  const events = news.filter(isFresh).map(
     (one): HostEvent => ({
       at: new Date(Math.min(one.since * 1000, Date.parse(at))).toISOString(),
       event: 'turn',
@@ -50,6 +54,7 @@ export function findHostEvents(
       text: `${nameOf(host)} ${describeTurn(one)}`
     })
   )
+  if (before === undefined) return { mark, events }
   const add = (event: HostEvent['event'], text: string): void =>
     void events.push({ at, event, kind: 'peer', text: `${nameOf(host)}: ${text}` })
   const hasRebooted = boot !== undefined && (before.boot ?? boot) !== boot

@@ -40,7 +40,7 @@ function selectProxy({ protocol, hostname }: URL, environment: NodeJS.ProcessEnv
   const read = (name: string): string | undefined => environment[name] || environment[name.toUpperCase()]
   const name = protocol === 'https:' ? 'https_proxy' : 'http_proxy'
   const proxy = read(name)
-  if (!proxy || ['localhost', '127.0.0.1', '[::1]'].includes(hostname)) return undefined
+  if (!proxy || ['localhost', '127.0.0.1', '127.0.1.1', '[::1]'].includes(hostname)) return undefined
   const url = proxy.includes('://') ? proxy : `http://${proxy}`
   // Node would silently bypass a proxy of another kind.
   if (!isNotifyUrl(url)) throw Object.assign(new Error('invalid proxy'), { code: 'ERR_PROXY_INVALID_CONFIG' })
@@ -89,10 +89,12 @@ export async function post(
         .end(formatBody(format, message, url))
     })
     response.destroy()
+    // Without TLS there is no tunnel, so the response may be the proxy's own.
+    const who = proxyEnv?.['http_proxy'] === undefined ? 'the receiver' : 'the receiver or HTTP_PROXY'
     const status = response.statusCode ?? 0
     return {
       isDelivered: status >= 200 && status < 300,
-      text: `the receiver responds with status ${status} to a message in the format "${format}"`,
+      text: `${who} responds with status ${status} to a message in the format "${format}"`,
       isFinal: REJECTIONS.has(status),
       retryAfterMs: readRetryAfterMs(response.headers)
     }

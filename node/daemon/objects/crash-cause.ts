@@ -27,15 +27,21 @@ export class CrashEvidence {
     this.#kills = [count, count]
   }
 
-  onHealthy(): void {
+  onCheck(): void {
     this.#kills = [this.#kills[1], this.#countKills()]
   }
 
-  /** Returns undefined if the process has exited by itself. */
-  causeOf({ crash, interrupted }: Pick<ObjectProcess, 'crash' | 'interrupted'>): CrashCause | undefined {
+  /**
+   * Returns undefined if the process has exited by itself.
+   * @param isUnit whether a systemd unit runs the process, in which case `interrupted` does not cover a kill by the kernel
+   */
+  causeOf(
+    { crash, interrupted }: Pick<ObjectProcess, 'crash' | 'interrupted'>,
+    isUnit = false
+  ): CrashCause | undefined {
     if (crash === 'out-of-memory') return 'memory-limit'
     if (this.isKilledAsHung) return 'hang'
-    if (this.#countKills() > this.#kills[0]) return 'out-of-memory'
+    if ((interrupted || isUnit) && this.#countKills() > this.#kills[0]) return 'out-of-memory'
     return interrupted === true ? 'killed' : undefined
   }
 }

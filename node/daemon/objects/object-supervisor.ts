@@ -603,7 +603,7 @@ export class ObjectSupervisor {
       if (this.#closing) return
       const { interrupted = false, lackedSpace: again = false } = running.process
       if (running.hasGuests === true && !interrupted) hosted.aloneAt = running.version
-      const cause = evidence.causeOf(running.process)
+      const cause = evidence.causeOf(running.process, hosted.server?.unit !== undefined)
       this.#init.post({
         type: 'died',
         object: hosted.name,
@@ -621,10 +621,10 @@ export class ObjectSupervisor {
     let failures = 0
     return repeatWithoutOverlap(this.#init.healthMs ?? HEALTH_MS, async () => {
       sample.expire(performance.now())
+      evidence.onCheck()
       try {
         await process.health()
         failures = 0
-        evidence.onHealthy()
       } catch (error) {
         // If the host could not run the check, the failure says nothing about the object.
         if (isTransient(error)) return

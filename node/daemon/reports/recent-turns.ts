@@ -37,10 +37,7 @@ export function publishTurns({
   upcalls.on('settled', () => {
     const { turn } = core.annexOf(core.id)
     if (turn === undefined || !hasBegun(turn) || recentTurns?.some((one) => keyOfTurn(one) === keyOfTurn(turn))) return
-    // A peer restarts a server by itself only if the server's `alive` hook fails.
-    const isHung = turn.purpose === 'restart' && turn.stage === 'stopping' && turn.order === undefined
-    const object = core.outage?.objects.at(-1)
-    const reported = { ...reportTurn(turn), ...(isHung && { isHung, ...(object && { object }) }) }
+    const reported = { ...reportTurn(turn), ...core.turn?.unordered }
     recentTurns = [...(recentTurns ?? []), reported].slice(-MAX_RECENT_TURNS)
     annex.remember(RECENT_TURNS, recentTurns, [])
     annex.publishChanges()

@@ -45,7 +45,7 @@ export const NOTIFY_FIX = [
     'repair',
     null,
     step(
-      'check the settings "notify" and "notify-format", and that the peer can reach the receiver, directly or with HTTPS_PROXY',
+      'check the settings "notify" and "notify-format", and that the peer can reach the receiver (see HTTPS_PROXY and NO_PROXY)',
       null,
       ITS_HOST
     ),

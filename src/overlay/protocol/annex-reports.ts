@@ -26,11 +26,11 @@ const MAX_FAULT_FIELDS = 8
 const crashCauseSchema = z.enum(['hang', 'memory-limit', 'out-of-memory', 'killed'])
 export type CrashCause = z.infer<typeof crashCauseSchema>
 
-/** A turn that has begun. `isHung` means that the peer has restarted a server because of its `alive` hook. */
+/** A turn that has begun. Only a restart that no statement has ordered has a `cause`. */
 const recentTurnSchema = turnSchema.pick({ purpose: true, since: true }).extend({
   object: nameSchema.optional(),
   note: z.string().max(MAX_TURN_NOTE).optional(),
-  isHung: z.boolean().optional()
+  cause: lenient(z.enum(['hang', 'rescue']))
 })
 export type ReportedTurn = Readonly<z.infer<typeof recentTurnSchema>>
 

@@ -101,6 +101,8 @@ export interface LocalTurnState {
   readonly held:
     | { id: string; purpose: Turn['purpose']; stage: BegunStage; basis: TurnBasis; reason: string }
     | undefined
+  /** The object and the cause of a restart that is under way without an order. */
+  readonly unordered?: { object: string; cause: 'hang' | 'rescue' }
   /** What the first request in line is waiting for. */
   readonly reason: string
   /** Why the last request was refused. */

@@ -50,6 +50,7 @@ export class TurnRequests {
   /** The requests whose work has not started, newest first. There is at most one local request, and one other for each object. */
   #requests: readonly TurnRequest[] = []
   /** The request whose hooks are running. */
+  #unordered: LocalTurnState['unordered']
   #active: { request: TurnRequest; step: 'checking' | 'handing over' } | undefined
   #refused: LocalTurnState['refused']
   readonly #seen = new Set<string>()
@@ -261,6 +262,8 @@ export class TurnRequests {
       },
       start: () => {
         this.#active = undefined
+        const cause = request.isRescue ? 'rescue' : 'hang'
+        this.#unordered = object === undefined || order !== undefined ? undefined : { object, cause }
         if (request.isRescue) this.#host.deletedFiles!.endRescue(object!, id)
         if (order?.isReload && running.length > 0) outage.run(objects[0]!, hookOf('reload', objects[0]!))
         else if (object !== undefined) outage.restart(objects[0]!)
@@ -313,7 +316,8 @@ export class TurnRequests {
     const held = turn?.id
       ? { id: turn.id, purpose: turn.purpose, stage: turn.stage, basis: turn.basis, reason: turn.reason }
       : undefined
-    return { held, reason: this.#waiting?.reason ?? '', refused: this.#refused }
+    const unordered = held && this.#unordered
+    return { held, reason: this.#waiting?.reason ?? '', refused: this.#refused, ...(unordered && { unordered }) }
   }
 
   get published(): Turn | undefined {

@@ -73,8 +73,7 @@ describe("troubles with a peer's disk (SPEC D41, D42, J4, J21)", function () {
   })
 
   it('D42: a ticket or the mark of the unit forbids a fresh start, but not one with a key or a restored copy', () => {
-    const check = (data: string) =>
-      refuseMissingDisk({ data: at(data), root: at('root.json'), ticket: at('ticket') }, at('peer.yaml'))
+    const check = (data: string) => refuseMissingDisk({ data: at(data), ticket: at('ticket') }, at('peer.yaml'))
     for (const path of ['keyed/peer.key', 'restoring/restored']) mkdirSync(at(path), { recursive: true })
     for (const evidence of ['ticket', 'peer.yaml.started']) {
       check('empty')
@@ -101,6 +100,7 @@ describe("troubles with a peer's disk (SPEC D41, D42, J4, J21)", function () {
     const { status, stdout, stderr } = spawnSync('python3', ['-c', SYSTEMD, at('notify'), ...peer], {
       encoding: 'utf8'
     })
+    assert.match(spawnSync(peer[0]!, [...peer.slice(1), '--peer-id'], { encoding: 'utf8' }).stderr, /disk mounted/)
     assert.match(stderr, /^upstart-peer: .*Is its disk mounted\?.*\n$/)
     assert.deepEqual([status, stdout, existsSync(at('disk'))], [1, 'FDSTOREREMOVE=1\nFDNAME=127.0.0.1%3A80\n', false])
   })

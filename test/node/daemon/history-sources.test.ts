@@ -12,9 +12,10 @@ describe('what a peer publishes for the history (SPEC C80)', () => {
     const evidence = new CrashEvidence(() => kills)
     assert.deepEqual([evidence.causeOf({}), evidence.causeOf({ crash: 'out-of-memory' })], [undefined, 'memory-limit'])
     kills += 1
+    assert.deepEqual([evidence.causeOf({}), evidence.causeOf({}, true)], [undefined, 'out-of-memory'])
     for (const cause of ['out-of-memory', 'out-of-memory', 'killed']) {
       assert.equal(evidence.causeOf({ interrupted: true }), cause)
-      evidence.onHealthy()
+      evidence.onCheck()
     }
   })
 
@@ -29,7 +30,8 @@ describe('what a peer publishes for the history (SPEC C80)', () => {
     ]
     for (const turn of turns) {
       const upcalls = new EventEmitter()
-      const core = { annexOf: () => ({ turn }), outage: { objects: ['Db'] } }
+      const unordered = turn.purpose === 'restart' ? { object: 'Db', cause: 'hang' } : undefined
+      const core = { annexOf: () => ({ turn }), turn: { unordered } }
       const annex = {
         addFields(source: typeof fields) {
           fields = source
@@ -42,7 +44,7 @@ describe('what a peer publishes for the history (SPEC C80)', () => {
     }
     assert.deepEqual(fields().recentTurns, [
       { purpose: 'reboot', since: 2, note: 'kernel' },
-      { purpose: 'restart', since: 3, isHung: true, object: 'Db' }
+      { purpose: 'restart', since: 3, cause: 'hang', object: 'Db' }
     ])
   })
 

@@ -35,7 +35,13 @@ describe('the formats of chat services (SPEC C81)', () => {
     const block = `\`\`\`\n${text}\n\`\`\``
     assert.deepEqual(body('json', text), { text, key: 'k' })
     assert.deepEqual(body('slack', text), { text, mrkdwn: false, unfurl_links: false, unfurl_media: false })
-    assert.deepEqual(body('mattermost', text), { text: `\`${text}\`` })
+    assert.deepEqual(body('mattermost', text), { text: `\`${text}\``, key: 'k' })
+    assert.deepEqual(Object.keys(body('teams', text, 'https://x.logic.azure.com')), [
+      'text',
+      'key',
+      'type',
+      'attachments'
+    ])
     assert.deepEqual(body('discord', text), { content: block, allowed_mentions: { parse: [] } })
     assert.deepEqual(body('discord', text, '/api/webhooks/1/x/slack'), { text: block })
     assert.deepEqual(body('google-chat', text), { text: block })
