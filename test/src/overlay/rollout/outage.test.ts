@@ -228,6 +228,7 @@ describe('an outage: a failing "alive" hook (SPEC X2)', () => {
     assert.deepEqual([member.pending, turnOf(member)?.stage], [[], 'waiting'])
     member.fellows(UNREADY)
     member.answerAll('drain', 'start')
+    assert.equal(member.peer.turn?.unordered?.cause, 'hang')
     const { attempt } = member.peer.permit
     hang(unready(member), false)
     completeRestart(member)
