@@ -27,7 +27,7 @@ export const PLACES = [
 ] as const
 export type Place = (typeof PLACES)[number]
 
-/** The scenarios that start without Node.js on the hosts, and create their own fleet. */
+/** The scenarios that start with plain Debian hosts, and create their own fleet. */
 export const BARE_PLACES: readonly Place[] = [
   'production',
   'maintenance',
