@@ -29,7 +29,7 @@ import {
   setDropIn,
   show
 } from './systemd.ts'
-import { COMMAND_SETTINGS, checkCommand, describeOtherCommand, type Settings } from './unit-command.ts'
+import { COMMAND_SETTINGS, checkCommand, describeOtherCommand, type Settings, UnusableCommand } from './unit-command.ts'
 
 /** These operations do not wait for others, so the peer can watch and stop a unit during a long download. */
 const CONCURRENT: ReadonlySet<Request['op']> = new Set([
@@ -91,6 +91,7 @@ export async function serve(connection: Duplex, system: System): Promise<void> {
 /** A peer of release 0.3.0 reads only `error`. */
 function describeFailure(error: Error): object {
   const problem = error.message
+  if (error instanceof UnusableCommand) return { error: problem, isUnusable: true }
   if (!(error instanceof MissingGrant)) return { error: problem, isTemporary: error instanceof PackagesLocked }
   return { error: `${problem}; correct ${GRANTS_FILE} on the host`, problem, missing: error.missing }
 }

@@ -21,6 +21,9 @@ export const COMMAND_SETTINGS = [
 ]
 export type Settings = Readonly<Record<string, string>>
 
+/** The version cannot run in this unit, however long the peer waits. */
+export class UnusableCommand extends Error {}
+
 /** The kernel reads this much of a script to find its interpreter. */
 const HEADER_BYTES = 256
 
@@ -98,7 +101,7 @@ function isExecutable(path: string): boolean {
 /**
  * @param program a program that has passed `checkProgram`
  * @param directory the version's directory, in which the drop-in allows execution
- * @throws Error if the unit would run another command, or could not execute the program
+ * @throws UnusableCommand if the unit would run another command, or could not execute the program
  */
 export function checkCommand(
   system: System,
@@ -108,10 +111,10 @@ export function checkCommand(
   settings: Settings
 ): void {
   const override = describeOverride(system, unit, settings)
-  if (override !== undefined) throw new Error(`${override}; remove ExecStart from that file`)
+  if (override !== undefined) throw new UnusableCommand(`${override}; remove ExecStart from that file`)
   const checkVisible = (path: string): void => {
     const hiding = findHidingSetting(realpathSync(path), settings)
-    if (hiding !== undefined) throw new Error(`${hiding} of ${unit} hides ${path}; change that setting`)
+    if (hiding !== undefined) throw new UnusableCommand(`${hiding} of ${unit} hides ${path}; change that setting`)
   }
   checkVisible(directory)
   // The host's programs say nothing about a unit with a root of its own.
@@ -120,10 +123,12 @@ export function checkCommand(
   const isUploaded = isExecutable(program) && depthOf(realpathSync(program), [directory]) > 0
   for (const path of [program, ...(isUploaded ? findInterpreter(program) : [])]) {
     if (!isExecutable(path))
-      throw new Error(`${path} cannot be executed; check that it exists, and that it is not mounted with noexec`)
+      throw new UnusableCommand(
+        `${path} cannot be executed; check that it exists, and that it is not mounted with noexec`
+      )
     const [file, allowed] = [realpathSync(path), [directory, ...itemsOf(settings['ExecPaths'])]]
     checkVisible(path)
     if (depthOf(file, itemsOf(settings['NoExecPaths'])) > depthOf(file, allowed))
-      throw new Error(`NoExecPaths of ${unit} forbids ${path}; add that program to the unit's ExecPaths`)
+      throw new UnusableCommand(`NoExecPaths of ${unit} forbids ${path}; add that program to the unit's ExecPaths`)
   }
 }

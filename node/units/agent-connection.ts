@@ -31,7 +31,11 @@ function adviseGrant(unit: string, { packages, hookUser }: z.infer<typeof missin
 }
 
 /** The agent of release 0.3.0 sends only `error`, which includes its advice. */
-function parseFailure(unit: string, { error, problem, missing, isTemporary }: Record<string, unknown>): NotStarted {
+function parseFailure(
+  unit: string,
+  { error, problem, missing, isTemporary, isUnusable }: Record<string, unknown>
+): Error {
+  if (isUnusable === true) return new Error(String(error))
   const { data } = missingSchema.safeParse(missing)
   if (data !== undefined) return new NotStarted(`${problem}; ${formatRemedy(adviseGrant(unit, data))}`)
   return isTemporary === true ? new HostBusy(String(error)) : new NotStarted(String(error))
@@ -43,7 +47,7 @@ interface Pending {
   onLine: ((line: string) => void) | undefined
 }
 
-/** Every failure is a `NotStarted`, because what the agent cannot do is a fault of the host, and never of a version. */
+/** A failure is a `NotStarted`, which postpones an upgrade. Only a command that the unit would not run fails its version. */
 export class AgentConnection {
   readonly #stream: Duplex
   readonly #pending = new Map<number, Pending>()

@@ -119,7 +119,7 @@ export class UnitRunner implements ServerRunner {
     // The running version is fetched first, because fetching the new one may update apt's lists, which then lack the old one.
     if (record !== undefined) await this.#keep(record.packages)
     await unit.request('prepare', installation).catch((error: Error) => {
-      if (error instanceof AgentLost || error instanceof HostBusy) throw error
+      if (error instanceof AgentLost || error instanceof HostBusy || !(error instanceof NotStarted)) throw error
       const abort = step('withdraw the version', upstart`abort ${this.#version.version}`)
       const hint = formatRemedy([option('abort', 'if the recipe is wrong', abort)])
       throw new NotStarted(`${error.message}; ${hint}`, { cause: error })

@@ -120,7 +120,7 @@ export const SYSTEMD_CASES: Readonly<Record<string, UnitCase>> = {
     const version = await unit.upload()
     await unit.stage(version)
     unit.addDropIn('zz local.conf', 'ExecStart=', SLEEPS)
-    await assert.rejects(unit.stage(version), /zz local.conf overrides the command/)
+    await assert.rejects(unit.stage(version), { name: 'Error', message: /zz local.conf overrides the command/ })
     unit.addDropIn('zz local.conf', 'LimitNOFILE=1000')
     unit.addDropIn('override.conf', 'ExecStart=', SLEEPS)
     await unit.deploy(version)

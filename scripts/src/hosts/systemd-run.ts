@@ -88,26 +88,29 @@ export class SystemdRun {
 
   async #waitForHost(): Promise<void> {
     const host = this.#host
-    const expectRefusal = async (title: string, text: string): Promise<void> => {
+    const leavesServerAlone = async (title: string, commands: string[]): Promise<void> => {
       const readRun = () => host.run(`systemctl show --property InvocationID,ActiveState ${UNIT}`)
       const before = await readRun()
-      await this.#hosts.type(title, [failsWith(DEPLOY, text), prints('upstart status', text)])
+      await this.#hosts.type(title, commands)
       assert.equal(await readRun(), before)
     }
-    // `wait` fails for as long as the obstacle is reported, which is until the peer's next attempt.
-    const resume = (version: number) =>
-      this.#hosts.type('The upgrade resumes by itself', [
-        `timeout 600 sh -c 'until upstart wait ${version}; do sleep 15; done'`
-      ])
     writeLines(host, DROP_IN, ['[Service]', 'ExecStart=', SLEEPS])
     await this.#writeProgram(6, 'exec sleep infinity')
-    await expectRefusal('A later drop-in overrides the command', 'zz.conf overrides')
-    await host.run(`rm ${DROP_IN}`)
-    await resume(6)
+    await leavesServerAlone('A later drop-in overrides the command', [failsWith(DEPLOY, 'zz.conf')])
+    await this.#hosts.type('Retry without it', [
+      `ssh root@db-1 rm ${DROP_IN}`,
+      'upstart retry 6',
+      'upstart wait 6 --for 10m'
+    ])
     await publish(host, 'small', 1)
     await this.#writeVersion(7, { packages: { small: '1' } })
-    await whileLocked(host, () => expectRefusal("Another program holds dpkg's lock", 'holds the lock of dpkg'))
-    await resume(7)
+    await whileLocked(host, () =>
+      leavesServerAlone("Another program holds dpkg's lock", [
+        failsWith(`${DEPLOY} --for 15s`, 'is accepted'),
+        `timeout 300 sh -c 'until upstart status | grep -A1 "apt-get (process"; do sleep 3; done'`
+      ])
+    )
+    await this.#hosts.type('The upgrade resumes by itself', ['upstart wait 7 --for 10m'])
   }
 
   async #runCases(): Promise<void> {
