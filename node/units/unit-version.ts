@@ -42,8 +42,17 @@ export async function readUnitVersion(
   const { recipe, packed } = read
   const directory = packed?.sha256.slice(0, 16) ?? null
   const installation = { packages: signed.packages ?? {}, directory, command: recipe.command ?? null }
-  const archive = packed && join(dirname(module), packed.archive)
+  const archive = packed && findArchive(dirname(module), described.className, packed.archive)
   return { peer, group, version, attemptDirectory, isRollback, isReplacing, recipe, installation, archive }
+}
+
+/**
+ * The module of a rollback re-exports the previous module, which is in `CLASS.former` together with its archive. That module may
+ * belong to a rollback too. The modules of released versions do not say where they are, so the folders are followed.
+ */
+function findArchive(directory: string, className: string, archive: string): string {
+  const [own, former] = [join(directory, archive), join(directory, `${className}.former`)]
+  return existsSync(own) || !existsSync(former) ? own : findArchive(former, className, archive)
 }
 
 async function readModule({ host, object, className, version, module, attemptDirectory, log }: ServerVersion) {

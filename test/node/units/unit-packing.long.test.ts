@@ -3,8 +3,11 @@ import assert from 'node:assert/strict'
 import { mkdirSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { unpackUpgrade } from '../../../node/authoring/pack/parent-files.ts'
 import { writeRollback } from '../../../node/authoring/pack/rollback-file.ts'
 import { openUpgradeFile } from '../../../node/bundles/upgrade-file.ts'
+import type { ServerVersion } from '../../../node/server/server-channel.ts'
+import { readUnitVersion } from '../../../node/units/unit-version.ts'
 import { findUnit } from '../../../src/upgrade/server.ts'
 import { removeDirectory } from '../../harness/removal.ts'
 import { inProcess } from '../cli/in-process.ts'
@@ -49,6 +52,25 @@ describe('packing a server under its own unit', function () {
     const rollback = await writeRollback({ ...init, out: join(directory, 'back') })
     assert.deepEqual(findUnit(file.envelope.content.classes[0])?.packages, { db: '2', libdb: '2' })
     assert.deepEqual(findUnit(rollback!.classes[0]), { kind: 'unit', name: 'db.service', packages: { db: '1' } })
+  })
+
+  it('X30: a peer finds the previous files in the bundle of a rollback', async () => {
+    for (const version of [1, 2]) {
+      write(`f${version}`, version, { unit: 'db.service', directory: './service' })
+      mkdirSync(join(directory, `f${version}/service`))
+      writeFileSync(join(directory, `f${version}/service/title`), `the files of version ${version}`)
+    }
+    await upstart('pack f1 --root root.json --sign me -o f1.upgrade')
+    await upstart('pack f2 --parent f1.upgrade --root root.json --sign me -o f2.upgrade')
+    await using file = await openUpgradeFile(join(directory, 'f2.upgrade'))
+    const [out, bundle] = [join(directory, 'f3.upgrade'), join(directory, 'f3')]
+    const init = { upgrade: file.envelope, bundle: file.bundle(), expiresMs: 0, signers: async () => [] }
+    const module = join(bundle, (await writeRollback({ ...init, out }))!.classes[0]!.object)
+    await unpackUpgrade(out, bundle)
+    const host = { startServer: async () => [{ halt: async () => undefined }, (await import(module)).default.unit] }
+    const described = { host, module, className: 'Db', attemptDirectory: directory } as unknown as ServerVersion
+    const { archive } = await readUnitVersion(described, { name: 'db.service' })
+    assert.match(readFileSync(archive!, 'latin1'), /the files of version 1/)
   })
 
   it('X30: a version cannot change who runs the server', async () => {
