@@ -413,9 +413,11 @@ export function literal(value: unknown): string {
   if (Array.isArray(value)) return `[${value.map(literal).join(', ')}]`
   if (typeof value !== 'object' || value === null) return String(value)
   return `{ ${Object.entries(value)
-    .map(([name, one]) => `${/^[A-Za-z_]\w*$/.test(name) ? name : literal(name)}: ${literal(one)}`)
+    .map(([name, one]) => `${literalKey(name)}: ${literal(one)}`)
     .join(', ')} }`
 }
+
+export const literalKey = (name: string): string => (/^[A-Za-z_]\w*$/.test(name) ? name : literal(name))
 
 /** Returns the name of the module that converts the state of an older version. */
 export const wayFile = (file: string, name: string): string => `${file}-from-${name}.ts`

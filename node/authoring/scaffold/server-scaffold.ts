@@ -13,6 +13,7 @@ import {
   formatFields,
   type GeneratedClasses,
   literal,
+  literalKey,
   type Running,
   type Sources,
   scheduleField,
@@ -95,7 +96,7 @@ export interface FirstUnit extends DraftHooks {
 
 /** Each package gets a line of its own, because these are the lines that an author edits and a reviewer compares. */
 function formatUnit(unit: string, packages: Record<string, string> = {}): string {
-  const lines = Object.entries(packages).map(([name, one]) => `${OF_RECIPE}  ${literal(name)}: ${literal(one)},\n`)
+  const lines = Object.entries(packages).map(([name, one]) => `${OF_RECIPE}  ${literalKey(name)}: ${literal(one)},\n`)
   const field = lines.length === 0 ? '' : `${OF_RECIPE}packages: {\n${lines.join('')}${OF_RECIPE}},\n`
   return `${formatFields({ unit }, OF_RECIPE)}${field}`
 }

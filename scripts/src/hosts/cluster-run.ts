@@ -69,7 +69,7 @@ export class ClusterRun {
       'upstart deploy db'
     ])
     const recipe = await readFile(join(this.#hosts.home, 'db/v1/upgrade.ts'), 'utf8')
-    const named = [...recipe.matchAll(/'(\S+)': '\d/g)].map(([, name]) => name).join(', ')
+    const named = [...recipe.matchAll(/([\w-]+)'?: '\d/g)].map(([, name]) => name).join(', ')
     this.#checks.note(named === [...updated, ...unchanged].sort().join(', '), `The recipe names ${named}`)
     this.#expectStops('Version 1', 0)
   }
