@@ -68,6 +68,8 @@ export interface StartedPeer extends RunningPeer {
   readonly joined: Promise<void>
   /** The extra time that `close` may need to finish requests and to stop servers, in milliseconds. */
   readonly stopMs: number
+  /** The time that `close` still needs to put deleted files back. It may find such files only after it has begun. */
+  readonly rescueMs: number
 }
 
 /** Starts a peer from a configuration that refers to the trust root by file name. @throws Refusal */
@@ -175,7 +177,11 @@ class Daemon implements StartedPeer {
   }
 
   get stopMs(): number {
-    return this.#parts.listeners.drainMs + this.#parts.objects.stopMs + this.#parts.stateGuard.stopMs
+    return this.#parts.listeners.drainMs + this.#parts.objects.stopMs
+  }
+
+  get rescueMs(): number {
+    return this.#parts.stateGuard.stopMs
   }
 
   addresses(): string[] {

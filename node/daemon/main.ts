@@ -86,6 +86,13 @@ async function print(text: string): Promise<void> {
   process.exitCode = await output.finish('upstart-peer', 0)
 }
 
+/** Ends a shutdown that has used up its time, but lets the peer finish putting deleted files back. */
+function exitAfter(rescueMs: number, log: Parameters<typeof extendStop>[2]): void {
+  if (rescueMs === 0) process.exit(1)
+  extendStop(process.env, rescueMs + END_MS, log)
+  setTimeout(() => process.exit(1), rescueMs).unref()
+}
+
 async function run(
   configuration: Configuration,
   sources: Sources,
@@ -105,7 +112,7 @@ async function run(
   const { rest: level } = levelsOf(configuration.logLevel)!
   const log = pino({ level, base: undefined }, output)
   tolerateStreamRejections(process, (event) => log.warn({ event }, 'a stream ended while it was being closed'))
-  let peer: Pick<StartedPeer, 'stopMs' | 'close'> | undefined
+  let peer: Pick<StartedPeer, 'stopMs' | 'rescueMs' | 'close'> | undefined
   let isEnding = false
   const exit = async (code: number): Promise<void> => {
     // Set the exit code first, because the process may run out of work and exit while the flush waits for a blocked reader.
@@ -120,7 +127,7 @@ async function run(
     isEnding = true
     const stopMs = peer?.stopMs ?? 0
     if (stopMs > 0) extendStop(process.env, stopMs + 2 * END_MS, log)
-    setTimeout(() => process.exit(1), END_MS + stopMs).unref()
+    setTimeout(() => exitAfter(peer?.rescueMs ?? 0, log), END_MS + stopMs).unref()
     const closed = peer?.close() ?? Promise.resolve()
     closed.then(
       () => exit(code),

@@ -100,10 +100,14 @@ const UNREADABLE = ['ENOENT', 'EACCES']
 
 /**
  * The names of temporary files and directories, among them those of SQLite and of `O_TMPFILE`, and of files that mean something
- * only to a running process. A rollback journal that came back after its commit would even undo that commit.
+ * only to a running process.
  */
-const SCRATCH = /(^|[/._-])te?mp([/._\d-]|$)|(^|\/)(\.?tmp\w{6,}[^/]*|etilqs_\w+|#\d+)$|(-shm|-journal|\.pid|\.lock)$/i
+const SCRATCH = [
+  /(^|[/._])te?mp\//i,
+  /(^|\/)(\.?tmp\w{6,}|temp-(\d|rewrite)[^/]*|etilqs_\w+|#\d+)$/,
+  /(\.te?mp(\.\d+)?|-shm|\.pid|\.lock)$/i
+]
 
 /** Whether a file holds nothing that has to outlive its process. @param path relative to the directory of an attempt */
 export const isScratchFile = (path: string): boolean =>
-  SCRATCH.test(path) || path.startsWith(`${INPUT}/`) || path.startsWith(`${packagesIn('')}/`)
+  SCRATCH.some((pattern) => pattern.test(path)) || path.startsWith(`${INPUT}/`) || path.startsWith(`${packagesIn('')}/`)

@@ -45,8 +45,9 @@ export async function backupCommand(to: string, options: BackupOptions, terminal
   )
   if (shortfall === undefined) return answer
   const problem = `${to} was written, but must not replace the last complete backup: ${shortfall}`
-  // A regular job deletes an older backup when this command succeeds.
-  if ((options.every ?? intervalOf(readBackupRecord(data))) !== undefined)
+  // A regular job deletes an older backup when this command succeeds. Where a job passes --every, any other backup is manual.
+  const record = readBackupRecord(data)
+  if (options.every !== undefined || (record.everyMs === undefined && intervalOf(record) !== undefined))
     throw new Refusal('DamagedStore', problem, { fix: INCOMPLETE_BACKUP_REMEDY })
   warn(`${problem}; ${formatRemedy(INCOMPLETE_BACKUP_REMEDY)}`)
   return { ...answer, json: { ...answer.json, shortfall, remedy: INCOMPLETE_BACKUP_REMEDY } }
@@ -70,7 +71,7 @@ async function makeBackup(
   const made = await backUp({ data: resolve(data), to: resolve(to), release: RELEASE, atMostMs: atMost, turn, say })
   if (turn.note !== undefined) made.notes.push(turn.note)
   const { at, peer, fleet, objects, bytes, leftOut, unkept, notes, configuration = {}, spareBundles = [] } = made
-  const shortfall = findShortfall(resolve(data), resolve(to), objects, (text) => notes.push(text))
+  const shortfall = findShortfall(resolve(data), resolve(to), objects, (text) => notes.push(text)) ?? made.unjudged[0]
   const pauseMs = Math.ceil(made.pauseMs)
   const versions = Object.entries(objects).map(([object, { version }]) => `${object} ${version}`)
   const lines = [

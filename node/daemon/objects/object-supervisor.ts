@@ -246,7 +246,8 @@ export class ObjectSupervisor {
     // The core must learn of deleted files before it stops the object, and they are not the fault of the new version.
     const isPreparing = command.command === 'copy' || command.command === 'warm'
     const lacksFiles = isPreparing && (await this.#init.stateGuard?.look(hosted.name))
-    const failure = result instanceof Error ? (lacksFiles ? new NotStarted(FILES_DELETED) : result) : undefined
+    const own = result instanceof Error ? (lacksFiles ? new NotStarted(FILES_DELETED) : result) : undefined
+    const failure = lacksFiles instanceof Error ? lacksFiles : own
     const attempt = 'attempt' in command ? command.attempt : 0
     const version = 'version' in command ? command.version : 0
     hosted.commands -= 1
@@ -261,7 +262,7 @@ export class ObjectSupervisor {
       again: isTransient(failure, command.command === 'transform'),
       interrupted: failure instanceof Interrupted,
       reason: failure?.message ?? '',
-      ...(result instanceof Error ? {} : result)
+      ...(result instanceof Error || failure ? {} : result)
     })
   }
 

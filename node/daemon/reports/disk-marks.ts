@@ -49,12 +49,14 @@ export class DiskMarks {
   #hasSeenMore = false
   #activity = ''
   #checkedAt = 0
+  #polledAt: number
   /** Set when a later record of this very process has arrived, until it is clear that no clone has signed it. */
   #overtaken: { at: number; mark: number } | undefined
   #hadDuplicate = false
 
   constructor(init: DiskMarksInit) {
     this.#init = init
+    this.#polledAt = init.now()
     this.#seen = new Map(init.stored?.seen)
     const { mark: found = 0, gaps = [] } = init.stored?.own ?? {}
     const mark = Math.max(found + 1, Math.floor(init.now()))
@@ -74,6 +76,10 @@ export class DiskMarks {
   poll(): Pick<AnnexFields, 'disk' | 'forgotten'> {
     const { core, now, intervalMs, activity, store } = this.#init
     const peers = core.view.all().map(({ record }) => record.peer)
+    // A snapshot may have taken the clock back too, in which case the forgotten marks lie in the time that its correction skips.
+    if (now() - this.#polledAt > AHEAD_MS && now() > this.#own.mark)
+      this.#advance(0, [...this.#own.gaps, [this.#own.mark, Math.floor(now())] as [number, number]].slice(-MAX_GAPS))
+    this.#polledAt = now()
     const forgotten = this.#witness()
     this.#readClaims(peers)
     const isDue = Math.abs(now() - this.#checkedAt) >= intervalMs * Math.max(1, peers.length / SMALL_FLEET)

@@ -19,7 +19,7 @@ import { StateWatch } from './state-watch.ts'
 const DISPLACED = 'displaced-files'
 const REQUEST_POLL_MS = 1_000
 /** A shutdown allows for a disk that copies this slowly. */
-const SLOWEST_BYTES_PER_MS = 5_000
+const [SLOWEST_BYTES_PER_MS, SYNC_MS] = [5_000, 30_000]
 
 interface Supervisor {
   serving(object: string): Running | undefined
@@ -94,11 +94,16 @@ export class StateGuard {
     return watch
   }
 
-  /** Returns whether files of the object are known to be deleted. A scan that fails is logged, and changes nothing. */
-  async look(object: string, isPatient = true): Promise<boolean> {
+  /** Returns whether files of the object are deleted, or the error if the scan has failed. */
+  async look(object: string, isPatient = true): Promise<boolean | NotStarted> {
     const watch = this.watchOf(object)
-    await watch.look(isPatient).catch((error: unknown) => this.#warn(error))
-    return watch.loss?.record !== undefined
+    try {
+      await watch.look(isPatient)
+      return watch.loss?.record !== undefined
+    } catch (error) {
+      this.#warn(error)
+      return new NotStarted(`its open files cannot be checked: ${errorMessage(error)}`)
+    }
   }
 
   async lookAtAll(isPatient = true): Promise<void> {
@@ -140,7 +145,7 @@ export class StateGuard {
   /** The extra time that a shutdown may need to put files back, in milliseconds. */
   get stopMs(): number {
     const bytes = [...this.#watches.values()].reduce((sum, { loss }) => sum + (loss?.bytes ?? 0), 0)
-    return Math.ceil(bytes / SLOWEST_BYTES_PER_MS)
+    return bytes === 0 ? 0 : SYNC_MS + Math.ceil(bytes / SLOWEST_BYTES_PER_MS)
   }
 
   #findDisplaced(object: string): string[] {

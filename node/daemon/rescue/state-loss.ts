@@ -5,7 +5,7 @@
  * 2. The record names only a complete copy, and the verdict is durable before the state is touched.
  * 3. The object does not start while there is a record. Only the operator accepts a copy that is not final, or none.
  */
-import { constants, existsSync, fstatSync } from 'node:fs'
+import { constants, existsSync, fstatSync, statSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
 import type { Logger } from 'pino'
 import { errorMessage } from '../../../src/error-codes.ts'
@@ -14,12 +14,12 @@ import { syncNow } from '../../files/file-sync.ts'
 import { HeldFile } from '../../files/held-directory.ts'
 import { emptyDirectory, removeFile, removeTree } from '../../files/removed-trees.ts'
 import { copyOpenFiles, moveCopiesBack } from '../../files/rescued-files.ts'
-import { allocatedBytes, freeBytes } from '../../files/state-files.ts'
+import { allocatedBytes, freeBytes, sizeOf } from '../../files/state-files.ts'
 import { writeAtomically } from '../../files/whole-file.ts'
 import { type DeletedFile, isSuperseded, statusIn } from '../../host/deleted-files.ts'
 import { HOST_DEFAULTS } from '../../host/options.ts'
 import type { OwnProblem } from '../../operator/problems/kinds.ts'
-import { unlessGone } from '../../os/processes.ts'
+import { unlessGone, unlessUnreadable } from '../../os/processes.ts'
 import { sayBytes } from '../../os/text-layout.ts'
 import { readUsedBytes } from '../../sqlite/file-format.ts'
 import { ObjectState, STATE_FILE } from '../../sqlite/object-state.ts'
@@ -28,6 +28,10 @@ import type { Running } from '../calls/object-service.ts'
 
 /** A program that deletes a file on purpose closes it within this time. Redis, for example, does so in a background thread. */
 const GRACE_MS = 2_000
+/** A file that was younger than this when it was deleted, and that the program then closes, was a temporary file. */
+const TEMPORARY_MS = 60_000
+/** A file with such a name is not anonymous, even if it was deleted before the peer could see it. */
+const DATA_NAME = /\.(aof|wal|db|mdb|jsonl)$/
 /** After a copy, this many times its duration passes before the next periodic copy. */
 const REST_FACTOR = 20
 
@@ -50,6 +54,7 @@ interface Held {
   readonly file: HeldFile
   readonly isDatabase: boolean
   readonly isWritable: boolean
+  readonly isYoung: boolean
   readonly since: number
   isLost: boolean
   /** Since when the object has not had the file open. */
@@ -67,8 +72,8 @@ export class StateLoss {
   failure: string | undefined
   readonly #init: StateLossInit
   readonly #held = new Map<number, Held>()
-  /** The modification times of the deleted files that seem to be obsolete, by inode. A later write proves that one is not. */
-  #obsolete = new Map<number, number>()
+  /** The deleted files that seem to be obsolete, by inode. A later write proves that one is not. */
+  #obsolete = new Map<number, DeletedFile>()
   #attempt = 0
   #copying: Promise<void> | undefined
   #copied = { stamp: '', notBefore: 0 }
@@ -83,7 +88,9 @@ export class StateLoss {
   }
   /** Whether a scan may find something new although no directory has changed. */
   get isWary(): boolean {
-    return this.holdsFiles || this.#obsolete.size > 0
+    const hasChanged = ({ source, status }: DeletedFile): boolean =>
+      unlessUnreadable(() => statSync(source))?.mtimeMs !== status.mtimeMs
+    return this.holdsFiles || [...this.#obsolete.values()].some(hasChanged)
   }
   /** Whether the files went away with an earlier process of the peer. */
   get isClosed(): boolean {
@@ -94,7 +101,7 @@ export class StateLoss {
   }
   /** The time after which another scan decides about a file that has just been deleted or closed. */
   get undecidedMs(): number | undefined {
-    const isUndecided = (one: Held): boolean => !one.isLost || (one.closedAt !== undefined && !this.#isOfDatabase(one))
+    const isUndecided = (one: Held): boolean => !one.isLost || (one.closedAt !== undefined && this.#isGivenUp(one))
     // A timer may fire a little early.
     return [...this.#held.values()].some(isUndecided) ? GRACE_MS + 10 : undefined
   }
@@ -109,18 +116,19 @@ export class StateLoss {
 
   /** Takes the result of a scan. @param known the paths that are known to have been more than anonymous files */
   review(attempt: number, deleted: ReadonlyMap<number, DeletedFile>, known: ReadonlySet<string>): void {
-    const [now, obsolete] = [performance.now(), new Map<number, number>()]
+    const [now, obsolete] = [performance.now(), new Map<number, DeletedFile>()]
     this.#attempt = attempt
     // A database precedes its WAL, and the files that are written precede those that are only read.
     const rank = ({ isWritable, path }: DeletedFile): number => (isWritable ? Number(path.endsWith('-wal')) : 2)
     for (const one of [...deleted.values()].sort((a, b) => rank(a) - rank(b)))
-      if (!this.#held.has(one.status.ino)) this.#consider(one, known.has(one.path), obsolete)
+      if (!this.#held.has(one.status.ino) && !this.#isHarmful(one.path, deleted))
+        this.#consider(one, known.has(one.path) || DATA_NAME.test(one.path), obsolete)
     this.#obsolete = obsolete
     for (const [inode, held] of this.#held) {
       // A process that is exiting closes its files too, but has not given them up.
       held.closedAt = deleted.has(inode) || (held.isLost && !this.#init.isUp()) ? undefined : (held.closedAt ?? now)
       if (held.closedAt === undefined) held.isLost ||= now - held.since >= GRACE_MS
-      else if (!held.isLost || (now - held.closedAt >= GRACE_MS && !this.#isOfDatabase(held))) this.#release(inode)
+      else if (!held.isLost || (now - held.closedAt >= GRACE_MS && this.#isGivenUp(held))) this.#release(inode)
     }
     // A file that is only read is saved together with the others, but is no loss by itself.
     if (![...this.#held.values()].some(({ isWritable }) => isWritable))
@@ -129,27 +137,56 @@ export class StateLoss {
     if (this.record !== undefined && now >= this.#copied.notBefore) void this.copyEarly()
   }
 
-  #consider({ path, source, status, isWritable }: DeletedFile, isKnown: boolean, obsolete: Map<number, number>): void {
+  /** A rollback journal that came back after its commit would undo that commit, and the WAL of a replaced database would corrupt the new one. */
+  #isHarmful(path: string, deleted: ReadonlyMap<number, DeletedFile>): boolean {
+    const [, stem, ending] = /^(.+)-(journal|wal)$/s.exec(path) ?? []
+    if (stem === undefined) return false
+    const database = [...deleted.values()].find((one) => one.path === stem)
+    if (ending === 'wal') return database !== undefined && !this.#held.has(database.status.ino)
+    return (database ?? statusIn(this.#state, stem)) !== undefined
+  }
+
+  get #state(): string {
+    return this.#init.directoryOf(this.#attempt)
+  }
+
+  #consider(found: DeletedFile, isKnown: boolean, obsolete: Map<number, DeletedFile>): void {
+    const { path, source, status, isWritable } = found
     if (!isWritable && !this.holdsFiles) return
     using stack = new DisposableStack()
     const file = stack.use(unlessGone(() => new HeldFile(source, constants.O_RDONLY | constants.O_NONBLOCK)))
     if (file === null || fstatSync(file.descriptor).ino !== status.ino) return
     const isDatabase = isWritable && readUsedBytes(file.descriptor, status.size) !== undefined
-    const held = { path, file, isDatabase, isWritable, since: performance.now(), isLost: false }
-    if (!this.#isOfDatabase(held)) {
-      if (!isKnown) return
-      // PostgreSQL empties the file of a dropped table before it deletes the file.
-      const isWritten = (this.#obsolete.get(status.ino) ?? status.mtimeMs) !== status.mtimeMs
-      if (status.size === 0 || (!isWritten && isSuperseded(this.#init.directoryOf(this.#attempt), path)))
-        return void obsolete.set(status.ino, status.mtimeMs)
-    }
+    const isYoung = Date.now() - status.birthtimeMs < TEMPORARY_MS
+    const held = { path, file, isDatabase, isWritable, isYoung, since: performance.now(), isLost: false }
+    if (!isKnown && !this.#isOfDatabase(held)) return
+    if (this.#isObsolete(found, held)) return void obsolete.set(status.ino, found)
     // Only one file can return to a path, and the first one has the older data.
     if ([...this.#held.values()].some((one) => one.path === path)) return
     this.#held.set(status.ino, held)
     stack.move()
   }
 
-  /** A pool closes idle connections, so a SQLite database that is no longer open is still wanted. */
+  #isObsolete({ path, status }: DeletedFile, held: Held): boolean {
+    if (!held.isDatabase && this.#isOfDatabase(held)) return false
+    // PostgreSQL empties the file of a dropped table before it deletes the file.
+    if (status.size === 0) return true
+    if ((this.#obsolete.get(status.ino)?.status ?? status).mtimeMs !== status.mtimeMs) return false
+    // A deletion sets only the change time, and a later write sets both times.
+    const [isUnwritten, successor] = [status.mtimeMs < status.ctimeMs, statusIn(this.#state, path)]
+    if (!held.isDatabase) return successor !== undefined || (isUnwritten && isSuperseded(this.#state, path))
+    // A replacement is older than the deletion, whereas SQLite creates an empty database after it.
+    return isUnwritten && successor !== undefined && successor.birthtimeMs > 0 && successor.birthtimeMs < status.ctimeMs
+  }
+
+  /** Whether the object has no further use for a file that it has closed. A pool also closes files that are still wanted. */
+  #isGivenUp(held: Held): boolean {
+    if (this.#isOfDatabase(held)) return false
+    const { path, file, isYoung } = held
+    // SQLite moves the contents of a WAL into its database when it closes them.
+    return isYoung || path.endsWith('-wal') || fstatSync(file.descriptor).size === 0 || isSuperseded(this.#state, path)
+  }
+
   #isOfDatabase({ path, isDatabase }: Held): boolean {
     return isDatabase || [...this.#held.values()].some((one) => one.isDatabase && `${one.path}-wal` === path)
   }
@@ -226,13 +263,11 @@ export class StateLoss {
   copyEarly(): Promise<void> {
     this.#copied.notBefore = Number.POSITIVE_INFINITY
     return this.#inBackground(async () => {
-      const begun = performance.now()
+      const [begun, before] = [performance.now(), this.record?.copy]
       const stamp = this.#lost.map(({ file }) => fstatSync(file.descriptor).ctimeMs).join()
       try {
         if (stamp !== '' && stamp !== this.#copied.stamp) await this.#copy(undefined)
-        this.#copied.stamp = stamp
-        // The final copy needs room of its own.
-        this.#checkRoom(0)
+        if (this.record?.copy !== before) this.#copied.stamp = stamp
         this.failure = undefined
       } finally {
         this.#copied.notBefore = begun + REST_FACTOR * (performance.now() - begun)
@@ -240,15 +275,18 @@ export class StateLoss {
     })
   }
 
-  #checkRoom(reserveBytes: number): void {
-    const missing = this.bytes + reserveBytes - freeBytes(this.#init.data)
-    if (missing > 0) throw new Error(`a copy needs ${sayBytes(missing)} more free space`)
-  }
-
   async #copy(verdict: 'put back' | undefined): Promise<void> {
     const [lost, at] = [this.#lost, Math.max(Date.now(), (this.record?.copy?.at ?? 0) + 1)]
     makeDirectories(this.#directory, 0o700)
-    this.#checkRoom(verdict === undefined ? HOST_DEFAULTS.reserveBytes : 0)
+    // The final copy matters more than an early one, and may take its room.
+    const missing = this.bytes - freeBytes(this.#init.data)
+    const stillMissing = missing - (await sizeOf(this.#directory))
+    if (stillMissing > 0) throw new Error(`a copy needs ${sayBytes(stillMissing)} more free space`)
+    if (verdict === undefined && missing + HOST_DEFAULTS.reserveBytes > 0) return
+    if (missing > 0) {
+      this.#store({ ...this.record!, copy: undefined })
+      await this.#sweep()
+    }
     try {
       const descriptors = lost.map(({ file }) => file.descriptor)
       await copyOpenFiles(descriptors, join(this.#directory, String(at)))
@@ -263,8 +301,7 @@ export class StateLoss {
   async settle(): Promise<boolean> {
     if (this.holdsFiles) {
       // There is no time left to see whether the object would have closed a file, and putting it back can be undone.
-      for (const held of this.#held.values())
-        held.isLost ||= statusIn(this.#init.directoryOf(this.#attempt), held.path) === undefined
+      for (const held of this.#held.values()) held.isLost ||= statusIn(this.#state, held.path) === undefined
       this.#updateRecord()
     }
     while (this.#copying !== undefined) await this.#copying

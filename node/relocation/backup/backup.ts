@@ -64,6 +64,8 @@ export interface Backup extends About {
   unkept: string[]
   /** Notes on configuration files that are missing from the backup, and on databases that lengthened the pause. */
   notes: string[]
+  /** Descriptions of deleted files that may hold data. */
+  unjudged: string[]
 }
 
 /** @throws Refusal */
@@ -132,7 +134,8 @@ async function copyData(init: BackupInit, draft: string): Promise<Backup> {
   await describe(draft, about)
   return {
     ...{ format: 1, ...about, pauseMs, bytes: bytes + objects.bytes },
-    notes: [...notes, ...unjudged, ...(pauseMs === 0 ? [] : compared)],
+    unjudged,
+    notes: [...notes, ...(pauseMs === 0 ? [] : compared)],
     leftOut: [...leftOut, ...objects.leftOut],
     unkept: [...new Set([...unkept, ...objects.unkept])]
   }

@@ -27,11 +27,13 @@ function measure(state: string): Contents[string] {
   for (const { directory, name, path: absolute, status } of walk(state)) {
     const path = absolute.slice(below)
     // A checkpoint empties a WAL, and the files of an adapter go away with its version.
-    const isPassing = isScratchFile(path) || /-wal$|\/pg_wal\/|\.displaced-\d+$|^files\/(?!object\/)/.test(path)
+    const isPassing =
+      isScratchFile(path) || /-wal$|\.\w+-journal$|\/pg_wal\/|\.displaced-\d+$|^files\/(?!object\/)/.test(path)
     if (!status.isFile() || status.size === 0 || isPassing) continue
     using file = openReadable(directory.at(name))
     const usedBytes = readUsedBytes(file.descriptor, status.size)
-    found.bytes += usedBytes ?? status.size
+    // The size of a log says how long ago it was compacted.
+    if (!/\.(aof|wal)$/.test(path)) found.bytes += usedBytes ?? status.size
     if (usedBytes !== undefined || DATABASE_NAME.test(basename(path))) found.databases.push(path)
   }
   return found

@@ -6,7 +6,7 @@ import { Refusal } from '../../../src/errors.ts'
 import { advise, upstart } from '../../../src/remedy.ts'
 import { makeDirectories } from '../../files/directories.ts'
 import { removeFile } from '../../files/removed-trees.ts'
-import { scanOpenState } from '../../host/deleted-files.ts'
+import { isSuperseded, scanOpenState } from '../../host/deleted-files.ts'
 import { RESCUE_FILES } from '../../store/data-directory.ts'
 import {
   listStatePaths,
@@ -65,7 +65,8 @@ export async function checkNothingDeleted(
   const notes: string[] = []
   for (const { object, current } of installed) {
     let lost = readLoss(data, object)?.paths ?? []
-    const { deleted } = await scanOpenState(join(data, 'objects', object, String(current.attempt)), pids)
+    const state = join(data, 'objects', object, String(current.attempt))
+    const { deleted } = await scanOpenState(state, pids)
     const doubtful = [...deleted.values()].flatMap((one) => (one.isWritable && one.status.size > 0 ? one.path : []))
     if (lost.length === 0 && doubtful.length > 0) {
       const response = await askAboutFiles(data, {
@@ -75,7 +76,7 @@ export async function checkNothingDeleted(
         until: Date.now() + SILENT_MS
       })
       lost = response?.paths ?? []
-      if (response?.outcome !== 'intact')
+      if (response?.outcome !== 'intact' && !doubtful.every((path) => isSuperseded(state, path)))
         notes.push(
           `${object} has deleted files open, which were not copied and may hold data: ${listStatePaths(doubtful)}`
         )

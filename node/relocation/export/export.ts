@@ -30,7 +30,7 @@ import { listUnreadable } from './account-access.ts'
 import { type WrittenEntries, writeEntries } from './entry-files.ts'
 import { ExportDraft, STORES } from './export-draft.ts'
 import { type ExportMetadata, mark, writeExportMetadata } from './export-files.ts'
-import { type HeldData, type HeldObject, readHeld } from './held-objects.ts'
+import { checkExportable, type HeldData, type HeldObject, readHeld } from './held-objects.ts'
 import { digestOfClass, type PackedProgram, programIn, serverIn } from './packed-program.ts'
 import { type ClassCode, convertValues } from './replicated-values.ts'
 import { missingFiles } from './server-files.ts'
@@ -95,6 +95,7 @@ export class Export {
    */
   async copyAhead(): Promise<void> {
     const { data, say } = this.#init
+    await checkExportable(data)
     const held = await readHeld(data)
     await this.draft.prepare(held, this.#init.ports)
     const plans = this.#plansOf(held)
@@ -116,6 +117,7 @@ export class Export {
     const { data, to, say } = this.#init
     const held = await readHeld(data)
     checkAway(data, held, held)
+    await checkExportable(data)
     await this.draft.prepare(held, this.#init.ports)
     const plans = this.#plansOf(held)
     say('copying what has changed')

@@ -34,9 +34,15 @@ export type HeldData = Pick<StoredPeer, 'peer' | 'fleet' | 'group' | 'isAway' | 
   proxies: readonly string[]
 }
 
+/** @throws Refusal if an export would lack files that were deleted */
+export async function checkExportable(data: string): Promise<void> {
+  const [doubt] = await checkNothingDeleted(data, await readStoredPeer(data))
+  if (doubt !== undefined)
+    throw new Refusal('DamagedStore', doubt, { fix: 'copy any that matter from /proc/PID/fd, and stop the peer first' })
+}
+
 export async function readHeld(data: string): Promise<HeldData> {
   const stored = await readStoredPeer(data)
-  await checkNothingDeleted(data, stored)
   const { peer, fleet, group, isAway, incarnation, isLeaving } = stored
   // A server that its own unit runs has no data here, so there is nothing to export or to return.
   const held = stored.installed.filter((one) => findUnit(stored.findClass(one)?.upgrade) === undefined)

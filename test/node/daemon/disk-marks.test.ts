@@ -49,6 +49,15 @@ describe('an older copy of a data directory (SPEC D46)', () => {
       assert.deepEqual(pair.start('a').start('b').run().start('a').run().reports, [copy.own.mark])
     })
 
+  it('D46: a snapshot is reported if its clock is corrected right after the start', () => {
+    const pair = begin()
+    const [copy, then, present] = [pair.disks['a'], pair.now, pair.run().now]
+    pair.disks['a'] = copy
+    pair.now = then + 20_000
+    pair.start('a').now = present
+    assert.equal(pair.run().reports.length, 1)
+  })
+
   it('D46: restarts, a clock that is set back and an announced restore report nothing', () => {
     const pair = begin()
     const [copy, idle] = [pair.disks['a'], pair.disks['b']!.own]

@@ -20,6 +20,7 @@ describe('deleted files of a state (SPEC D43, D44)', () => {
     fs.mkdirSync(dirname(at(path)), { recursive: true })
     fs.writeFileSync(at(path), text)
     descriptors.push(fs.openSync(at(path), flags))
+    fs.utimesSync(at(path), 2, 2)
     fs.rmSync(at(path))
     return descriptors.at(-1)!
   }
@@ -43,7 +44,7 @@ describe('deleted files of a state (SPEC D43, D44)', () => {
     openAndDelete('dropped', '')
     openAndDelete('segment', 'old', 'r')
     const segment = openAndDelete('pg_wal/000000010000000000000009')
-    for (const path of ['log.aof', 'pg_wal/00000001000000000000000A']) fs.writeFileSync(at(path), 'new')
+    for (const path of ['app.db', 'log.aof', 'pg_wal/00000001000000000000000A']) fs.writeFileSync(at(path), 'new')
     const loss = create()
     await review(loss)
     assert.equal(loss.holdsFiles, false)
@@ -51,6 +52,33 @@ describe('deleted files of a state (SPEC D43, D44)', () => {
     await review(loss)
     assert.equal(await loss.settle(), true)
     assert.equal(fs.readdirSync(at('pg_wal')).length, 2)
+  })
+
+  it('D43: a name with "temp" or "journal" hides nothing, and neither does a series if the file is still written', async () => {
+    for (const path of ['temp_readings.db', 'event-journal', 'shard-1']) fs.writeSync(openAndDelete(path), 'more')
+    fs.writeFileSync(at('shard-2'), 'other')
+    const loss = create()
+    await review(loss)
+    await loss.settle()
+    assert.deepEqual(fs.readdirSync(at()).sort(), [
+      'event-journal',
+      'shard-1',
+      'shard-2',
+      'state.sqlite',
+      'temp_readings.db'
+    ])
+  })
+
+  it('D43: a database that a prepared copy has replaced does not come back, and neither does its WAL', async () => {
+    fs.writeFileSync(join(data, 'new'), 'new')
+    // File times advance only with the ticks of the kernel.
+    await delay(20)
+    openAndDelete('app.db', 'SQLite format 3\0'.padEnd(100))
+    openAndDelete('app.db-wal')
+    fs.renameSync(join(data, 'new'), at('app.db'))
+    const loss = create()
+    await review(loss)
+    assert.equal(loss.holdsFiles, false)
   })
 
   it('D44: a return that stops halfway follows no symlink, and the next peer completes it', async () => {
@@ -73,6 +101,7 @@ describe('deleted files of a state (SPEC D43, D44)', () => {
   it('D44: a database that has taken the name of a deleted one is set aside with its WAL @long', async () => {
     const loss = create()
     openAndDelete('app.db', 'SQLite format 3\0'.padEnd(100))
+    await delay(20)
     for (const path of ['app.db', 'app.db-wal']) fs.writeFileSync(at(path), 'new')
     await review(loss)
     await delay(loss.undecidedMs)
