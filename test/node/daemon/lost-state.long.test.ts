@@ -47,7 +47,7 @@ describe('lost state (SPEC D43 to D46; real peers)', function () {
       `/ip4/127.0.0.1/tcp/${await freePort()}`
     ])
     await fleet.rosters(fleet.clients[0]!, 1)
-    await fleet.embed('p1', null, { reportIntervalMs: 500 })
+    await fleet.embed('p1', null, { reportIntervalMs: 500, classes: ['Other'] })
   })
 
   it('D43, D45: VACUUM raises nothing in either journal mode, although the file shrinks', async () => {
