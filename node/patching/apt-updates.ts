@@ -1,9 +1,10 @@
 /** Plans, downloads and installs the updates of all packages except those that belong to a recipe (SPEC C90). */
-import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdtempSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { errorMessage, unlessMissing } from '../../src/error-codes.ts'
 import { awaitPackageLock, LOCKS } from '../agent/package-lock.ts'
 import { output, type System } from '../agent/system.ts'
+import { removeTreeSync } from '../files/removed-trees.ts'
 
 export interface Update {
   name: string
@@ -60,7 +61,7 @@ export class AptUpdates implements Disposable {
   }
 
   [Symbol.dispose](): void {
-    rmSync(this.#directory, { recursive: true })
+    removeTreeSync(this.#directory)
   }
 
   async plan(isRefreshed: boolean): Promise<UpdatePlan> {
