@@ -219,7 +219,9 @@ export class OwnPermit {
     // A repair also reads the annexes.
     if (!wish.isRepair && this.#settled?.every((input, at) => input === inputs[at])) return false
     this.#settled = wish.isRepair ? undefined : inputs
-    this.#persist(decidePermits(this.#exchangeForgottenAttempts(wish), this.#viewFor(wish.isRepair), wish))
+    const view = this.#viewFor(wish.isRepair)
+    const decided = decidePermits(this.#exchangeForgottenAttempts(wish), view, wish)
+    this.#persist(skipEarlierRosters(decided, view, wish))
     return this.state !== before
   }
 
@@ -248,6 +250,19 @@ export class OwnPermit {
     this.#persist(endAttempt(this.state, this.#context.self))
     return true
   }
+}
+
+/**
+ * Lets a new member start at a later roster (P6). A peer becomes active in roster 1 even if that roster does not list it, and
+ * would then have to go through every roster, which needs the records of members that may be long gone. A peer that none of
+ * its active rosters has listed has given no grant, so it is still a new member.
+ */
+function skipEarlierRosters(state: PermitState, view: PermitView, wish: PermitWish): PermitState {
+  if (state.adopted <= state.active + 1) return state
+  for (let number = 1; number <= state.active; number++)
+    if (view.roster(number)?.members.includes(view.self) === true) return state
+  const skipped = decidePermits({ ...state, active: 0 }, view, wish)
+  return skipped.active > state.active ? skipped : state
 }
 
 /** Builds the view of the group that the protocol reads. @param startedUnder the roster under which this peer gave grants at startup */
