@@ -7,7 +7,7 @@ export const ROOT = join(import.meta.dirname, '../..')
 const SOURCES = [
   ...['package.json', 'package-lock.json', '.npmrc', '.gitignore'],
   ...['tsconfig.json', 'tsconfig.build.json', 'tsconfig.types.json'],
-  ...['README.md', 'CHANGELOG.md', 'LICENSE', 'docs', 'node', 'src', 'sim', 'scripts']
+  ...['README.md', 'CHANGELOG.md', 'LICENSE', 'docs', 'node', 'src', 'sim', 'scripts', 'examples/recipes']
 ]
 /** Matches npm's errors for an unreachable registry or a package that is not cached. */
 export const UNREACHED = /ENOTCACHED|ENOTFOUND|EAI_AGAIN|ECONNREFUSED|ETIMEDOUT|ENETUNREACH/
