@@ -404,7 +404,9 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   #checkCopy(target: LineageVersion | undefined): void {
     const copy = this.#copy
     if (copy === undefined) return
-    const isOfUse = this.isServing && copy.hosted === this.#current.hosted && !this.host.departure.isRequested
+    // A member that is leaving still takes a replacement during its outage.
+    const mayUpgrade = !this.host.departure.isRequested || this.host.outage.affects(this)
+    const isOfUse = this.isServing && copy.hosted === this.#current.hosted && mayUpgrade
     if (target === undefined || copy.entry !== target.entry.hash || !isOfUse) this.#abandon(copy.attempt)
     else if (this.#preparation.name === 'due') this.#startCopy(copy, target)
   }

@@ -27,7 +27,8 @@ SEEDS.push(4079, 5220, 5504, 5453)
 // 21312: a server was unready half of the time, but never for long enough to count as a fault.
 SEEDS.push(20133, 21059, 20240, 21863, 21312)
 
-const ASSESSED_SEEDS = [2, 3, 10]
+// 30906: a member that was leaving during its outage started and abandoned the check of a replacement without end.
+const ASSESSED_SEEDS = [2, 3, 10, 30906]
 
 describe('scripts/swarm: fixed episodes', function () {
   this.timeout(120_000)
