@@ -1,5 +1,5 @@
 /**
- * Generates the reference pages in docs/: configuration.md, commands.md, signals.md, dependencies.md and api.md. A test checks
+ * Generates the reference pages in docs/reference: configuration.md, commands.md, signals.md, dependencies.md and api.md. A test checks
  * that they are up to date. Usage: node scripts/reference.ts
  */
 import { writeFile } from 'node:fs/promises'
@@ -10,7 +10,7 @@ import { configurationPage } from './src/docs/configuration.ts'
 import { dependenciesPage } from './src/docs/dependencies.ts'
 import { signalsPage } from './src/docs/signals.ts'
 
-const docs = resolve(import.meta.dirname, '../docs')
+const docs = resolve(import.meta.dirname, '../docs/reference')
 await writeFile(join(docs, 'configuration.md'), configurationPage())
 await writeFile(join(docs, 'commands.md'), commandsPage())
 await writeFile(join(docs, 'signals.md'), signalsPage())

@@ -5,7 +5,7 @@
 import { findPhrase, PHRASES } from './earlier-releases.ts'
 import { formatRemedy, type Remedy } from './remedy.ts'
 
-/** What an error means and what to do about it. docs/signals.md is generated from these tables. */
+/** What an error means and what to do about it. docs/reference/signals.md is generated from these tables. */
 export interface ErrorMeaning {
   meaning: string
   /** Whether the same call or input may be retried unchanged, and when. */

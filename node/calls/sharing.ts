@@ -51,5 +51,5 @@ export const describeUntargetedWrite = (className: string, method: string): stri
 
 export const DECLARE_INTERCHANGEABLE = {
   when: 'if the peers form one group and any member can serve any call',
-  text: 'declare the class "interchangeable" in its next version (docs/gateway.md)'
+  text: 'declare the class "interchangeable" in its next version (docs/tasks/clients.md)'
 } as const

@@ -1,6 +1,6 @@
 /**
  * The help content of `upstart`: the order of the commands, their examples, and the fields of their `--json`
- * output. `upstart help` and docs/commands.md are generated from this file and from the command definitions.
+ * output. `upstart help` and docs/reference/commands.md are generated from this file and from the command definitions.
  */
 import type { Command, HelpConfiguration } from 'commander'
 import { FLEET_ENTRIES } from './fleet/fleet-help.ts'
@@ -12,7 +12,7 @@ export interface Entry {
   examples: Readonly<Record<string, string>>
   /** Maps each field of the `--json` output to its meaning. A name that ends in `?` marks an optional field. */
   answer: Readonly<Record<string, string>>
-  /** Another command whose options this command also accepts. docs/commands.md refers to that command instead of repeating the options. */
+  /** Another command whose options this command also accepts. docs/reference/commands.md refers to that command instead of repeating the options. */
   like?: string
   /** Whether the command must run on the host of a peer, because it uses the peer's data directory. */
   isLocal?: true
@@ -69,7 +69,7 @@ const LOOK: Record<string, Entry> = {
       'status --all': 'list all peers of a large fleet',
       'status --json | jq .head.version': 'print the newest version that this peer knows'
     },
-    answer: { '…': 'a `Status`: [docs/api.md](api.md#status); with `--watch`, one per line' }
+    answer: { '…': 'a `Status`: [docs/reference/api.md](api.md#status); with `--watch`, one per line' }
   },
   explain: {
     summary: 'show why a peer is waiting, and what to do about it',
@@ -107,7 +107,7 @@ const LOOK: Record<string, Entry> = {
       done: 'number of peers that run it',
       of: 'number of peers that should run it',
       reason: '',
-      remedy: 'what to do next, as [options with commands](incidents.md#remedies-in-scripts)',
+      remedy: 'what to do next, as [options with commands](../tasks/incidents.md#remedies-in-scripts)',
       canaries: 'what the canaries have served: `object`, `peers`, `served`, `required`, `text`',
       halt: 'why a guard has halted the version (`cause`, `blamesVersion`, `text`, `peers`), or null',
       otherConcerns: 'problems of the fleet that do not concern this version'
@@ -272,7 +272,7 @@ const WRITE: Record<string, Entry> = {
       'sim --upgrade v2.upgrade --peers 300': 'simulate this upgrade on 300 peers',
       'sim lan-30 --compare rolling,careful --seeds 5': 'compare two schedules'
     },
-    answer: { '…': 'one object for each run: [docs/simulator.md](simulator.md)' }
+    answer: { '…': 'one object for each run: [docs/reference/simulator.md](simulator.md)' }
   },
   sign: {
     summary: 'add signatures to a file',

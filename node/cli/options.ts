@@ -18,7 +18,7 @@ export { writeWhole } from '../files/whole-file.ts'
 /** An argument parser that collects the values of a repeatable option. */
 export const collect = (value: string, before: string[] | undefined): string[] => [...(before ?? []), value]
 
-/** The headings of option groups in a command's help. `docs/commands.md` describes the options of each group only once. */
+/** The headings of option groups in a command's help. `docs/reference/commands.md` describes the options of each group only once. */
 const FLEET = 'Which fleet:'
 const SIGNING = 'Signing:'
 

@@ -23,7 +23,7 @@ export function uploadHoursOf(text: string): DailyWindow | undefined {
   return window === undefined || more.length > 0 || windowError(window) !== undefined ? undefined : window
 }
 
-/** The documentation of a setting, for the help text and docs/configuration.md. */
+/** The documentation of a setting, for the help text and docs/reference/configuration.md. */
 export interface FieldHelp {
   /** The placeholder for the value. Boolean flags have no placeholder. */
   value?: string
@@ -399,7 +399,7 @@ export const configurationSchema = z.strictObject({
     })
 })
 
-/** The settings of a peer. docs/configuration.md describes each setting. */
+/** The settings of a peer. docs/reference/configuration.md describes each setting. */
 export type Configuration = z.infer<typeof configurationSchema>
 export type FieldName = keyof Configuration
 /** Maps each setting to the flag, variable or line of the file that its value came from. */
@@ -441,7 +441,7 @@ export const FIELDS: readonly Field[] = Object.entries(configurationSchema.shape
   }
 })
 
-/** The settings grouped by task, in the order of the help text and docs/configuration.md. */
+/** The settings grouped by task, in the order of the help text and docs/reference/configuration.md. */
 export const TASKS: Readonly<Record<string, readonly FieldName[]>> = {
   'Join a fleet': ['data', 'root', 'ticket', 'bootstrap', 'mdns', 'joinTimeoutMs'],
   'Name and label the peer': ['name', 'group', 'labels'],

@@ -133,10 +133,10 @@ const OF_UNIT = /mount proc|not implemented/i
 
 function suggestFix(why: string): string {
   if (OF_UNIT.test(why) && process.env['INVOCATION_ID'] !== undefined)
-    return 'install the systemd unit that comes with this release (see docs/deploying.md), because the settings in older units block bubblewrap'
+    return 'install the systemd unit that comes with this release (see docs/tasks/installing.md), because the settings in older units block bubblewrap'
   const isRestricted = existsSync(APPARMOR) && readFileSync(APPARMOR, 'latin1').trim() === '1'
   return isRestricted
-    ? 'give bubblewrap an AppArmor profile that allows user namespaces (see "AppArmor" in docs/deploying.md)'
+    ? 'give bubblewrap an AppArmor profile that allows user namespaces (see "AppArmor" in docs/tasks/installing.md)'
     : 'allow the account that the peer runs as to create user namespaces, or use --sandbox none if a container already isolates the peer'
 }
 

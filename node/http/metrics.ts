@@ -10,7 +10,7 @@ type Reading = [labels: Labels, value: number, suffix?: '_bucket' | '_sum' | '_c
 export interface Figure {
   /** The metric name. It ends in `_total` if the metric is a counter. */
   name: string
-  /** The description, which appears both in the metrics output and in docs/signals.md. */
+  /** The description, which appears both in the metrics output and in docs/reference/signals.md. */
   help: string
   labels: string[]
   isHistogram?: true

@@ -1,4 +1,4 @@
-# Alert rules for Prometheus: rule_files: [/etc/prometheus/upstart-alerts.yaml]. docs/monitoring.md says how to scrape peers, under the job name
+# Alert rules for Prometheus: rule_files: [/etc/prometheus/upstart-alerts.yaml]. docs/tasks/monitoring.md says how to scrape peers, under the job name
 # upstart-peer. A fleet-wide alert fires once, however many peers report it. "upstart status" shows the peers, the cause and the fix.
 groups:
   - name: upstart-peer
@@ -116,4 +116,4 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $value | humanizePercentage }} of the calls at version {{ $labels.version }} of {{ $labels.class }} are failing'
-          description: 'docs/signals.md explains each outcome, and whether callers may retry. upstart logs {{ $labels.class }} shows stack traces.'
+          description: 'docs/reference/signals.md explains each outcome, and whether callers may retry. upstart logs {{ $labels.class }} shows stack traces.'

@@ -1,4 +1,4 @@
-# Runs three peers of one group on Kubernetes. You first need the fleet's root and the first peer's id; see docs/deploying.md.
+# Runs three peers of one group on Kubernetes. You first need the fleet's root and the first peer's id; see docs/tasks/installing.md.
 apiVersion: v1
 kind: ConfigMap
 metadata:

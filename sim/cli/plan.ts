@@ -156,7 +156,7 @@ function columnNotes({ labels = [] }: Partial<PeerList>, compiled: Scenario, doc
   if (idle.length === 0) return []
   const named = `${idle.slice(0, MAX_NAMED).join(', ')}${idle.length > MAX_NAMED ? ' …' : ''}`
   return [
-    `these inventory columns are treated as labels, but the scenario does not use them: ${named} (see docs/simulator.md, "Your fleet")`
+    `these inventory columns are treated as labels, but the scenario does not use them: ${named} (see docs/reference/simulator.md, "Your fleet")`
   ]
 }
 

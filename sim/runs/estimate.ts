@@ -176,7 +176,7 @@ export function checkResources(runs: readonly Estimate[], { jobs, memoryBytes }:
       : []),
     ...(isForming ? ['most of this time is spent forming the fleet; use --set start=formed to skip this step'] : []),
     ...(largest.peers >= 2 * ENOUGH
-      ? [`--peers ${ENOUGH} is enough for most purposes; see docs/simulator.md, "Which size is enough"`]
+      ? [`--peers ${ENOUGH} is enough for most purposes; see docs/reference/simulator.md, "Which size is enough"`]
       : [])
   ]
   return [`${peers} take about ${formatDuration(seconds * 1000)} and ${formatGb(bytes)} of memory`, ...hints].join(

@@ -275,7 +275,7 @@ function piecesOf(bundleBytes: number): { pieces: number; pieceBytes: number } {
 const usualConstraints = ({ groups }: Document): Constraint[] =>
   groups.size === 0 ? [] : [{ kind: 'rolling', by: 'group', unavailable: groups.unavailable }]
 
-/** Returns the default schedule from docs/schedules.md, with the scenario's limit on unavailable group members. */
+/** Returns the default schedule from docs/reference/schedules.md, with the scenario's limit on unavailable group members. */
 function productsDefault(document: Document, isRepair: boolean): Schedule {
   const { when, constraints } = defaultSchedule(isRepair || document.servers !== undefined)
   return { when, constraints: [...usualConstraints(document), ...constraints.filter(({ kind }) => kind !== 'rolling')] }

@@ -82,7 +82,7 @@ export async function judgeDifference(
     text: `${callText(setup, call)} depends on when the peer ${rollsBack ? 'upgrades or rolls back' : 'upgrades'}: it ${outcome(a)} on one peer, and ${outcome(b)} on another`,
     history: historyRows(setup, short, runs),
     ...(isSameCode && {
-      fix: `The same code ran on both peers, so the state differs. Correct the form or the migration${rollsBack ? ' of the rollback' : ''}. If the classes of older versions can no longer read the stored entries, write adapters for them (see "past" and withOlderAdapters in docs/adapters.md). If those versions are retired, pass --retired.`
+      fix: `The same code ran on both peers, so the state differs. Correct the form or the migration${rollsBack ? ' of the rollback' : ''}. If the classes of older versions can no longer read the stored entries, write adapters for them (see "past" and withOlderAdapters in docs/tasks/migrations.md). If those versions are retired, pass --retired.`
     }),
     declare: [...new Set([...replaced.filter(isMutator), call].map((one) => one.method.name))]
   }

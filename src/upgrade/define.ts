@@ -29,7 +29,7 @@ import { type UnitProgram, type UnitRecipe, unitProgramSchema } from './unit-rec
 export type ModulePath = `./${string}`
 
 /**
- * A migration that is a program in any language (docs/writing-programs.md). Arguments that start with "./" refer to files next to
+ * A migration that is a program in any language (docs/tasks/programs.md). Arguments that start with "./" refer to files next to
  * `upgrade.ts`, and `pack` adds those files to the bundle.
  */
 export interface TransformCommand {
@@ -128,7 +128,7 @@ export interface ReplacingClass {
    * @default derived from the form, if the class has one
    */
   past?: ModulePath | 'subtype' | 'form'
-  /** When each peer upgrades. @default a few peers first, and one member of a group at a time (docs/schedules.md) */
+  /** When each peer upgrades. @default a few peers first, and one member of a group at a time (docs/reference/schedules.md) */
   schedule?: Schedule
   /**
    * The condition under which nodes start the future adapter without waiting for a call. The adapter keeps its own state from
@@ -148,7 +148,7 @@ export interface ReplacingClass {
   /**
    * What this upgrade changes on purpose, for example to fix a bug. The check and rehearsals then accept that callers can tell
    * the versions apart there. Each item is a method, an HTTP route such as 'GET /invoices/*', or a route and a field of its
-   * response such as 'GET /invoices/* total' (docs/rehearsals.md).
+   * response such as 'GET /invoices/* total' (docs/reference/rehearsals.md).
    * @default none
    */
   changes?: string[]
@@ -185,7 +185,7 @@ export interface NewClass {
   spec?: ModulePath
 }
 
-/** A new version of a server, which is a program that clients and other cluster members connect to directly (docs/clusters.md). */
+/** A new version of a server, which is a program that clients and other cluster members connect to directly (docs/tasks/servers.md). */
 export interface ReplacingServer extends Pick<ReplacingClass, 'becomes' | 'ways' | 'needs' | 'new'> {
   server: ServerRecipe | UnitRecipe
   /** The migration. It runs without network access while the server is stopped. @default the data stays in place and is not copied */
@@ -427,7 +427,7 @@ function checkUnitClass(name: string, { transform, undo, ways = {}, needs }: Cla
     refuseClass(
       name,
       'the peer has no access to the data of a server that its own unit runs, so the class cannot have a migration',
-      'remove the migration, or let the peer run the server (docs/clusters.md)'
+      'remove the migration, or let the peer run the server (docs/tasks/servers.md)'
     )
   if (needs !== undefined)
     refuseClass(name, 'the unit and the account of the hooks decide what this server can access', 'remove "needs"')

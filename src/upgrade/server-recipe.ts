@@ -13,7 +13,7 @@ import {
 /** A program with its arguments, or a single `/bin/sh` command line, which can use pipes and variables. */
 export type ServerCommand = string[] | string
 
-/** How a peer runs a server (docs/server-recipes.md). All commands run in the directory that holds the server's files and its data. */
+/** How a peer runs a server (docs/reference/server-recipes.md). All commands run in the directory that holds the server's files and its data. */
 export interface ServerRecipe {
   /** The directory with the server's files, next to `upgrade.ts`. @default the server is installed on the host */
   directory?: `./${string}`

@@ -5,7 +5,7 @@ import { commandSchema } from './program-fields.ts'
 import { checkRecipe, type ServerRecipe, sharedRecipeSchema } from './server-recipe.ts'
 
 /**
- * How a peer upgrades a server that systemd runs (docs/systemd-units.md). The unit decides how the server is stopped and reloaded.
+ * How a peer upgrades a server that systemd runs (docs/tasks/servers.md). The unit decides how the server is stopped and reloaded.
  * Hooks run as the account that the host's owner has chosen, in the installed `directory` if the version has one.
  */
 export interface UnitRecipe extends Omit<ServerRecipe, 'command' | 'stop' | 'reload'> {

@@ -1,4 +1,4 @@
-/** Checks that docs/api.md lists everything that programs can import, and the types that those exports use, as the compiler sees them. */
+/** Checks that docs/reference/api.md lists everything that programs can import, and the types that those exports use, as the compiler sees them. */
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { mkdtemp, realpath, rm, writeFile } from 'node:fs/promises'
@@ -8,7 +8,7 @@ import { apiPage, entryPoints, openSources, withoutRules } from '../../scripts/s
 import { Declarations } from '../../scripts/src/docs/declarations.ts'
 import { blocksOf } from './pages.ts'
 
-const PAGE = resolve(import.meta.dirname, '../../docs/api.md')
+const PAGE = resolve(import.meta.dirname, '../../docs/reference/api.md')
 
 const MODULE = `/** The module. */
 import type { Used } from './used.ts'
@@ -84,7 +84,7 @@ export { local as renamed }`
 
 const wordsOf = (text: string): string[] => (text.match(/[\w$'-]+/g) ?? []).sort()
 
-describe('docs/api.md', function () {
+describe('docs/reference/api.md', function () {
   this.timeout(60_000)
 
   it('is current, and has each export of the package with all its members', async () => {

@@ -35,6 +35,12 @@ const anchorsOf = (page: string): string[] =>
       .replaceAll(' ', '-')
   )
 
+/** The pages that messages, generated files and systemd units of earlier releases name. */
+const RELEASED = [
+  'adapters api classes clusters deciding deploying faults forms monitoring operating production programs schedules secrets',
+  'server-connections server-recipes signals simulator specifications systemd-units tutorial writing-programs writing-upgrades'
+].flatMap((names) => names.split(' ').map((name) => `docs/${name}.md`))
+
 describe('the manual', function () {
   this.timeout(60_000)
   const pages = globSync(['README.md', 'CONTRIBUTING.md', 'SECURITY.md', 'docs/**/*.md'], { cwd: ROOT })
@@ -54,9 +60,13 @@ describe('the manual', function () {
     const indexes = ['README.md', 'docs/README.md', 'docs/internals/specification.md']
     const reached = new Set(indexes.flatMap(linksOf).map(({ to }) => to))
     assert.deepEqual(
-      pages.filter((page) => page !== 'README.md' && !reached.has(page)),
+      pages.filter((page) => page !== 'README.md' && !reached.has(page) && !RELEASED.includes(page)),
       []
     )
+  })
+
+  it('every page that an earlier release names leads to its subject', () => {
+    for (const page of RELEASED) assert(linksOf(page).length > 0, page)
   })
 
   it('the embedding example runs', async () => {
@@ -68,7 +78,9 @@ describe('the manual', function () {
       }
       await upstart('keygen me')
       await upstart('root new --open --root me.pub --sign me')
-      const blocks = ['docs/classes.md', 'docs/calls.md', 'docs/developing.md'].map(readPage).flatMap(blocksOf)
+      const blocks = ['docs/tasks/classes.md', 'docs/tasks/classes.md', 'docs/tasks/classes.md']
+        .map(readPage)
+        .flatMap(blocksOf)
       const here = pathToFileURL(join(ROOT, 'node/index.ts')).href
       await mkdir(join(directory, 'v1'))
       for (const name of ['v1/seats.ts', 'v1/door.ts', 'v1/upgrade.ts', 'embedding.ts']) {

@@ -17,10 +17,10 @@ describe('the pages on classes', function () {
   const blocks = [
     ...PAGES.flatMap((name) => blocksOf(readPage(`docs/${name}.md`))),
     // The commands of this page need a fleet, so operating.long.test.ts runs them.
-    ...blocksOf(readPage('docs/failed-versions.md')).filter((one) => !isCommands(one))
+    ...blocksOf(readPage('docs/tasks/incidents.md')).filter((one) => !isCommands(one))
   ]
   before(async () => {
-    reader = await Reader.begin('docs/developing.md', { awaited: /^$/, ports: [] })
+    reader = await Reader.begin('docs/tasks/classes.md', { awaited: /^$/, ports: [] })
     await writeFile(join(reader.directory, 'package.json'), '{ "type": "module" }\n')
   })
   after(() => reader.close())

@@ -81,7 +81,7 @@ describe('commands in the manual', () => {
       for (const name of ['anna', 'ben', 'old', 'new']) await upstart(`upstart keygen ${name}`)
       await upstart('upstart root new --open --root 2:anna.pub,ben.pub --operator old.pub --sign anna --sign ben')
       fleet.trust = openTrust(new Uint8Array(await readFile(join(directory, 'root.json'))))
-      const lines = shownOn('docs/keys.md').filter((line) => line.startsWith('upstart '))
+      const lines = shownOn('docs/tasks/keys.md').filter((line) => line.startsWith('upstart '))
       assert.equal(lines.length, 5)
       process.env['UPSTART_ROOT'] = 'root.json'
       for (const line of lines) await upstart(line.replace('$PEER', ADDRESS).replace('$UPSTART_ROOT', 'root.json'))

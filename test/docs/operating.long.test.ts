@@ -6,7 +6,7 @@ import { ContextFleet } from '../node/cli/context-fleet.ts'
 import { readPage, shell } from './pages.ts'
 import { Reader } from './reader.ts'
 
-const PAGE = 'docs/operating.md'
+const PAGE = 'docs/tasks/releasing.md'
 /** These commands show a state that the fleet reaches after a while, so they are retried until their output matches. */
 const AWAITED = /^upstart (status|explain|call \w+ get)\b/
 
@@ -24,15 +24,15 @@ describe('commands for operators', function () {
 
   it('the pages on roll-outs, failed versions and peers show what their commands print, and a failed peer can be excluded', async () => {
     reader = await Reader.begin(PAGE, { awaited: AWAITED, ports: [] })
-    for (const page of [PAGE, 'docs/failed-versions.md', 'docs/peers.md']) await reader.follow(page)
+    for (const page of [PAGE, 'docs/tasks/incidents.md', 'docs/tasks/hosts.md']) await reader.follow(page)
     const { pid } = JSON.parse(await readFile(join(reader.directory, '.upstart/shop-3.process'), 'utf8'))
     process.kill(pid, 'SIGKILL')
-    await run(/^ {4}(upstart exclude shop-3 .*)$/m.exec(readPage('docs/peers.md'))![1]!)
+    await run(/^ {4}(upstart exclude shop-3 .*)$/m.exec(readPage('docs/tasks/hosts.md'))![1]!)
     assert.equal(JSON.parse(await run('upstart explain shop-3 --json')).gone, true)
   })
 
-  it('docs/deploying.md shows what its commands print', async () => {
-    reader = await Reader.begin('docs/deploying.md', { awaited: AWAITED, ports: ['4104'] })
+  it('docs/tasks/installing.md shows what its commands print', async () => {
+    reader = await Reader.begin('docs/tasks/installing.md', { awaited: AWAITED, ports: ['4104'] })
     assert.notEqual((await reader.follow()).length, 0)
   })
 })
@@ -60,7 +60,7 @@ describe('commands for an incident', function () {
     ])
       await fleet.upstart(line)
     const [pause, , undo] = [
-      ...readPage('docs/incidents.md').matchAll(/^\| .+ \| `upstart ((?:pause|abort|undo)\b[^`]*)` \| /gm)
+      ...readPage('docs/tasks/incidents.md').matchAll(/^\| .+ \| `upstart ((?:pause|abort|undo)\b[^`]*)` \| /gm)
     ]
     await fleet.upstart(pause![1]!)
     await fleet.upstart(undo![1]!)

@@ -3,7 +3,7 @@ import { execFileSync } from 'node:child_process'
 import { shell } from './pages.ts'
 import { Reader } from './reader.ts'
 
-const PAGE = 'docs/programs.md'
+const PAGE = 'docs/tasks/programs.md'
 
 const lacks = (program: string): boolean => {
   try {
@@ -33,6 +33,6 @@ describe('the pages on programs', function () {
   })
 
   it('their commands print what they show', async () => {
-    for (const page of [PAGE, 'docs/program-upgrades.md', 'docs/writing-programs.md']) await reader!.follow(page)
+    for (const page of [PAGE, 'docs/tasks/programs.md', 'docs/tasks/programs.md']) await reader!.follow(page)
   })
 })

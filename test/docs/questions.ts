@@ -1,4 +1,4 @@
-/** Runs the commands of the questions in docs/simulator.md, with smaller fleets than the page shows. */
+/** Runs the commands of the questions in docs/reference/simulator.md, with smaller fleets than the page shows. */
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
@@ -8,7 +8,7 @@ import { blocksOf, commandsOf } from './pages.ts'
 
 export const HOUR = 3_600_000
 
-const page = readFileSync(join(resolve(import.meta.dirname, '../..'), 'docs/simulator.md'), 'utf8')
+const page = readFileSync(join(resolve(import.meta.dirname, '../..'), 'docs/reference/simulator.md'), 'utf8')
 const shown = blocksOf(page)
   .filter(({ text }) => text.startsWith('$ upstart sim '))
   .flatMap(commandsOf)

@@ -12,7 +12,7 @@ describe('README.md', function () {
   after(() => reader.close())
 
   it('it and the tutorial need no export, no background job and no peer id', async () => {
-    for (const page of ['README.md', 'docs/tutorial.md']) {
+    for (const page of ['README.md', 'docs/guides/class.md']) {
       const text = readPage(page)
       assert.doesNotMatch(text, /^(\$| {3}) (export |.* &$|.*(peer-id|\/p2p\/))/m, page)
       assert.ok(

@@ -1,4 +1,4 @@
-/** The recipes of docs/recipes.md compile, are short, and serve both versions before the upgrade, after it and after the rollback. */
+/** The recipes of docs/tasks/migrations.md compile, are short, and serve both versions before the upgrade, after it and after the rollback. */
 import assert from 'node:assert/strict'
 import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
@@ -9,7 +9,7 @@ import { packVersions, rollbackOf } from '../node/library/forms/packed-versions.
 import { blocksOf, shell } from './pages.ts'
 import { Reader } from './reader.ts'
 
-const PAGE = 'docs/recipes.md'
+const PAGE = 'docs/tasks/migrations.md'
 const read = (page: string) => blocksOf(readFileSync(resolve(import.meta.dirname, '../..', page), 'utf8'))
 
 describe(PAGE, function () {
@@ -21,7 +21,7 @@ describe(PAGE, function () {
   before(async () => {
     reader = await Reader.begin(PAGE, { awaited: /^$/, ports: [] })
     writeFileSync(join(reader.directory, 'package.json'), '{ "type": "module" }\n')
-    const settings = read('docs/developing.md').find(({ text }) => text.startsWith('// tsconfig.json'))!
+    const settings = read('docs/tasks/classes.md').find(({ text }) => text.startsWith('// tsconfig.json'))!
     for (const block of [settings, ...blocks]) await reader.write(block)
     first = (await packVersions(reader.directory, [join(reader.directory, 'v1')]))[0]!.file
   })

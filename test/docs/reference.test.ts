@@ -15,19 +15,20 @@ import { CALL_ERRORS, REFUSALS } from '../../src/errors.ts'
 import { ALARMS } from '../../src/overlay/protocol/alarms.ts'
 import { blocksOf } from './pages.ts'
 
-const read = (page: string): string => readFileSync(join(resolve(import.meta.dirname, '../../docs'), page), 'utf8')
+const read = (page: string): string =>
+  readFileSync(join(resolve(import.meta.dirname, '../../docs/reference'), page), 'utf8')
 const FIX = 'run "node scripts/reference.ts"'
 
 describe('reference pages', () => {
-  it('docs/commands.md is current', () => assert.equal(read('commands.md'), commandsPage(), FIX))
-  it('docs/dependencies.md is current, and lists the shipped packages but not the development tools', () => {
+  it('docs/reference/commands.md is current', () => assert.equal(read('commands.md'), commandsPage(), FIX))
+  it('docs/reference/dependencies.md is current, and lists the shipped packages but not the development tools', () => {
     const page = read('dependencies.md')
     assert.equal(page, dependenciesPage(), FIX)
     for (const name of ['libp2p', '@libp2p/gossipsub', 'koffi', 'preact'])
       assert(page.includes(`| \`${name}\` |`), name)
     for (const name of ['mocha', 'playwright-core']) assert(!page.includes(`| \`${name}\` |`), name)
   })
-  it('J1: docs/configuration.md is current, has each setting once, and its example is a valid file', async () => {
+  it('J1: docs/reference/configuration.md is current, has each setting once, and its example is a valid file', async () => {
     const page = read('configuration.md')
     assert.equal(page, configurationPage(), FIX)
     assert.deepEqual(Object.values(TASKS).flat().sort(), FIELDS.map(({ name }) => name).sort())
@@ -47,7 +48,7 @@ describe('reference pages', () => {
       for (const text of [meaning, fix]) assert.match(text, /^[A-Z`].+\.$/, name)
     for (const { name, help } of FIGURES) assert.match(help, /^(?:[A-Z]|1 ).+[^.]$/, name)
   })
-  it('docs/signals.md is current, and lists each metric, alarm, call error and refusal', () => {
+  it('docs/reference/signals.md is current, and lists each metric, alarm, call error and refusal', () => {
     const page = read('signals.md')
     assert.equal(page, signalsPage(), FIX)
     const names = [...FIGURES.map(({ name }) => name), ...Object.keys({ ...ALARMS, ...CALL_ERRORS, ...REFUSALS })]

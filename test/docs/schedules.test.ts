@@ -1,4 +1,4 @@
-/** Checks that a peer accepts every schedule in docs/schedules.md, and that the page lists every combinator. */
+/** Checks that a peer accepts every schedule in docs/reference/schedules.md, and that the page lists every combinator. */
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
@@ -9,7 +9,7 @@ import { conditionSchema, constraintSchema, scheduleSchema } from '../../src/sch
 import { blocksOf } from './pages.ts'
 
 const ROOT = resolve(import.meta.dirname, '../..')
-const page = readFileSync(join(ROOT, 'docs/schedules.md'), 'utf8')
+const page = readFileSync(join(ROOT, 'docs/reference/schedules.md'), 'utf8')
 /** The exports that are not combinators. */
 const OTHERS = ['durationMs', 'defaultSchedule']
 const FAULTS = 'The chance that a guard halts too early'
@@ -62,7 +62,7 @@ function chanceOfHalt(fails: number, limit: number): number {
   return 1 - going.reduce((sum, chance) => sum + chance)
 }
 
-describe('docs/schedules.md', () => {
+describe('docs/reference/schedules.md', () => {
   it("the stated probabilities that a guard halts a good version match the guard's rule", () => {
     const internals = readFileSync(join(ROOT, 'docs/internals/simulation.md'), 'utf8')
     const table = rows(internals).filter(({ section }) => section === FAULTS)

@@ -1,8 +1,8 @@
-/** Runs the questions in docs/simulator.md that need a day of simulated time, with small fleets. */
+/** Runs the questions in docs/reference/simulator.md that need a day of simulated time, with small fleets. */
 import assert from 'node:assert/strict'
 import { answerOf, HOUR } from './questions.ts'
 
-describe('docs/simulator.md: long questions', function () {
+describe('docs/reference/simulator.md: long questions', function () {
   this.timeout(600_000)
 
   it('shops upgrade at night in their own time zone, and the last zone starts three hours after the first', async () => {

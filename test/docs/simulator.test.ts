@@ -1,8 +1,8 @@
-/** Runs the questions in docs/simulator.md with small fleets, and compares the results with values that can be calculated. */
+/** Runs the questions in docs/reference/simulator.md with small fleets, and compares the results with values that can be calculated. */
 import assert from 'node:assert/strict'
 import { answerOf, HOUR } from './questions.ts'
 
-describe('docs/simulator.md: questions', function () {
+describe('docs/reference/simulator.md: questions', function () {
   this.timeout(120_000)
 
   it("a group with long migrations takes the sum of its members' times, and never has two members down @long", async () => {

@@ -1,4 +1,4 @@
-/** Runs the SQLite recipe of docs/recipes.md on a real peer: Alembic migrates the database, and reverts it in the rollback. */
+/** Runs the SQLite recipe of docs/tasks/migrations.md on a real peer: Alembic migrates the database, and reverts it in the rollback. */
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
@@ -7,7 +7,7 @@ import { PATH } from '../../node/library/program/process.ts'
 import { blocksOf } from './pages.ts'
 import { Reader } from './reader.ts'
 
-const PAGE = 'docs/recipes.md'
+const PAGE = 'docs/tasks/migrations.md'
 
 const succeeds = (command: string, ...args: string[]) => spawnSync(command, args, { env: { PATH } }).status === 0
 

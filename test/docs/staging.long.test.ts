@@ -1,4 +1,4 @@
-/** Checks that the commands of docs/staging.md tell equal code in two fleets from different code. */
+/** Checks that the commands of docs/tasks/releasing.md tell equal code in two fleets from different code. */
 import assert from 'node:assert/strict'
 import { appendFile, mkdir, mkdtemp } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -7,7 +7,7 @@ import { removeDirectory } from '../harness/removal.ts'
 import { inProcess } from '../node/cli/in-process.ts'
 import { type Ended, readPage, shell } from './pages.ts'
 
-describe('docs/staging.md', function () {
+describe('docs/tasks/releasing.md', function () {
   this.timeout(120_000)
   let directory: string
   before(async () => {
@@ -25,7 +25,7 @@ describe('docs/staging.md', function () {
 
   /** Runs the page's comparison. Packing a version stands in for fetching it, which returns the same file. */
   async function compare(): Promise<Ended> {
-    const commands = readPage('docs/staging.md').match(/^ {4}(?:mkdir staging-code|tar|diff) .*$/gm)!
+    const commands = readPage('docs/tasks/releasing.md').match(/^ {4}(?:mkdir staging-code|tar|diff) .*$/gm)!
     assert.equal(commands.length, 4)
     return await shell(`rm -rf *-code && ${commands.join(' && ')}`, directory, process.env)
   }

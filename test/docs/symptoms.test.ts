@@ -30,7 +30,7 @@ describe('symptoms in the manual', () => {
   })
 
   it('each quoted text is in the code', () => {
-    const quoted = globSync('docs/*.md', { cwd: ROOT }).flatMap(quotedOn)
+    const quoted = globSync('docs/{guides,tasks,reference}/*.md', { cwd: ROOT }).flatMap(quotedOn)
     assert(quoted.length > 30, `only ${quoted.length} were found`)
     assert.deepEqual(
       quoted.filter((one) => !isWritten(one, code)),

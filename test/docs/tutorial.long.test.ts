@@ -6,7 +6,7 @@ import { isAsShown, shell } from './pages.ts'
 import { changed, Reader } from './reader.ts'
 
 const ROOT = resolve(import.meta.dirname, '../..')
-const PAGE = 'docs/tutorial.md'
+const PAGE = 'docs/guides/class.md'
 
 describe(PAGE, function () {
   this.timeout(600_000)

@@ -28,7 +28,7 @@ export function connectBoxOffice(url: string, options: ClientOptions = {}): BoxO
   }
 }
 
-/** A call that failed. Its name is one of those in docs/signals.md, "Errors of calls". */
+/** A call that failed. Its name is one of those in docs/reference/signals.md, "Errors of calls". */
 export class CallError extends Error {
   /** 'no' means that the call changed nothing. */
   readonly executed: 'no' | 'maybe'

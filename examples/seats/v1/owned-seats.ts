@@ -1,4 +1,4 @@
-/** Each seat is owned by one member of the group. Callers specify the roster that determines the owner (docs/group-state.md). */
+/** Each seat is owned by one member of the group. Callers specify the roster that determines the owner (docs/tasks/replication.md). */
 import type { ObjectContext } from 'upstart-peer'
 
 type Seat = { guest: string; waiting: string[] }

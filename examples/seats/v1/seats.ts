@@ -1,4 +1,4 @@
-/** The seats of a show, each with a waiting list, replicated across a group (docs/group-state.md). */
+/** The seats of a show, each with a waiting list, replicated across a group (docs/tasks/replication.md). */
 import { type Changes, mutator, observer, Replicated } from 'upstart-peer/replicated'
 
 export type Seat = {

@@ -13,7 +13,7 @@ import { describeFiles, isPublished, secretIn } from './secrets.ts'
 
 /** The advice that is shown when code needs its own files or a native addon. */
 export const AS_PROGRAM =
-  "run the class as a program, so that its packages are shipped as files; for example, write object: { command: ['node', './server.ts'], files: ['./node_modules'], … } (docs/writing-programs.md)"
+  "run the class as a program, so that its packages are shipped as files; for example, write object: { command: ['node', './server.ts'], files: ['./node_modules'], … } (docs/tasks/programs.md)"
 /** Packages whose only purpose is to load native addons. */
 const ADDON_LOADERS: ReadonlySet<string | undefined> = new Set(['bindings', 'node-gyp-build', '@mapbox/node-pre-gyp'])
 
@@ -139,7 +139,7 @@ function omissionWarnings(left: ReadonlyMap<string, string>, shared: ReadonlySet
   if (left.size > 0) {
     const [first] = left.keys()
     warnings.push(
-      `left out of the bundle, which every peer receives: ${describeFiles(left)}. To include such a file, run the class as a program and list the file; for example, write object: { command: ['node', './server.ts'], files: ['./${first}'], … } (docs/writing-programs.md)`
+      `left out of the bundle, which every peer receives: ${describeFiles(left)}. To include such a file, run the class as a program and list the file; for example, write object: { command: ['node', './server.ts'], files: ['./${first}'], … } (docs/tasks/programs.md)`
     )
   }
   if (shared.size > 0)

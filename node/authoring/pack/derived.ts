@@ -190,7 +190,7 @@ function checkThrough(
 function lawNotes({ definition: { to }, object, before }: Succession): string[] {
   const { broken, changed } = object.statics.form!.laws
   if (broken.length > 0)
-    throw new Refusal('CheckFailed', `${to}: its form is invalid: ${broken.join('; ')} (docs/forms.md)`)
+    throw new Refusal('CheckFailed', `${to}: its form is invalid: ${broken.join('; ')} (docs/tasks/migrations.md)`)
   const { version } = before.entry.content
   return changed.map(
     (text) =>

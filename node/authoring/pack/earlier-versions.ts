@@ -116,7 +116,7 @@ export async function checkOlderVersions(init: OlderVersionsInit): Promise<Older
     await checkAdapter(definition, one, adapters[one.version]!, paths)
   if (first < 0) return { stranded: [], notes: [] }
   const stranded = derived.slice(first)
-  const note = `${definition.to}: the adapters of ${listed(stranded)} are derived from forms, so they do not work on top of the hand-written adapter ${definition.past}. This upgrade will fail on peers that still serve those versions. Export ${adaptersText(derived)} from ${definition.past} (docs/adapters.md), or retire those versions before this upgrade`
+  const note = `${definition.to}: the adapters of ${listed(stranded)} are derived from forms, so they do not work on top of the hand-written adapter ${definition.past}. This upgrade will fail on peers that still serve those versions. Export ${adaptersText(derived)} from ${definition.past} (docs/tasks/migrations.md), or retire those versions before this upgrade`
   return { stranded: stranded.map(({ version }) => version), notes: [note] }
 }
 
@@ -134,7 +134,7 @@ function subtypeNotes(
       fix: 'remove "past", so that the past adapter is derived from the form'
     })
   if (transform === null) return []
-  const fix = `write the past adapter by hand, plus an adapter for each older version, and export ${adaptersText(derived)} (docs/adapters.md)`
+  const fix = `write the past adapter by hand, plus an adapter for each older version, and export ${adaptersText(derived)} (docs/tasks/migrations.md)`
   if (hasNewForm)
     return [`${problem} ${transform} writes. If that migration changes the keys or the format of the entries, ${fix}`]
   throw new Refusal('Malformed', `${problem} ${transform} has changed`, {

@@ -143,7 +143,7 @@ export function interceptionWarnings(
   const mutators = listMutators(delegate)
   if (named.length > 0 || writesState !== true || mutators.length === 0) return []
   return [
-    `${which}: it keeps its own state, and does not see calls to ${mutators.join(', ')} that bypass it. If those calls affect its results, list the methods in "static intercepts" and add an "intercept" method (docs/adapters.md)`
+    `${which}: it keeps its own state, and does not see calls to ${mutators.join(', ')} that bypass it. If those calls affect its results, list the methods in "static intercepts" and add an "intercept" method (docs/tasks/migrations.md)`
   ]
 }
 

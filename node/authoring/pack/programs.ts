@@ -132,7 +132,7 @@ function secretNotes(left: ReadonlyMap<string, string>): string[] {
   const [first] = left.keys()
   if (first === undefined) return []
   return [
-    `left out of the bundle, which every peer receives: ${describeFiles(left)}. Keep secrets in a file on each host (see "environment" in docs/secrets.md), or include a file explicitly with files: ['./${first}']`
+    `left out of the bundle, which every peer receives: ${describeFiles(left)}. Keep secrets in a file on each host (see "environment" in docs/tasks/secrets.md), or include a file explicitly with files: ['./${first}']`
   ]
 }
 

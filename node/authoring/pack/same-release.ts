@@ -30,7 +30,7 @@ export const warnAboutDetour = (
 ): string | undefined =>
   typeof rollback?.past !== 'object' || (rollback.past?.intercepts ?? []).length === 0
     ? undefined
-    : `${to}: on peers that ran the rollback, the adapter for version ${again} has its own state. Calls at version ${again} are therefore still translated to the older version and back, and lose any data that the older version cannot represent. Move those callers to version ${version}, or describe the change with a form (docs/forms.md)`
+    : `${to}: on peers that ran the rollback, the adapter for version ${again} has its own state. Calls at version ${again} are therefore still translated to the older version and back, and lose any data that the older version cannot represent. Move those callers to version ${version}, or describe the change with a form (docs/tasks/migrations.md)`
 
 /** Wraps an HTTP service or its simulation object. @param like the versions that count as the same release */
 export const sharedServiceText = (module: string, like: readonly number[]): string =>

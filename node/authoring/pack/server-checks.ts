@@ -14,7 +14,7 @@ import { isProgram } from './former-code.ts'
 import { newPermissions } from './new-permissions.ts'
 
 export const DIRECT_CLIENTS =
-  'if clients or other nodes connect to it directly, make it a server (docs/clusters.md). Otherwise, rolling back a failed upgrade loses whatever those clients wrote during the upgrade'
+  'if clients or other nodes connect to it directly, make it a server (docs/tasks/servers.md). Otherwise, rolling back a failed upgrade loses whatever those clients wrote during the upgrade'
 
 export const LOCALHOST_WARNING =
   'the server then sees every client as 127.0.0.1, which defeats rules that trust localhost (such as "trust" in pg_hba.conf, or the protected mode of Redis). Peers listen on loopback only, unless the operator specifies another address'

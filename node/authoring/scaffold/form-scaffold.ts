@@ -59,7 +59,7 @@ import Former from '${code}'
 export default class ${name} extends Former {
   /**
    * Describes how the entries of \`context.state\` differ from the previous version's. The adapters, the migration and the rollback
-   * are derived from it. See docs/forms.md.
+   * are derived from it. See docs/tasks/migrations.md.
    */
   static ${form?.hasForm === true ? 'override ' : ''}form = nextForm(Former, {})
   static override methods = { ...Former.methods } as const

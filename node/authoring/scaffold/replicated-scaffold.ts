@@ -1,4 +1,4 @@
-/** Generates the sources of replicated classes, following docs/group-state.md. */
+/** Generates the sources of replicated classes, following docs/tasks/replication.md. */
 import type { Interface } from '../../../src/upgrade/manifest.ts'
 import { Replicated } from '../../library/replicated/replicated.ts'
 import {
@@ -38,7 +38,7 @@ ${classes.map(formatModel).join('')}`
 
 const firstClass = (name: string): string => `import { mutator, observer, Replicated } from 'upstart-peer/replicated'
 
-/** The stored values survive the loss of any one member of the replica group. See docs/group-state.md. */
+/** The stored values survive the loss of any one member of the replica group. See docs/tasks/replication.md. */
 export default class ${name} extends Replicated<string> {
   static override methods = { ...Replicated.methods, put: mutator, remove: mutator, get: observer }
   /** The version at which the members call each other. It must be the oldest version that any member may run. */
@@ -96,7 +96,7 @@ const nextClass = (
 
 /**
  * Inherits every method of the previous version. Override the methods that change, and add new methods to \`static methods\`.
- * Members of both versions share the same values. If this version stores them in a different format, it needs a \`static form\` (docs/group-state.md).
+ * Members of both versions share the same values. If this version stores them in a different format, it needs a \`static form\` (docs/tasks/replication.md).
  */
 export default class ${name} extends Former {
   static override methods = { ...Former.methods }

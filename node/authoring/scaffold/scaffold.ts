@@ -181,7 +181,7 @@ export function modelSources(running: readonly Running[], advice?: string): Sour
 export const MODEL_ADVICE = 'If you change how a class behaves or what it stores, write its new model here.'
 
 const DEFAULT_SCHEDULE =
-  '      // By default, a few canary peers upgrade first, and the members of a group upgrade one at a time. See docs/schedules.md.'
+  '      // By default, a few canary peers upgrade first, and the members of a group upgrade one at a time. See docs/reference/schedules.md.'
 
 export function scheduleField({ hosts }: Permissions): string {
   if (hosts === undefined) return DEFAULT_SCHEDULE
@@ -209,7 +209,7 @@ export function formatClassUpgrade({ name, models, ways, ...permissions }: Runni
   const file = fileNameOf(name)
   const spec =
     models === null
-      ? `      // The specification for "upstart check". See docs/specifications.md.
+      ? `      // The specification for "upstart check". See docs/reference/check.md.
       // spec: './${file}-spec.ts',`
       : `      spec: './${file}-spec.ts',`
   return `    ${name}: {
@@ -356,7 +356,7 @@ export const specification = (name: string, models: string): string => `import {
 import { ${name} as Old } from '${models}'
 import { ${name} as New } from './models.ts'
 
-/** Callers of both versions see the same state. If you change a model, describe here how the two versions relate. See docs/specifications.md. */
+/** Callers of both versions see the same state. If you change a model, describe here how the two versions relate. See docs/reference/check.md. */
 export default defineSpec({ old: Old, new: New })
 `
 

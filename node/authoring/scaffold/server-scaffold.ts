@@ -68,7 +68,7 @@ ${recipe}        // Review this hook. Once the hook has kept succeeding for "min
         // To let the peer hold connections during a restart, move the server to port ${inner} and uncomment "ports".
         // The server then sees every client as 127.0.0.1, so first remove all rules that trust localhost.
         // ports: { ${port}: ${inner} },
-        // docs/server-recipes.md describes the other hooks: check, alive, leader, beforeStop and finish.
+        // docs/reference/server-recipes.md describes the other hooks: check, alive, leader, beforeStop and finish.
       },
 ${writeNeeds(needs)}    }`
   const ready = `#!/bin/bash
@@ -111,7 +111,7 @@ export function writeFirstUnit({ version, name, unit, packages, label, ...draft 
     label === undefined ? '' : `${scheduleField({ hosts: { labels: { [label]: ['yes'] }, areGroups: false } })}\n`
   const server = `    ${name}: {
 ${formatFields({ new: version > 1 || undefined }, OF_CLASS)}      server: {
-${formatUnit(unit, packages)}${hooks.join('')}${suggested}        // docs/server-recipes.md describes all hooks.
+${formatUnit(unit, packages)}${hooks.join('')}${suggested}        // docs/reference/server-recipes.md describes all hooks.
       },
 ${schedule}    }`
   return { 'upgrade.ts': upgradeFile(version, `${name}, as ${unit} runs it`, [server]) }

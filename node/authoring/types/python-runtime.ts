@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 const VALUES = `
 class CallError(Exception):
-    """A call that failed. Its name is one of those in docs/signals.md, "Errors of calls"."""
+    """A call that failed. Its name is one of those in docs/reference/signals.md, "Errors of calls"."""
 
     def __init__(self, name: str, message: str, executed: Literal['no', 'maybe'], retry_after: float | None = None) -> None:
         super().__init__(f'{name}: {message}')

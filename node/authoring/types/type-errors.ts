@@ -18,7 +18,7 @@ export interface TypeReport {
 /** The time limit for the compiler. Even a large project normally takes only seconds. */
 const LIMIT = { timeout: 120_000, killSignal: 'SIGKILL' } as const
 
-/** The compiler options for a project without a tsconfig.json. They match "Types in an editor" in docs/developing.md. */
+/** The compiler options for a project without a tsconfig.json. They match "Types in an editor" in docs/tasks/classes.md. */
 const OPTIONS = {
   target: 'esnext',
   module: 'nodenext',

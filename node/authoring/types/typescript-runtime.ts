@@ -1,6 +1,6 @@
 /** The code that every generated TypeScript client contains (SPEC U21). It runs in Node and in browsers, and has no dependencies. */
 
-const CALLS = String.raw`/** A call that failed. Its name is one of those in docs/signals.md, "Errors of calls". */
+const CALLS = String.raw`/** A call that failed. Its name is one of those in docs/reference/signals.md, "Errors of calls". */
 export class CallError extends Error {
   /** 'no' means that the call changed nothing. */
   readonly executed: 'no' | 'maybe'

@@ -42,7 +42,7 @@ export const chainEffort = (effort: string, seed: number): ChainEffort => ({
 })
 
 /**
- * The limits per effort level (see docs/specifications.md). `calls` limits the exhaustive search. `histories` is the number of random
+ * The limits per effort level (see docs/reference/check.md). `calls` limits the exhaustive search. `histories` is the number of random
  * histories, and `steps` is their maximum length. `killed` is the number of random histories during which the process is
  * killed.
  */

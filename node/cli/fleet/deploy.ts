@@ -182,7 +182,7 @@ function refusePlaceholders({ directory, definition: { classes, programs } }: So
     const hook = HOOKS.find((name) => recipe[name] === PLACEHOLDER_HOOK)
     if (hook === undefined) continue
     throw new Refusal('CheckFailed', `the "${hook}" hook of ${to} is still a placeholder, which always fails`, {
-      fix: `write that hook in the definition in ${directory} (docs/server-recipes.md)`
+      fix: `write that hook in the definition in ${directory} (docs/reference/server-recipes.md)`
     })
   }
 }

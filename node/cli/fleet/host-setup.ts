@@ -168,7 +168,7 @@ export class HostSetup {
     const { destination } = remote.ssh
     if (!state.hasSystemd)
       throw new Refusal('Usage', `${destination} does not run systemd`, {
-        fix: 'see docs/deploying.md for other ways to run a peer'
+        fix: 'see docs/tasks/installing.md for other ways to run a peer'
       })
     const { fleet } = await readTrust(this.options.root)
     const other = findFleet(state)

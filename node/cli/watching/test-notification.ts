@@ -32,7 +32,7 @@ export async function testNotification(connection: Connection, data: string | un
         'if another peer sends the notifications',
         step('run', upstart`doctor --test-notification`, ITS_HOST)
       ),
-      option('repair', 'otherwise', step('set "notify", as docs/notifications.md describes'))
+      option('repair', 'otherwise', step('set "notify", as docs/tasks/monitoring.md describes'))
     ])
   const finding =
     result.outcome === 'failed'

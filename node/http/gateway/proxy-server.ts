@@ -115,7 +115,7 @@ export class ProxyServer implements ProxyListener {
     const listener = `${pinned.class}@${pinned.version}`
     const cause = `a client speaks ${protocol} to the --proxy listener for ${listener}, which accepts only unencrypted HTTP/1`
     const fix =
-      'configure the client to use HTTP/1.1 without TLS, or run the service as a server and use "ports" to forward any protocol (see docs/server-connections.md)'
+      'configure the client to use HTTP/1.1 without TLS, or run the service as a server and use "ports" to forward any protocol (see docs/tasks/servers.md)'
     log.warn({ listener, protocol, client: client.remoteAddress }, `${cause}; ${fix}`)
   }
 

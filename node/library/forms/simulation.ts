@@ -317,7 +317,7 @@ function asThrown(error: unknown): unknown {
 
 function noDirectory(): never {
   throw new Error(
-    'context.directory is not available in an adapter that is derived from a form; write the adapter of this class by hand (docs/adapters.md)'
+    'context.directory is not available in an adapter that is derived from a form; write the adapter of this class by hand (docs/tasks/migrations.md)'
   )
 }
 

@@ -96,7 +96,7 @@ function checkUser(data: string): Finding {
   return poor(
     'user',
     'the peer runs as root, so a bug in the peer or in unconfined code can affect the whole host',
-    'run it as a dedicated user, as the unit in docs/deploying.md does, and make that user the owner of the data directory (chown -R)'
+    'run it as a dedicated user, as the unit in docs/tasks/installing.md does, and make that user the owner of the data directory (chown -R)'
   )
 }
 

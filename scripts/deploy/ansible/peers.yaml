@@ -1,4 +1,4 @@
-# Installs peers on the hosts of an inventory, and admits the peers that have no ticket. See docs/production.md.
+# Installs peers on the hosts of an inventory, and admits the peers that have no ticket. See docs/tasks/hosts.md.
 - hosts: all
   remote_user: root
   gather_facts: false

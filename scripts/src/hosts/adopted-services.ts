@@ -97,7 +97,7 @@ export async function installService(disk: string, service: AdoptedService): Pro
   ]
 }
 
-/** A program that takes its socket from systemd gets it here by the way that docs/adoption.md names. */
+/** A program that takes its socket from systemd gets it here by the way that docs/tasks/programs.md names. */
 const activation = (units: AdoptedService['units']): string =>
   Object.keys(units).some((name) => name.endsWith('.socket'))
     ? 'systemd-socket-activate --setenv=RELEASE --listen=127.0.0.1:$PORT '

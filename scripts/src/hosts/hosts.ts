@@ -1,4 +1,4 @@
-/** Debian hosts with systemd, installed by the commands of docs/deploying.md. */
+/** Debian hosts with systemd, installed by the commands of docs/tasks/installing.md. */
 
 import { copyFile } from 'node:fs/promises'
 import { basename, join } from 'node:path'

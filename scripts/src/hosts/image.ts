@@ -16,7 +16,7 @@ const ROOT = join(import.meta.dirname, '../../..')
 export const CACHE = join(process.env['XDG_CACHE_HOME'] || join(homedir(), '.cache'), 'upstart-hosts')
 /** One with systemd 252, and one with 257: they confine services differently. */
 const SUITES = { debian: 'bookworm', newer: 'trixie' } as const
-/** The hosts cannot download packages. They have those of docs/deploying.md, ssh and sudo, and Python and curl for their services. */
+/** The hosts cannot download packages. They have those of docs/tasks/installing.md, ssh and sudo, and Python and curl for their services. */
 const PACKAGES = [
   'systemd',
   'systemd-sysv',

@@ -10,7 +10,7 @@ import { errorMessage } from '../../../src/error-codes.ts'
 import { requestOnce } from './single-request.ts'
 
 const PAUSE_MS = 200
-/** The port of the listener in docs/production.md. */
+/** The port of the listener in docs/tasks/hosts.md. */
 const PORT = 8080
 
 export interface Ledger {

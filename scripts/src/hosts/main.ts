@@ -37,7 +37,7 @@ const USAGE = `scripts/hosts: runs the manual's commands on Debian hosts with sy
       locked       Upgrade Galera, and lock the account of its hook. The cluster must keep its quorum under maintain,
                    restart, undo and a corrected version.
       systemd      Try small units and packages on one host: exits, hardening, drop-ins, dpkg's lock, pins and more.
-      hosts        Install the hosts manually, as docs/deploying.md describes. One host reboots during an upgrade.
+      hosts        Install the hosts manually, as docs/tasks/installing.md describes. One host reboots during an upgrade.
       incidents    Run three hosts through a late IP address, a full log disk, a stolen key, a replaced disk,
                    and a switch to an earlier release and back.
       patches      Patch the hosts of a Redis cluster, lose an ssh connection, and kill dpkg.

@@ -58,7 +58,7 @@ const stopsOf = (): { title: string; stops: number; commands: string[] }[] => [
     stops: 3,
     commands: [
       `before=(${HOSTS.map(bootIdOf).join(' ')})`,
-      ...commandsUnder('Reboot hosts', {}, 'hosts'),
+      ...commandsUnder('Reboot hosts'),
       ...HOSTS.map((host, at) => `test "${bootIdOf(host)}" != "\${before[${at}]}"`)
     ]
   },

@@ -111,7 +111,7 @@ export class PatchRun {
       )
     const [kernel, library, redis] = (await read())[0]!
     if (this.#virtual.length === 0) await this.#hosts.type('See the need', [prints('upstart status', 'need a reboot')])
-    await this.#hosts.type('Patch all hosts', commandsUnder('Patch hosts', {}, 'hosts'))
+    await this.#hosts.type('Patch all hosts', commandsUnder('Patch hosts'))
     this.#expectOutages('host patch with a reboot', watch, HOSTS.length)
     const after = await read()
     this.#checks.note(

@@ -1,5 +1,5 @@
 /**
- * The default run of `scripts/hosts`: an operator types the commands of docs/production.md and of the pages that follow it, and
+ * The default run of `scripts/hosts`: an operator types the commands of docs/tasks/hosts.md and of the pages that follow it, and
  * reaches the hosts by ssh. The hosts have nothing but Debian. From version 1 until the last change of settings, an HTTP client
  * sends writes to the listener that the manual has opened, and records which of them were acknowledged.
  */
@@ -17,7 +17,6 @@ const MOST_COMMANDS = 6
 const WRITES_MS = 60_000
 const DATA = '/var/lib/upstart-peer/data'
 
-const section = (title: string, page = 'production'): string[] => commandsUnder(title, {}, page)
 const refuses = (command: string, name: string): string => prints(`! ${command} --json`, `"name":"${name}"`)
 
 /** A peer publishes a change of its problems only at its next report, so the command is polled for up to a minute. */
@@ -33,7 +32,7 @@ const startedAt = (host: string): string =>
 
 const listenerScript = (): string[] => [
   `before=$(${startedAt('shop-1')})`,
-  ...section('Open a listener'),
+  ...commandsUnder('Open a listener'),
   `test "$(${startedAt('shop-1')})" = "$before"`,
   "ssh root@shop-1 'test -s /var/backups/upstart-peer/*day/backup.json'",
   prints('ssh root@shop-1 upstart status', 'all 3 peers run version 1'),
@@ -50,12 +49,12 @@ interface Phase {
 
 /** What happens while the client writes, after version 2. */
 const maintenanceOf = (earlierArchive: string): Phase[] => [
-  { title: 'Keys', commands: section('Keys') },
+  { title: 'Keys', commands: commandsUnder('Keys') },
   {
     title: 'Renew tickets, with one host on an earlier release',
     commands: [
       prints(`upstart host update shop-1 --archive ${earlierArchive}`, 'now runs release 0.1.0'),
-      ...section('Renew tickets', 'tickets').map((command) => prints(`${command} 2>&1`, 'which it received over ssh')),
+      ...commandsUnder('Renew tickets').map((command) => prints(`${command} 2>&1`, 'which it received over ssh')),
       `ssh root@shop-3 test -s ${DATA}/delivered.ticket`
     ]
   },
@@ -64,12 +63,10 @@ const maintenanceOf = (earlierArchive: string): Phase[] => [
     commands: [
       // The restore fails, because the new host has a file in place of the data directory.
       `ssh root@shop-4 'mkdir /var/lib/upstart-peer && touch ${DATA}'`,
-      ...section('Replace a host', 'hosts').map((command) =>
-        prints(`! ${command} 2>&1`, 'the peer runs on shop-3 again')
-      ),
+      ...commandsUnder('Replace a host').map((command) => prints(`! ${command} 2>&1`, 'the peer runs on shop-3 again')),
       `ssh root@shop-4 rm ${DATA}`,
-      ...section('Replace a host', 'hosts'),
-      ...section('Replace a host', 'hosts'),
+      ...commandsUnder('Replace a host'),
+      ...commandsUnder('Replace a host'),
       isRefused('http://shop-3:8080/'),
       "ssh root@shop-3 '! systemctl start upstart-peer && systemctl stop upstart-peer'",
       lacks('ssh root@shop-4 upstart status --json', 'was restored from a backup'),
@@ -82,7 +79,7 @@ const maintenanceOf = (earlierArchive: string): Phase[] => [
     isSeamless: true,
     commands: [
       // The commit is part of the release, so this variable makes the command build and install a different one.
-      ...section('Update upstart-peer', 'hosts').map((command) => `UPSTART_COMMIT=00000000 ${command}`),
+      ...commandsUnder('Update upstart-peer').map((command) => `UPSTART_COMMIT=00000000 ${command}`),
       `test "$(upstart status --json | grep -o '"release":"[^"]*+00000000"' | wc -l)" -eq 4`,
       prints('upstart host update --archive .upstart/upstart-peer-*.tar.gz', 'shop-2 already runs')
     ]
@@ -91,7 +88,7 @@ const maintenanceOf = (earlierArchive: string): Phase[] => [
     title: 'Change settings, and monitor the fleet',
     isSeamless: true,
     commands: [
-      ...section('Change settings, and monitor the fleet', 'hosts'),
+      ...commandsUnder('Change settings, and monitor the fleet'),
       'curl --fail --silent --show-error http://shop-4:7070/readyz'
     ]
   }
@@ -114,7 +111,7 @@ const AFTERWARDS: Record<string, () => string[]> = {
     `for _ in $(seq 100); do ${isRefused('http://shop-2/')} && break; sleep 0.2; done`,
     isRefused('http://shop-2/')
   ],
-  'The pipeline': () => section('The pipeline', 'pipeline'),
+  'The pipeline': () => commandsUnder('The pipeline'),
   'A lost disk': () => [
     "upstart call Cart put ann 'apples of shop-4' --at 1 --to shop-4",
     "ssh root@shop-4 'systemctl is-enabled upstart-peer-backup.timer && systemctl start upstart-peer-backup'",
@@ -129,15 +126,15 @@ const AFTERWARDS: Record<string, () => string[]> = {
     `ssh root@shop-4 rm ${DATA}/restored.json`
   ],
   'Add and remove hosts': () => [
-    ...section('Add and remove hosts', 'hosts'),
-    ...section('Add and remove hosts', 'hosts'),
+    ...commandsUnder('Add and remove hosts'),
+    ...commandsUnder('Add and remove hosts'),
     prints('upstart renew', '3 of 3 members'),
     'upstart wait 3 --for 5m',
     ...eventually('upstart status', 'all 3 peers run version 3'),
     "upstart call Cart put ann 'apples of shop-5' --at 1 --to shop-5"
   ],
   'Migrating away': () => [
-    ...section('Migrating away', 'deciding'),
+    ...commandsUnder('Migrating away'),
     prints('ssh root@shop-4 cat /srv/shop/Cart/entries.jsonl', 'apples of shop-4'),
     "ssh root@shop-4 'test ! -e /opt/upstart-peer && ! systemctl cat upstart-peer 2>/dev/null'"
   ],
@@ -146,9 +143,9 @@ const AFTERWARDS: Record<string, () => string[]> = {
 
 /** Between its two commands the page sends its reader to the other page again, here for one host. */
 function newFleetScript(): string[] {
-  const commands = section('Lost root keys', 'deciding')
+  const commands = commandsUnder('Lost root keys')
   const second = commands.findLastIndex((one) => one.startsWith('ssh '))
-  const setup = commandsUnder('With Ansible', { DEPLOY: join(ROOT, 'scripts/deploy'), HOST: 'shop-5' }, 'production')
+  const setup = commandsUnder('With Ansible', { DEPLOY: join(ROOT, 'scripts/deploy'), HOST: 'shop-5' })
   return [
     ...commands.slice(0, second),
     'mkdir ../next; cp -r shop ../next; cd ../next; rm shop/*.upgrade; cp shop/v1/upgrade.ts shop/v3',
@@ -178,10 +175,10 @@ export class ProductionRun {
   async run(): Promise<boolean> {
     const hosts = this.#hosts
     await hosts.boot()
-    const first = section('Six commands')
+    const first = commandsUnder('Six commands')
     if (first.length > MOST_COMMANDS)
       throw new Error(
-        `docs/production.md needs ${first.length} commands to reach version 2, but the limit is ${MOST_COMMANDS}`
+        `docs/tasks/hosts.md needs ${first.length} commands to reach version 2, but the limit is ${MOST_COMMANDS}`
       )
     const serving = first.findIndex((command) => command.startsWith('upstart deploy')) + 1
     await hosts.type('Setup and version 1', first.slice(0, serving))

@@ -1,6 +1,6 @@
 /** Where the peers of a trial run: Debian hosts, containers or pods. */
 
-import { readFileSync } from 'node:fs'
+import { globSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Member } from '../../../test/harness/audit.ts'
 import type { Image } from './image.ts'
@@ -97,23 +97,27 @@ interface Section {
   commands: string[]
 }
 
-/** The sections of a page with the commands that are set off there. Lines that belong together are one. */
-export function sectionsOf(page: string): Section[] {
-  const text = readFileSync(join(import.meta.dirname, `../../../docs/${page}.md`), 'utf8')
-  return text.split(/^#{2,} /m).map((section) => {
-    const code = [...section.matchAll(/^ {4}(.+)$/gm)].map(([, line]) => line!).join('\n')
-    const commands = code.replaceAll(/ *\\\n */g, ' ').split('\n')
-    return { title: section.split('\n', 1)[0]!, commands: commands.filter((line) => line !== '') }
-  })
+/** Returns the sections of a page, each with its indented commands. A command continues after a backslash. */
+function sectionsOf(path: string): Section[] {
+  return readFileSync(path, 'utf8')
+    .split(/^#{2,} /m)
+    .map((section) => {
+      const code = [...section.matchAll(/^ {4}(.+)$/gm)].map(([, line]) => line!).join('\n')
+      const commands = code.replaceAll(/ *\\\n */g, ' ').split('\n')
+      return { title: section.split('\n', 1)[0]!, commands: commands.filter((line) => line !== '') }
+    })
 }
 
-/** @param title of the section @param values what stands for the words in capitals @throws Error if it has no commands */
-export function commandsUnder(
-  title: string,
-  values: Readonly<Record<string, string>> = {},
-  page = 'deploying'
-): string[] {
-  const { commands = [] } = sectionsOf(page).find((one) => one.title === title) ?? {}
-  if (commands.length === 0) throw new Error(`docs/${page}.md has no commands under "${title}"`)
+/**
+ * Returns the commands that the manual shows under a heading.
+ * @param values replacements for the words in capitals
+ * @throws Error unless exactly one section with that title has commands
+ */
+export function commandsUnder(title: string, values: Readonly<Record<string, string>> = {}): string[] {
+  const sections = globSync(join(import.meta.dirname, '../../../docs/{deciding.md,tasks/*.md}'))
+    .flatMap(sectionsOf)
+    .filter((one) => one.title === title && one.commands.length > 0)
+  if (sections.length !== 1) throw new Error(`the manual has ${sections.length} sections "${title}" with commands`)
+  const { commands } = sections[0]!
   return commands.map((line) => line.replaceAll(/\b[A-Z]{2,}\b/g, (word) => values[word] ?? word))
 }

@@ -1,4 +1,4 @@
-/** The alarms that a peer raises, each with its meaning and its fix. docs/signals.md is generated from this table. */
+/** The alarms that a peer raises, each with its meaning and its fix. docs/reference/signals.md is generated from this table. */
 import { type ErrorMeaning, REFUSALS, type RefusalName } from '../../errors.ts'
 import { advise, describeSteps, formatCommand, ITS_HOST, option, type Remedy, step, upstart } from '../../remedy.ts'
 

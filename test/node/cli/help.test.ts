@@ -1,4 +1,4 @@
-/** Tests `upstart help` and docs/commands.md: the examples are valid, and the JSON output has the documented fields. */
+/** Tests `upstart help` and docs/reference/commands.md: the examples are valid, and the JSON output has the documented fields. */
 import assert from 'node:assert/strict'
 import { mkdtemp, readFile, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'

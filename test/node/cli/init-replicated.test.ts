@@ -1,4 +1,4 @@
-/** Tests that the replicated classes that `init` generates follow docs/group-state.md and work unchanged. */
+/** Tests that the replicated classes that `init` generates follow docs/tasks/replication.md and work unchanged. */
 import assert from 'node:assert/strict'
 import { mkdtemp, readFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'

@@ -166,7 +166,7 @@ describe('the units of a host', () => {
   })
 
   it('X37: the manual and the NATS example show the tested hooks', () => {
-    for (const page of ['README.md', 'docs/systemd-units.md']) {
+    for (const page of ['README.md', 'docs/tasks/servers.md']) {
       const text = readFileSync(new URL(`../../../${page}`, import.meta.url), 'utf8')
       for (const [name, hook] of Object.entries(findRecipe(UNIT)!.hooks))
         assert.ok(text.includes(`${name}: '${hook}'`), `${name} in ${page}`)

@@ -45,9 +45,11 @@ describe('designs of types other than sets (SPEC Q17)', function () {
       assert.equal(report.ok, design.wrong === null)
     })
 
-  it('the shadows in docs/specifications.md match a design line for line', () => {
+  it('the shadows in docs/reference/check.md match a design line for line', () => {
     const textOf = (path: string) => readFileSync(join(import.meta.dirname, path), 'utf8')
-    const shown = blocksOf(textOf('../../../docs/specifications.md')).find(({ text }) => text.startsWith('  shadows:'))!
+    const shown = blocksOf(textOf('../../../docs/reference/check.md')).find(({ text }) =>
+      text.startsWith('  shadows:')
+    )!
     assert.ok(textOf('designs/accounts.ts').includes(shown.text))
   })
 })
