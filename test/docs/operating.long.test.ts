@@ -1,9 +1,7 @@
 /** Runs the commands of the pages for operators on real peers, and compares their output with the pages. */
 import assert from 'node:assert/strict'
-import { readFile } from 'node:fs/promises'
-import { join } from 'node:path'
 import { ContextFleet } from '../node/cli/context-fleet.ts'
-import { readPage, shell } from './pages.ts'
+import { readPage } from './pages.ts'
 import { Reader } from './reader.ts'
 
 const PAGE = 'docs/tasks/releasing.md'
@@ -16,24 +14,9 @@ describe('commands for operators', function () {
 
   afterEach(() => reader.close())
 
-  async function run(command: string): Promise<string> {
-    const { code, text } = await shell(command, reader.directory, reader.environment)
-    assert.equal(code, 0, `${command}\n${text}`)
-    return text
-  }
-
-  it('the pages on roll-outs, failed versions and peers show what their commands print, and a failed peer can be excluded', async () => {
+  it('the pages on roll-outs and incidents show what their commands print', async () => {
     reader = await Reader.begin(PAGE, { awaited: AWAITED, ports: [] })
-    for (const page of [PAGE, 'docs/tasks/incidents.md', 'docs/tasks/hosts.md']) await reader.follow(page)
-    const { pid } = JSON.parse(await readFile(join(reader.directory, '.upstart/shop-3.process'), 'utf8'))
-    process.kill(pid, 'SIGKILL')
-    await run(/^ {4}(upstart exclude shop-3 .*)$/m.exec(readPage('docs/tasks/hosts.md'))![1]!)
-    assert.equal(JSON.parse(await run('upstart explain shop-3 --json')).gone, true)
-  })
-
-  it('docs/tasks/installing.md shows what its commands print', async () => {
-    reader = await Reader.begin('docs/tasks/installing.md', { awaited: AWAITED, ports: ['4104'] })
-    assert.notEqual((await reader.follow()).length, 0)
+    for (const page of [PAGE, 'docs/tasks/incidents.md']) assert.notEqual((await reader.follow(page)).length, 0)
   })
 })
 
