@@ -2,7 +2,9 @@
 import assert from 'node:assert/strict'
 import { globSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { GUIDE_STEPS, guideCommands } from '../../scripts/src/hosts/guide-run.ts'
 import { commandsUnder } from '../../scripts/src/hosts/site.ts'
+import { blocksOf, commandsOf, readPage } from './pages.ts'
 
 describe('the sections of the manual that scripts/hosts runs', () => {
   it('each exists exactly once, and has commands', () => {
@@ -11,5 +13,13 @@ describe('the sections of the manual that scripts/hosts runs', () => {
     )
     assert(titles.length > 15, `only ${titles.length} were found`)
     for (const title of titles) assert(commandsUnder(title).length > 0, title)
+  })
+
+  it('the scenario "guide" runs every command of the guide for clusters, in order', () => {
+    const blocks = blocksOf(readPage('docs/guides/cluster.md')).filter(({ language }) => language === 'sh')
+    assert.deepEqual(
+      GUIDE_STEPS.flatMap(({ title }) => guideCommands(title)),
+      blocks.flatMap(commandsOf)
+    )
   })
 })

@@ -40,6 +40,7 @@ const USAGE = `scripts/hosts: runs the manual's commands on Debian hosts with sy
       hosts        Install the hosts manually, as docs/tasks/installing.md describes. One host reboots during an upgrade.
       incidents    Run three hosts through a late IP address, a full log disk, a stolen key, a replaced disk,
                    and a switch to an earlier release and back.
+      guide        Follow docs/guides/cluster.md: take over a Redis cluster, upgrade it, roll it back and patch its hosts.
       patches      Patch the hosts of a Redis cluster, lose an ssh connection, and kill dpkg.
       virtual      Do the same on emulated machines with a new kernel. Cut the power during dpkg and during a migration,
                    in which an ARM64 machine takes part.
@@ -70,6 +71,7 @@ const TOOLS_FOR: Readonly<Record<Place, Readonly<Record<string, string>>>> = {
   galera: WITH_SSH,
   zookeeper: WITH_SSH,
   locked: WITH_SSH,
+  guide: WITH_SSH,
   incidents: { 'systemd-nspawn': 'systemd-container' },
   packages: { 'systemd-nspawn': 'systemd-container' },
   patches: { 'systemd-nspawn': 'systemd-container', ssh: 'openssh-client' },
@@ -164,7 +166,7 @@ async function removeGroup(path: string): Promise<void> {
 const say = (line: string): void => void process.stdout.write(`${line}\n`)
 
 async function addServers(on: Place, debian: Image, say: (line: string) => void): Promise<Image> {
-  if (on === 'patches' || on === 'virtual') return await makePatchImage(debian, say)
+  if (['guide', 'patches', 'virtual'].includes(on)) return await makePatchImage(debian, say)
   if (['galera', 'zookeeper', 'locked'].includes(on)) return await makeClusterImage(debian, say)
   return ['units', 'recipes'].includes(on) ? await makeUnitImage(debian, say) : debian
 }

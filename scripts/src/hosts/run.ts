@@ -13,6 +13,7 @@ import { sentence } from '../demo/sentence.ts'
 import { AdoptionRun } from './adoption-run.ts'
 import { ClusterRun } from './cluster-run.ts'
 import { Containers } from './containers.ts'
+import { GuideRun } from './guide-run.ts'
 import { Hosts } from './hosts.ts'
 import { IncidentRun } from './incident-run.ts'
 import { shell } from './machine.ts'
@@ -151,6 +152,7 @@ function runOf({ on }: Order): { run(): Promise<boolean>; logs(): Promise<string
   if (on === 'galera' || on === 'zookeeper' || on === 'locked') return new ClusterRun(directory, order, say)
   if (on === 'incidents') return new IncidentRun(directory, order, operator, say)
   if (on === 'patches' || on === 'virtual') return new PatchRun(directory, order, say)
+  if (on === 'guide') return new GuideRun(directory, order, say)
   if (on === 'simulator') return new SimulatorRun(directory, order, say)
   return new UpgradeRun(directory, order, on, operator)
 }

@@ -17,6 +17,7 @@ export const PLACES = [
   'locked',
   'systemd',
   'incidents',
+  'guide',
   'patches',
   'virtual',
   'containers',
@@ -38,6 +39,7 @@ export const BARE_PLACES: readonly Place[] = [
   'locked',
   'systemd',
   'packages',
+  'guide',
   'patches',
   'virtual'
 ]
