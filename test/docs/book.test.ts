@@ -78,9 +78,7 @@ describe('the manual', function () {
       }
       await upstart('keygen me')
       await upstart('root new --open --root me.pub --sign me')
-      const blocks = ['docs/tasks/classes.md', 'docs/tasks/classes.md', 'docs/tasks/classes.md']
-        .map(readPage)
-        .flatMap(blocksOf)
+      const blocks = blocksOf(readPage('docs/tasks/classes.md'))
       const here = pathToFileURL(join(ROOT, 'node/index.ts')).href
       await mkdir(join(directory, 'v1'))
       for (const name of ['v1/seats.ts', 'v1/door.ts', 'v1/upgrade.ts', 'embedding.ts']) {

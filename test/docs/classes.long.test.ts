@@ -8,17 +8,16 @@ import { type Block, blocksOf, readPage } from './pages.ts'
 import { Reader } from './reader.ts'
 
 const ROOT = resolve(import.meta.dirname, '../..')
-const PAGES = ['classes', 'state', 'calls', 'forms', 'migrations', 'adapters', 'developing']
+const PAGES = ['docs/tasks/classes.md', 'docs/tasks/migrations.md']
 
 describe('the pages on classes', function () {
   this.timeout(120_000)
   let reader: Reader
   const isCommands = ({ language }: Block): boolean => language === 'sh'
-  const blocks = [
-    ...PAGES.flatMap((name) => blocksOf(readPage(`docs/${name}.md`))),
-    // The commands of this page need a fleet, so operating.long.test.ts runs them.
-    ...blocksOf(readPage('docs/tasks/incidents.md')).filter((one) => !isCommands(one))
-  ]
+  // Excerpts of the examples are not whole files. excerpts.test.ts compares them with their sources.
+  const blocks = PAGES.map(readPage)
+    .flatMap(blocksOf)
+    .filter(({ text }) => !/^(#|\/\/) examples\//.test(text))
   before(async () => {
     reader = await Reader.begin('docs/tasks/classes.md', { awaited: /^$/, ports: [] })
     await writeFile(join(reader.directory, 'package.json'), '{ "type": "module" }\n')
@@ -48,11 +47,6 @@ describe('the pages on classes', function () {
     assert.deepEqual([await v2.find('ann'), await v1.get('bob'), await v1.get('eve')], [{ phone: '1' }, '2', null])
     const undone = await runTransform(undo, { old: peer.stored('Phones') })
     assert.deepEqual(undone.new, { 'phone/ann': '1', 'phone/bob': '2', 'phone/cy': '3' })
-  })
-
-  it('the upgrade that replaces another one is accepted', async () => {
-    const { default: upgrade } = await import(join(reader.directory, 'v3/upgrade.ts'))
-    assert.deepEqual(upgrade.replaces, ['2'])
   })
 
   it('the form for common changes satisfies the laws, and preserves data that the older version cannot represent', async () => {

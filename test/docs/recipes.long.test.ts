@@ -1,28 +1,23 @@
-/** The recipes of docs/tasks/migrations.md compile, are short, and serve both versions before the upgrade, after it and after the rollback. */
+/** The recipes of examples/tracker are short, and serve both versions before the upgrade, after it and after the rollback. */
 import assert from 'node:assert/strict'
-import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs'
+import { cpSync, globSync, mkdtempSync, readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { releases } from '../harness/frozen-release.ts'
 import { releasedRuntimes } from '../node/library/forms/packed-histories.ts'
 import { PackedNode, type Runtimes } from '../node/library/forms/packed-node.ts'
 import { packVersions, rollbackOf } from '../node/library/forms/packed-versions.ts'
-import { blocksOf, shell } from './pages.ts'
 import { Reader } from './reader.ts'
 
-const PAGE = 'docs/tasks/migrations.md'
-const read = (page: string) => blocksOf(readFileSync(resolve(import.meta.dirname, '../..', page), 'utf8'))
+const PAGE = 'examples/tracker/README.md'
+const EXAMPLE = resolve(import.meta.dirname, '../../examples/tracker')
 
 describe(PAGE, function () {
   this.timeout(300_000)
-  // The SQLite recipe has its own test, sqlite-recipe.long.test.ts.
-  const blocks = read(PAGE).filter(({ text }) => !/^ ?(#|\/\/) notes\//.test(text))
   let reader: Reader
   let first: string
   before(async () => {
     reader = await Reader.begin(PAGE, { awaited: /^$/, ports: [] })
-    writeFileSync(join(reader.directory, 'package.json'), '{ "type": "module" }\n')
-    const settings = read('docs/tasks/classes.md').find(({ text }) => text.startsWith('// tsconfig.json'))!
-    for (const block of [settings, ...blocks]) await reader.write(block)
+    cpSync(EXAMPLE, reader.directory, { recursive: true })
     first = (await packVersions(reader.directory, [join(reader.directory, 'v1')]))[0]!.file
   })
   after(() => reader.close())
@@ -47,17 +42,12 @@ describe(PAGE, function () {
     }
   }
 
-  it('its files compile', async () => {
-    const { code, text } = await shell('tsc', reader.directory, reader.environment)
-    assert.equal(code, 0, text)
-  })
-
-  it('adapters, migration and rollback take at most 25 lines for the change of keys, and 40 for the split', () => {
+  it('adapters, migration and rollback take at most 27 lines for the change of keys, and 40 for the split', () => {
     const linesOf = (recipe: string) =>
-      blocks
-        .filter(({ text }) => new RegExp(`^// ${recipe}/(?!tracker|upgrade)`).test(text))
-        .flatMap(({ text }) => text.split('\n').slice(1).filter(Boolean)).length
-    assert.ok(linesOf('keys') > 0 && linesOf('keys') <= 25, `${linesOf('keys')}`)
+      globSync(`${recipe}/**/*.ts`, { cwd: EXAMPLE })
+        .filter((file) => !/\/(tracker|upgrade)\.ts$/.test(file))
+        .flatMap((file) => readFileSync(join(EXAMPLE, file), 'utf8').split('\n').filter(Boolean)).length
+    assert.ok(linesOf('keys') > 0 && linesOf('keys') <= 27, `${linesOf('keys')}`)
     assert.ok(linesOf('split') > 0 && linesOf('split') <= 40, `${linesOf('split')}`)
   })
 

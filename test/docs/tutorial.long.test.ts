@@ -1,8 +1,8 @@
-/** Checks the tutorial: its files compile, and its commands run in order on a real peer and print what it shows. */
+/** Checks the guide for classes: its files compile, and its commands run in order on a practice fleet and print what it shows. */
 import assert from 'node:assert/strict'
 import { readFile, writeFile } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
-import { isAsShown, shell } from './pages.ts'
+import { blocksOf, commandsOf, isAsShown, readPage, shell } from './pages.ts'
 import { changed, Reader } from './reader.ts'
 
 const ROOT = resolve(import.meta.dirname, '../..')
@@ -13,17 +13,36 @@ describe(PAGE, function () {
   let reader: Reader
   before(async () => {
     reader = await Reader.begin(PAGE, {
-      awaited: /^upstart (status|call \w+ (get|has|authorOf))\b/,
+      awaited: /^upstart status\b/,
       ports: []
     })
   })
   after(() => reader.close())
 
   it('its commands print what it shows', async () => {
-    const blocks = await reader.follow()
+    const blocks = blocksOf(readPage(PAGE))
+    const [setup, ...rest] = blocks
+    assert.deepEqual(
+      commandsOf(setup!).map(({ command }) => command),
+      ['upstart fleet new app', 'upstart host add admin@app-1 admin@app-2 admin@app-3']
+    )
+    const [practice] = /upstart fleet new app --local \d/.exec(readPage(PAGE))!
+    await reader.followBlocks([{ ...setup!, text: `$ ${practice}\n…` }, ...rest])
     const shown = blocks.find(({ text }) => text.startsWith('export default class Notes'))!
     const written = await readFile(join(reader.directory, 'notes/v1/notes.ts'), 'utf8')
     for (const line of shown.text.split('\n')) assert(line.trim() === '…' || written.includes(`${line}\n`), line)
+  })
+
+  it('the model in docs/reference/check.md describes its version 2', async () => {
+    const blocks = blocksOf(readPage('docs/reference/check.md'))
+    await reader.write(blocks.find(({ text }) => text.startsWith('// notes/v2/models.ts'))!)
+    const path = join(reader.directory, 'notes/v2/upgrade.ts')
+    const object = "       object: './notes.ts',"
+    await writeFile(path, changed(await readFile(path, 'utf8'), `${object}\n+      spec: './notes-spec.ts',`))
+    const command = 'upstart check notes/v2 --parent notes/v1.upgrade --strict --effort short'
+    const { code, text } = await shell(command, reader.directory, reader.environment)
+    assert.equal(code, 0, text)
+    assert.match(text, /^put@1 +mutator +direct +delegated/m)
   })
 
   it('its files compile', async () => {

@@ -24,6 +24,8 @@ const ROLLOUTS = Number(process.env['UPSTART_ROLLOUTS'] ?? 20)
 const PER_PEER = Number(process.env['UPSTART_PER_PEER'] ?? ROLLOUTS)
 /** Peers do not rehearse servers. */
 const SERVERS = ['etcd', 'nats', 'postgres', 'recipes', 'redis']
+/** This example needs Alembic. Its own test deploys it, which includes a rehearsal. */
+const TESTED_ELSEWHERE = ['alembic']
 const ROOT = join(import.meta.dirname, '../../../..')
 
 interface Clients {
@@ -83,6 +85,18 @@ const SERVICES: Record<string, Service> = {
     object: 'IntSet',
     versions: 3,
     use: ({ call }, step) => Promise.all([call(step % 3 ? 'insert' : 'delete', step % 17), call('contains', step % 19)])
+  },
+  tracker: {
+    object: 'Tracker',
+    async write(site) {
+      await cp(join(ROOT, 'examples/tracker/v1'), site.at('up/v1'), { recursive: true })
+      await cp(join(ROOT, 'examples/tracker/split'), site.at('up/v2'), { recursive: true })
+    },
+    async use({ call }, step) {
+      await call('assign', `bug-${step % 9}`, `owner ${step % 4}`)
+      await call('comment', `bug-${step % 9}`, `comment ${step}`)
+      await Promise.all([call('get', `bug-${step % 11}`), call('ownedBy', `owner ${step % 5}`)])
+    }
   },
   files: {
     object: 'PermFS',
@@ -221,7 +235,7 @@ describe('rehearsals of correct upgrades under load', function () {
         .map(({ name }) => name)
         .filter((name) => !(name in SERVICES))
         .sort(),
-      SERVERS
+      [...SERVERS, ...TESTED_ELSEWHERE].sort()
     )
   })
 
