@@ -2,6 +2,9 @@
  * The replication code that both versions share, each with its own storage. It adds two features to `upstart-peer/voting`.
  * Entries remember the calls that changed them (SPEC K8), and an empty member does not vote until it has copied the data of the
  * other members (SPEC K6).
+ *
+ * The group survives the loss of one disk at a time. Unlike the member of a replicated class, a member does not notice if its disk
+ * is replaced by an older copy. A deleted key keeps a small row forever, and every catch-up round reads every row.
  */
 import { CallError, type ObjectContext, type Value } from 'upstart-peer'
 import {
@@ -47,7 +50,10 @@ export interface Cells<E extends Entry = Entry> extends VotedCells<E> {
   join(): void
 }
 
-/** A retry is recognised until the same key has been changed this many more times (SPEC K8). */
+/**
+ * A retry is recognised until the same key has been changed this many more times (SPEC K8). A compare-and-set that did not write is
+ * not remembered.
+ */
 const REMEMBERED_CALLS = 16
 
 export const hasValue = ({ value }: Entry): boolean => value !== null

@@ -1,4 +1,7 @@
-/** When a version was last called anywhere in the fleet (SPEC R7). */
+/**
+ * When a version was last called anywhere in the fleet (SPEC R7). The census is not stored on disk, so its times are lost if all
+ * peers restart at once.
+ */
 import { HOUR_MS } from '../../src/overlay/gossip/census-line.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
 import { MAX_OLD_CALLS } from '../../src/overlay/protocol/annex.ts'

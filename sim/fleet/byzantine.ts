@@ -2,6 +2,8 @@
  * Simulates compromised peers (SPEC M46). The attacker has the peer's own key, which can sign only the peer's record. The
  * peer's normal traffic continues. In addition, the attacker uses the peer's connections to forge and replay messages, to offer
  * pieces that the peer does not have, and to send contradictory messages.
+ *
+ * The protocol trusts what an admitted peer says about itself, so a hostile peer lies neither in its own record nor in the census.
  */
 
 import type { Message } from '../../src/overlay/protocol/messages.ts'

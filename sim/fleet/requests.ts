@@ -1,6 +1,9 @@
 /**
  * Generates the requests that each peer serves, with the failures and latencies that guards evaluate (SPEC M90). All requests
  * in a window are generated together and reach the peer as one event, as they do in the daemon.
+ *
+ * If a scenario has `errors` but no `requests`, guards judge the simulated writes instead. If it has neither, peers publish no
+ * traffic reports, so a run omits the cost of those reports.
  */
 import { CallWindow, WINDOW_MS } from '../../src/overlay/protocol/call-sample.ts'
 import type { Generator } from '../../src/prng.ts'

@@ -11,6 +11,7 @@ topology:
 bandwidth: { up: 20Mbit/s, down: 100Mbit/s }
 uploadHours: 22:00-06:00
 start: formed
+# The schedule does not depend on other peers, so these limits shorten the run without changing the upgrade times.
 limits: { view: 20, strangers: 8, passive: 8, census: 12h, epoch: 2d }
 upgrades:
   - at: 1m

@@ -2,6 +2,9 @@
  * One peer of a fleet, as a state machine without I/O (SPEC O1). `step` passes an event to the component that handles it, runs
  * every component that is woken by the resulting changes, and returns the effects in order. The daemon and the simulator both
  * drive this class, so simulations test the production code.
+ *
+ * Code that runs for every event avoids array destructuring and `for … of` where that is easy. Both allocate objects until V8 has
+ * fully optimized the function, which slows down the simulation of large fleets.
  */
 
 import type { Refusal } from '../errors.ts'

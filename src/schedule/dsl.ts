@@ -46,7 +46,10 @@ export function immediately(): Condition {
   return { kind: 'immediately' }
 }
 
-/** Holds once an operator has approved the upgrade with `upstart approve`. */
+/**
+ * Holds once an operator has approved the upgrade with `upstart approve`. An approval cannot be withdrawn, so only a pause or an
+ * abort stops an approved upgrade.
+ */
 export function manual(): Condition {
   return { kind: 'manual' }
 }

@@ -34,7 +34,10 @@ export type Verdict =
   | {
       go: true
       progress: Progress
-      /** How long the verdict is valid. If this is absent, it is valid until something changes. */
+      /**
+       * How long the verdict is valid. If this is absent, it is valid until something changes. A peer that is still waiting for its
+       * permit when the verdict ends, as at the end of a window, withdraws its request.
+       */
       forMs?: number
     }
   | Wait

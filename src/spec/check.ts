@@ -2,6 +2,9 @@
  * Checks a class upgrade against its specification (SPEC Q3 to Q10). It first checks that the specification is consistent, and
  * then tests the real code against it in several passes. The report is plain data, which `upstart check` prints and `pack`
  * records.
+ *
+ * A specification covers only the old and the new version. Longer chains are tested against models only by the project's own tests
+ * (`test/src/spec/tower.ts`).
  */
 import type { Interface } from '../upgrade/manifest.ts'
 import { hasFormMethods } from '../versions/form-methods.ts'

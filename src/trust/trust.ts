@@ -2,6 +2,9 @@
  * Verifies entries, statements and tickets against a fleet's chain of roots (SPEC T1 to T3, T10, T13 to T17, A2). A document
  * must be signed by the keys that the newest root requires. If only an earlier root accepts its signatures, it has *lapsed*,
  * unless a later root vouches for it by listing its hash.
+ *
+ * The cheap checks come first, because anyone can send a document: its size, then its structure and its fleet, and only then its
+ * signatures.
  */
 
 import { setBounded } from '../caches.ts'

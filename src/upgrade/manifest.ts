@@ -122,7 +122,10 @@ export const manifestSchema = z.strictObject({
       seed: z.int().min(0)
     })
     .optional(),
-  /** The time and space that each object needed in a rehearsal on real state, if one was recorded. These are estimates. */
+  /**
+   * The time and space that each object needed in a rehearsal on real state, if one was recorded. These are estimates. They come
+   * from a single copy of the state, and no peer bases a decision on them.
+   */
   rehearsed: z
     .array(
       z.strictObject({

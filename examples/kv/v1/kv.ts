@@ -4,6 +4,9 @@
  * Clients call get, put, delete and keys on any member, which then consults the group through `Register`. Members call prepare,
  * accept, read and page on each other; these methods implement the acceptor. All methods are `concurrent`, so that many writes
  * can share one fsync. This is safe because no method awaits between reading a row and changing it.
+ *
+ * The methods that members call on each other must stay compatible with the first published release of this example, so that
+ * existing groups can upgrade one member at a time.
  */
 import type { MethodDeclarationInput, ObjectContext } from 'upstart-peer'
 import {

@@ -5,6 +5,9 @@
  * of an entry that version 1 does not know (SPEC K9). The adapter does not need to intercept any call, because every write
  * gives the entry a new stamp, and that stamp is the entry's version. The adapter stores all other namespaces in its own state,
  * which the migration carries over.
+ *
+ * All members have to be up once to initialize those other namespaces. A rolling upgrade therefore fails no call only if the
+ * adapters were started before the first member stopped.
  */
 import type { Called, MethodDeclarationInput, SimulationContext } from 'upstart-peer'
 import { type Ballot, NO_BALLOT, type Page, type PageQuery, type Row, type Vote } from 'upstart-peer/voting'

@@ -65,6 +65,9 @@ export abstract class Namespaces {
   /**
    * Writes `value` if the key's version is `expected`. Pass null to require that the key has no value. A retry of a successful
    * call, with the same call id, gets the same response as the original call.
+   *
+   * If a retry reports that it did not write, no attempt that has ended can take effect any more. An attempt may still be running
+   * on another member for up to 4 s, and can write, but only if it requires that the key has no value.
    */
   async compareAndSet(
     namespace: string,
@@ -124,7 +127,10 @@ export abstract class Namespaces {
     return found.map(([cell, entry]) => ({ key: keyOf(cell), version: entry.stamp }))
   }
 
-  /** Reads an entry. If the entry has expired, the first reader has the group agree on its deletion (SPEC K15). */
+  /**
+   * Reads an entry. If the entry has expired, the first reader has the group agree on its deletion (SPEC K15). Clients of version 1
+   * see the value until then, or until a catch-up round of version 2 deletes it.
+   */
   protected async look(cell: string): Promise<Entry2 | null> {
     const entry = await this.register.read(cell)
     if (!entry || !this.#expired(entry)) return entry

@@ -23,7 +23,10 @@ import { CHECKED, isIdempotent, type LinkedCode, planTransform, selectLinks, wit
 import { SimulatedProcess } from './file-crash-points.ts'
 
 const STOP_MS = 1_000
-/** A call finishes within this time if its files are on an in-memory file system. */
+/**
+ * A call finishes within this time if its files are on an in-memory file system. A call that takes longer is assumed to be waiting
+ * for another call.
+ */
 const PATIENCE_MS = 25
 
 export interface DiskSurroundings {

@@ -1,6 +1,10 @@
 /**
  * Derives simulation objects and transform functions from the form of a class (SPEC U13). It decides which of them can be
  * derived, explains why the others cannot, and generates the modules that `pack` adds.
+ *
+ * Derived and hand-written parts do not always mix. A hand-written transform function cannot read the side rows in which derived
+ * simulation objects keep the data of other versions. The derived simulation objects of older versions read the stored entries
+ * directly, so they break if the format of those entries changes without a conversion for them.
  */
 
 import { posix } from 'node:path'

@@ -1,6 +1,9 @@
 /**
  * Locates the state for a rehearsal and determines its version (SPEC Q20). The state is either in the data directory of a
  * stopped peer or in the attempt directory of one object. Neither directory is modified.
+ *
+ * Only a data directory has a lock. Nothing detects a process that is still writing to an attempt directory, so that directory
+ * should be a copy.
  */
 
 import { existsSync } from 'node:fs'

@@ -1,6 +1,9 @@
 /**
  * Finds the migrations that lead from each version that a peer may run to the newest version of a class (SPEC R2, R3). A
  * version that replaces other versions starts with the code of that newest version, so it reuses these migrations.
+ *
+ * Each way chains the migrations of the versions that it skips. From an abandoned branch, it begins with the reverse migration of
+ * that branch. Migrations that are commands cannot be chained, so the author has to write such a way.
  */
 import { shortHash } from '../../../src/names.ts'
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'

@@ -64,7 +64,7 @@ export async function readNewestTicket(path: string, data: string): Promise<stri
 
 /**
  * Chooses between the configured and the delivered ticket. It prefers the newest unexpired ticket, and otherwise takes the
- * newest.
+ * newest. A peer whose tickets have all expired must still start, so that it serves the clients on its own host.
  * @throws Refusal the configured ticket's error, if neither ticket is valid
  */
 async function chooseTicket(

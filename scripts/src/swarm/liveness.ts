@@ -2,6 +2,8 @@
  * The liveness mode, which judges laws 3 and 4 (SPEC M82). No new fault occurs, and no fault ends unless a remedy ends it. The
  * operator follows the remedies in the status until the fleet is healthy, and then ships one more version, because a group that
  * looks healthy may still be locked. Whether the fleet is healthy is read from the toy server, and never from the status.
+ *
+ * A stuck fleet breaks law 3 if its status has no problem, or only problems that the hosts contradict. Otherwise it breaks law 4.
  */
 import type { DescribedProblem } from '../../../node/operator/problems/problem.ts'
 import type { Status } from '../../../node/operator/status.ts'

@@ -1,6 +1,9 @@
 /**
  * Computes the bundles that a peer needs for itself (SPEC B1). The peer needs the bundles of the versions that it runs or will
  * upgrade through. It also needs the bundles with the simulation objects that it hosts or may need for its own calls.
+ *
+ * No bundle is kept for clients outside the fleet. Such a client can call an old version only while the called peer hosts the
+ * simulation object for that version.
  */
 import { PHRASES } from '../../earlier-releases.ts'
 import { formatTime } from '../../schedule/duration.ts'

@@ -1,6 +1,7 @@
 /**
  * Runs the code of custom schedules, one run at a time (SPEC S60 to S63). The code runs when a condition needs its result and
- * its inputs have changed. Between runs, its last result is used.
+ * its inputs have changed. Between runs, its last result is used. Results are not stored on disk, so the code runs again after a
+ * restart.
  */
 
 import { setBounded } from '../../caches.ts'

@@ -305,7 +305,12 @@ export class FutureSos {
   }
 }
 
-/** Evaluates the `simulate` condition of an upgrade, which starts its future simulation object before a call needs it (L21). */
+/**
+ * Evaluates the `simulate` condition of an upgrade, which starts its future simulation object before a call needs it (L21).
+ *
+ * If the condition waits for canaries, a canary counts only once it has upgraded. A canary that merely runs the simulation object
+ * does not count, because no peer measures how long a simulation object has run without problems.
+ */
 class FutureSoSchedule {
   readonly #owner: FutureSosOwner
   /** The timers, by the hash of the upgrade's entry. */
