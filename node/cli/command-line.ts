@@ -12,7 +12,7 @@ import { completionCommands } from './completion.ts'
 import type { Connect } from './connection.ts'
 import { fleetCommands } from './fleet/fleet-commands.ts'
 import { CONTEXT_FILE, contextOption, FleetSelection, imposeFleet, type StepOptions } from './fleet-selection.ts'
-import { addHelp, HELP, LAST_CHAPTER } from './help.ts'
+import { addHelp, HELP } from './help.ts'
 import { HostDefaults } from './host-defaults.ts'
 import { rootCommands } from './keys/root.ts'
 import { signCommands } from './keys/sign.ts'
@@ -43,7 +43,7 @@ export interface ProgramInit {
 function createProgram(init: ProgramInit, terminal: Terminal, args: readonly string[], imposed?: StepOptions): Command {
   const { release } = init
   const program = new Command('upstart')
-    .description('write, sign and inject upgrades of a fleet, and watch the roll-out')
+    .description('Upgrade stateful services and clusters while they run.')
     .version(release)
     .option('--json', 'print the result as one JSON object')
     .addOption(contextOption())
@@ -57,7 +57,6 @@ function createProgram(init: ProgramInit, terminal: Terminal, args: readonly str
       )
     )
     .configureHelp(HELP)
-    .commandsGroup(`${LAST_CHAPTER}:`)
     .helpCommand('help [command]', 'show the options and examples of a command')
     .showSuggestionAfterError()
     .exitOverride()
@@ -99,7 +98,7 @@ function createProgram(init: ProgramInit, terminal: Terminal, args: readonly str
   adoptCommands(program, terminal)
   rootCommands(program, terminal, connect)
   completionCommands(program, terminal)
-  addHelp(program)
+  addHelp(program, args.includes('--all'))
   return program
 }
 

@@ -2,7 +2,7 @@
  * The help content of `upstart`: the order of the commands, their examples, and the fields of their `--json`
  * output. `upstart help` and docs/reference/commands.md are generated from this file and from the command definitions.
  */
-import type { Command, HelpConfiguration } from 'commander'
+import type { Command, Help, HelpConfiguration } from 'commander'
 import { FLEET_ENTRIES } from './fleet/fleet-help.ts'
 
 export interface Entry {
@@ -59,6 +59,8 @@ const statement = (summary: string, examples: Entry['examples'], more: Entry['an
   examples,
   answer: { ...STATEMENT_ANSWER, ...more }
 })
+
+const { deploy, 'host patch': patch, 'host reboot': reboot, ...SET_UP } = FLEET_ENTRIES
 
 const LOOK: Record<string, Entry> = {
   status: {
@@ -298,6 +300,28 @@ const WRITE: Record<string, Entry> = {
 }
 
 const ROLL_OUT: Record<string, Entry> = {
+  deploy,
+  undo: {
+    summary: 'roll back the newest version',
+    examples: {
+      'undo --sign alice --sign bob': 'if version 3 is the newest, inject version 4 with the code of version 2',
+      'undo Db --sign alice': 'roll back only if the newest version belongs to Db, and otherwise print the steps',
+      'undo --sign alice -o back.upgrade': 'only write the file, so that another person can sign it'
+    },
+    answer: {
+      path,
+      version,
+      hash,
+      replaces: 'the version that it undoes, or null with `--append`',
+      classes: '`from` and `to`',
+      injected: 'false if signatures are missing',
+      answer,
+      next: 'the commands to run next',
+      remedy,
+      'obstacles?': obstacles,
+      'notes?': notes
+    }
+  },
   inject: {
     summary: 'send a signed file to the fleet',
     examples: { 'inject v2.upgrade': 'send the upgrade to one peer, which forwards it to all others' },
@@ -331,25 +355,6 @@ const ROLL_OUT: Record<string, Entry> = {
       'reason?': ''
     }
   ),
-  restart: {
-    summary: 'restart or reload a service, one member at a time',
-    examples: {
-      'restart Nats --sign operator':
-        'restart every member, the leader last, for example after a change of its settings',
-      'restart Nats --reload --sign operator': 'make every member read its new certificate'
-    },
-    answer: {
-      outcome: '`done`, `failed`, `waits for you` or `time is over`',
-      object: 'name of the service',
-      done: 'number of members that were restarted',
-      of: 'number of members',
-      members: 'ids of the members that were restarted',
-      'remedy?': remedy,
-      continued: 'whether the command continued an interrupted restart',
-      'reason?': 'why the restart is not complete',
-      'peer?': 'id of the member that failed or cannot be reached'
-    }
-  },
   pause: statement('stop peers from starting upgrades', {
     'pause --sign operator --note "sale until Monday"': 'pause all upgrades on all peers',
     'pause 2 --label region=eu --expires 2h --sign operator': 'pause version 2 in one region for two hours'
@@ -384,27 +389,6 @@ const ROLL_OUT: Record<string, Entry> = {
     },
     { 'accepted?': 'the ids of the accepted findings', 'wait?': 'with `--wait`, the result of `wait`' }
   ),
-  undo: {
-    summary: 'roll back the newest version',
-    examples: {
-      'undo --sign alice --sign bob': 'if version 3 is the newest, inject version 4 with the code of version 2',
-      'undo Db --sign alice': 'roll back only if the newest version belongs to Db, and otherwise print the steps',
-      'undo --sign alice -o back.upgrade': 'only write the file, so that another person can sign it'
-    },
-    answer: {
-      path,
-      version,
-      hash,
-      replaces: 'the version that it undoes, or null with `--append`',
-      classes: '`from` and `to`',
-      injected: 'false if signatures are missing',
-      answer,
-      next: 'the commands to run next',
-      remedy,
-      'obstacles?': obstacles,
-      'notes?': notes
-    }
-  },
   abort: statement('stop an upgrade permanently', {
     'abort 2 --sign operator':
       'stop any further peers from installing version 2; peers that already run it are not affected'
@@ -420,6 +404,76 @@ const ROLL_OUT: Record<string, Entry> = {
     'forget 1 --sign operator':
       'delete the bundle of version 1; this is refused while a known peer has yet to install it'
   })
+}
+
+const MAINTENANCE: Record<string, Entry> = {
+  restart: {
+    summary: 'restart or reload a service, one member at a time',
+    examples: {
+      'restart Nats --sign operator':
+        'restart every member, the leader last, for example after a change of its settings',
+      'restart Nats --reload --sign operator': 'make every member read its new certificate'
+    },
+    answer: {
+      outcome: '`done`, `failed`, `waits for you` or `time is over`',
+      object: 'name of the service',
+      done: 'number of members that were restarted',
+      of: 'number of members',
+      members: 'ids of the members that were restarted',
+      'remedy?': remedy,
+      continued: 'whether the command continued an interrupted restart',
+      'reason?': 'why the restart is not complete',
+      'peer?': 'id of the member that failed or cannot be reached'
+    }
+  },
+  'host patch': patch,
+  'host reboot': reboot,
+  maintain: {
+    summary: "run a command or reboot when it is this host's turn",
+    isLocal: true,
+    examples: {
+      'maintain --data /var/lib/upstart-peer/data -- unattended-upgrade':
+        'update packages while no other member is down',
+      'maintain --data /var/lib/upstart-peer/data --reboot':
+        'reboot, and keep the other members up until this host is back'
+    },
+    answer: {
+      outcome: '`done`, `failed`, `rebooting`, `leader` or `time is over`',
+      ran: 'whether the command was run',
+      'exitCode?': 'exit code of the command',
+      'basis?': 'why the host could go ahead: `permit`, `alone`, `down`, `forced` or `nested`',
+      'reason?': 'what the host was still waiting for',
+      'remedy?': remedy,
+      'notes?': notes
+    }
+  },
+  ready: {
+    summary: 'wait until the servers on this host are ready',
+    isLocal: true,
+    examples: {
+      'ready --data /var/lib/upstart-peer/data --for 1h': 'after a restart, wait before moving on to the next host'
+    },
+    answer: {
+      outcome: '`done` or `time is over`',
+      servers: "names of this peer's servers",
+      'reason?': 'why one of them is not ready'
+    }
+  },
+  lock: {
+    summary: 'postpone upgrades on the local peer',
+    isLocal: true,
+    examples: {
+      'lock --data /var/lib/upstart-peer/data --reason backup --for 2h':
+        'postpone upgrades for up to two hours during a backup'
+    },
+    answer: { peer, name: '', answer }
+  },
+  unlock: {
+    summary: 'release a lock',
+    isLocal: true,
+    examples: { 'unlock --data /var/lib/upstart-peer/data': 'allow upgrades again after the backup' },
+    answer: { peer, name: '', answer }
+  }
 }
 
 const MEMBERS: Record<string, Entry> = {
@@ -482,56 +536,10 @@ const MEMBERS: Record<string, Entry> = {
       notes,
       remedy: 'the command that signs the next roster'
     }
-  },
-  ready: {
-    summary: 'wait until the servers on this host are ready',
-    isLocal: true,
-    examples: {
-      'ready --data /var/lib/upstart-peer/data --for 1h': 'after a restart, wait before moving on to the next host'
-    },
-    answer: {
-      outcome: '`done` or `time is over`',
-      servers: "names of this peer's servers",
-      'reason?': 'why one of them is not ready'
-    }
-  },
-  lock: {
-    summary: 'postpone upgrades on the local peer',
-    isLocal: true,
-    examples: {
-      'lock --data /var/lib/upstart-peer/data --reason backup --for 2h':
-        'postpone upgrades for up to two hours during a backup'
-    },
-    answer: { peer, name: '', answer }
-  },
-  unlock: {
-    summary: 'release a lock',
-    isLocal: true,
-    examples: { 'unlock --data /var/lib/upstart-peer/data': 'allow upgrades again after the backup' },
-    answer: { peer, name: '', answer }
   }
 }
 
 const BACKUPS: Record<string, Entry> = {
-  maintain: {
-    summary: "run a command or reboot when it is this host's turn",
-    isLocal: true,
-    examples: {
-      'maintain --data /var/lib/upstart-peer/data -- unattended-upgrade':
-        'update packages while no other member is down',
-      'maintain --data /var/lib/upstart-peer/data --reboot':
-        'reboot, and keep the other members up until this host is back'
-    },
-    answer: {
-      outcome: '`done`, `failed`, `rebooting`, `leader` or `time is over`',
-      ran: 'whether the command was run',
-      'exitCode?': 'exit code of the command',
-      'basis?': 'why the host could go ahead: `permit`, `alone`, `down`, `forced` or `nested`',
-      'reason?': 'what the host was still waiting for',
-      'remedy?': remedy,
-      'notes?': notes
-    }
-  },
   discard: {
     summary: 'delete the state that a peer kept after a migration',
     isLocal: true,
@@ -687,31 +695,45 @@ const COMMAND_LINE: Record<string, Entry> = {
   }
 }
 
-/** The title of the last chapter, which also lists the `help` command. */
-export const LAST_CHAPTER = 'The command line itself'
-
 export const CHAPTERS: Readonly<Record<string, Readonly<Record<string, Entry>>>> = {
-  'Set up a fleet and deploy to it': FLEET_ENTRIES,
-  'Look at a fleet': LOOK,
+  'Set up a fleet and its hosts': SET_UP,
   'Write an upgrade': WRITE,
-  'Roll it out': ROLL_OUT,
+  'Deploy and roll back': ROLL_OUT,
+  'Look at a fleet': LOOK,
+  'Restart, patch and reboot': MAINTENANCE,
   'Peers and groups': MEMBERS,
   Backups: BACKUPS,
   'Keys and trust': TRUST,
-  [LAST_CHAPTER]: COMMAND_LINE
+  'The command line itself': COMMAND_LINE
 }
 
 export const ENTRIES: Readonly<Record<string, Entry>> = Object.assign({}, ...Object.values(CHAPTERS))
 
-/** Configures the command list to show the arguments of each command, but no `[options]` placeholder. */
-export const HELP: HelpConfiguration = {
-  subcommandTerm: (command) =>
-    [
-      [command.name(), ...command.aliases()].join('|'),
-      ...command.registeredArguments.map((one) => (one.required ? `<${one.name()}>` : `[${one.name()}]`))
-    ].join(' '),
-  showGlobalOptions: true
+/**
+ * The commands on the first screen of the help, by task. `ready` has to stay on it: `install --wait` of this and earlier
+ * releases skips its wait unless a line of `upstart --help` begins with that word.
+ */
+const FIRST_SCREEN: Readonly<Record<string, readonly string[]>> = {
+  'Set up a fleet': ['fleet new', 'host add'],
+  'Ship a version': ['init', 'deploy', 'adopt', 'undo', 'retire'],
+  'See what is happening': ['status', 'explain', 'logs', 'call'],
+  'Maintain services and hosts': ['restart', 'host patch', 'ready']
 }
+
+const HINT_LOCAL = '* Run this command on the host of a peer. "logs --host NAME" does so over ssh.'
+const HINT_COMMAND = '"upstart help COMMAND" shows the options and examples of a command.'
+const HINT_ALL = '"upstart help --all" lists all commands and the global options.'
+
+/** Returns the name of a command with its aliases and arguments, but without an `[options]` placeholder. */
+const termOf = (command: Command, name = command.name()): string =>
+  [
+    [name, ...command.aliases()].join('|'),
+    ...command.registeredArguments.map((one) => (one.required ? `<${one.name()}>` : `[${one.name()}]`))
+  ].join(' ')
+
+const summaryOf = ({ summary, isLocal }: Entry): string => (isLocal ? `${summary} *` : summary)
+
+export const HELP: HelpConfiguration = { subcommandTerm: (command) => termOf(command), showGlobalOptions: true }
 
 /** Returns all commands that have no subcommands, keyed by their full names, such as `pack` and `root new`. */
 export function commandsOf(program: Command, before = ''): Map<string, Command> {
@@ -723,28 +745,58 @@ export function commandsOf(program: Command, before = ''): Map<string, Command> 
   )
 }
 
-/** Sorts the commands into the chapters of the manual, and adds summaries and examples. */
-export function addHelp(program: Command): void {
-  const titles = new Map(
-    Object.entries(CHAPTERS).flatMap(([title, entries]) =>
-      Object.keys(entries).map((name) => [name.split(' ')[0]!, title] as const)
-    )
-  )
-  const order = [...titles.keys()]
+/**
+ * Sorts the commands as in the manual, and adds summaries and examples.
+ * @param listsAll Whether the general help lists all commands and the global options, instead of the first screen.
+ */
+export function addHelp(program: Command, listsAll: boolean): void {
+  const order = Object.keys(ENTRIES).map((name) => name.split(' ')[0]!)
   const commands = program.commands as Command[]
   commands.sort((a, b) => order.indexOf(a.name()) - order.indexOf(b.name()))
-  for (const one of commands) one.helpGroup(`${titles.get(one.name()) ?? 'More'}:`)
   for (const [name, command] of commandsOf(program)) {
     const entry = ENTRIES[name]
-    if (entry !== undefined)
-      command
-        .summary(entry.isLocal ? `${entry.summary} *` : entry.summary)
-        .addHelpText('after', () => `\n${examplesText(entry)}`)
+    if (entry !== undefined) command.summary(summaryOf(entry)).addHelpText('after', () => `\n${examplesText(entry)}`)
   }
-  program.addHelpText(
-    'after',
-    '\n* Run this command on the host of a peer. "logs --host NAME" does that for you, over ssh.\n\n"upstart help COMMAND" shows the options and examples of a command.'
+  // The subcommands keep the configuration that they inherited when they were created.
+  program.configureHelp({ ...HELP, formatHelp: listsAll ? fullHelp : firstScreen })
+}
+
+type Row = readonly [term: string, description: string]
+
+function firstScreen(program: Command, help: Help): string {
+  const sections = Object.entries(FIRST_SCREEN).map(
+    ([title, names]) => [title, names.map((name): Row => [name, summaryOf(ENTRIES[name]!)])] as const
   )
+  return generalHelp(program, help, sections, [HINT_LOCAL, HINT_COMMAND, HINT_ALL])
+}
+
+function fullHelp(program: Command, help: Help): string {
+  const commands = commandsOf(program)
+  const rowOf = ([name, entry]: [string, Entry]): Row => [termOf(commands.get(name)!, name), summaryOf(entry)]
+  const sections = Object.entries(CHAPTERS).map(
+    ([title, entries]) => [title, Object.entries(entries).map(rowOf)] as const
+  )
+  const options = help.visibleOptions(program).map((one): Row => [help.optionTerm(one), help.optionDescription(one)])
+  return generalHelp(program, help, [...sections, ['Global options', options]], [HINT_LOCAL, HINT_COMMAND])
+}
+
+function generalHelp(
+  program: Command,
+  help: Help,
+  sections: readonly (readonly [title: string, rows: readonly Row[]])[],
+  hints: readonly string[]
+): string {
+  const width = Math.max(...sections.flatMap(([, rows]) => rows.map(([term]) => term.length)))
+  const paragraphs = [
+    [`Usage: ${help.commandUsage(program)}`],
+    [program.description()],
+    ...sections.map(([title, rows]) => [
+      `${title}:`,
+      ...rows.map(([term, description]) => help.formatItem(term, width, description, help))
+    ]),
+    hints
+  ]
+  return `${paragraphs.map((lines) => lines.join('\n')).join('\n\n')}\n`
 }
 
 function examplesText({ examples }: Entry): string {

@@ -53,7 +53,7 @@ export const FLEET_ENTRIES = {
     }
   },
   'host add': {
-    summary: 'install and start peers',
+    summary: 'install and start peers over ssh',
     examples: {
       'host add root@shop-1 root@shop-2 root@shop-3 --group shop': 'set up a group of three replicas',
       'host add --set gateway+=Cart@1=0.0.0.0:8080': 'open a listener on all hosts, without restarting their peers',

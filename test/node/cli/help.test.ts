@@ -107,15 +107,44 @@ describe('the help of upstart', function () {
     assert.deepEqual(Object.keys(ENTRIES).sort(), [...commands.keys()].sort())
   })
 
-  it('help shows a subcommand, and a command by its other name', async () => {
-    const help = async (...words: string[]) => {
-      let out = ''
-      const say = (text: string) => {
-        out += text
-      }
-      await run(['help', ...words], { connect: fleet.connect, release: '0', terminal: { out: say, error: say } })
-      return out
+  const printed = async (...args: string[]): Promise<{ code: number; text: string }> => {
+    let text = ''
+    const say = (part: string) => {
+      text += part
     }
+    const code = await run(args, { connect: fleet.connect, release: '0', terminal: { out: say, error: say } })
+    return { code, text }
+  }
+  const help = async (...words: string[]): Promise<string> => (await printed('help', ...words)).text
+  const lists = (text: string, name: string): boolean => new RegExp(`^  ${name}[ |]`, 'm').test(text)
+
+  it('the first screen fits in 30 lines of 80 columns, and lists the commands of the guides', async () => {
+    const { code, text } = await printed('help')
+    assert.equal(code, 0)
+    const lines = text.trimEnd().split('\n')
+    assert(lines.length <= 30 && lines.every((line) => line.length <= 80), text)
+    for (const name of ['fleet new', 'host add', 'init', 'deploy', 'status', 'undo']) assert(lists(text, name), name)
+    assert(!lists(text, 'inject'))
+    assert.match(text, /upstart help --all/)
+    assert.deepEqual(await printed('--help'), { code: 0, text })
+    assert.deepEqual(await printed(), { code: 2, text })
+  })
+
+  it('the first screen lists "ready", which "install --wait" of every release looks for', async () => {
+    assert.match((await printed('--help')).text, /^ *ready /m)
+  })
+
+  it('help --all lists every command and the global options', async () => {
+    const { code, text } = await printed('help', '--all')
+    assert.equal(code, 0)
+    for (const name of commands.keys()) assert(lists(text, name), name)
+    for (const { flags } of programOf().options) assert(text.includes(flags), flags)
+    const sectionOf = (name: string) => text.split('\n\n').find((section) => lists(section, name))!
+    assert(lists(sectionOf('deploy'), 'undo'))
+    assert(lists(sectionOf('maintain'), 'host patch'))
+  })
+
+  it('help shows a subcommand, and a command by its other name', async () => {
     assert.match(await help('host', 'add'), /^Usage: upstart host add /)
     assert.match(await help('rollback'), /^Usage: upstart undo\|rollback /)
     assert.match(await help('unhold'), /^Usage: upstart release\|unhold /)
