@@ -35,7 +35,7 @@ export const CALL_ERRORS: Readonly<Record<CallErrorName, ErrorMeaning>> = {
     meaning:
       'The adapter refused the call because there is no correct result at this version. The call was not executed.',
     retry: 'no',
-    fix: 'Call the version that the object runs, or wait until the peer has upgraded.'
+    fix: 'Call the version that the service runs, or wait until the peer has upgraded.'
   },
   Retired: {
     meaning: 'The version is retired, so no peer serves it. The call was not executed.',
@@ -48,8 +48,8 @@ export const CALL_ERRORS: Readonly<Record<CallErrorName, ErrorMeaning>> = {
     fix: 'If it persists, run `upstart status`, and then `upstart explain PEER` for any peer that is not serving.'
   },
   OutcomeUnknown: {
-    meaning: 'The object stopped or the connection was lost during the call. The call may have been executed.',
-    retry: 'only with the same call id, and only if the object deduplicates by id; observers can always be retried',
+    meaning: 'The service stopped or the connection was lost during the call. The call may have been executed.',
+    retry: 'only with the same call id, and only if the service deduplicates by id; observers can always be retried',
     fix: 'Retry with the same id, or read the state first. `upstart logs CLASS` shows the cause of a crash.'
   },
   WouldBlock: {
@@ -59,19 +59,19 @@ export const CALL_ERRORS: Readonly<Record<CallErrorName, ErrorMeaning>> = {
   },
   NotCommitted: {
     meaning:
-      'A new version called a mutator of another object before its own upgrade was committed. The error also occurs if a member of a replicated class is asked to vote before it has caught up; until it has, the other members respond.',
+      'A new version called a mutator of another service before its own upgrade was committed. The error also occurs if a member of a replicated class is asked to vote before it has caught up; until it has, the other members respond.',
     retry: 'no',
     fix: 'Make the call later. `start()` and `health()` may only call observers.'
   },
   NoSuchMethod: {
-    meaning: 'The class has no such method at this version. The call was not executed.',
+    meaning: 'The service has no such method at this version. The call was not executed.',
     retry: 'no',
     fix: 'Correct the name or the version; the message lists the methods.'
   },
   DeadlineExceeded: {
     meaning: 'The call timed out. It may have been executed, unless its field `executed` is `no`.',
     retry: 'only with the same call id; observers can always be retried',
-    fix: 'Set a longer timeout, or find out what is keeping the object busy.'
+    fix: 'Set a longer timeout, or find out what is keeping the service busy.'
   },
   Cancelled: {
     meaning: 'The caller cancelled the call. It may have been executed, unless its field `executed` is `no`.',
@@ -84,7 +84,7 @@ export const CALL_ERRORS: Readonly<Record<CallErrorName, ErrorMeaning>> = {
     fix: 'Split the call.'
   },
   ApplicationError: {
-    meaning: 'The code of the object threw an error. Its changes to `context.state` were rolled back.',
+    meaning: 'The code of the service threw an error. Its changes to `context.state` were rolled back.',
     retry: 'depends on the application',
     fix: '`upstart logs CLASS` shows the stack trace. If a new version is the cause, roll it back with `upstart undo CLASS`.'
   },
@@ -287,9 +287,9 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
     fix: 'Rename the file, and pack again.'
   },
   UnknownClass: {
-    meaning: 'The upgrade names a class that the previous version lacks, or more classes than a fleet can have.',
+    meaning: 'The upgrade names a service that the previous version lacks, or more services than a fleet can have.',
     retry: 'no',
-    fix: 'Correct the name in `upgrade.ts`; the message lists the classes.'
+    fix: 'Correct the name in `upgrade.ts`; the message lists the services.'
   },
   UnknownStrategy: {
     meaning: 'The schedule has a condition or constraint that this release does not know.',
@@ -318,7 +318,7 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
     fix: 'Use that release, or a newer one.'
   },
   Replaced: {
-    meaning: 'An object cannot start because the files of `upstart-peer` have been replaced since the peer started.',
+    meaning: 'A service cannot start because the files of `upstart-peer` have been replaced since the peer started.',
     retry: 'yes',
     fix: 'Restart the peer (systemd does this automatically). Install each release in its own directory.'
   },
@@ -348,7 +348,7 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
     fix: 'Run the command given in the message to see the shortest history that fails.'
   },
   StillNeeded: {
-    meaning: 'A peer or a class in the fleet still needs the version.',
+    meaning: 'A peer or a service in the fleet still needs the version.',
     retry: 'yes, when `upstart status` shows that the version is unused',
     fix: 'Wait, or pass `--force`.'
   },

@@ -52,7 +52,7 @@ export const STATEMENT_ANSWER: Entry['answer'] = {
   'remedy?': remedy
 }
 const chains =
-  'for each changed class, the check without a specification: `findings` (`severity`, `text`, `history`), the number of responses `compared`, `methods` (with a `gap` if one was not exercised), and other `gaps`'
+  'for each changed service, the check without a specification: `findings` (`severity`, `text`, `history`), the number of responses `compared`, `methods` (with a `gap` if one was not exercised), and other `gaps`'
 
 const statement = (summary: string, examples: Entry['examples'], more: Entry['answer'] = {}): Entry => ({
   summary,
@@ -92,7 +92,7 @@ const LOOK: Record<string, Entry> = {
       faults: 'problems on its host: `kind`, `grade`, `text`, `fix`',
       problems: 'all problems that concern the peer, the worst first',
       objects:
-        'for each object: `version`, `target` (0 if none), `phase`, `serving`, `reason` and its `kind`, `since`, `waitsFor`, the `statement` that pauses it, `failed` versions, `unwell` (symptoms), `mends` (what to do)'
+        'for each service: `version`, `target` (0 if none), `phase`, `serving`, `reason` and its `kind`, `since`, `waitsFor`, the `statement` that pauses it, `failed` versions, `unwell` (symptoms), `mends` (what to do)'
     }
   },
   wait: {
@@ -127,7 +127,7 @@ const LOOK: Record<string, Entry> = {
     }
   },
   logs: {
-    summary: 'show the output of an object',
+    summary: 'show the output of a service',
     isLocal: true,
     examples: {
       'logs Cart --host shop-2': 'follow the output on another host, over ssh',
@@ -138,7 +138,7 @@ const LOOK: Record<string, Entry> = {
     answer: {
       object: '',
       lines:
-        '`at`, `by` (the code that printed it, or `peer`), `text`, `fields`; one object per line unless `--no-follow` is given'
+        '`at`, `by` (the code that printed it, or `peer`), `text`, `fields`; one JSON object per line unless `--no-follow` is given'
     }
   },
   history: {
@@ -151,7 +151,7 @@ const LOOK: Record<string, Entry> = {
     }
   },
   call: {
-    summary: 'call a method of a class',
+    summary: 'call a method of a service',
     examples: {
       'call KV get greeting --at 1': 'call the method as a version 1 client would',
       'call KV put user/1 \'{"name":"ann"}\' --at 1 --group shop --key user/1':
@@ -202,7 +202,7 @@ const WRITE: Record<string, Entry> = {
       version,
       hash,
       parent: 'hash of the previous version',
-      classes: 'for each class: `from` (null for a new class) and `to`',
+      classes: 'for each service: `from` (null for a new service) and `to`',
       bundle: '`length`, number of `pieces`, `sha256`',
       contents: 'for each file: `path`, `bytes`, the bytes of your own `sources`, and `packages` (name → bytes)',
       signatures,
@@ -216,14 +216,14 @@ const WRITE: Record<string, Entry> = {
     }
   },
   dev: {
-    summary: 'run classes locally and reload on changes',
+    summary: 'run services locally and reload on changes',
     examples: {
-      'dev shop/v1': 'run the classes and print how to call them',
+      'dev shop/v1': 'run the services and print how to call them',
       'dev shop/v1 --inspector 9229': 'also open a debugger port',
       'dev shop/v1 --data shop-state': 'keep the state between runs'
     },
     answer: {
-      class: 'one line of JSON is printed for each class and version',
+      class: 'one line of JSON is printed for each service and version',
       version,
       url: '`POST URL/call/CLASS/METHOD` calls a method',
       methods: '',
@@ -245,8 +245,8 @@ const WRITE: Record<string, Entry> = {
       verdict: 'the last line of the report, which says what the result is based on',
       chains,
       classes:
-        'for each class: `matrix` of methods, `differences`, and `check` (the passes, and the shortest history with a violation)',
-      added: 'new classes',
+        'for each service: `matrix` of methods, `differences`, and `check` (the passes, and the shortest history with a violation)',
+      added: 'new services',
       undo: 'like `classes`, but for the rollback packed with the upgrade'
     }
   },
@@ -262,9 +262,9 @@ const WRITE: Record<string, Entry> = {
         'also replay the client requests that a peer captured with --record-requests'
     },
     answer: {
-      ok: 'whether every object upgraded',
+      ok: 'whether every service upgraded',
       objects:
-        'for each object: times in ms, disk space and memory in bytes, `failure`, and the same fields for the `rollback`',
+        'for each service: times in ms, disk space and memory in bytes, `failure`, and the same fields for the `rollback`',
       recorded: 'new hash with `--record`, or null'
     }
   },
@@ -378,7 +378,7 @@ const ROLL_OUT: Record<string, Entry> = {
       'findings --data /var/lib/upstart-peer/data': "do the same on the peer's host, without a key"
     },
     answer: {
-      rehearsals: 'for each object, what was `compared`, the `findings`, the `failures`, and what was `skipped`'
+      rehearsals: 'for each service, what was `compared`, the `findings`, the `failures`, and what was `skipped`'
     }
   },
   accept: statement(
@@ -398,7 +398,7 @@ const ROLL_OUT: Record<string, Entry> = {
     'retry 2 --node SCVe2Xo --sign operator': 'retry on one peer'
   }),
   retire: statement('stop serving old versions', {
-    'retire 1 --sign operator': 'retire version 1; this is refused while a known class calls it or a peer runs it'
+    'retire 1 --sign operator': 'retire version 1; this is refused while a known service calls it or a peer runs it'
   }),
   forget: statement('delete the bundle of an upgrade', {
     'forget 1 --sign operator':
@@ -493,7 +493,8 @@ const MEMBERS: Record<string, Entry> = {
     {
       'roster?': 'the result for the new roster, or null',
       'path?': 'the directory given by `--export`',
-      'objects?': 'for each exported object: `className`, `version`, and `unit` and `port`, or the number of `entries`',
+      'objects?':
+        'for each exported service: `className`, `version`, and `unit` and `port`, or the number of `entries`',
       'notes?': notes
     }
   ),
@@ -557,7 +558,7 @@ const BACKUPS: Record<string, Entry> = {
       at: 'time of the copy',
       peer,
       fleet,
-      objects: 'for each object: `version`, and `attempt` (the directory of its state)',
+      objects: 'for each service: `version`, and `attempt` (the directory of its state)',
       pauseMs: 'downtime in milliseconds',
       bytes: '',
       leftOut: 'sockets, FIFOs and devices',
@@ -574,7 +575,7 @@ const BACKUPS: Record<string, Entry> = {
       outcome: '`rescued`, `discarded`, `intact` or `time is over`',
       object: '',
       files: 'the deleted files',
-      reason: 'what the object was still waiting for',
+      reason: 'what the service was still waiting for',
       'notes?': notes
     }
   },
@@ -592,7 +593,7 @@ const BACKUPS: Record<string, Entry> = {
       peer,
       at: 'time of the copy',
       owner: 'uid of the user who owns the data',
-      objects: 'for each object: `version`, and the `groups` from which it catches up before it votes',
+      objects: 'for each service: `version`, and the `groups` from which it catches up before it votes',
       merged: "number of values taken from other members' backups",
       notes
     }
@@ -668,7 +669,7 @@ const TRUST: Record<string, Entry> = {
     examples: {
       'admit 12D3KooW… --sign admission -o p1.ticket': 'admit a peer by the id that "upstart-peer --peer-id" prints',
       'admit me.pub --operator --sign admission -o me.ticket': 'admit an operator by their public key file',
-      'admit ci.pub --watch --sign admission -o ci.ticket': 'admit a pipeline that must not call objects'
+      'admit ci.pub --watch --sign admission -o ci.ticket': 'admit a pipeline that must not call services'
     },
     answer: {
       path,

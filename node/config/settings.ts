@@ -177,14 +177,14 @@ export const configurationSchema = z.strictObject({
   classes: z.array(nameSchema).max(MAX_CLASSES).nullable().default(null).register(fieldHelp, {
     flag: 'class',
     value: 'NAME',
-    about: 'host objects of this class only',
-    otherwise: 'every class of the fleet'
+    about: 'host only this service',
+    otherwise: 'every service of the fleet'
   }),
   adopt: z.array(nameSchema).max(MAX_CLASSES).default([]).register(fieldHelp, {
     value: 'NAME',
     about:
-      'start this class with the data of an existing service on this host; the peer waits until "upstart adopt" has copied the data',
-    otherwise: 'classes start without data'
+      'start this service with the data that it already has on this host; the peer waits until "upstart adopt" has copied the data',
+    otherwise: 'services start without data'
   }),
   /** This is null in an open fleet. */
   ticket: path('specify the file that "upstart admit" wrote').nullable().default(null).register(fieldHelp, {
@@ -258,7 +258,7 @@ export const configurationSchema = z.strictObject({
     }),
   drainMs: z.preprocess(readDuration, durationBetween(0, 600_000)).default(10_000).register(fieldHelp, {
     value: 'DURATION',
-    about: 'how long running calls may continue when their object stops for an upgrade, such as 30s',
+    about: 'how long running calls may continue when their service stops for an upgrade, such as 30s',
     otherwise: '10s'
   }),
   keepMs: z
@@ -353,7 +353,7 @@ export const configurationSchema = z.strictObject({
   }),
   gateway: pinned().register(fieldHelp, {
     value: 'CLASS@VERSION=WHERE',
-    about: `HOST:PORT or unix:PATH at which local programs call objects of CLASS at VERSION over HTTP`
+    about: `HOST:PORT or unix:PATH at which local programs call the methods of CLASS at VERSION over HTTP`
   }),
   proxy: pinned().register(fieldHelp, {
     value: 'CLASS@VERSION=WHERE',
@@ -373,7 +373,7 @@ export const configurationSchema = z.strictObject({
   proxyWaitMs: duration(0, 3_600_000).default(null).register(fieldHelp, {
     value: 'DURATION',
     about:
-      'how long requests to a --proxy and connections to the ports of a server wait while their object changes version, such as 30s',
+      'how long requests to a --proxy and connections to the ports of a server wait while their service changes version, such as 30s',
     otherwise: '5m'
   }),
   recordRequests: path('specify a file').nullable().default(null).register(fieldHelp, {
@@ -446,7 +446,7 @@ export const TASKS: Readonly<Record<string, readonly FieldName[]>> = {
   'Join a fleet': ['data', 'root', 'ticket', 'bootstrap', 'mdns', 'joinTimeoutMs'],
   'Name and label the peer': ['name', 'group', 'labels'],
   'Be reached by other peers': ['listen', 'announce', 'relay', 'relayLimitKib'],
-  'Host objects': ['classes', 'adopt', 'sandbox', 'allow', 'memoryLimitMib', 'cpuLimit', 'drainMs'],
+  'Host services': ['classes', 'adopt', 'sandbox', 'allow', 'memoryLimitMib', 'cpuLimit', 'drainMs'],
   'Host servers': ['portsAddresses', 'serverMemoryLimitMib'],
   'Store and send bundles': ['bundleQuotaMib', 'keepMs', 'uploadLimitKib', 'uploadHours'],
   'Serve programs and clients over HTTP': [

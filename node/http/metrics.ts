@@ -68,25 +68,25 @@ export const FIGURES: readonly Figure[] = [
   },
   {
     name: 'upstart_object_version',
-    help: 'Version that an object on this peer runs, or 0 if none is installed',
+    help: 'Version that a service on this peer runs, or 0 if none is installed',
     labels: ['object'],
     read: ofObjects(({ version }, object) => [[{ object }, version]])
   },
   {
     name: 'upstart_object_serving',
-    help: 'Whether an object on this peer is serving calls',
+    help: 'Whether a service on this peer is serving calls',
     labels: ['object'],
     read: ofObjects(({ serving }, object) => [[{ object }, Number(serving)]])
   },
   {
     name: 'upstart_object_phase',
-    help: 'Always 1; the labels give the current phase of an object on this peer and the version that the object is upgrading to',
+    help: 'Always 1; the labels give the current phase of a service on this peer and the version that the service is upgrading to',
     labels: ['object', 'phase', 'target'],
     read: ofObjects(({ phase, target }, object) => [[{ object, phase, target }, 1]])
   },
   {
     name: 'upstart_object_unavailable_seconds_total',
-    help: 'Total time that an object on this peer has been unavailable because of upgrades',
+    help: 'Total time that a service on this peer has been unavailable because of upgrades',
     labels: ['object'],
     read: ofObjects(({ unavailableMs }, object) => [
       [{ object }, unavailableMs.reduce((sum, ms) => sum + ms, 0) / 1000]
@@ -113,7 +113,7 @@ export const FIGURES: readonly Figure[] = [
   },
   {
     name: 'upstart_fleet_unwell',
-    help: 'Known peers on which the running version of an object is unhealthy, by worst symptom',
+    help: 'Known peers on which the running version of a service is unhealthy, by worst symptom',
     labels: ['object', 'version', 'symptom'],
     read: ofVersions(({ unwell }) => Object.entries(unwell).map(([symptom, count]) => [{ symptom }, count]))
   },
@@ -179,7 +179,7 @@ export const FIGURES: readonly Figure[] = [
   },
   {
     name: 'upstart_served_calls_total',
-    help: 'Calls, HTTP requests and connections to `ports` that the objects on this peer served, by called version and running version',
+    help: 'Calls, HTTP requests and connections to `ports` that the services on this peer served, by called version and running version',
     labels: SERVED_LABELS,
     read: ofServed(({ calls }, labels) => [[labels, calls]])
   },

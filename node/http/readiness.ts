@@ -85,7 +85,7 @@ export function serviceReadiness(peer: Judged, className: string): Readiness {
   if (object === undefined) {
     const known = [...core.log.schema.lineages.keys()]
     const name = className.slice(0, 64)
-    const detail = `this peer knows no class ${name}${didYouMean(name, known)}`
+    const detail = `this peer knows no service ${name}${didYouMean(name, known)}`
     throw new HttpError({ status: 404, title: 'Usage', detail })
   }
   const others = core.view

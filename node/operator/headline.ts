@@ -52,7 +52,7 @@ export function describeProgress(status: Omit<Status, 'concerns' | 'headline'>):
   const [behind] = byUrgency(hosted)
   const newest = behind?.versions[0]
   if (behind === undefined || newest === undefined) {
-    const text = status.log.length === 0 ? 'no upgrade yet' : 'no known peer hosts any of the classes in the upgrades'
+    const text = status.log.length === 0 ? 'no upgrade yet' : 'no known peer hosts any of the services in the upgrades'
     return { ...calm, state: 'done', text }
   }
   const name = tally.objects.length > 1 ? `${behind.className} ${newest.version}` : `version ${newest.version}`

@@ -113,7 +113,7 @@ export class Activities {
     if (fault !== undefined) return { state: 'failed', text: fault }
     if (isCatchingUp(record)) return { state: 'active', text: 'waiting for its server to be ready' }
     if (isStayingReady(record)) return { state: 'active', text: 'serving, but has to stay ready', until: endOf(record) }
-    if (isPlacedElsewhere(record)) return { state: 'done', text: 'does not host this class' }
+    if (isPlacedElsewhere(record)) return { state: 'done', text: 'does not host this service' }
     if (version >= wanted) return serving ? { state: 'done', text: 'serving' } : { state: 'active', text: 'starting' }
     if (phase === 'fetching' && record.why?.kind !== 'allow') return { state: 'active', text: PHASES.fetching }
     if (phase === 'idle' && peer.head.version < wanted) return unaware
@@ -133,7 +133,7 @@ export class Activities {
     )
     const activity: Activity =
       object === '' && !peer.missed
-        ? { state: 'done', text: 'hosts no object yet' }
+        ? { state: 'done', text: 'hosts no service yet' }
         : this.of(peer, object, wanted?.version ?? 0)
     const text = peer.leaving === true ? `${activity.text}; it is leaving the fleet` : activity.text
     if (activity.state === 'failed' || (peer.faults ?? []).length === 0) return { ...activity, text }

@@ -60,10 +60,10 @@ function undoCommand(program: Command, terminal: Terminal, connect: Connect): vo
         program
           .command('undo')
           .alias('rollback')
-          .argument('[class]', 'act only if the newest version upgrades this class')
+          .argument('[service]', 'act only if the newest version upgrades this service')
           .option(
             '--append',
-            'if other services have later versions, ship the previous code of the class as an ordinary version after them'
+            'if other services have later versions, ship the previous code of this service as an ordinary version after them'
           )
           .description(
             'roll back the newest version: inject a new version with the previous code and the reverse migration that was packed with the upgrade'
@@ -88,7 +88,7 @@ export function initCommands(program: Command, terminal: Terminal, connect: Conn
         )
         .option(
           '--class <name>',
-          'generate this class (repeatable; default: Notes, or those of the directory)',
+          'generate this service (repeatable; default: Notes, or those of the directory)',
           collect
         )
         .option('--replicated', 'generate classes that replicate their state to a majority of their group')
@@ -118,11 +118,11 @@ export function initCommands(program: Command, terminal: Terminal, connect: Conn
         )
         .option(
           '--repack',
-          'with --parent or --running: repack classes that an earlier release packed, without changing them'
+          'with --parent or --running: repack services that an earlier release packed, without changing them'
         )
         .option(
           '--client <dir>',
-          "with --parent or --running: generate TypeScript and Python clients for the fleet's classes in this directory"
+          "with --parent or --running: generate TypeScript and Python clients for the fleet's services in this directory"
         )
         .addOption(rootOption())
         .addOption(peerOption())
@@ -142,7 +142,7 @@ export function packCommands(program: Command, terminal: Terminal): void {
         .addOption(requiredRootOption())
         .option(
           '--parent <file>',
-          'upgrade file of the previous version (repeatable; also pass older versions if the previous version does not contain every class)',
+          'upgrade file of the previous version (repeatable; also pass older versions if the previous version does not contain every service)',
           collect
         )
         .option(
@@ -180,9 +180,9 @@ export function checkCommands(program: Command, terminal: Terminal): void {
   withAction<DevOptions>(
     program
       .command('dev')
-      .description('run the classes of a directory on this host without a fleet, and restart them after each change')
+      .description('run the services of a directory on this host without a fleet, and restart them after each change')
       .argument('<source>', 'directory that contains upgrade.ts, or the file itself')
-      .option('--data <dir>', 'keep the state of the objects in this directory (default: discard it on exit)')
+      .option('--data <dir>', 'keep the state of the services in this directory (default: discard it on exit)')
       .option(
         '--state <dir>',
         "start from a copy of a stopped peer's data directory or of a backup, upgraded to this version"
@@ -194,12 +194,12 @@ export function checkCommands(program: Command, terminal: Terminal): void {
       )
       .option(
         '--port <n>',
-        'port of the first class; further classes use the following ports (default: 4400, or any free ports)',
+        'port of the first service; further services use the following ports (default: 4400, or any free ports)',
         wholeNumber
       )
       .option(
         '--inspector <n>',
-        'debugger port of the first class, usually 9229; further classes use the following ports. Any user on this host can connect (default: none)',
+        'debugger port of the first service, usually 9229; further services use the following ports. Any user on this host can connect (default: none)',
         wholeNumber
       ),
     terminal,

@@ -40,7 +40,7 @@ export async function initClient(connect: Connect, options: ClientOptions, termi
   if (parent === undefined && running !== true)
     throw new Refusal(
       'Usage',
-      '--client needs the class definitions: add --running to read them from the fleet, or --parent with an upgrade file'
+      '--client needs the service definitions: add --running to read them from the fleet, or --parent with an upgrade file'
     )
   return await withTemporaryDirectory(join(tmpdir(), 'upstart-client-'), async (work) => {
     const paths = parent ?? (await historyOfFleet(connect, work, options, terminal)).paths
@@ -88,7 +88,7 @@ async function writeClients(files: readonly UpgradeFile[], options: ClientOption
     `${directory}: ${plans.map(({ className, version }) => `${className} ${version}`).join(', ')}`,
     ...written.map((file) => `  ${file}`),
     ...noteLines(notes),
-    'programs call a peer that serves the classes over HTTP:'
+    'programs call a peer that offers the services over HTTP:'
   ]
   const json = { directory, classes: plans.map(({ className }) => className), files: written, next, notes }
   return { json, text: lines.join('\n'), next }
@@ -106,7 +106,7 @@ function addModules(plan: ClientPlan, texts: Map<string, string>, directory: str
   const files = { [`${words(className, '-')}.ts`]: typescript, [`${module}.py`]: python }
   for (const [file, { text }] of Object.entries(files)) {
     if (texts.has(file))
-      throw new Refusal('Usage', `the modules of ${className} and of another class would both be named ${file}`, {
+      throw new Refusal('Usage', `the modules of ${className} and of another service would both be named ${file}`, {
         fix: 'write them to separate directories, each with --class'
       })
     texts.set(file, text)
@@ -129,7 +129,7 @@ export function selectClasses(wanted: readonly string[] | undefined, known: read
   if (unknown === undefined) return wanted ?? known
   throw new Refusal(
     'UnknownClass',
-    `--class ${unknown}: there is no such class; the known classes are ${known.join(', ')}${didYouMean(unknown, known)}`
+    `--class ${unknown}: there is no such service; the known services are ${known.join(', ')}${didYouMean(unknown, known)}`
   )
 }
 

@@ -42,8 +42,8 @@ export async function updatePackages(
 ): Promise<{ servers: NextServer[]; notes: string[] }> {
   const names = servers.flatMap((one) => Object.keys(packagesOf(one)))
   if (names.length === 0)
-    throw new Refusal('Usage', '--latest updates the "packages" of a recipe, and no class of this version has any', {
-      fix: 'omit --latest, or choose another class with --class'
+    throw new Refusal('Usage', '--latest updates the "packages" of a recipe, and no service of this version has any', {
+      fix: 'omit --latest, or choose another service with --class'
     })
   const updated: NextServer[] = []
   const { all, notes } = await readGrants(contextFile)

@@ -142,7 +142,7 @@ function checkFaultyClasses(
   const flags = (options.class === undefined ? [...wanted, ...missing] : missing).map((name) => `--class ${name}`)
   throw new Refusal(
     'Usage',
-    `version ${version} ${CAUSES[cause]}, and its replacement must also upgrade class ${missing.join(', ')}`,
+    `version ${version} ${CAUSES[cause]}, and its replacement must also upgrade service ${missing.join(', ')}`,
     {
       fix: `replace that version first, or add ${flags.join(' ')}`
     }

@@ -41,7 +41,7 @@ export async function undoSources(
     if (old === undefined)
       throw new Refusal(
         'Usage',
-        `version ${version} added the class ${upgrade.to}, which has no earlier code to roll back to`,
+        `version ${version} added the service ${upgrade.to}, which has no earlier code to roll back to`,
         { fix: advise('replace', `write version ${version + 1}`, upstart`init ${service} --running`) }
       )
     const former = {

@@ -290,7 +290,7 @@ async function placeNewClass(connect: Connect, upgrades: string, options: InitOp
   const version = (files.at(-1)?.content.version ?? 0) + 1
   const checkName = (name: string): void => {
     if (!files.some(({ content }) => content.classes.some(({ to }) => to === name))) return
-    throw new Refusal('Usage', `the fleet already has a class ${name}`, {
+    throw new Refusal('Usage', `the fleet already has a service ${name}`, {
       fix: [
         option('repair', null, step('give the service another name with --class')),
         option(
@@ -314,7 +314,7 @@ async function writeManaged(
 ): Promise<Answer> {
   const { classNameOf, describeManaged, inspectHosts } = await import('./init-managed.ts')
   if ((options.class ?? []).length > 1)
-    throw conflict('--manage generates one class, so --class can be given only once')
+    throw conflict('--manage generates one service, so --class can be given only once')
   const [unit, hosts] = await inspectHosts(options.manage!, options.contextFile)
   const name = options.class?.[0] ?? classNameOf(unit)
   checkClassName(name)
@@ -410,7 +410,7 @@ function checkOneTask(options: InitOptions): void {
   if (options.latest === true && options.running !== true)
     throw new Refusal('Usage', '--latest updates the recipe that the fleet runs', { fix: 'add --running' })
   if (options.class !== undefined && options.again !== undefined)
-    throw new Refusal('Usage', '--again always copies every class in the version', { fix: 'omit --class' })
+    throw new Refusal('Usage', '--again always copies every service in the version', { fix: 'omit --class' })
 }
 
 async function writeVersion(

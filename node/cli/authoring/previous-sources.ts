@@ -184,9 +184,9 @@ export class PreviousSources {
     const { version } = entry.content
     return new Refusal(
       'Usage',
-      `class ${upgrade.to} is a ${kind}, and its sources are not in ${join(this.#service, `v${version}`)}`,
+      `service ${upgrade.to} is a ${kind}, and its sources are not in ${join(this.#service, `v${version}`)}`,
       {
-        fix: `copy the sources of version ${version} there, or choose other classes with --class`
+        fix: `copy the sources of version ${version} there, or choose other services with --class`
       }
     )
   }

@@ -21,7 +21,7 @@ const seconds = (ms: number): string => `${(ms / 1000).toFixed(1)} s`
 
 const stepLines = ({ from, transformMs, startMs }: Rehearsal): string[] => [
   ...(from === 0 ? [] : [`  migration   ${seconds(transformMs)}, including copying the state`]),
-  `  start       ${seconds(startMs)} until the new object and its past adapters were healthy`
+  `  start       ${seconds(startMs)} until the new version and its past adapters were healthy`
 ]
 
 /** Returns the lines that replace the usual migration and start lines in the report for a server (SPEC X14). */

@@ -122,7 +122,7 @@ export function rehearseCommands(program: Command, terminal: Terminal): void {
       .argument('<upgrade>', 'upgrade file')
       .option(
         '--state <directory>',
-        'a backup, the data directory of a stopped peer, or the state of one object, DATA/objects/OBJECT/ATTEMPT (default: none, for a first version)'
+        'a backup, the data directory of a stopped peer, or the state of one service, DATA/objects/OBJECT/ATTEMPT (default: none, for a first version)'
       )
       .option('--parent <file>', 'upgrade file of an earlier version (repeatable)', collect)
       .option(

@@ -45,7 +45,7 @@ function findVersionOf(status: Status, name: string): LoggedUpgrade {
   const found = classes.findLast((one) => one.name === name)
   if (found !== undefined) return findNewestOf(status, found.object)!
   const known = [...new Set(classes.map((one) => one.name))]
-  throw new Refusal('UnknownClass', `the fleet has no class ${name}`, {
+  throw new Refusal('UnknownClass', `the fleet has no service ${name}`, {
     fix: `name one of ${known.join(', ')}${didYouMean(name, known)}`
   })
 }
@@ -139,7 +139,7 @@ export async function undo(
   options: UndoOptions,
   terminal: Terminal
 ): Promise<Answer> {
-  if (options.append === true && name === undefined) throw conflict('--append needs the name of a class')
+  if (options.append === true && name === undefined) throw conflict('--append needs the name of a service')
   return await withConnection(connect, options, async (connection) => {
     const status = withProblems(await connection.status())
     const undone = findVersionToUndo(status, name)

@@ -82,7 +82,7 @@ function deployCommand(program: Command, invocation: Invocation): void {
         '[directory]',
         'directory of the version to deploy; for a service directory, the newest version is deployed (default: the current directory, or the service below it with the highest version)'
       )
-      .option('--class <name>', 'deploy the service whose newest version has this class')
+      .option('--class <name>', 'deploy the directory whose newest version has this service')
       .option('--no-strict', 'deploy even if callers can notice a change that upgrade.ts does not list under "changes"')
       .addOption(
         new Option('--effort <effort>', 'effort of the check: short, normal (the default) or long').env(

@@ -29,7 +29,7 @@ export const FLEET_ENTRIES = {
       next: 'the commands to run next',
       'remedy?': 'the advice in the text, as a list of options',
       'obstacles?': 'as for `upstart inject`',
-      'rehearsals?': 'for each peer and object, what was `compared`, the `findings`, and what was `skipped`',
+      'rehearsals?': 'for each peer and service, what was `compared`, the `findings`, and what was `skipped`',
       'services?':
         'with --dry-run, the plan for each `class`: its `kind`, `members` (with `peers`, `changes`, `restarts` and `triedHooks`), `order`, `rehearsal`, `rollback`, and what is `unknown`',
       'warnings?': 'the hooks that failed their trial on the connected peer without halting the roll-out',

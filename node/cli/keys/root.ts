@@ -412,7 +412,10 @@ const withRoles = (command: Command, defaultOf: (role: RoleName) => string): Com
   ROLES.reduce(
     (described, [option, role, may]): Command =>
       described.option(`--${option} <keys>`, `keys that may ${may} (default: ${defaultOf(role)})`),
-    command.option('--open', 'admit every peer, and let all clients that reach a peer read the status and call objects')
+    command.option(
+      '--open',
+      'admit every peer, and let all clients that reach a peer read the status and call services'
+    )
   ).option('--expires <time>', 'when the root expires, as a duration or a time', '365d')
 
 export function rootCommands(program: Command, terminal: Terminal, connect: Connect): void {

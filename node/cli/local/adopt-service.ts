@@ -102,7 +102,7 @@ function readSources(data: string, texts: readonly string[] | undefined): Source
   if (whole !== undefined && (sources.length > 1 || !statSync(whole.path).isDirectory()))
     throw new Refusal(
       'Usage',
-      `--from ${whole.path}: this path needs a name; write --from ${whole.path}=NAME, where NAME is the path that the class expects`
+      `--from ${whole.path}: this path needs a name; write --from ${whole.path}=NAME, where NAME is the path that the service expects`
     )
   const own = realpathSync(data) + sep
   const around = sources.find(({ path }) => own.startsWith(path + sep) || (path + sep).startsWith(own))
@@ -183,7 +183,7 @@ async function waitUntilInstallable(name: string, look: () => Promise<View>, eac
     // Servers are exempt from this check, because every member of a cluster has its own data.
     if (others.length > 0 && !eachHost && server === undefined)
       throw new Refusal('Usage', `${others.map(shortPeer).join(', ')} already has data for ${name}`, {
-        fix: 'if each host runs its own instance of the service, add --each-host; otherwise restart that peer with --class to limit the classes that it hosts'
+        fix: 'if each host runs its own instance of the service, add --each-host; otherwise restart that peer with --class to limit the services that it hosts'
       })
     if (ready) return
     if (performance.now() > end)

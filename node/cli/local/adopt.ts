@@ -12,9 +12,9 @@ export function adoptCommands(program: Command, terminal: Terminal): void {
     program
       .command('adopt')
       .description(
-        'replace a service on this host with a class that takes over its data; after a crash, run the command again'
+        'let the peer on this host take over a running service and its data; after a crash, run the command again'
       )
-      .argument('<class>', 'the class; the peer must be started with --adopt CLASS')
+      .argument('<service>', 'name of the service in the fleet; the peer must be started with --adopt NAME')
       .addOption(dataOption().makeOptionMandatory())
       .option(
         '--from <dir>',
@@ -44,7 +44,7 @@ export function adoptCommands(program: Command, terminal: Terminal): void {
       .addOption(
         new Option(
           '--trial <reach>',
-          'network access during the trial, which starts the class on a copy of the data while the service still runs; for a server, the trial only runs its check'
+          'network access during the trial, which starts the service on a copy of the data while the original still runs; for a server, the trial only runs its check'
         )
           .choices(['offline', 'network', 'none'])
           .default('offline')
@@ -56,7 +56,7 @@ export function adoptCommands(program: Command, terminal: Terminal): void {
       .option('--dry-run', 'only print the steps')
       .option('--undo', 'return the data to the service, including all later writes, and start the service')
       .option('--discard-future', 'with --undo: discard data that only later versions store')
-      .option('--empty', 'start the class without data, because this host has no service to adopt'),
+      .option('--empty', 'start the service without data, because this host has nothing to adopt'),
     terminal,
     async (options, [name]) => {
       // This is loaded on demand so that other commands start faster.

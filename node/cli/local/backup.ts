@@ -61,7 +61,7 @@ async function makeBackup(
   if (atMost > LONGEST_PAUSE_MS)
     throw new Refusal(
       'Usage',
-      `--at-most ${atMost / 1000}s: the peer would consider its objects hung and restart them`,
+      `--at-most ${atMost / 1000}s: the peer would consider its services hung and restart them`,
       {
         fix: 'use at most 20s, or stop the peer first'
       }
@@ -75,8 +75,8 @@ async function makeBackup(
   const pauseMs = Math.ceil(made.pauseMs)
   const versions = Object.entries(objects).map(([object, { version }]) => `${object} ${version}`)
   const lines = [
-    `${to}: peer ${shortPeer(peer)} as it was at ${at.slice(0, 19)}Z, ${sayBytes(bytes)}; ${versions.join(', ') || 'no object yet'}`,
-    ...(pauseMs === 0 ? [] : [`its objects were stopped for ${pauseMs} ms`]),
+    `${to}: peer ${shortPeer(peer)} as it was at ${at.slice(0, 19)}Z, ${sayBytes(bytes)}; ${versions.join(', ') || 'no service yet'}`,
+    ...(pauseMs === 0 ? [] : [`its services were stopped for ${pauseMs} ms`]),
     ...(pauseMs === 0 ? [] : serversIn(made)).map(
       (name) =>
         `note: the server ${name} did not respond to clients or other members for those ${pauseMs} ms. The backup contains the state that a crash at that moment would have left`

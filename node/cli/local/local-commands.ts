@@ -191,8 +191,8 @@ export function localPeerCommands(program: Command, terminal: Terminal, connect:
   const logsCommand: Command = withAction<LogsOptions>(
     program
       .command('logs')
-      .description('print the recent output of an object on this host or another host, and follow new output')
-      .argument('<object>', 'name of the object, as "upstart status" shows it, or of its class')
+      .description('print the recent output of a service on this host or another host, and follow new output')
+      .argument('<service>', 'name of the service, as "upstart status" shows it')
       .addOption(dataOption())
       .option('--host <name>', 'read the log of this host from the context file, over ssh')
       .option('--last <n>', 'number of earlier lines', wholeNumber, 40)
@@ -217,11 +217,11 @@ function rescueCommand(program: Command, terminal: Terminal): void {
     program
       .command('rescue')
       .description(
-        'put back the files that were deleted while an object on this host had them open, and restart the object in its turn'
+        'put back the files that were deleted while a service on this host had them open, and restart the service in its turn'
       )
-      .argument('<object>', 'name of the object, as "upstart status" shows it')
+      .argument('<service>', 'name of the service, as "upstart status" shows it')
       .addOption(dataOption().makeOptionMandatory())
-      .option('--discard', 'give up the data in those files, and restart the object without them')
+      .option('--discard', 'give up the data in those files, and restart the service without them')
       .option(
         '--use-copy',
         'if a crash of the peer has closed the files, put back its last copy and lose the later writes'
@@ -251,7 +251,7 @@ function rehearsalCommands(program: Command, terminal: Terminal, connect: Connec
     program
       .command('discard')
       .description('delete the earlier states that the local peer keeps for a day after hand-written migrations')
-      .argument('<object>', 'name of the object, as "upstart status" shows it')
+      .argument('<service>', 'name of the service, as "upstart status" shows it')
       .addOption(dataOption().makeOptionMandatory()),
     terminal,
     async ({ data }, [object]) => (await import('./rehearsal-commands.ts')).discardStates(data, object!)
@@ -280,7 +280,7 @@ function backupCommands(program: Command, terminal: Terminal, connect: Connect):
       .addOption(
         durationOption(
           '--at-most <duration>',
-          'how long the objects may be stopped; the backup is refused if it needs longer',
+          'how long the services may be stopped; the backup is refused if it needs longer',
           '10s'
         )
       )

@@ -22,7 +22,7 @@ export interface RescueOptions {
 const READING_MS = 2_000
 
 const refuseUnknown = (object: string): Refusal =>
-  new Refusal('Usage', `this peer has no object named ${object}`, {
+  new Refusal('Usage', `this peer has no service named ${object}`, {
     fix: advise('inspect', 'look up its name', upstart`status`)
   })
 

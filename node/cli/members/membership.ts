@@ -307,17 +307,17 @@ function ticketCommands(program: Command, terminal: Terminal, connect: Connect):
         .argument('<peer>', 'id of the peer, as "upstart-peer --peer-id" prints it; for an operator, a public key file')
         .option(
           '--operator',
-          'admit an operator, who may read the status and history and call objects, but is not a peer'
+          'admit an operator, who may read the status and history and call services, but is not a peer'
         )
         .addOption(
           new Option(
             '--watch',
-            'admit a pipeline or a person who may read the status and history, fetch upgrades and inject signed files, but may not call objects'
+            'admit a pipeline or a person who may read the status and history, fetch upgrades and inject signed files, but may not call services'
           ).conflicts('operator')
         )
         .option(
           '--class <name>',
-          'let the peer host only objects of this class, given by its original name (repeatable)',
+          'let the peer host only this service, given by its original name (repeatable)',
           collect
         )
         .option('--label <k=v>', 'restrict the peer to this label (repeatable; default: any)', collect)

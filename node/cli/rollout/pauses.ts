@@ -74,7 +74,7 @@ async function checkScope(scope: Scope, { force, peer }: ForceOptions, status: A
   const names = labels.map(([name]) => name)
   const values = peers.flatMap((one) => Object.entries(one.labels).filter(([name]) => names.includes(name)))
   const [wrong, known] = isUnknown
-    ? [`class ${scope.class}`, classes]
+    ? [`service ${scope.class}`, classes]
     : [labels.map((pair) => pair.join('=')).join(' and '), new Set(values.map((pair) => pair.join('=')))]
   throw new Refusal(
     'Usage',
@@ -217,7 +217,7 @@ function describeLifted(lifts: string, known: Known, { note, follows }: Making):
   if (others.length > 0) note('other pauses are still active', liftEach(others, known))
 }
 
-const FORCE = ['--force', 'sign the pause even if no known peer has the label or class'] as const
+const FORCE = ['--force', 'sign the pause even if no known peer has the label or service'] as const
 
 export function pauseCommands(program: Command, terminal: Terminal, connect: Connect): void {
   const statement = statementAdder(program, terminal, connect)
@@ -235,7 +235,7 @@ export function pauseCommands(program: Command, terminal: Terminal, connect: Con
     .argument('[upgrade]', 'version or entry hash', 'all')
     .option('--node <peer>', 'pause only this peer, by its name or the end of its id')
     .option('--label <k=v>', 'pause only peers with this label (repeatable; a peer must have all the labels)', collect)
-    .option('--class <class>', 'pause only objects of this class')
+    .option('--class <name>', 'pause only this service')
     .option(...FORCE)
   statement('resume', 'lift a pause; "upstart release" ends holds', async ({ peer }, [pause], status, making) => {
     const lifts = await findPause(pause, status)

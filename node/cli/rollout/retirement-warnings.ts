@@ -58,7 +58,7 @@ export function retirementText(status: Status): string | undefined {
   const { version } = candidate
   const needs = listNeeds(candidate, status).map(({ text }) => text)
   if (needs.length > 0) return `version ${version} is still needed: ${[...new Set(needs)].join('; ')}`
-  const unused = 'no current class calls it, and no known peer runs it'
+  const unused = 'no current service calls it, and no known peer runs it'
   const called = recentCall(candidate, status)
   if (called !== undefined)
     return `version ${version} is still called by programs outside the fleet, most recently ${called}; ${unused}`
@@ -95,8 +95,8 @@ function listNeeds(entry: LoggedUpgrade, status: Status, nameOf = (peer: string)
   const { callers = [] } = entry.evidence ?? {}
   const classes = callers.map((one) => {
     const where = one.peer === null ? 'which is current' : `which runs at ${nameOf(one.peer)}`
-    const text = `class ${one.class} of version ${one.version}, ${where}, calls ${one.calls} at version ${one.at}`
-    return { text, fix: 'upgrade that class first' }
+    const text = `service ${one.class} of version ${one.version}, ${where}, calls ${one.calls} at version ${one.at}`
+    return { text, fix: 'upgrade that service first' }
   })
   const listeners = listListeners(entry, status, true).map((listener) => ({
     text: `${listener} had clients within the last day`,

@@ -12,7 +12,7 @@ export function turnCommands(program: Command, terminal: Terminal, connect: Conn
     .description(
       'restart a service on all its peers, one at a time and the leader last, without a new version. Exit codes: 0 done, 1 failed, 5 waits for you, 6 time is over'
     )
-    .argument('<class>', 'name of a server, program or class, as "upstart status" shows it')
+    .argument('<service>', 'name of a server, program or class, as "upstart status" shows it')
     .option('--reload', "send each server its recipe's reload signal instead (by default SIGHUP)")
     .option(
       '--force',

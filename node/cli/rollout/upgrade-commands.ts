@@ -214,7 +214,7 @@ export function statementCommands(program: Command, terminal: Terminal, connect:
     )
     .option(
       '--discard-future',
-      'delete the state of future adapters that missed calls, and rebuild it from the current object'
+      'delete the state of future adapters that missed calls, and rebuild it from the current data'
     )
   acceptCommand(program, terminal, connect)
   statement<RetireOptions>(
@@ -226,7 +226,7 @@ export function statementCommands(program: Command, terminal: Terminal, connect:
     .option('--callers', 'let peers keep the adapters of these versions for their own outgoing calls')
     .option(
       '--force',
-      'retire the version even if it is still called by a known class, run by a known peer, or used by the clients of a listener'
+      'retire the version even if it is still called by a known service, run by a known peer, or used by the clients of a listener'
     )
   statement<StatementOptions & { force?: boolean }>(
     'forget',

@@ -135,12 +135,12 @@ export function callCommands(program: Command, terminal: Terminal, connect: Conn
     withFleet(
       program
         .command('call')
-        .description('call a method of a class; if the output is a file or a pipe, the raw result is written')
-        .argument('<class>')
+        .description('call a method of a service; if the output is a file or a pipe, the raw result is written')
+        .argument('<service>')
         .argument('<method>')
         .argument('[args...]', 'JSON values or plain strings')
     )
-      .requiredOption('--at <version>', 'version of the class to call', version)
+      .requiredOption('--at <version>', 'version of the service to call', version)
       .option(
         '--to <peer>',
         'call this peer, by its name or the end of its id (default: any peer that serves the version)'
@@ -148,7 +148,7 @@ export function callCommands(program: Command, terminal: Terminal, connect: Conn
       .option('--group <group>', 'call a member of this group')
       .option('--key <key>', 'prefer the member of the group that this key selects')
       .option('--roster <n>', 'call only the member that the key selects in this roster of the group', wholeNumber)
-      .option('--id <id>', 'id of the call, which lets the object recognize a retry')
+      .option('--id <id>', 'id of the call, which lets the service recognize a retry')
       .addOption(durationOption('--timeout <time>', 'time limit for the call, including all retries', '10s')),
     terminal,
     (options, args) => call(connect, args, options, terminal)

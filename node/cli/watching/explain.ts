@@ -179,7 +179,9 @@ function explanationText(
     lines.push(remedyLines(one.remedy, columns, '  '))
   }
   if (objects.length === 0)
-    lines.push('hosts no objects: it has not received an upgrade yet, or is not configured to host any of the classes')
+    lines.push(
+      'hosts no services: it has not received an upgrade yet, or its settings exclude all services of the fleet'
+    )
   if (!peer.self)
     lines.push('', 'This is based on the latest record that the queried peer has received from this peer.')
   // The lines of a remedy are already wrapped.

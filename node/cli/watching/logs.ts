@@ -39,10 +39,10 @@ async function findObject(directory: string, name: string): Promise<string> {
     const lines = await lastLines(directory, object, Number.POSITIVE_INFINITY)
     if (lines.some(({ by }) => by.startsWith(`${name}@`))) return object
   }
-  const known = objects.length === 0 ? 'no object has started' : `the objects are ${objects.join(', ')}`
+  const known = objects.length === 0 ? 'no service has started' : `the services are ${objects.join(', ')}`
   throw new Refusal(
     'Usage',
-    `${name}: there is no output from this object in ${directory}; ${known}${didYouMean(name, objects)}`
+    `${name}: there is no output from this service in ${directory}; ${known}${didYouMean(name, objects)}`
   )
 }
 
@@ -83,7 +83,7 @@ export async function logs(options: LogsOptions, name: string, terminal: Termina
   let needsHint = follow === undefined && terminal.columns?.() === undefined
   for await (const { object, lines } of await openLog(options, name, terminal.closed)) {
     if (follow === false)
-      return { json: { object, lines }, text: lines.map(lineText).join('\n') || 'the object has printed nothing' }
+      return { json: { object, lines }, text: lines.map(lineText).join('\n') || 'the service has printed nothing' }
     if (needsHint) terminal.error('upstart: following new output; to exit after the last line, add --no-follow\n')
     needsHint = false
     for (const line of lines) terminal.out(json === true ? jsonLine(line) : printable(terminal, `${lineText(line)}\n`))

@@ -205,7 +205,7 @@ function tallyText({ tally, concerns }: Status, columns: number): string {
     })
   )
   if (rows.length === 0) return ''
-  return wrappedTable([['OBJECT', 'VERSION', 'RUN', 'SIMULATE', 'FAILED', 'UPGRADING'], ...rows], columns)
+  return wrappedTable([['SERVICE', 'VERSION', 'RUN', 'SIMULATE', 'FAILED', 'UPGRADING'], ...rows], columns)
 }
 
 function paceText({ object, perMinute, leftMs }: ObjectTally): string | undefined {
@@ -254,7 +254,7 @@ function peersText(status: Status, columns: number, all: boolean): string {
   const rows = sorted.flatMap((peer) => buildRows(peer, status))
   const isFolded = (row: string[]): boolean => !all && rows.length > MAX_UNFOLDED && row.at(-1) === IDLE
   const [shown, folded] = [rows.filter((row) => !isFolded(row)), foldedLines(rows.filter(isFolded))]
-  const head = ['PEER', 'GROUP', 'LOG', 'OBJECT', 'VERSION', 'SERVES', 'PHASE']
+  const head = ['PEER', 'GROUP', 'LOG', 'SERVICE', 'VERSION', 'SERVES', 'PHASE']
   return [
     ...(shown.length === 0 ? [] : [wrappedTable([head, ...shown], columns)]),
     ...folded.map((line) => wrapped(line, columns)),

@@ -179,7 +179,7 @@ export function statusCommands(program: Command, terminal: Terminal, connect: Co
         )
     )
       .option('-w, --watch', 'refresh until interrupted')
-      .option('-a, --all', 'list every object of every peer; without it, similar rows of a long table are collapsed')
+      .option('-a, --all', 'list every service of every peer; without it, similar rows of a long table are collapsed')
       .option('-v, --verbose', "also show the traffic, releases, backups, alarms and each peer's complete reason")
       .addOption(intervalOption('polling interval of --watch')),
     terminal,

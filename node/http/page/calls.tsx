@@ -54,7 +54,7 @@ export function Calls({ calls, answered }: Pick<Status, 'calls' | 'answered'>) {
           <caption>Made by this peer</caption>
           <thead>
             <tr>
-              <th scope="col">Class and version</th>
+              <th scope="col">Service and version</th>
               <th scope="col">Outcome</th>
               <th scope="col" class="count">
                 Calls

@@ -28,7 +28,7 @@ export function Peers({ rows, now, several }: { rows: readonly Row[]; now: numbe
           <tr>
             <th scope="col">Peer</th>
             <th scope="col">Group</th>
-            {several && <th scope="col">Object</th>}
+            {several && <th scope="col">Service</th>}
             <th scope="col">Version</th>
             <th scope="col">State</th>
             <th scope="col">Calls</th>

@@ -216,7 +216,7 @@ export const FLEET_KINDS = {
     groupBy: () => 'all',
     text: (_, { alike }) => {
       const keys = alike.length === 1 ? 'a key that was replaced' : `each of ${alike.length} keys that were replaced`
-      return `${keys} may still have a valid ticket, so its holder can read the status and call objects`
+      return `${keys} may still have a valid ticket, so its holder can read the status and call services`
     },
     remedy: (_, { alike }) => [
       option('proceed', null, ...alike.map(({ facts }) => step('revoke the ticket', upstart`revoke ${facts.holder}`)))

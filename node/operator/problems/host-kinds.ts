@@ -124,7 +124,7 @@ export const HOST_KINDS = {
     facts: z.object({ pid: z.int().min(1) }),
     text: ({ subject }) =>
       `${subject.object} writes files outside of its state directory, and will lose them when it restarts`,
-    remedy: ({ subject: { object = 'the object' }, facts }) => [
+    remedy: ({ subject: { object = 'the service' }, facts }) => [
       option(
         'repair',
         'if the files matter',

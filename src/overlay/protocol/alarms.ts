@@ -34,7 +34,7 @@ export function renewRoot(version?: number): Remedy {
 
 const OWN_ALARMS = {
   UpgradeFailed: {
-    meaning: 'An object rolled back, and its old version is serving. The peer does not retry the upgrade by itself.',
+    meaning: 'A service rolled back, and its old version is serving. The peer does not retry the upgrade by itself.',
     remedy: ({ version }) => [
       option('retry', 'if the cause is fixed', step('try again', upstart`retry ${version}`)),
       option('abort', 'if the version is faulty', step('stop it on all peers', upstart`abort ${version}`))
@@ -80,7 +80,7 @@ const OWN_ALARMS = {
     ]
   },
   ObjectFailing: {
-    meaning: 'An object crashed or did not start, so it is not serving. The peer restarts it with increasing delays.',
+    meaning: 'A service crashed or did not start, so it is not serving. The peer restarts it with increasing delays.',
     remedy: ({ object }) => [
       ...advise('inspect', 'see its last output', upstart`logs ${object} --no-follow`, ITS_HOST),
       option('roll-back', 'if the version is faulty', step('roll back', upstart`undo ${object}`))
@@ -96,11 +96,11 @@ const OWN_ALARMS = {
   },
   SimulationWithheld: {
     meaning:
-      'The object is serving without the adapter for a newer version, either because the object kept crashing with that adapter or because the fleet abandoned that version.',
+      'The service is running without the adapter for a newer version, either because the service kept crashing with that adapter or because the fleet abandoned that version.',
     remedy: ({ version }) => [option('retry', null, discard(version))]
   },
   SimulationQuarantined: {
-    meaning: 'An adapter broke a rule and was stopped permanently. The object itself keeps serving.',
+    meaning: 'An adapter broke a rule and was stopped permanently. The service itself keeps running.',
     remedy: ({ version }) => [
       ...advise('replace', 'replace the version that contains the adapter'),
       option('retry', 'if the adapter serves a newer version', discard(version))
@@ -135,7 +135,7 @@ const OWN_ALARMS = {
     remedy: () => renewRoot()
   },
   RootExpired: {
-    meaning: 'The trust root has expired. Objects keep serving, but peers accept no new upgrades.',
+    meaning: 'The trust root has expired. Services keep running, but peers accept no new upgrades.',
     remedy: () => renewRoot()
   },
   ClockJumped: {

@@ -307,7 +307,7 @@ describe('upstart', function () {
     const { of } = (await json('pause', ...narrow, '--force', ...rest)).statement
     assert.deepEqual(of, { peer: MEMBERS[0], labels: { region: 'eu', rack: '7' }, class: 'KV' })
     await refused('Usage', 'pause', '--label', 'eu', ...rest)
-    assert.match(String(await refused('Usage', 'pause', '--class', 'Nope', ...rest)), /class Nope/)
+    assert.match(String(await refused('Usage', 'pause', '--class', 'Nope', ...rest)), /service Nope/)
     assert.match(String(await refused('Usage', 'hold', 'region=ue', ...rest)), /has region=ue .*--force/)
     assert.equal((await json('hasten', '1', ...rest)).statement.what, 'hasten')
     await refused('Usage', 'pause', '9', ...rest)

@@ -162,7 +162,7 @@ export default defineUpgrade({ version: 1, description: 'tools', classes: {
     assert.equal(classes.length, 2)
     assert.equal(warnings.length, 2, `that they have no transform function: ${warnings}`)
     const elsewhere = await upstart('init other --parent tools.upgrade --class Sum')
-    assert.match(elsewhere.error, /Usage: class Sum .* other\/v1;/)
+    assert.match(elsewhere.error, /Usage: service Sum .* other\/v1;/)
   })
 
   it('R2: after an abort, the next version replaces the aborted version and migrates from each version that peers may run @long', async () => {

@@ -34,7 +34,8 @@ function wrongWith(line: string): string | undefined {
     command = next
     words.shift()
   }
-  if (command === program) return words[0] === 'COMMAND' ? undefined : `there is no command ${words[0]}`
+  if (command === program)
+    return ['COMMAND', '--all'].includes(words[0]!) ? undefined : `there is no command ${words[0]}`
   const options = [...command.options, ...program.options]
   for (const word of words) {
     if (/^(null|undefined|NaN|\[object)/.test(word)) return `"${word}" stands for something that is missing`

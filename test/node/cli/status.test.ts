@@ -103,7 +103,7 @@ describe('status and explain', () => {
     Object.assign(object!, { perMinute: 3.25, leftMs: 90_000 })
     second().failed = [{ version: 2, reason: 'IntSet: its TF threw' }]
     const { out } = await upstart('status', '--verbose')
-    assert.match(out, /^OBJECT +VERSION +RUN +SIMULATE +FAILED +UPGRADING$/m)
+    assert.match(out, /^SERVICE +VERSION +RUN +SIMULATE +FAILED +UPGRADING$/m)
     assert.match(out, /^IntSet +2 +0 +2 +- +2 waiting$/m)
     assert.match(out, /^IntSet +1 +2 +- +-$/m)
     assert.match(out, /^IntSet: 3\.3 peers a minute; about 90s left at this rate$/m)
@@ -291,7 +291,7 @@ describe('status and explain', () => {
     // The object and its adapters call the same class, so the caller is listed twice.
     assert.match(
       await said({ callers: [caller, caller] }),
-      /still needed: class Queue of [^;]+ calls IntSet at version 1\n/
+      /still needed: service Queue of [^;]+ calls IntSet at version 1\n/
     )
     entry!.version = 2
     const mixed = { behind: [last, { ...last, version: 2 }] }

@@ -189,6 +189,6 @@ describe('the readiness of one service (SPEC W7)', () => {
   })
 
   it('W7: an unknown class is an error', () => {
-    assert.throws(() => new BalancedFleet().readinessOf('peerOne', 'Av2x'), /knows no class Av2x/)
+    assert.throws(() => new BalancedFleet().readinessOf('peerOne', 'Av2x'), /knows no service Av2x/)
   })
 })

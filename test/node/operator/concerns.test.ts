@@ -162,7 +162,7 @@ describe('concerns', () => {
     object!.versions.unshift({ ...nothing, version: 9999 })
     assert.equal(headline().text, 'all 2 peers run ColorSet 2')
     status.tally.objects.shift()
-    assert.equal(headline().text, 'no known peer hosts any of the classes in the upgrades')
+    assert.equal(headline().text, 'no known peer hosts any of the services in the upgrades')
   })
 
   it('failures that only the census of a large fleet reports are a concern', () => {
