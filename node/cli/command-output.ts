@@ -128,7 +128,7 @@ export function failureOf(thrown: unknown): { name: string; message: string; exe
   return { name: code ?? name ?? 'Error', message: oneLine(message ?? String(error)) }
 }
 
-/** Returns 2 for a usage error, and 1 for any other failure. */
+/** Returns 2 for a usage error, and 1 for any other failure. A full, read-only or failing disk is never a usage error. */
 export function exitCodeOf(thrown: unknown): number {
   const error = blamingDisk(thrown)
   return error instanceof Refusal && error.code === 'Usage' ? 2 : 1

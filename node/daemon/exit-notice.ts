@@ -1,4 +1,7 @@
-/** Builds the problem that a peer tells its neighbours just before it exits because of a failure (SPEC D41). */
+/**
+ * Builds the problem that a peer tells its neighbours just before it exits because of a failure (SPEC D41). Nobody acknowledges
+ * the notice, so it may be lost.
+ */
 import { errorMessage, hasCode } from '../../src/error-codes.ts'
 import type { Fault } from '../../src/overlay/protocol/annex.ts'
 import { isReadOnly } from '../operator/disk-space.ts'

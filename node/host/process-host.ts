@@ -648,6 +648,7 @@ class ChildObject implements ObjectProcess {
   }
 
   async simulate(link: LinkPlan): Promise<void> {
+    // A separate process imports the module first, so that a module that hangs or exits cannot take the serving object down.
     if (link.module !== null) await this.#probe(link.module)
     await this.#ask(this.#settings.startTimeoutMs, 'simulate', link)
     this.#links = [...this.#links.filter(({ version }) => version < link.version), link]

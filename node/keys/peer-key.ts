@@ -59,7 +59,8 @@ export function localToken(seed: Uint8Array): string {
 
 /**
  * Derives the key with which a local program reads the status of its peer without a ticket (SPEC C77). Unlike a token, a key is
- * never sent, so a command that goes on to contact other peers reveals nothing to them.
+ * never sent, so a command that goes on to contact other peers reveals nothing to them. Only the local peer accepts the key,
+ * and only for the control protocol.
  */
 export function localSeed(seed: Uint8Array): Uint8Array {
   return createHash('sha256').update('upstart-peer: the identity of this host\n').update(seed).digest()

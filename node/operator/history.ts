@@ -85,7 +85,10 @@ export interface History {
   peer: string
   /** The items, oldest first. */
   items: HistoryItem[]
-  /** The problems, crashes, turns and ends of roll-outs, oldest first. Peers of earlier releases omit this field. */
+  /**
+   * The problems, crashes, turns and ends of roll-outs, oldest first. Peers of earlier releases omit this field. Events are not
+   * among the items, because earlier releases would not understand a new kind of item.
+   */
   events?: FleetEvent[]
   /** The acceptances of single findings, oldest first. The field is omitted if there are none. */
   acceptances?: AcceptedFindings[]

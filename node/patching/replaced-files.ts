@@ -12,7 +12,7 @@ const PACKAGED = /^\/(usr|lib\w*|s?bin|opt(?!\/upstart-))\//
 const DELETED = /^(\/.*?)(?:\.dpkg-(?:new|tmp))? \(deleted\)$/
 
 /**
- * Returns the replaced files of each unit that has any.
+ * Returns the replaced files of each unit that has any. A script that an interpreter has read and closed leaves no trace.
  * @param root the directory that contains `proc` and `usr`
  * @throws Error if a process cannot be read
  */

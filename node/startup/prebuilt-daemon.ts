@@ -4,6 +4,8 @@
  *
  * Node's compile cache stores a module before any of its functions has run, so every start compiles those functions again. This
  * loader instead saves the compiled code after a start, when it includes everything that a start runs.
+ *
+ * Stack traces from that file name no source files. To see them in a checkout, delete `node_modules/.libraries/daemon.cjs`.
  */
 import { createRequire, getCompileCacheDir } from 'node:module'
 import { dirname, join } from 'node:path'

@@ -1,7 +1,7 @@
 /**
  * Runs simulation objects on the caller's node (SPEC G3, G4). They have no state, and their delegate is on another node. Each
  * method invocation may make at most one call to its delegate. Anything else that would need the callee's node makes the call
- * fail.
+ * fail. The methods `start`, `initial` and `intercept` are never called here, because they use state.
  */
 import { CallError } from '../errors.ts'
 import type { Interface } from '../upgrade/manifest.ts'

@@ -309,6 +309,7 @@ export class Chain {
       await runInContext(frame(), () => link.instance!.start?.())
       if (link.role === 'current' || this.#marks.isStarted(link.version)) return
       await runInContext(frame(), () => link.instance!.initial?.())
+      // The mark is in the same transaction as the writes of `initial`, so a crash cannot make those writes take effect twice.
       this.#marks.start(link.version)
     })
     link.delegate?.dependents.push(link)

@@ -1,6 +1,9 @@
 /**
  * Counts the HTTP requests that reach an object as calls to its `http` method, usually from another peer's listener (SPEC Y9,
  * Y25). One request may take many calls. They are correlated by request id, so that the request is counted only once.
+ *
+ * Once a response has begun, the hosting peer cannot tell a client that has disconnected from one that has only half-closed its
+ * connection. A hang during the response is therefore counted only after the full timeout.
  */
 import { CallError } from '../../../src/errors.ts'
 import { type CallCounter, isCancellation } from '../../calls/call-counter.ts'

@@ -1,4 +1,7 @@
-/** The dashboard's entry point: its layout and its live connection to the peer (SPEC W). */
+/**
+ * The dashboard's entry point: its layout and its live connection to the peer (SPEC W). Every view must work with a keyboard, in
+ * both themes and at a width of 360 pixels. Whatever a chart or the map shows must also be available as text.
+ */
 
 import { render } from 'preact'
 import { useEffect, useState } from 'preact/hooks'

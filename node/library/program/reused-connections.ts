@@ -1,4 +1,7 @@
-/** A pool of keep-alive connections to a program (SPEC Y4). Only requests that are safe to retry reuse a connection. */
+/**
+ * A pool of keep-alive connections to a program (SPEC Y4). Only requests that are safe to retry reuse a connection, because a
+ * program may close an idle connection at any moment, and nobody could then tell whether it had read the request.
+ */
 import type { Socket } from 'node:net'
 import { type HttpRequest, type HttpResponse, signalOf } from '../../http1/message.ts'
 import type { OnRead } from '../../http1/reused-buffer.ts'
