@@ -1,6 +1,7 @@
 /**
  * The project's typed errors, `CallError` for failed calls and `Refusal` for rejected input, and their serialization. Programs
- * and tests should compare an error's `name`. The message is for people, and says what is wrong and how to fix it.
+ * and tests should compare an error's `name`. The message is for people, and says what is wrong and how to fix it. It names
+ * the file, address, version, class or peer concerned, and describes a system error in words instead of by its code.
  */
 import { findPhrase, PHRASES } from './earlier-releases.ts'
 import { formatRemedy, type Remedy } from './remedy.ts'

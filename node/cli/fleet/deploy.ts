@@ -420,6 +420,7 @@ class Deployment {
     const required = isOnlyWay || forbidsRollback(definition.classes) ? [] : ['--require-undo']
     const flags = [
       ...(await this.#fetchParents()),
+      // --no-strict accepts a change that callers notice, but the peers still rehearse the upgrade.
       strict ? '--strict' : '--rehearse',
       // Without --strict, `pack` would run only the short check.
       ...(strict && effort === undefined ? [] : ['--effort', effort ?? 'normal']),
