@@ -229,8 +229,18 @@ function chooseRemedy(status: Known, subject: OfVersion, [peer]: readonly string
     case 'changed':
       return [...search('since this version worked there before'), ...otherwise]
     case 'version':
-      return [...leaveVersion(status, version, null), ...(hasExited ? [seeOutput(status, object, peer)] : [])]
+      return [
+        ...leaveVersion(status, version, null),
+        ...restartIfHung(status, object, peer),
+        ...(hasExited ? [seeOutput(status, object, peer)] : [])
+      ]
   }
+}
+
+/** A rollback or a correction that changes only the hooks keeps the running process, so neither of them ends a hang. */
+function restartIfHung({ peers }: Known, object: string, peer: string | undefined): Remedy {
+  if (peers.find((one) => one.peer === peer)?.conditions?.[object] !== 'unready') return []
+  return [option('repair', 'if the server hangs', step('restart it', upstart`restart ${object}`))]
 }
 
 /** The recipe of a server can be wrong for a single member, which then holds up its whole group. */
