@@ -1,18 +1,13 @@
-/** Runs the commands of the questions in docs/reference/simulator.md, with smaller fleets than the page shows. */
+/** Runs the commands of the questions in docs/reference/simulator.md, with smaller fleets than their scenarios have. */
 import assert from 'node:assert/strict'
-import { readFileSync } from 'node:fs'
-import { join, resolve } from 'node:path'
 import { simulate } from '../../sim/cli/command-line.ts'
 import type { Outcome } from '../../sim/runs/outcome.ts'
-import { blocksOf, commandsOf } from './pages.ts'
+import { readPage } from './pages.ts'
 
 export const HOUR = 3_600_000
 
-const page = readFileSync(join(resolve(import.meta.dirname, '../..'), 'docs/reference/simulator.md'), 'utf8')
-const shown = blocksOf(page)
-  .filter(({ text }) => text.startsWith('$ upstart sim '))
-  .flatMap(commandsOf)
-  .map(({ command }) => command.split(' ').slice(2))
+const rows = readPage('docs/reference/simulator.md').matchAll(/^\| .+\? \| `upstart sim ([^`]+)` \| /gm)
+const shown = [...rows].map(([, args]) => args!.split(' '))
 
 /** @param smaller flags that override those of the page */
 export async function answerOf(scenario: string, ...smaller: string[]): Promise<Outcome[]> {

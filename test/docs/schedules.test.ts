@@ -5,7 +5,13 @@ import { join, resolve } from 'node:path'
 import { programOf } from '../../node/cli/command-line.ts'
 import * as authors from '../../src/index.ts'
 import * as combinators from '../../src/schedule/dsl.ts'
-import { conditionSchema, constraintSchema, scheduleSchema } from '../../src/schedule/schedule.ts'
+import {
+  type Condition,
+  conditionSchema,
+  constraintSchema,
+  type Schedule,
+  scheduleSchema
+} from '../../src/schedule/schedule.ts'
 import { blocksOf } from './pages.ts'
 
 const ROOT = resolve(import.meta.dirname, '../..')
@@ -13,6 +19,7 @@ const page = readFileSync(join(ROOT, 'docs/reference/schedules.md'), 'utf8')
 /** The exports that are not combinators. */
 const OTHERS = ['durationMs', 'defaultSchedule']
 const FAULTS = 'The chance that a guard halts too early'
+const OTHER_TOOLS = 'Names in Kubernetes, Nomad, Argo and others'
 
 interface Row {
   section: string
@@ -83,6 +90,23 @@ describe('docs/reference/schedules.md', () => {
     }
   })
 
+  it('each ready-made schedule keeps the canary, the lock and the constraints of the default', async () => {
+    /** Returns the kinds of condition that every peer has to meet. A branch of `any` could be bypassed. */
+    const required = (when: Condition): string[] => (when.kind === 'all' ? when.of.flatMap(required) : [when.kind])
+    for (const [name, schedule] of Object.entries(await exportsOf('schedules.ts'))) {
+      const { when, constraints } = schedule as Schedule
+      const kinds = required(when)
+      assert.ok(kinds.includes('canary') || kinds.includes('waves'), `${name} has no canary`)
+      assert.ok(kinds.includes('lock'), `${name} ignores locks`)
+      assert.deepEqual(constraints, combinators.defaultSchedule().constraints, name)
+    }
+  })
+
+  it('a warning precedes the strategies of other tools, which have no guard', () => {
+    const [introduction] = page.split(`## ${OTHER_TOOLS}\n`)[1]!.split('\n|')
+    assert.match(introduction!, /add the canary and the guard/)
+  })
+
   it('the documented default is the schedule that an upgrade gets', () => {
     const block = blocksOf(page).find(({ text }) => text.startsWith('{\n  when: '))!
     assert.deepEqual(evaluated(block.text), combinators.defaultSchedule())
@@ -93,18 +117,21 @@ describe('docs/reference/schedules.md', () => {
       Conditions: [[2, conditionSchema]],
       Combinators: [[2, conditionSchema]],
       Constraints: [[2, constraintSchema]],
-      'Names in Kubernetes, Nomad, Argo and others': [
-        [1, conditionSchema],
-        [2, constraintSchema]
-      ]
+      Guards: [],
+      [OTHER_TOOLS]: [[1, conditionSchema]]
     }
     for (const { section, line, cells } of rows())
       for (const [column, schema] of examples[section]!)
         for (const code of codesIn(cells[column]!)) {
-          if (code.startsWith('upstart ')) continue
           const parsed = schema.safeParse(evaluated(code))
           assert.ok(parsed.success, `line ${line}: ${code}: ${parsed.error?.message}`)
         }
+  })
+
+  it('each call that the text on guards shows is valid', () => {
+    const calls = codesIn(page.split('## Guards\n')[1]!).filter((code) => /^(guard|canary)\(/.test(code))
+    assert.notEqual(calls.length, 0)
+    for (const code of calls) assert.doesNotThrow(() => evaluated(code), code)
   })
 
   it('each combinator that authors may import has a row', () => {
