@@ -59,7 +59,7 @@ import {
 const ROLES: [option: Exclude<keyof RoleOptions, 'open'>, role: RoleName, may: string][] = [
   ['release', 'targets', 'release upgrades'],
   ['operator', 'operator', 'sign every kind of statement'],
-  ['control', 'control', 'sign only pause, resume and approve'],
+  ['control', 'control', 'sign only pause, resume, hold, release, approve, accept and finish'],
   ['admission', 'admission', 'admit peers and operators']
 ]
 const OPTIONAL_ROLES: ReadonlySet<RoleName> = new Set(['control'])

@@ -4,7 +4,8 @@ import { nearest } from '../../../src/did-you-mean.ts'
 import { attempt, Refusal } from '../../../src/errors.ts'
 import type { Peer } from '../../../src/overlay/peer.ts'
 import { advise, ITS_HOST, option, step, upstart, withFix } from '../../../src/remedy.ts'
-import { checkTicket } from '../../../src/trust/ticket.ts'
+import { parseTicket } from '../../../src/trust/signed-metadata.ts'
+import { checkTicket, isLater, type Ticket } from '../../../src/trust/ticket.ts'
 import { missingPermissions, NETWORK, OUTSIDE_NETWORK } from '../../../src/upgrade/permissions.ts'
 import { pinnedOf } from '../../config/http-address.ts'
 import type { Problem } from '../../config/setting-problems.ts'
@@ -244,10 +245,20 @@ export function ticketProblem(
   if (!core.admission.isGood(own)) return bad('the newest root does not list the key that signed it')
   if (refusing !== undefined)
     return bad(`${refusing} responds but does not admit this peer, so the ticket may have been revoked`)
-  const refusal =
-    content === own.text ? undefined : content instanceof Refusal ? content : validateTicket(core, content)
+  if (typeof content === 'string' && (content === own.text || isSuperseded(content, own))) return undefined
+  const refusal = content instanceof Refusal ? content : validateTicket(core, content)
   if (refusal === undefined) return undefined
   return { grade: 'poor', cause: `${refusal.problem}; the previous ticket remains in use`, ...withFix([admit(null)]) }
+}
+
+/**
+ * Whether the file holds an earlier ticket of this peer. `upstart renew` leaves the file unchanged, so its ticket may have been
+ * signed by an admission key that has been replaced since. For that reason, the signature is not verified here.
+ */
+function isSuperseded(text: string, own: Ticket): boolean {
+  const parsed = attempt(() => parseTicket(Buffer.from(text)))
+  if (parsed instanceof Refusal) return false
+  return parsed.content.peer === own.peer && isLater(own, { ...parsed.content, expires: parsed.expires })
 }
 
 /** Returns the reason why a new ticket cannot be used, or undefined if it is valid. */

@@ -7,6 +7,7 @@ import {
   ticketProblem
 } from '../../../node/daemon/reports/setting-checks.ts'
 import { Refusal } from '../../../src/errors.ts'
+import { signTicket } from '../../../src/trust/signed-metadata.ts'
 import { LonePeer } from '../../src/overlay/lone-peer.ts'
 
 /** An expiry time that is later than the start time of a `LonePeer`. */
@@ -89,5 +90,23 @@ describe('problems with settings (SPEC J9)', () => {
     assert.match(causeOf(ENDS)!.cause, /expired/)
     lone.state({ what: 'revoke', peer: 'peer-a', upTo: 1 })
     assert.equal(causeOf(lone.now)?.cause, 'it was revoked')
+  })
+
+  it('J9: a ticket file that a renewal has superseded is no problem, even if its signing key is no longer trusted', () => {
+    const lone = new LonePeer({}, { number: 2, expires: ENDS })
+    // The short id of a `LonePeer` is not valid in a real ticket.
+    const { peer } = Object.assign(lone.peer.admission.own!, { peer: 'peerWithALongId' })
+    const body = {
+      format: 1,
+      fleet: 'f'.repeat(64),
+      peer,
+      as: 'member',
+      classes: null,
+      labels: null
+    } as const
+    const problemOf = (number: number) =>
+      ticketProblem(lone.peer, lone.now, Buffer.from(signTicket({ ...body, number }, ENDS, [])).toString(), undefined)
+    assert.equal(problemOf(1), undefined)
+    assert.match(problemOf(3)!.cause, /the previous ticket remains in use/)
   })
 })
