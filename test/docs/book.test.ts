@@ -1,4 +1,4 @@
-/** Checks that an index links to every page of the manual, that no link is broken, and that the embedding example runs. */
+/** Checks that an index links to every page of the manual, that no link is broken, that the manual stays short, and that the embedding example runs. */
 import assert from 'node:assert/strict'
 import { existsSync, globSync, readFileSync } from 'node:fs'
 import { mkdir, mkdtemp, writeFile } from 'node:fs/promises'
@@ -41,6 +41,10 @@ const RELEASED = [
   'server-connections server-recipes signals simulator specifications systemd-units tutorial writing-programs writing-upgrades'
 ].flatMap((names) => names.split(' ').map((name) => `docs/${name}.md`))
 
+const GENERATED = ['api', 'commands', 'configuration', 'dependencies', 'signals'].map(
+  (name) => `docs/reference/${name}.md`
+)
+
 describe('the manual', function () {
   this.timeout(60_000)
   const pages = globSync(['README.md', 'CONTRIBUTING.md', 'SECURITY.md', 'docs/**/*.md'], { cwd: ROOT })
@@ -63,6 +67,17 @@ describe('the manual', function () {
       pages.filter((page) => page !== 'README.md' && !reached.has(page) && !RELEASED.includes(page)),
       []
     )
+  })
+
+  it('the hand-written user pages have at most 55,000 words, and the internals at most 70,000', () => {
+    const wordsIn = (some: string[]): number => some.flatMap((page) => readPage(page).match(/\S+/g) ?? []).length
+    const manual = pages.filter((page) => page.startsWith('docs/') && !GENERATED.includes(page))
+    const isInternal = (page: string): boolean => page.startsWith('docs/internals/')
+    const words = {
+      user: wordsIn(manual.filter((page) => !isInternal(page))),
+      internals: wordsIn(manual.filter(isInternal))
+    }
+    assert(words.user <= 55_000 && words.internals <= 70_000, JSON.stringify(words))
   })
 
   it('every page that an earlier release names leads to its subject', () => {

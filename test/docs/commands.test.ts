@@ -11,6 +11,7 @@ import { simulate } from '../../sim/cli/command-line.ts'
 import { openTrust } from '../../src/trust/trust.ts'
 import { ADDRESS, FakeFleet } from '../node/cli/fake-fleet.ts'
 import { inProcess } from '../node/cli/in-process.ts'
+import { indentedUnder, readPage } from './pages.ts'
 
 const ROOT = resolve(import.meta.dirname, '../..')
 
@@ -81,13 +82,14 @@ describe('commands in the manual', () => {
       for (const name of ['anna', 'ben', 'old', 'new']) await upstart(`upstart keygen ${name}`)
       await upstart('upstart root new --open --root 2:anna.pub,ben.pub --operator old.pub --sign anna --sign ben')
       fleet.trust = openTrust(new Uint8Array(await readFile(join(directory, 'root.json'))))
-      const lines = shownOn('docs/tasks/keys.md').filter((line) => line.startsWith('upstart '))
-      assert.equal(lines.length, 5)
-      process.env['UPSTART_ROOT'] = 'root.json'
-      for (const line of lines) await upstart(line.replace('$PEER', ADDRESS).replace('$UPSTART_ROOT', 'root.json'))
+      const lines = indentedUnder(readPage('docs/tasks/keys.md'), 'Replace keys')
+      assert.equal(lines.length, 4)
+      // These variables stand in for the context file.
+      Object.assign(process.env, { UPSTART_ROOT: 'root.json', UPSTART_PEER: ADDRESS })
+      for (const line of [...lines, 'upstart root show --out roots.json']) await upstart(line)
       assert.equal(fleet.trust.root.version, 2)
     } finally {
-      delete process.env['UPSTART_ROOT']
+      for (const name of ['UPSTART_ROOT', 'UPSTART_PEER']) delete process.env[name]
       await rm(directory, { recursive: true })
     }
   })

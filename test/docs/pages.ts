@@ -40,6 +40,13 @@ export function blocksUnder(page: string, title: string): Block[] {
   return blocksOf(page).filter(({ line }) => line > start && (end < 0 || line <= end))
 }
 
+/** Returns the indented commands between a heading and the next one. A command continues after a backslash. */
+export function indentedUnder(page: string, title: string): string[] {
+  const section = page.split(/^#{2,} /m).find((one) => one.startsWith(`${title}\n`))
+  if (section === undefined) throw new Error(`the page has no heading "${title}"`)
+  return [...section.replaceAll(/ *\\\n */g, ' ').matchAll(/^ {4}(.+)$/gm)].map(([, line]) => line!)
+}
+
 export interface Shown {
   command: string
   output: string
