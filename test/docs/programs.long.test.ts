@@ -1,8 +1,13 @@
-/** Checks the pages on programs: their commands adopt and upgrade a running service, and print what the pages show. */
+/** Checks the pages on programs: their commands deploy, adopt, upgrade and roll back a service, and print what the pages show. */
+import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
-import { shell } from './pages.ts'
+import { writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { blocksOf, blocksUnder, readPage, shell } from './pages.ts'
+import { PracticeHosts } from './practice-hosts.ts'
 import { Reader } from './reader.ts'
 
+const GUIDE = 'docs/guides/http-service.md'
 const PAGE = 'docs/tasks/programs.md'
 
 const lacks = (program: string): boolean => {
@@ -15,24 +20,71 @@ const lacks = (program: string): boolean => {
 }
 
 describe('the pages on programs', function () {
-  this.timeout(400_000)
+  this.timeout(900_000)
   let reader: Reader | undefined
 
-  before(async function () {
+  before(function () {
     const lacking = ['/usr/bin/python3', 'curl'].filter(lacks)
     if (lacking.length > 0) {
       console.log(`      skipped: ${lacking.join(' and ')} is not installed here, and the page uses it`)
       this.skip() // lacks: python3 or curl
     }
-    reader = await Reader.begin(PAGE, { awaited: /^curl\b/, ports: ['3000', '3001', '4101'] })
   })
-  after(async () => {
-    // The service is still running if the page failed before the peer adopted it.
-    if (reader !== undefined) await shell('kill $(cat service.pid)', reader.directory, reader.environment)
+  afterEach(async () => {
+    // The original service is still running if the page failed before the peer adopted it.
+    if (reader !== undefined)
+      await shell('test -f notes.pid && kill $(cat notes.pid)', reader.directory, reader.environment)
     await reader?.close()
+    reader = undefined
   })
 
-  it('their commands print what they show', async () => {
-    for (const page of [PAGE, 'docs/tasks/programs.md', 'docs/tasks/programs.md']) await reader!.follow(page)
+  it('the guide deploys, migrates and rolls back a service', async () => {
+    reader = await Reader.begin(GUIDE, { awaited: /^$/, ports: [] })
+    await new PracticeHosts(reader, ['web-1', 'web-2']).follow(blocksOf(readPage(GUIDE)))
+  })
+
+  it('a running service is adopted, and upgraded to an incompatible version', async () => {
+    reader = await Reader.begin(PAGE, { awaited: /^curl\b/, ports: [] })
+    const { directory } = reader
+    const hosts = new PracticeHosts(reader, ['web-1'])
+    const port = await hosts.portOf('web-1', '8000')
+    // The page starts from the guide's service. Shell commands stand in for its systemd unit.
+    await hosts.follow(blocksUnder(readPage(GUIDE), 'Write the service'))
+    const script = `cd running; echo $$ > ../notes.pid; PORT=${port} exec /usr/bin/python3 server.py`
+    await writeFile(join(directory, 'start.sh'), script)
+    const start = 'sh start.sh > notes.log 2>&1 &'
+    const running = [
+      '$ cp -r service running',
+      `$ ${start}`,
+      "$ curl -s -d 'buy milk' http://web-1:8000/notes",
+      '["buy milk"]'
+    ]
+    await hosts.follow([{ language: 'sh', info: '', line: 0, text: running.join('\n') }])
+    const onHost = (command: string) =>
+      command
+        .replace('/var/lib/upstart-peer/data', '.upstart/shop-1')
+        .replace('/srv/notes', 'running')
+        .replace('--port 8000', `--port ${port}`)
+        .replace(
+          '--unit notes.service',
+          () => `--stop 'kill $(cat notes.pid)' --start '${start}' --disable true --enable true`
+        )
+    for (const title of ['Adopt an existing service', 'Upgrade to an incompatible version'])
+      await hosts.follow(blocksUnder(readPage(PAGE), title), onHost)
+  })
+
+  it('a program with methods serves a call', async () => {
+    reader = await Reader.begin(PAGE, { awaited: /^$/, ports: [] })
+    await reader.followBlocks(blocksUnder(readPage(PAGE), 'Write a program with methods'))
+  })
+
+  it('no other section has commands', () => {
+    const page = readPage(PAGE)
+    const titles = ['Adopt an existing service', 'Upgrade to an incompatible version', 'Write a program with methods']
+    const followed = titles.flatMap((title) => blocksUnder(page, title)).map(({ line }) => line)
+    assert.deepEqual(
+      blocksOf(page).filter(({ language, line }) => language === 'sh' && !followed.includes(line)),
+      []
+    )
   })
 })
