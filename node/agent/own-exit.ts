@@ -50,8 +50,11 @@ async function readLastEntries(system: System, id: string): Promise<string[]> {
     '--output-fields=MESSAGE_ID',
     ...matches
   ]
-  const ids = (await output(system, [...query, `UNIT=${id}`])).match(/\w+/g) ?? []
-  if (ids.length === 0 && (await output(system, query)).trim() === '') throw new Error('it has no entries of systemd')
+  // Before version 246, journalctl prints the messages instead of their ids.
+  const read = async (...more: string[]): Promise<string[]> =>
+    (await output(system, [...query, ...more])).match(/^[0-9a-f]{32}$/gm) ?? []
+  const ids = await read(`UNIT=${id}`)
+  if (ids.length === 0 && (await read()).length === 0) throw new Error('it shows no message ids of systemd')
   return ids
 }
 
@@ -61,13 +64,14 @@ async function readLastEntries(system: System, id: string): Promise<string[]> {
  */
 async function compareTimestamps(system: System, id: string): Promise<Cause | undefined> {
   const times = ['ExecMainExitTimestampMonotonic', 'ActiveExitTimestampMonotonic', 'ConditionTimestampMonotonic']
-  const values = await show(system, id, [...times, 'ExecMainStatus', 'Restart', 'RemainAfterExit'])
+  const values = await show(system, id, [...times, 'ExecMainStatus', 'Restart', 'RemainAfterExit', 'NotifyAccess'])
   const [exitedAt = 0, leftAt = 0, triedAt = 0] = times.map((name) => Number(values[name]))
   if (triedAt > Math.max(exitedAt, leftAt)) return undefined
   // With these settings, an exit with 0 never leaves the unit inactive.
   if (values['RemainAfterExit'] === 'yes' || ['always', 'on-success'].includes(values['Restart']!)) return {}
   if (!exitedAt || !leftAt) return undefined
-  if (exitedAt > leftAt) return {}
+  // A server that notifies systemd of its own shutdown also leaves `active` before it exits.
+  if (exitedAt > leftAt) return values['NotifyAccess'] === 'none' ? {} : { isCauseUnknown: true }
   // A command may have stopped the unit while it was waiting for its restart after a failure.
   return values['ExecMainStatus'] === '0' ? { isOwnExit: true } : undefined
 }

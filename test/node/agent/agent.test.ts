@@ -16,11 +16,14 @@ import {
 } from 'node:fs'
 import { join } from 'node:path'
 import { GRANTS_FILE } from '../../../node/agent/grants.ts'
+import type { Cause } from '../../../node/agent/own-exit.ts'
+import type { Result } from '../../../node/agent/system.ts'
 import { AgentConnection } from '../../../node/units/agent-connection.ts'
 import { FakeHost, UNIT } from './fake-host.ts'
 
 const ID = '0123456789abcdef'
 const NOTHING = { packages: {}, directory: null, command: null }
+const exitWith = (code: number, stdout = ''): Result => ({ code, stdout, stderr: '' })
 
 describe('the agent', () => {
   let host: FakeHost
@@ -134,6 +137,25 @@ describe('the agent', () => {
       imported.filter((path) => !/^(node:[\w/]+|\.\/[\w-]+\.ts)$/.test(path)),
       []
     )
+  })
+
+  describe('without a usable journal', () => {
+    const inspectAfterStop = async (NotifyAccess: string, journal: Result) => {
+      host.intercept = (command) => (command.startsWith('journalctl') ? journal : undefined)
+      host.end()
+      const times = { ActiveExitTimestampMonotonic: '10', ExecMainExitTimestampMonotonic: '20' }
+      Object.assign(host.unit, times, { NotifyAccess, ExecMainStatus: '0' })
+      return (await ask('inspect')) as Cause
+    }
+
+    it('does not take the shutdown that a server has announced for a stop by an administrator', async () => {
+      assert.equal((await inspectAfterStop('main', exitWith(1))).isCauseUnknown, true)
+    })
+
+    it('recognizes a stop although an older journalctl prints messages instead of ids', async () => {
+      const { isOwnExit, isCauseUnknown } = await inspectAfterStop('none', exitWith(0, 'Stopped Database.\n'))
+      assert.deepEqual([isOwnExit, isCauseUnknown], [undefined, undefined])
+    })
   })
 
   describe('X32: code from a bundle', () => {
