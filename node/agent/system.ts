@@ -51,7 +51,8 @@ export const HOST: System = {
       const child = execFile(program!, args, options, (error, stdout, stderr) => {
         if (typeof error?.code === 'number' || error === null)
           resolve({ code: Number(error?.code ?? 0), stdout, stderr })
-        else resolve({ code: error.code === 'ENOENT' ? NOT_FOUND : 1, stdout, stderr: `${stderr}${error.message}` })
+        else
+          resolve({ code: error.code === 'ENOENT' ? NOT_FOUND : NO_EXIT, stdout, stderr: `${stderr}${error.message}` })
       })
       child.stdin?.end()
     }),
@@ -68,6 +69,15 @@ export const HOST: System = {
 
 /** The exit code that stands for a program that is not installed, as in a shell. */
 export const NOT_FOUND = 127
+/** Stands for a program that was killed or could not be started. It is not 1, with which many programs respond "no". */
+export const NO_EXIT = 128
+
+/** Runs a program whose exit code is its response. @throws Error if the program has not responded */
+export async function query(system: System, words: readonly string[]): Promise<Result> {
+  const result = await system.run(words)
+  if (result.code === NO_EXIT) throw new Error(`${words[0]} did not finish: ${result.stderr.trim()}`)
+  return result
+}
 
 const SHOWN_LINES = 4
 /** These lines of apt would push the cause of a failure out of a short message. */

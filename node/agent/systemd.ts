@@ -13,7 +13,7 @@ import { dirname, join } from 'node:path'
 import { DIRECTORIES, directoryOf, sync } from './directories.ts'
 import { type Grant, MissingGrant } from './grants.ts'
 import type { Installation } from './requests.ts'
-import { type Account, output, type System } from './system.ts'
+import { type Account, output, query, type System } from './system.ts'
 
 /** The properties that the peer may read. Others, such as `Environment`, can hold secrets. */
 export const STATE = [
@@ -68,7 +68,7 @@ const wordsOf = (text = ''): string[] => text.split(/\s+/).filter((word) => word
 /** Some distributions let every account use sudo with root's password, which gives no account any power. */
 async function hasRootShell(system: System, user: string): Promise<boolean> {
   const isAllowed = async (one: string): Promise<boolean> =>
-    (await system.run(['sudo', '--non-interactive', '--list', `--other-user=${one}`, '/bin/sh'])).code === 0
+    (await query(system, ['sudo', '--non-interactive', '--list', `--other-user=${one}`, '/bin/sh'])).code === 0
   // A unit may name its user by a number.
   const name = (await output(system, ['id', '--user', '--name', '--', user])).trim()
   return (await isAllowed(name)) && !(await isAllowed('nobody'))
@@ -98,7 +98,7 @@ export async function findHookAccount(system: System, unit: string, grant: Grant
     throw new MissingGrant(`the hooks of ${unit} ${why}`, { hookUser: true })
   }
   if (DynamicUser === 'yes' && user === User) {
-    const { code, stdout } = await system.run(['id', '--user', '--', user])
+    const { code, stdout } = await query(system, ['id', '--user', '--', user])
     if (code !== 0 || (mustLast && isDynamicId(Number(stdout))))
       refuse('have no permanent account, because the unit has DynamicUser=yes')
   }
@@ -117,11 +117,11 @@ export async function checkUnprivileged(system: System, unit: string): Promise<v
   const isDynamic =
     values['DynamicUser'] === 'yes' &&
     /^[a-z_]/i.test(user) &&
-    (await system.run(['id', '--user', '--', user])).code !== 0
+    (await query(system, ['id', '--user', '--', user])).code !== 0
   if (!isDynamic && (await findUnprivileged(system, user)) === undefined)
     refuse('runs as root, or as an account that can become root')
   for (const group of wordsOf(`${values['Group']} ${values['SupplementaryGroups']}`)) {
-    const { stdout } = await system.run(['getent', 'group', '--', group])
+    const { stdout } = await query(system, ['getent', 'group', '--', group])
     const [name = '', , gid] = stdout.split(':')
     if (gid === '0' || PRIVILEGED_GROUPS.has(name)) refuse(`runs in the privileged group ${name}`)
   }

@@ -17,7 +17,7 @@ import {
 import { join } from 'node:path'
 import { GRANTS_FILE } from '../../../node/agent/grants.ts'
 import type { Cause } from '../../../node/agent/own-exit.ts'
-import type { Result } from '../../../node/agent/system.ts'
+import { HOST, type Result } from '../../../node/agent/system.ts'
 import { AgentConnection } from '../../../node/units/agent-connection.ts'
 import { FakeHost, UNIT } from './fake-host.ts'
 
@@ -174,6 +174,17 @@ describe('the agent', () => {
         host.unit['User'] = user
         await assert.rejects(ask('hooks'), /would run as root/)
         assert.deepEqual(host.hookAccounts, [])
+      })
+
+    for (const [check, settings] of [
+      ['sudo', {}],
+      ['getent', { Group: 'docker' }],
+      ['id', { User: 'root', DynamicUser: 'yes' }]
+    ] as const)
+      it(`gets no directory if ${check} is killed while it examines the account`, async () => {
+        Object.assign(host.unit, settings)
+        host.intercept = (command) => (command.startsWith(check) ? HOST.run(['sh', '-c', 'kill -9 $$']) : undefined)
+        await assert.rejects(upload(), new RegExp(`${check} did not finish`))
       })
 
     it("keeps running a dynamic user's hooks, but prepares no version that depends on them", async () => {
