@@ -71,7 +71,10 @@ async function hasRootShell(system: System, user: string): Promise<boolean> {
     (await query(system, ['sudo', '--non-interactive', '--list', `--other-user=${one}`, '/bin/sh'])).code === 0
   // A unit may name its user by a number.
   const name = (await output(system, ['id', '--user', '--name', '--', user])).trim()
-  return (await isAllowed(name)) && !(await isAllowed('nobody'))
+  if (!(await isAllowed(name))) return false
+  if (!(await isAllowed('nobody'))) return true
+  const rules = await output(system, ['sudo', '--non-interactive', '--list', `--other-user=${name}`])
+  return !/\s(target|root)pw\b/.test(rules) || /NOPASSWD|!authenticate/.test(rules)
 }
 
 /** Returns undefined if the account has the id of root, belongs to a privileged group, or gets a root shell from sudo. */

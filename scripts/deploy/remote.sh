@@ -195,9 +195,11 @@ inspect_unit() {
   { [ -z "$account" ] || { id -u -- "$account" && id -G -- "$account"; } || true; } 2>/dev/null | fact ids
   { [ -z "$account" ] || id -Gn -- "$account" || true; } 2>/dev/null | fact groups
   [ "$account" != "$(property User)" ] || fact_of_command dynamic property DynamicUser
-  # The agent makes the same test. A rule that also covers nobody asks for root's password.
+  # The agent makes the same test. A rule that also covers nobody is harmless if it asks for root's password.
   has_root_shell() { sudo -n -l -U "$1" /bin/sh >/dev/null 2>&1; }
-  if [ -n "$account" ] && has_root_shell "$account" && ! has_root_shell nobody; then printf yes | fact sudo; fi
+  has_sudo_rule() { sudo -n -l -U "$account" 2>/dev/null | grep -E "$1" >/dev/null; }
+  is_harmless() { has_root_shell nobody && has_sudo_rule '[[:space:]](target|root)pw' && ! has_sudo_rule 'NOPASSWD|!authenticate'; }
+  if [ -n "$account" ] && has_root_shell "$account" && ! is_harmless; then printf yes | fact sudo; fi
   pids=$(list_processes "$(property ControlGroup)")
   ss -Hltnp 2>/dev/null | grep -F "$(echo "$pids" | sed 's/.*/pid=&,/')" |
     awk '$4 ~ /^(\*|0\.0\.0\.0|127\.0\.0\.1|\[::ffff:127\.0\.0\.1\]):/ { sub(/.*:/, "", $4); print $4 }' | fact ports

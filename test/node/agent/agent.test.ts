@@ -187,6 +187,22 @@ describe('the agent', () => {
         await assert.rejects(upload(), new RegExp(`${check} did not finish`))
       })
 
+    it("accepts a sudo rule for all accounts only if it asks for root's password", async () => {
+      const prepare = (defaults: string, ...rules: string[]) => {
+        const lines = [
+          'Matching Defaults entries for db on db-1:',
+          defaults,
+          '\nUser db may run the following commands on db-1:',
+          ...rules
+        ]
+        host.intercept = (command) => (command.startsWith('sudo') ? exitWith(0, lines.join('\n    ')) : undefined)
+        return ask('prepare', NOTHING)
+      }
+      await prepare('env_reset, targetpw', '(ALL) ALL')
+      await assert.rejects(prepare('env_reset, targetpw', '(ALL) ALL', '(root) NOPASSWD: ALL'), /can become root/)
+      await assert.rejects(prepare('env_reset, !targetpw', '(ALL) ALL'), /can become root/)
+    })
+
     it("keeps running a dynamic user's hooks, but prepares no version that depends on them", async () => {
       Object.assign(host.unit, { User: 'dynamic', DynamicUser: 'yes' })
       await assert.rejects(
