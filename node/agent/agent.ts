@@ -12,7 +12,7 @@ import { directoryOf, touch, Upload } from './directories.ts'
 import { findSharingUnits, GRANTS_FILE, type Grant, MissingGrant, readGrant } from './grants.ts'
 import { withInstallationLock } from './installation-lock.ts'
 import { type Cause, findCause } from './own-exit.ts'
-import { findLockHolder, PackagesLocked } from './package-lock.ts'
+import { mayBeLocked, PackagesLocked } from './package-lock.ts'
 import { type Installation, type Packages, parseRequest, type Request, readMessages, writeMessage } from './requests.ts'
 import { findLaterChanges } from './running-version.ts'
 import { output, type System } from './system.ts'
@@ -130,7 +130,7 @@ class Session {
         return void (await output(system, ['systemctl', 'start', '--no-block', '--', unit]))
       case 'stop':
         await output(system, ['systemctl', 'stop', '--', unit])
-        return { ...(await this.#inspect(unit, true)), arePackagesLocked: findLockHolder(system) !== undefined }
+        return { ...(await this.#inspect(unit, true)), arePackagesLocked: mayBeLocked(system) }
       case 'reload':
       case 'reset-failed':
         return void (await output(system, ['systemctl', request.op, '--', unit]))

@@ -31,6 +31,15 @@ export function findLockHolder({ root }: System, paths = LOCKS): string | undefi
   return undefined
 }
 
+/** Locks that cannot be read count as held. */
+export function mayBeLocked(system: System): boolean {
+  try {
+    return findLockHolder(system) !== undefined
+  } catch {
+    return true
+  }
+}
+
 /** Another program is installing packages. Neither the host nor the version is at fault. */
 export class PackagesLocked extends Error {}
 

@@ -448,6 +448,11 @@ describe('the agent', () => {
       await withPackages('prepare', { db: '1' })
     })
 
+    it('count as locked after a stop if the locks cannot be read, but do not fail the stop', async () => {
+      writeFileSync(host.path('var/lib/dpkg/lock-frontend'), '')
+      assert.partialDeepStrictEqual(await ask('stop'), { ActiveState: 'inactive', arePackagesLocked: true })
+    })
+
     it('get a clear refusal on a host without apt', async () => {
       host.hasApt = false
       await assert.rejects(withPackages('prepare', { db: '2' }), /needs apt and dpkg/)
