@@ -119,9 +119,10 @@ export function checkCommand(
   checkVisible(directory)
   // The host's programs say nothing about a unit with a root of its own.
   if (findRootSetting(settings) !== undefined) return
-  // Root reads no file that the peer names, other than the peer's own upload.
-  const isUploaded = isExecutable(program) && depthOf(realpathSync(program), [directory]) > 0
-  for (const path of [program, ...(isUploaded ? findInterpreter(program) : [])]) {
+  // Root reads no file that the peer names, other than the peer's own upload. The peer may redirect a symlink at any time.
+  const target = isExecutable(program) ? realpathSync(program) : undefined
+  const isUploaded = target !== undefined && depthOf(target, [directory]) > 0
+  for (const path of [program, ...(isUploaded ? findInterpreter(target) : [])]) {
     if (!isExecutable(path))
       throw new UnusableCommand(
         `${path} cannot be executed; check that it exists, and that it is not mounted with noexec`

@@ -1,7 +1,7 @@
 /** The agent that acts as root for the peer, against a model of systemd and apt (SPEC X31 to X33). */
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
-import {
+import fs, {
   chmodSync,
   existsSync,
   globSync,
@@ -14,7 +14,9 @@ import {
   symlinkSync,
   writeFileSync
 } from 'node:fs'
+import { syncBuiltinESMExports } from 'node:module'
 import { join } from 'node:path'
+import { mock } from 'node:test'
 import { GRANTS_FILE } from '../../../node/agent/grants.ts'
 import type { Cause } from '../../../node/agent/own-exit.ts'
 import { HOST, type Result } from '../../../node/agent/system.ts'
@@ -218,6 +220,19 @@ describe('the agent', () => {
       await ask('add-symlink', { path: 'link', target: host.path('private') })
       await ask('close-directory')
       await assert.doesNotReject(withCommand([`${directory()}/link`]))
+    })
+
+    it('has its header read from the upload, and not through a symlink that may change', async () => {
+      await upload()
+      symlinkSync(`${directory()}/server`, host.path('link'))
+      const open = mock.method(fs, 'openSync').mock
+      syncBuiltinESMExports()
+      await ask('prepare', { ...NOTHING, directory: ID, command: [host.path('link')] }).finally(() => {
+        open.restore()
+        syncBuiltinESMExports()
+      })
+      const opened = open.calls.map(({ arguments: [path] }) => path)
+      assert.deepEqual([opened.includes(`${directory()}/server`), opened.includes(host.path('link'))], [true, false])
     })
 
     it('keeps the privileges that a drop-in of release 0.3.0 has left to it', async () => {
