@@ -96,6 +96,8 @@ describe('the pages on roll-outs and incidents', function () {
     await run('upstart fetch 2 -o again.upgrade')
     assert.deepEqual(await readFile(fleet.path('again.upgrade')), await readFile(fleet.path('v2.upgrade')))
     await follow('If the version has no rollback')
+    const copy = 'for (const [key, value] of _context.old.state.entries()) _context.new.state.put(key, value)'
+    await edit('shop/v3/transform.ts', /throw .*/, copy)
     await run('upstart deploy shop')
     await assertServed(1)
   })
