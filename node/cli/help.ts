@@ -2,7 +2,7 @@
  * The help content of `upstart`: the order of the commands, their examples, and the fields of their `--json`
  * output. `upstart help` and docs/reference/commands.md are generated from this file and from the command definitions.
  */
-import type { Command, Help, HelpConfiguration } from 'commander'
+import type { Command } from 'commander'
 import { FLEET_ENTRIES } from './fleet/fleet-help.ts'
 
 export interface Entry {
@@ -710,32 +710,6 @@ export const CHAPTERS: Readonly<Record<string, Readonly<Record<string, Entry>>>>
 
 export const ENTRIES: Readonly<Record<string, Entry>> = Object.assign({}, ...Object.values(CHAPTERS))
 
-/**
- * The commands on the first screen of the help, by task. `ready` has to stay on it: `install --wait` of this and earlier
- * releases skips its wait unless a line of `upstart --help` begins with that word.
- */
-const FIRST_SCREEN: Readonly<Record<string, readonly string[]>> = {
-  'Set up a fleet': ['fleet new', 'host add'],
-  'Ship a version': ['init', 'deploy', 'adopt', 'undo', 'retire'],
-  'See what is happening': ['status', 'explain', 'logs', 'call'],
-  'Maintain services and hosts': ['restart', 'host patch', 'ready']
-}
-
-const HINT_LOCAL = '* Run this command on the host of a peer. "logs --host NAME" does so over ssh.'
-const HINT_COMMAND = '"upstart help COMMAND" shows the options and examples of a command.'
-const HINT_ALL = '"upstart help --all" lists all commands and the global options.'
-
-/** Returns the name of a command with its aliases and arguments, but without an `[options]` placeholder. */
-const termOf = (command: Command, name = command.name()): string =>
-  [
-    [name, ...command.aliases()].join('|'),
-    ...command.registeredArguments.map((one) => (one.required ? `<${one.name()}>` : `[${one.name()}]`))
-  ].join(' ')
-
-const summaryOf = ({ summary, isLocal }: Entry): string => (isLocal ? `${summary} *` : summary)
-
-export const HELP: HelpConfiguration = { subcommandTerm: (command) => termOf(command), showGlobalOptions: true }
-
 /** Returns all commands that have no subcommands, keyed by their full names, such as `pack` and `root new`. */
 export function commandsOf(program: Command, before = ''): Map<string, Command> {
   return new Map(
@@ -744,63 +718,4 @@ export function commandsOf(program: Command, before = ''): Map<string, Command> 
       return one.commands.length === 0 ? [[name, one] as const] : [...commandsOf(one, `${name} `)]
     })
   )
-}
-
-/**
- * Sorts the commands as in the manual, and adds summaries and examples.
- * @param listsAll Whether the general help lists all commands and the global options, instead of the first screen.
- */
-export function addHelp(program: Command, listsAll: boolean): void {
-  const order = Object.keys(ENTRIES).map((name) => name.split(' ')[0]!)
-  const commands = program.commands as Command[]
-  commands.sort((a, b) => order.indexOf(a.name()) - order.indexOf(b.name()))
-  for (const [name, command] of commandsOf(program)) {
-    const entry = ENTRIES[name]
-    if (entry !== undefined) command.summary(summaryOf(entry)).addHelpText('after', () => `\n${examplesText(entry)}`)
-  }
-  // The subcommands keep the configuration that they inherited when they were created.
-  program.configureHelp({ ...HELP, formatHelp: listsAll ? fullHelp : firstScreen })
-}
-
-type Row = readonly [term: string, description: string]
-
-function firstScreen(program: Command, help: Help): string {
-  const sections = Object.entries(FIRST_SCREEN).map(
-    ([title, names]) => [title, names.map((name): Row => [name, summaryOf(ENTRIES[name]!)])] as const
-  )
-  return generalHelp(program, help, sections, [HINT_LOCAL, HINT_COMMAND, HINT_ALL])
-}
-
-function fullHelp(program: Command, help: Help): string {
-  const commands = commandsOf(program)
-  const rowOf = ([name, entry]: [string, Entry]): Row => [termOf(commands.get(name)!, name), summaryOf(entry)]
-  const sections = Object.entries(CHAPTERS).map(
-    ([title, entries]) => [title, Object.entries(entries).map(rowOf)] as const
-  )
-  const options = help.visibleOptions(program).map((one): Row => [help.optionTerm(one), help.optionDescription(one)])
-  return generalHelp(program, help, [...sections, ['Global options', options]], [HINT_LOCAL, HINT_COMMAND])
-}
-
-function generalHelp(
-  program: Command,
-  help: Help,
-  sections: readonly (readonly [title: string, rows: readonly Row[]])[],
-  hints: readonly string[]
-): string {
-  const width = Math.max(...sections.flatMap(([, rows]) => rows.map(([term]) => term.length)))
-  const paragraphs = [
-    [`Usage: ${help.commandUsage(program)}`],
-    [program.description()],
-    ...sections.map(([title, rows]) => [
-      `${title}:`,
-      ...rows.map(([term, description]) => help.formatItem(term, width, description, help))
-    ]),
-    hints
-  ]
-  return `${paragraphs.map((lines) => lines.join('\n')).join('\n\n')}\n`
-}
-
-function examplesText({ examples }: Entry): string {
-  const lines = Object.entries(examples).flatMap(([line, what]) => [`  # ${what}`, `  upstart ${line}`])
-  return ['Examples:', ...lines].join('\n')
 }
