@@ -49,8 +49,9 @@ export class TurnRequests {
   readonly #objects: ReadonlyMap<string, HostedObject>
   /** The requests whose work has not started, newest first. There is at most one local request, and one other for each object. */
   #requests: readonly TurnRequest[] = []
-  /** The request whose hooks are running. */
+  /** The object and the cause of the last work, if that was a restart without an order. */
   #unordered: LocalTurnState['unordered']
+  /** The request whose hooks are running. */
   #active: { request: TurnRequest; step: 'checking' | 'handing over' } | undefined
   #refused: LocalTurnState['refused']
   readonly #seen = new Set<string>()
