@@ -372,7 +372,7 @@ export default transform
  * Returns the type declarations for a class whose sources are not available.
  * @param types the declarations of its methods, from its bundle
  */
-export function declarationFile(name: string, { methods }: Interface, types = ''): string {
+export function declarationFile(name: string, { methods }: Interface, types = '', hasForm = false): string {
   const names = Object.keys(methods)
   const isReplicated = names.some((method) => AMONG_MEMBERS.test(method))
   const untyped = names.filter(
@@ -381,6 +381,7 @@ export function declarationFile(name: string, { methods }: Interface, types = ''
   const declared = Object.entries(methods).map(([method, one]) => `readonly ${method}: ${JSON.stringify(one)}`)
   const own = [
     ...(isReplicated ? [] : [`  static methods: { ${declared.join('; ')} }`, '  constructor(context: any)']),
+    ...(hasForm ? ['  static form: any'] : []),
     ...untyped.map((method) => `  ${method}(...args: any[]): ${isReplicated ? 'Promise<any>' : 'any'}`)
   ]
   // TypeScript merges an interface and a class of the same name. Below, `unknown` becomes `any`, so that missing types do not

@@ -143,7 +143,7 @@ export class PreviousSources {
     this.#extracted.set(`${module}.js`, code)
     this.#extracted.set(
       `${module}.d.ts`,
-      declarationFile(name, found.interface, new TextDecoder().decode(files.get(typesFile(name))))
+      declarationFile(name, found.interface, new TextDecoder().decode(files.get(typesFile(name))), form?.hasForm)
     )
     return { ...found, code: `./${module}.js` }
   }

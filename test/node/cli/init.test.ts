@@ -2,12 +2,13 @@
 
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
-import { cp, mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
+import { cp, mkdir, mkdtemp, readdir, readFile, rm, symlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { promisify } from 'node:util'
 import { unpackUpgrade } from '../../../node/authoring/pack/parent-files.ts'
 import { ENTRY_FILES } from '../../../node/authoring/types/own-package.ts'
+import { typeErrors } from '../../../node/authoring/types/type-errors.ts'
 import { openTrust } from '../../../src/trust/trust.ts'
 import { envelopeOf } from '../library/forms/packed-versions.ts'
 import { ADDRESS, FakeFleet } from './fake-fleet.ts'
@@ -66,6 +67,16 @@ describe('upstart init', function () {
     const again = await json('init plain --parent plain1.upgrade --parent plain2.upgrade --repack')
     assert.deepEqual(again.files, ['cart.ts', 'models.ts', 'upgrade.ts'])
     await json('pack plain/v3 --parent plain1.upgrade --parent plain2.upgrade --no-check')
+  })
+
+  it('the sources that extend bundled code with a form have no type errors @long', async () => {
+    const parents = '--parent plain1.upgrade --parent formed2.upgrade'
+    await json('pack plain/v2 --parent plain1.upgrade --no-check --sign me -o formed2.upgrade')
+    assert((await json(`init orphan ${parents}`)).files.includes('former/cart.js'))
+    assert.match(await readFile(join(directory, 'orphan/v3/cart.ts'), 'utf8'), /static override form/)
+    await symlink(join(ROOT, 'node_modules'), join(directory, 'orphan/node_modules'))
+    const report = await typeErrors(join(directory, 'orphan/v3'), ['./cart.ts'])
+    assert.deepEqual(report, { errors: [], unchecked: undefined })
   })
 
   it('the check also passes with the generated migration @long', async () => {
