@@ -109,7 +109,10 @@ export function removePeer(
   peer: string,
   when = 'if it does not come back'
 ): RemedyOption {
-  const group = rosters.find(({ members }) => members.includes(peer))?.group
+  const { group, members } = rosters.find((roster) => roster.members.includes(peer)) ?? {}
+  // The next roster needs a majority of this one, so an exclusion would leave the other member without permits for good.
+  if (members?.length === 2)
+    return option('repair', when, step('restore its peer from a backup, because a group of two needs both members'))
   // The end of an id selects only a peer whose record is known.
   const id = peers.some((one) => one.peer === peer) ? endOf(peer) : peer
   // A former member may still hold a permit under an earlier roster.

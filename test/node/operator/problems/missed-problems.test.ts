@@ -3,10 +3,12 @@ import assert from 'node:assert/strict'
 import { statusText } from '../../../../node/cli/watching/status-text.ts'
 import { Metrics } from '../../../../node/http/metrics.ts'
 import { peerFindings } from '../../../../node/operator/doctor/peer-checks.ts'
+import { removePeer } from '../../../../node/operator/peer-remedies.ts'
 import { assess } from '../../../../node/operator/problems/assessment.ts'
 import { Onsets } from '../../../../node/operator/problems/problem.ts'
 import type { PeerStatus, Status, Unreached } from '../../../../node/operator/status.ts'
 import { findUnobserved } from '../../../../node/operator/unobserved.ts'
+import { formatOption } from '../../../../src/remedy.ts'
 import { FakeFleet } from '../../cli/fake-fleet.ts'
 
 const THIRD = '12D3KooWJWoaqZhDaoEFshF7Rh1bpY9ohihFhzcW6d69Lr2NASuq'
@@ -39,6 +41,13 @@ describe('problems that are easy to miss', () => {
   it('C41: the fix for a crash names the command that shows all output', () => {
     for (const peer of status.peers) change(peer, { serving: false, reason: 'it exited with code 2: usage' })
     assert.match(concerns()[0]!.fix, /upstart undo.*upstart logs IntSet/)
+  })
+
+  it('a lost member is to be excluded only if the other members are a majority', () => {
+    const advise = (...members: string[]): string =>
+      formatOption(removePeer({ ...status, rosters: [{ group: 'g', number: 1, members }] }, THIRD))
+    assert.match(advise(status.peers[0]!.peer, second.peer, THIRD), /upstart exclude/)
+    assert.match(advise(second.peer, THIRD), /restore its peer from a backup[^:]*$/)
   })
 
   it('the fix for a hook that has timed out names the setting of its limit', () => {
