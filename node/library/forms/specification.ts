@@ -28,7 +28,10 @@ const MAX_STATES = 100
 export function formSpec(Newer: AnyClass, older: TypeModel<any>, newer: TypeModel<any>): Specification {
   const form = formOf(Newer)
   const { broken } = tryForm(form, collectEntries(older), collectEntries(newer))
-  if (broken.length > 0) throw new Refusal('CheckFailed', `the form of ${Newer.name} is wrong: ${broken.join('; ')}`)
+  if (broken.length > 0)
+    throw new Refusal('CheckFailed', `the form does not fit the entries of the two models: ${broken.join('; ')}`, {
+      fix: 'if the data format has changed, update the new model or remove "spec" from upgrade.ts, and otherwise correct the form'
+    })
   const [up, down] = [new Conversion(form, 'newer'), new Conversion(form, 'older')]
   const validate = validatorOf(Newer, Object.create(Newer.prototype))
   /** Builds the shadow methods, which describe how each mutator of one version affects the other version's state. */

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import { type EntryForm, nextForm } from '../../../../node/library/forms/form.ts'
 import { tryForm } from '../../../../node/library/forms/laws.ts'
+import { formSpec } from '../../../../node/library/forms/specification.ts'
 
 const tried = (entry: EntryForm) => tryForm(nextForm(class {}, { 'price/': entry }))
 
@@ -23,6 +24,15 @@ describe('laws of forms', () => {
     })
     assert.deepEqual(broken, [])
     assert.match(changed[0]!, /0\.30000000000000004 .* 30, .* 0\.3$/)
+  })
+
+  it('a model that still has the old format is named as a possible cause', () => {
+    class Notes {
+      static form = nextForm(class {}, { 'text/': { from: (text) => ({ text }), to: ({ text }) => text } })
+      static methods = {}
+    }
+    const stale = { initial: { 'text/a': 'milk' }, methods: {} }
+    assert.throws(() => formSpec(Notes, stale, stale), { name: 'CheckFailed', fix: /update the new model/ })
   })
 
   const examples = { older: [1, 2], newer: [100] }
