@@ -1,5 +1,5 @@
 /**
- * A client for programs that use a fleet without being a peer (SPEC N16). It opens no port, uses a temporary key, and
+ * A client for programs that use a fleet without being a peer. It opens no port, uses a temporary key, and
  * identifies the fleet by its root.json. It starts with the given addresses, and discovers other peers from the status of the
  * first peer that responds.
  */
@@ -86,7 +86,7 @@ export interface Client {
   trust(): Promise<Trust>
   /** Returns the peer's upgrade log entries and statements, with the keys that signed them. */
   signed(): Promise<SignedItem[]>
-  /** Locks the upgrades of a peer, or releases the lock if `change` is null (SPEC S26). It is meant for programs on the peer's host. */
+  /** Locks the upgrades of a peer, or releases the lock if `change` is null. It is meant for programs on the peer's host. */
   lock(token: string, name: string, change: LockChange | null): Promise<string>
   /** Makes the peer send a test notification. In an open fleet, this needs the same token as `lock`. */
   testNotification(token: string | null): Promise<NotificationTest>

@@ -1,6 +1,6 @@
 /**
- * Plain data that describes the environment of the simulated peers: the network, their locations, disks, hosts and CPUs (SPEC
- * M5, M8, M24, M25, M33, M60). All times are in virtual milliseconds.
+ * Plain data that describes the environment of the simulated peers: the network, their locations, disks, hosts and CPUs
+ * (SPEC M5). All times are in virtual milliseconds.
  */
 import type { HostCommandName } from '../src/overlay/protocol/events.ts'
 

@@ -276,7 +276,7 @@ export interface Scenario {
   /** The lineage names of the objects that each peer runs. */
   lineages: string[]
   limits: Partial<PeerLimits>
-  /** With `formed`, the peers already know each other and run version 1 when the run begins (SPEC M32). @default empty */
+  /** With `formed`, the peers already know each other and run version 1 when the run begins. @default empty */
   start: 'empty' | 'formed'
   /** The number of contacts that a peer knows when it first starts. */
   bootstrap: number
@@ -299,7 +299,7 @@ export interface Scenario {
   writesPerSecond: number
   /** @default guards evaluate only the writes */
   requests?: RequestOptions
-  /** The time limit for convergence. With Infinity, the run is abandoned once no peer makes progress (SPEC M72). */
+  /** The time limit for convergence. With Infinity, the run is abandoned once no peer makes progress. */
   durationMs: number
   /** How long the run continues after the fleet has converged. */
   idleMs: number

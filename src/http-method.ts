@@ -1,6 +1,6 @@
 /**
  * The name of the method through which a class receives plain HTTP requests (SPEC Y8). It is not in names.ts because hosted
- * processes import it, and they start faster without the schema library (SPEC D33).
+ * processes import it, and they start faster without the schema library.
  */
 export const HTTP_METHOD = 'http'
 
@@ -20,7 +20,7 @@ export const START_EARLY = Symbol.for('upstart-peer.start-early')
 /** An HTTP status code, or a whole class of status codes. */
 export type FailureStatus = number | '4xx' | '5xx'
 
-/** Whether a response counts as a failed call (SPEC S24). The author's list, if there is one, replaces the default of 5xx. */
+/** Whether a response counts as a failed call. The author's list, if there is one, replaces the default of 5xx. */
 export const isFailureStatus = (status: number, failures?: readonly FailureStatus[]): boolean =>
   failures === undefined
     ? status >= 500 && status <= 599

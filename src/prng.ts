@@ -1,5 +1,5 @@
 /**
- * The project's only pseudo-random number generator (SPEC M2). It implements sfc32, which has 128 bits of state and passes
+ * The project's only pseudo-random number generator. It implements sfc32, which has 128 bits of state and passes
  * PractRand and BigCrush. The core derives all randomness from one seed, so that a seed reproduces an entire simulated fleet.
  * Do not use it for keys or nonces.
  */

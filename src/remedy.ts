@@ -1,5 +1,5 @@
 /**
- * Advice as data (SPEC C11). A remedy lists the options that an operator has, and every view is rendered from that list. A
+ * Advice as data. A remedy lists the options that an operator has, and every view is rendered from that list. A
  * command is built only with the tag `upstart` or `system`, so that a test can find each command and give it to the real parser.
  */
 import { quoteWords } from './shell-words.ts'

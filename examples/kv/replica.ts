@@ -1,7 +1,7 @@
 /**
  * The replication code that both versions share, each with its own storage. It adds two features to `upstart-peer/voting`.
- * Entries remember the calls that changed them (SPEC K8), and an empty member does not vote until it has copied the data of the
- * other members (SPEC K6).
+ * Entries remember the calls that changed them, and an empty member does not vote until it has copied the data of the
+ * other members.
  *
  * The group survives the loss of one disk at a time. Unlike the member of a replicated class, a member does not notice if its disk
  * is replaced by an older copy. A deleted key keeps a small row forever, and every catch-up round reads every row.
@@ -28,7 +28,7 @@ import {
   type Entry as VotedEntry
 } from 'upstart-peer/voting'
 
-/** A call that changed the entry. It is stored so that a retry with the same id can be recognised (SPEC K8). */
+/** A call that changed the entry. It is stored so that a retry with the same id can be recognised. */
 export interface Remembered {
   id: string
   /** The stamp that the call gave to the entry. */
@@ -51,7 +51,7 @@ export interface Cells<E extends Entry = Entry> extends VotedCells<E> {
 }
 
 /**
- * A retry is recognised until the same key has been changed this many more times (SPEC K8). A compare-and-set that did not write is
+ * A retry is recognised until the same key has been changed this many more times. A compare-and-set that did not write is
  * not remembered.
  */
 const REMEMBERED_CALLS = 16
@@ -60,7 +60,7 @@ export const hasValue = ({ value }: Entry): boolean => value !== null
 
 export const absent = <E extends Entry>(stamp: Ballot): E => ({ stamp, value: null, calls: [] }) as Entry as E
 
-/** Returns the record of the call with this id, if that call has already changed the entry (SPEC K8). */
+/** Returns the record of the call with this id, if that call has already changed the entry. */
 export function once(found: Entry | null, id: string): Remembered | undefined {
   return found?.calls.find((call) => call.id === id)
 }
@@ -99,13 +99,13 @@ export class Voter<E extends Entry = Entry> {
     return { ...this.#acceptor.page(query), joined: this.joined }
   }
 
-  /** Copies rows that other members have accepted. An empty member does this before its first vote (SPEC K6). */
+  /** Copies rows that other members have accepted. An empty member does this before its first vote. */
   adopt(rows: [string, Row<E>][]): void {
     if (this.joined) throw new Error('only a member that does not vote yet may adopt rows')
     this.#acceptor.adopt(rows)
   }
 
-  /** Starts voting. Any promise that this member made before it lost its state is below `clock` (SPEC K6). */
+  /** Starts voting. Any promise that this member made before it lost its state is below `clock`. */
   join(clock: Ballot): void {
     this.#acceptor.refuse(clock)
     this.#cells.join()
@@ -159,7 +159,7 @@ export class Replica<E extends Entry = Entry> {
   }
 
   /**
-   * Copies the data of *every* other member (SPEC K6). This member may have been part of a majority before it lost its disk,
+   * Copies the data of *every* other member. This member may have been part of a majority before it lost its disk,
    * and so may the member that it replaces. Any one of the other members may therefore hold the only remaining copy of an
    * acknowledged write.
    */

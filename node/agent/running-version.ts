@@ -1,4 +1,4 @@
-/** Tells whether a running server was started from the files that are installed now (SPEC X36). */
+/** Tells whether a running server was started from the files that are installed now. */
 import { readdirSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Installation } from './requests.ts'

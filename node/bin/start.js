@@ -57,7 +57,7 @@ function adviseNode() {
   return 'This command installs a newer node next to upstart-peer, where it is found automatically:\n    ' + command
 }
 
-/** Enables the compile cache, because compiling accounts for half of the startup time (SPEC D28). */
+/** Enables the compile cache, because compiling accounts for half of the startup time. */
 function keepCompiled(place) {
   if (process.env.NODE_COMPILE_CACHE !== undefined || module.getCompileCacheDir() !== undefined) return
   try {

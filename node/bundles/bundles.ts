@@ -1,5 +1,5 @@
 /**
- * Stores bundles on a peer's disk, both as pieces and unpacked (SPEC D8 to D12). The directory contains:
+ * Stores bundles on a peer's disk, both as pieces and unpacked (SPEC D8 to D10). The directory contains:
  *   ⟨hash⟩.pieces/⟨index⟩-⟨sha-256⟩   a piece, which gets this name only once it is verified and durable
  *   ⟨hash⟩/                           the unpacked bundle
  *   ⟨hash⟩.files                      the record: the bundle's piece table and the hashes of its files

@@ -1,4 +1,4 @@
-/** A pool of worker threads for bundle I/O (SPEC D12). Each thread has its own queue, and all peers in a process share the threads. */
+/** A pool of worker threads for bundle I/O. Each thread has its own queue, and all peers in a process share the threads. */
 
 import { getCompileCacheDir } from 'node:module'
 import { dirname, extname } from 'node:path'

@@ -1,4 +1,4 @@
-/** Reads the code of a rollback from the unpacked bundle of its upgrade (SPEC U12, X13). */
+/** Reads the code of a rollback from the unpacked bundle of its upgrade (SPEC U12). */
 import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'

@@ -1,4 +1,4 @@
-/** Messages between the bundle store and its worker threads (SPEC D12). */
+/** Messages between the bundle store and its worker threads. */
 import type { ErrorFields } from '../../src/errors.ts'
 import type { BundleTable } from '../../src/upgrade/manifest.ts'
 

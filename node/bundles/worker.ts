@@ -1,5 +1,5 @@
 /**
- * The worker thread that hashes, reads and writes pieces, and unpacks bundles (SPEC D8 to D10, D12). It has no other work, so it may
+ * The worker thread that hashes, reads and writes pieces, and unpacks bundles (SPEC D8 to D10). It has no other work, so it may
  * block. Pieces that arrive together share one sync of their directory.
  */
 

@@ -1,5 +1,5 @@
 /**
- * Manages the wires that carry calls (SPEC N7 to N11). There is one wire per pair of peers and direction. The caller opens it
+ * Manages the wires that carry calls (SPEC N8, N9). There is one wire per pair of peers and direction. The caller opens it
  * on demand and closes it after a period of inactivity.
  */
 import { CallError, notExecuted } from '../../src/errors.ts'

@@ -1,5 +1,5 @@
 /**
- * Routes a call to a peer that can serve it (SPEC N12 to N14, N27 to N30). The target may be this peer, any peer that hosts the class,
+ * Routes a call to a peer that can serve it (SPEC N13, N14, N27, N29). The target may be this peer, any peer that hosts the class,
  * or a member of a group. A call that was definitely not executed is retried elsewhere with the same id until its deadline.
  */
 

@@ -1,4 +1,4 @@
-/** The serving end of a wire (SPEC N8, N9, N11). It enforces flow control, deadlines and cancellation, and queues calls per caller. */
+/** The serving end of a wire (SPEC N8, N9). It enforces flow control, deadlines and cancellation, and queues calls per caller. */
 import { CallError, Refusal } from '../../src/errors.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
 import type { CallSignal, ReceivedCall } from '../encoding/call.ts'

@@ -1,6 +1,6 @@
 /**
  * Combines the frames of one tick into a single write, because each write costs an encryption and a system call (SPEC N8). The
- * sender's upgrade log head and statement digest are prepended whenever they have changed (N10). In a private fleet, the
+ * sender's upgrade log head and statement digest are prepended whenever they have changed. In a private fleet, the
  * caller's ticket is prepended in the same way (A7).
  */
 import type { Head } from '../../src/upgrade/log.ts'

@@ -111,7 +111,7 @@ interface KeyOptions {
   strictKeys?: boolean
 }
 
-/** Warns about private keys that other users can read, or refuses them with `--strict-keys` (SPEC C2). */
+/** Warns about private keys that other users can read, or refuses them with `--strict-keys`. */
 async function checkKeys({ sign = [], key = [], identity, strictKeys }: KeyOptions, terminal: Terminal): Promise<void> {
   const paths = [...sign, ...(Array.isArray(key) ? key : []), ...(identity === undefined ? [] : [identity])]
   if (paths.length === 0) return
@@ -132,7 +132,7 @@ export function programOf(): Command {
   return createProgram({ connect, release: '' }, processTerminal, [])
 }
 
-/** Returns the credentials for a private fleet (SPEC C20), or undefined if none were given. */
+/** Returns the credentials for a private fleet, or undefined if none were given. */
 function readCredentials({ ticket, identity }: { ticket?: string; identity?: string }): Credentials | undefined {
   if (ticket === undefined && identity === undefined) return undefined
   if (ticket !== undefined && identity !== undefined) return { ticket, key: identity }

@@ -1,5 +1,5 @@
 /**
- * Defines the output format that all `upstart` commands share (SPEC C1). A command prints text, or a single line of JSON with
+ * Defines the output format that all `upstart` commands share. A command prints text, or a single line of JSON with
  * `--json`.
  *
  * A failure prints one line with the cause and the fix, and exits with a non-zero code. Only the finding of a check may span

@@ -1,5 +1,5 @@
 /**
- * Lets commands on a peer's host run without options (SPEC C77). They take the data directory, the root and the peer's address from
+ * Lets commands on a peer's host run without options. They take the data directory, the root and the peer's address from
  * the peer's configuration file. Flags, variables and a context file all take precedence.
  */
 import { existsSync } from 'node:fs'

@@ -1,4 +1,4 @@
-/** Options that several commands share (SPEC C22), and helpers for reading the files, keys and times that those options specify. */
+/** Options that several commands share, and helpers for reading the files, keys and times that those options specify. */
 
 import { spawnSync } from 'node:child_process'
 import { open, readFile } from 'node:fs/promises'
@@ -24,7 +24,7 @@ const SIGNING = 'Signing:'
 
 /**
  * Returns the name of the environment variable for an option. It falls back to the variable of `upstart-peer`, which may be the
- * only one set on a peer's host (SPEC J1).
+ * only one set on a peer's host.
  */
 function variable(name: 'ROOT' | 'DATA'): string {
   const [own, ofPeer] = [`UPSTART_${name}`, `UPSTART_PEER_${name}`]

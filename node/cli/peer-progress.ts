@@ -1,5 +1,5 @@
 /**
- * Shows what each peer is doing while a command waits for the fleet (SPEC C35). On a terminal, each peer has one line that is
+ * Shows what each peer is doing while a command waits for the fleet. On a terminal, each peer has one line that is
  * updated in place. In a pipe, each change is printed as a new line. The output goes to stderr, so stdout keeps only the result.
  */
 import { styleText } from 'node:util'

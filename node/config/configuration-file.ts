@@ -1,4 +1,4 @@
-/** Reads and writes the configuration as a YAML file (SPEC J1). JSON files work too, because JSON is valid YAML. */
+/** Reads and writes the configuration as a YAML file. JSON files work too, because JSON is valid YAML. */
 import { readFileSync } from 'node:fs'
 import { Document, isNode, type Node, type Pair, type Scalar } from 'yaml'
 import { Refusal } from '../../src/errors.ts'

@@ -1,5 +1,5 @@
 /**
- * Loads the configuration of `upstart-peer` and generates its help text (SPEC J1). Flags take precedence over environment
+ * Loads the configuration of `upstart-peer` and generates its help text. Flags take precedence over environment
  * variables, which take precedence over the configuration file. An unknown flag, variable or key is an error.
  */
 import { parseArgs } from 'node:util'

@@ -1,4 +1,4 @@
-/** Reloads the configuration when its file changes (SPEC J1). A running peer applies only the changes to its client listeners. */
+/** Reloads the configuration when its file changes. A running peer applies only the changes to its client listeners. */
 import { stat } from 'node:fs/promises'
 import { Refusal } from '../../src/errors.ts'
 import { stampOf } from '../files/copied-files.ts'

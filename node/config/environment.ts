@@ -1,5 +1,5 @@
 /**
- * Cleans up the values of environment variables (SPEC J1). When a container runtime or supervisor reads an environment file, it
+ * Cleans up the values of environment variables. When a container runtime or supervisor reads an environment file, it
  * may keep quotes that a shell would remove, or the carriage return of a Windows line ending. If such characters ended up in
  * the data directory's path, the peer would silently start in a new directory with a new identity.
  */

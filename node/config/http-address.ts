@@ -1,4 +1,4 @@
-/** Parses the addresses on which a peer listens for clients: `--http` (SPEC W1), `--gateway` and `--proxy` (SPEC Y7, Y8). */
+/** Parses the addresses on which a peer listens for clients: `--http`, `--gateway` and `--proxy` (SPEC Y8). */
 import { isIP } from 'node:net'
 import { nameSchema, versionSchema } from '../../src/names.ts'
 

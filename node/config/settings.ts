@@ -1,6 +1,6 @@
 /**
  * The settings of a peer. The flags, help text, environment variables and configuration file keys are all derived from this
- * schema (SPEC J1), so adding a setting takes one entry here.
+ * schema, so adding a setting takes one entry here.
  */
 import { isIP } from 'node:net'
 import { homedir } from 'node:os'
@@ -341,7 +341,7 @@ export const configurationSchema = z.strictObject({
       value: 'FORMAT',
       about: `the format of notifications: ${NOTIFY_FORMATS.slice(1).join(', ')}; auto recognises a chat service by its URL, and otherwise sends json`
     }),
-  /** The interval cannot exceed 10 s, because other peers report this peer as lost unless it refutes their claims in time (C52). */
+  /** The interval cannot exceed 10 s, because other peers report this peer as lost unless it refutes their claims in time. */
   reportIntervalMs: z.preprocess(readDuration, durationBetween(100, 10_000)).default(10_000).register(fieldHelp, {
     value: 'DURATION',
     about:

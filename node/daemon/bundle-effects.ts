@@ -1,6 +1,6 @@
 /**
  * Performs the bundle operations that the core requests: storing, reusing and uploading pieces, and unpacking and removing
- * bundles. All uploads share one bandwidth limit (SPEC B7). Results are posted back to the core as events.
+ * bundles. All uploads share one bandwidth limit. Results are posted back to the core as events.
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'

@@ -1,4 +1,4 @@
-/** Finds the daemon's cache of compiled code before the configuration has been read (SPEC D28). */
+/** Finds the daemon's cache of compiled code before the configuration has been read. */
 import { enableCompileCache } from 'node:module'
 import { join } from 'node:path'
 

@@ -1,5 +1,5 @@
 /**
- * Manages the `--http` listener of a peer (SPEC W1). Services matter more than their monitoring, so the daemon starts without
+ * Manages the `--http` listener of a peer. Services matter more than their monitoring, so the daemon starts without
  * the listener if the host does not have the address yet. It reports the problem and retries until the listener opens.
  */
 import { isIP } from 'node:net'

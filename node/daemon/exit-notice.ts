@@ -1,5 +1,5 @@
 /**
- * Builds the problem that a peer tells its neighbours just before it exits because of a failure (SPEC D41). Nobody acknowledges
+ * Builds the problem that a peer tells its neighbours just before it exits because of a failure. Nobody acknowledges
  * the notice, so it may be lost.
  */
 import { errorMessage, hasCode } from '../../src/error-codes.ts'

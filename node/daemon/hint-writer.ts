@@ -1,5 +1,5 @@
 /**
- * Maintains the hints that backups and exports read from the store, such as file paths and spare bundles (SPEC D34, Z13).
+ * Maintains the hints that backups and exports read from the store, such as file paths and spare bundles (SPEC D34).
  *
  * Piece announcements do not reveal which bundles other peers hold, because a peer that has a complete bundle is not told about
  * new holders or removals. Each peer therefore lists in its annex the bundles that it keeps only for other peers.

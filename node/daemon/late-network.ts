@@ -1,4 +1,4 @@
-/** A peer's network that is loaded and opened after the peer has been assembled (SPEC D33). */
+/** A peer's network that is loaded and opened after the peer has been assembled. */
 import type { Network, NetworkHandlers } from '../network/network.ts'
 import { unreachable, type Wire } from '../network/wire.ts'
 

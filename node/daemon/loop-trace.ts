@@ -1,5 +1,5 @@
 /**
- * Publishes each turn of a peer's event loop through Node's `diagnostics_channel` (SPEC D30). This costs nothing when there are
+ * Publishes each turn of a peer's event loop through Node's `diagnostics_channel`. This costs nothing when there are
  * no subscribers.
  */
 import { channel } from 'node:diagnostics_channel'

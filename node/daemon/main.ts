@@ -22,7 +22,7 @@ import {
   tolerateStreamRejections
 } from './process.ts'
 
-/** The time limit for a clean shutdown. Work that is still unfinished after it is aborted (SPEC D26). */
+/** The time limit for a clean shutdown. Work that is still unfinished after it is aborted. */
 const END_MS = 4_500
 /** The time limit for flushing the last log lines. */
 const LAST_LINES_MS = 200

@@ -1,5 +1,5 @@
 /**
- * Keeps a peer whose disk is not mounted from starting afresh on the empty mount point (SPEC D42). The evidence of an earlier
+ * Keeps a peer whose disk is not mounted from starting afresh on the empty mount point. The evidence of an earlier
  * peer has to lie outside of the data directory.
  */
 import { existsSync } from 'node:fs'

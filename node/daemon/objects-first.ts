@@ -1,4 +1,4 @@
-/** Decides whether a restarting peer serves its objects before it loads its network, and for how long it waits for them (SPEC D33). */
+/** Decides whether a restarting peer serves its objects before it loads its network, and for how long it waits for them. */
 import { accessSync, constants } from 'node:fs'
 import { dirname } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'

@@ -1,6 +1,6 @@
 /**
  * The top layer of the daemon: the control protocol and the dashboard, through which operators read the status and submit
- * upgrades and commands (SPEC N15, W).
+ * upgrades and commands.
  */
 
 import { timingSafeEqual } from 'node:crypto'

@@ -1,6 +1,6 @@
 /**
- * Binds the `--proxy` and `--gateway` listeners on privileged ports, and hands them to systemd, which passes them to the peer (SPEC
- * J21). The peer's unit runs this program as root before each start, with the path of the configuration file as its argument. The
+ * Binds the `--proxy` and `--gateway` listeners on privileged ports, and hands them to systemd, which passes them to the peer.
+ * The peer's unit runs this program as root before each start, with the path of the configuration file as its argument. The
  * peer itself therefore needs no capability. Root must load no code and obey no file that the peer's user can write.
  */
 import { once } from 'node:events'

@@ -1,6 +1,6 @@
 /**
- * Process-level concerns of `upstart-peer`: startup error messages (SPEC C1), systemd notifications (SPEC J5), and the
- * unhandled rejections that it tolerates (SPEC N6).
+ * Process-level concerns of `upstart-peer`: startup error messages, systemd notifications, and the
+ * unhandled rejections that it tolerates.
  */
 
 import { execFile } from 'node:child_process'
@@ -83,7 +83,7 @@ export function extendStop(environment: NodeJS.ProcessEnv, ms: number, log: Logg
 
 /**
  * Called after a failed start. systemd would go on queueing connections for a peer that may not start for hours, whereas a
- * refusal lets a load balancer move on (SPEC J21).
+ * refusal lets a load balancer move on.
  * @returns a line for the log if the sockets stay open, and otherwise an empty string
  */
 export async function refuseClients(environment: NodeJS.ProcessEnv): Promise<string> {

@@ -33,7 +33,7 @@ export interface Call {
   entry?: string | undefined
   /**
    * The object's name. It is set if the caller can run the object's simulation objects locally. In that case, a callee that
-   * does not serve the requested version responds with `Misplaced` and lists the versions that it does serve (SPEC G6).
+   * does not serve the requested version responds with `Misplaced` and lists the versions that it does serve.
    */
   object?: string | undefined
   /** The object whose code is making the call (SPEC A8). */

@@ -1,4 +1,4 @@
-/** Length-prefixed frames (SPEC N4). Each frame is a four-byte big-endian length followed by that many bytes. */
+/** Length-prefixed frames. Each frame is a four-byte big-endian length followed by that many bytes. */
 import { Refusal } from '../../src/errors.ts'
 import { encodeFields } from './call-fields.ts'
 import { encodeToScratch } from './cbor.ts'

@@ -1,4 +1,4 @@
-/** Parses the YAML files that people edit by hand: a peer's configuration and a fleet's context file (SPEC J1, C60). */
+/** Parses the YAML files that people edit by hand: a peer's configuration and a fleet's context file (SPEC C60). */
 import { type Document, isMap, isNode, LineCounter, type Node, parseDocument, visit } from 'yaml'
 import { EMPTY_FILE, mistakenFor } from '../../src/canonical-json.ts'
 import { attempt, Refusal } from '../../src/errors.ts'

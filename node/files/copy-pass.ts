@@ -1,4 +1,4 @@
-/** Implements one pass of the file copier (SPEC H8, Z4). Most callers use the functions in `mirror.ts` instead. */
+/** Implements one pass of the file copier (SPEC H8). Most callers use the functions in `mirror.ts` instead. */
 import {
   chmodSync,
   constants,
@@ -86,7 +86,7 @@ export interface Move {
 export interface CopyInit extends ContentsInit {
   /**
    * Whether to keep a directory in the target if the corresponding source entry is a symlink to a package directory. A service
-   * that runs under a peer has symlinks to package directories (SPEC Y20). Any other symlink always replaces the directory.
+   * that runs under a peer has symlinks to package directories. Any other symlink always replaces the directory.
    * @default false
    */
   keepsPackages?: boolean

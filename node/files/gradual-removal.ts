@@ -1,5 +1,5 @@
 /**
- * Removes a directory tree without stalling a service that uses the same disk (SPEC H17). Freeing gigabytes at once blocks the
+ * Removes a directory tree without stalling a service that uses the same disk. Freeing gigabytes at once blocks the
  * syncs of other programs for up to a second, especially if the file system tells the disk to discard the freed blocks.
  */
 import { constants } from 'node:fs'

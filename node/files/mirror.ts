@@ -1,5 +1,5 @@
 /**
- * The interface of the file copier (SPEC H8, Z4). Like rsync, the copier makes a target identical to its source by writing only
+ * The interface of the file copier (SPEC H8). Like rsync, the copier makes a target identical to its source by writing only
  * the differences and deleting extra entries. A copy can therefore be repeated while a service is still writing, so that little
  * remains to be copied once the service has stopped. Upgrades, migrations, backups, restores, adoptions and exports all use the
  * copier. The implementation is in `copy-pass.ts`.

@@ -1,4 +1,4 @@
-/** Copies deleted files from their descriptors, and moves the copies into a state directory (SPEC D43). Relative paths are byte paths. */
+/** Copies deleted files from their descriptors, and moves the copies into a state directory. Relative paths are byte paths. */
 import { existsSync, fchmodSync, fstatSync, mkdirSync, renameSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
 import { setImmediate } from 'node:timers/promises'

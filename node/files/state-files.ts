@@ -32,7 +32,7 @@ export async function makeDurableDirectory(directory: string): Promise<void> {
 }
 
 /**
- * Returns the directory that holds the packages that a program has unpacked next to its state (SPEC Y20). The next version
+ * Returns the directory that holds the packages that a program has unpacked next to its state. The next version
  * includes its own packages, so this directory is neither copied nor counted in the size of the state.
  */
 export const packagesIn = (attemptDirectory: string): string => join(attemptDirectory, 'files', `object${PACKAGES}`)

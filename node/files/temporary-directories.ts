@@ -1,5 +1,5 @@
 /**
- * Tracks a command's temporary directories and the processes that use them (SPEC C33). The directories may hold copies of user
+ * Tracks a command's temporary directories and the processes that use them. The directories may hold copies of user
  * data, so they are cleaned up no matter how the command exits, unless it is killed with SIGKILL.
  */
 import { mkdtempSync } from 'node:fs'

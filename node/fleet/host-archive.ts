@@ -1,5 +1,5 @@
 /**
- * Builds the archive from which hosts are installed (SPEC J20). It contains this package, exactly the dependencies in the lock
+ * Builds the archive from which hosts are installed. It contains this package, exactly the dependencies in the lock
  * file, and the locked Node binary. npm verifies each download against the lock file. The build is reproducible, so a
  * checksum identifies a release.
  */

@@ -1,6 +1,6 @@
 /**
  * Turns the `--set` options of the `host` commands into edits of a host's configuration file, and decides which edits need a
- * restart of the peer (SPEC C78). Settings are checked here, on the operator's machine, so that a mistake changes no host.
+ * restart of the peer. Settings are checked here, on the operator's machine, so that a mistake changes no host.
  */
 
 import { isDeepStrictEqual } from 'node:util'

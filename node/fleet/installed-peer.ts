@@ -1,4 +1,4 @@
-/** Finds the peer that `scripts/deploy/install` has set up on this host (SPEC C77). */
+/** Finds the peer that `scripts/deploy/install` has set up on this host. */
 import { dirname, resolve } from 'node:path'
 import { readFile } from '../config/configuration-file.ts'
 

@@ -1,5 +1,5 @@
 /**
- * One peer of a practice fleet (SPEC C62): a process on this machine that outlives the command that started it. The process is
+ * One peer of a practice fleet: a process on this machine that outlives the command that started it. The process is
  * recorded with its start time, because the system reuses process ids.
  */
 import { spawn } from 'node:child_process'

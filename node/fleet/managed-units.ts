@@ -1,4 +1,4 @@
-/** Reads the systemd units of a host over ssh, and writes root's list of the units that its peer may manage (SPEC X37). */
+/** Reads the systemd units of a host over ssh, and writes root's list of the units that its peer may manage. */
 
 import { isDeepStrictEqual } from 'node:util'
 import { Refusal } from '../../src/errors.ts'

@@ -1,4 +1,4 @@
-/** Runs the steps of `host patch` on a host over ssh (SPEC C90). They are the functions of `scripts/deploy/remote-patch.sh`. */
+/** Runs the steps of `host patch` on a host over ssh. They are the functions of `scripts/deploy/remote-patch.sh`. */
 import { tryParseJson } from '../../src/text-decoding.ts'
 import type { PatchProgress, Survey } from '../patching/patch-steps.ts'
 import { Facts, scriptOf, type TurnResult } from './remote-host.ts'

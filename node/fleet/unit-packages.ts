@@ -1,4 +1,4 @@
-/** Decides from the output of dpkg and apt which packages make up a unit's server, and which versions a host offers (SPEC X37). */
+/** Decides from the output of dpkg and apt which packages make up a unit's server, and which versions a host offers. */
 
 /** What `inspect_unit` in `scripts/deploy/remote.sh` reports. Each list holds the lines of one fact. */
 export interface PackageReport {

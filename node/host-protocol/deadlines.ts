@@ -1,4 +1,4 @@
-/** Timeouts for requests to hosted processes and for calls (SPEC H10). */
+/** Timeouts for requests to hosted processes and for calls. */
 import { CallError, notExecuted } from '../../src/errors.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
 import type { HostCall } from './host.ts'

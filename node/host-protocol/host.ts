@@ -87,7 +87,7 @@ export type HostCall = Pick<
   from?: string
   /**
    * Whether the call continues a raw HTTP request that is already in progress. A continuing call is accepted even while the
-   * object is stopping (SPEC D29).
+   * object is stopping.
    */
   continues?: boolean
 }
@@ -138,7 +138,7 @@ export interface Outward {
    * remains out of service after a restart.
    */
   faulty?(version: number, reason: string): void
-  /** Reports the metrics that a version has counted since its last report (SPEC W20). */
+  /** Reports the metrics that a version has counted since its last report. */
   counted?(className: string, version: number, counts: Count[]): void
 }
 
@@ -176,7 +176,7 @@ export interface ObjectProcess {
   /** Imports a future simulation object and adds it to the running object. Its `initial` method runs under the object's lock. */
   simulate(link: LinkPlan): Promise<void>
   /**
-   * Imports the simulation objects of a remote object that this object calls, so that they run in this process (SPEC G11).
+   * Imports the simulation objects of a remote object that this object calls, so that they run in this process.
    * Hosts without processes omit this method.
    */
   place?(plan: GuestPlan): Promise<void>
@@ -287,7 +287,7 @@ export interface Host {
   ): Promise<TransformProcess>
   /** Starts a process in which the guest's simulation objects are constructed and ready for calls. */
   warmGuest(plan: GuestPlan, outward: GuestOutward): Promise<GuestProcess>
-  /** Runs a custom schedule in a separate process with a timeout (SPEC S62). Rethrows any error from the schedule. */
+  /** Runs a custom schedule in a separate process with a timeout. Rethrows any error from the schedule. */
   ask(module: string, facts: ScheduleFacts): Promise<unknown>
   /** Imports a module in a separate process. Rethrows any error from the import. */
   probe(module: string): Promise<void>

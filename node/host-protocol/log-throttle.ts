@@ -1,4 +1,4 @@
-/** Limits the length and rate of log lines from hosted processes, so that an object cannot flood the daemon's log (SPEC H6). */
+/** Limits the length and rate of log lines from hosted processes, so that an object cannot flood the daemon's log. */
 import type { Readable } from 'node:stream'
 import { inspect } from 'node:util'
 import type { Value } from '../../src/versions/author-api.ts'

@@ -1,5 +1,5 @@
 /**
- * Queues the calls that are waiting for an object's process (SPEC H14). The process is sent only slightly more calls than it
+ * Queues the calls that are waiting for an object's process. The process is sent only slightly more calls than it
  * can start at once; this limit is called the window. The remaining calls wait in the lane. There they can still be refused,
  * they are served fairly across callers, and cancelling them costs nothing.
  *

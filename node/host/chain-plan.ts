@@ -1,5 +1,5 @@
 /**
- * Builds the plans that tell a hosted process which module serves each version of an object (SPEC V1). The current version is
+ * Builds the plans that tell a hosted process which module serves each version of an object. The current version is
  * served by the object itself, and other versions by simulation objects (SOs).
  */
 import { join } from 'node:path'

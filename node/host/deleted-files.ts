@@ -1,5 +1,5 @@
 /**
- * Finds the files of a state directory that processes still have open although they were deleted (SPEC D43). The kernel does not
+ * Finds the files of a state directory that processes still have open although they were deleted. The kernel does not
  * say who has deleted a file, so the ways in which programs do that on purpose are recognized by their traces. Linux only. Paths are
  * byte paths, relative to the state directory.
  */

@@ -1,5 +1,5 @@
 /**
- * The daemon's handle on one hosted process (SPEC H4, H5, H6). It starts the process with a clean environment and a private
+ * The daemon's handle on one hosted process (SPEC H4, H5). It starts the process with a clean environment and a private
  * working directory, records its PID on disk, and monitors its memory and CPU usage.
  */
 

@@ -1,6 +1,6 @@
 /**
  * Finds and kills the descendants of hosted processes, and records hosted processes on disk so that the next daemon can kill
- * any survivors (SPEC H5, H6). A process in a busy loop does not notice that its pipe has closed, and two writers would corrupt
+ * any survivors (SPEC H5). A process in a busy loop does not notice that its pipe has closed, and two writers would corrupt
  * the state. A recorded process is identified by its PID and its start time, because the system reuses PIDs.
  */
 

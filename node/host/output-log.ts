@@ -1,5 +1,5 @@
 /**
- * Stores the output of a peer's objects for `upstart logs` (SPEC H13). Each object has one log file, which persists across
+ * Stores the output of a peer's objects for `upstart logs`. Each object has one log file, which persists across
  * restarts and upgrades, and one rotated file. Each line is JSON, so hosted code cannot forge log lines.
  */
 

@@ -1,5 +1,5 @@
 /**
- * A lock on pausing and resuming the processes of a peer's objects (SPEC D34, H12). It is held either by one backup or by the
+ * A lock on pausing and resuming the processes of a peer's objects (SPEC D34). It is held either by one backup or by the
  * peer when it enforces a CPU limit. The operating system releases the lock if its holder is killed.
  */
 import { lstatSync } from 'node:fs'

@@ -1,4 +1,4 @@
-/** The host that runs each object, transform and probe in a separate process (SPEC H1, H2). */
+/** The host that runs each object, transform and probe in a separate process (SPEC H1). */
 import { existsSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
 import type { Socket } from 'node:net'

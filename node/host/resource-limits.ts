@@ -1,5 +1,5 @@
 /**
- * Measures and limits the memory and CPU time of hosted processes and their descendants (SPEC H6, H12). A process that has used
+ * Measures and limits the memory and CPU time of hosted processes and their descendants. A process that has used
  * up its CPU allowance is paused with SIGSTOP until the allowance has recovered. cgroups would be more precise, but an
  * unprivileged daemon cannot create them.
  */

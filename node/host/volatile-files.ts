@@ -1,5 +1,5 @@
 /**
- * Finds the files that a sandboxed process has created outside of its state, and that vanish when it exits (SPEC H9, X15). The
+ * Finds the files that a sandboxed process has created outside of its state, and that vanish when it exits (SPEC H9). The
  * sandbox is inspected from outside, through /proc. Linux only.
  */
 import { type Dirent, lstatSync, opendirSync, statfsSync } from 'node:fs'

@@ -1,4 +1,4 @@
-/** The Fastify setup that the dashboard and gateway servers share: origin checks, timeouts and error responses (SPEC W3, W11). */
+/** The Fastify setup that the dashboard and gateway servers share: origin checks, timeouts and error responses (SPEC W3). */
 import { type FastifyInstance, type FastifyReply, type FastifyRequest, fastify } from 'fastify'
 import type { Logger } from 'pino'
 import type { Place } from '../config/http-address.ts'

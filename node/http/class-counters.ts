@@ -1,4 +1,4 @@
-/** Accumulates the custom counters that classes declare, and exports them as metrics (SPEC W20). They reset when the peer restarts. */
+/** Accumulates the custom counters that classes declare, and exports them as metrics. They reset when the peer restarts. */
 import { BoundedCounts, type Count } from '../../src/versions/class-metrics.ts'
 
 /** Converts to snake case, for example `BoxOffice` to `box_office`. */

@@ -1,5 +1,5 @@
 /**
- * Lets systemd hold the sockets of the `--proxy` and `--gateway` listeners (SPEC J21). While the peer restarts, the kernel then
+ * Lets systemd hold the sockets of the `--proxy` and `--gateway` listeners. While the peer restarts, the kernel then
  * queues new connections instead of refusing them.
  *
  * Sockets arrive by socket activation (`LISTEN_FDS`), either from the unit's file descriptor store or from a socket unit of the

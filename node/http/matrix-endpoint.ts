@@ -1,4 +1,4 @@
-/** Computes how each method is served during the newest upgrade, from the interfaces in its signed log entry (SPEC Q10). */
+/** Computes how each method is served during the newest upgrade, from the interfaces in its signed log entry. */
 
 import type { Peer } from '../../src/overlay/peer.ts'
 import { type MatrixRow, matrixOf } from '../../src/spec/method-matrix.ts'

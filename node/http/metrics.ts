@@ -1,4 +1,4 @@
-/** Exports the status of the peer as Prometheus metrics (SPEC W9). */
+/** Exports the status of the peer as Prometheus metrics. */
 import { Counter, collectDefaultMetrics, Gauge, type Metric, Registry } from 'prom-client'
 import { DURATION_BOUNDS_MS, type ServedCount } from '../operator/served-counts.ts'
 import type { Status, VersionHealth } from '../operator/status.ts'

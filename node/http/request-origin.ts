@@ -1,4 +1,4 @@
-/** Origin checks and connection limits for the HTTP servers (SPEC W2, W3). */
+/** Origin checks and connection limits for the HTTP servers (SPEC W3). */
 import type { IncomingHttpHeaders, IncomingMessage, Server, ServerResponse } from 'node:http'
 import { isIP, type Socket } from 'node:net'
 import type { Place } from '../config/http-address.ts'

@@ -1,5 +1,5 @@
 /**
- * Streams the status to dashboards as server-sent events (SPEC W8). All subscribers get the same updates, but slow subscribers
+ * Streams the status to dashboards as server-sent events. All subscribers get the same updates, but slow subscribers
  * skip some updates.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http'

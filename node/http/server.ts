@@ -53,7 +53,7 @@ export async function createHttpServer(
   }
 }
 
-/** Forbids resources from other hosts, inline code, and embedding in frames (SPEC W4). */
+/** Forbids resources from other hosts, inline code, and embedding in frames. */
 const CONTENT_POLICY = [
   "default-src 'none'",
   "script-src 'self'",

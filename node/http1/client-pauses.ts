@@ -1,5 +1,5 @@
 /**
- * Tracks how long a client has neither sent nor received data (SPEC Y9, D29). An object that is stopping for an upgrade waits
+ * Tracks how long a client has neither sent nor received data (SPEC Y9). An object that is stopping for an upgrade waits
  * only briefly for a stalled client, because other clients are waiting for the object. A slow client that has paused before is
  * given more time.
  */

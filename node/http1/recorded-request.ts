@@ -1,5 +1,5 @@
 /**
- * The file format in which `--record-requests` records a service's requests for `upstart rehearse` to replay (SPEC Y24). Each
+ * The file format in which `--record-requests` records a service's requests for `upstart rehearse` to replay. Each
  * request is one line of JSON. Credentials in headers are replaced with placeholders.
  */
 import { isUtf8 } from 'node:buffer'

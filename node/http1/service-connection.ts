@@ -1,5 +1,5 @@
 /**
- * An HTTP/1.1 client connection to a service, which carries at most one request at a time (SPEC Y4). We do not use Node's HTTP
+ * An HTTP/1.1 client connection to a service, which carries at most one request at a time. We do not use Node's HTTP
  * client, because it takes five times as long for a small response and rejects responses that browsers and nginx accept.
  */
 import type { Socket } from 'node:net'

@@ -1,5 +1,5 @@
 /**
- * The file format of a private key that is encrypted with a passphrase (SPEC C21). scrypt derives an encryption key from the
+ * The file format of a private key that is encrypted with a passphrase. scrypt derives an encryption key from the
  * passphrase. AES-256-GCM encrypts the 32-byte secret and authenticates the other fields of the file. The public key can be
  * read without the passphrase.
  */

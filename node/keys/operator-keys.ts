@@ -1,5 +1,5 @@
 /**
- * Reads and writes the Ed25519 keys that sign upgrades and operator commands (SPEC C2). Keys are stored as PEM files. A private
+ * Reads and writes the Ed25519 keys that sign upgrades and operator commands. Keys are stored as PEM files. A private
  * key is never overwritten, and only its owner can read it. The public key is stored next to the private key as `NAME.pub`, and
  * is the key that the root lists.
  */

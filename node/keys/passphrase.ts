@@ -1,5 +1,5 @@
 /**
- * Reads the passphrase of an encrypted key from a file, the environment, or the terminal (SPEC C21). The passphrase is never
+ * Reads the passphrase of an encrypted key from a file, the environment, or the terminal. The passphrase is never
  * accepted on the command line, because every user of the host can read a command line.
  */
 import { readFile } from 'node:fs/promises'

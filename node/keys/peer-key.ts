@@ -52,13 +52,13 @@ export async function readPeerKey(path: string): Promise<PeerKey> {
   return createPeerKey(seed)
 }
 
-/** Derives the token with which a local program proves that it can read the peer's key (SPEC N19). */
+/** Derives the token with which a local program proves that it can read the peer's key. */
 export function localToken(seed: Uint8Array): string {
   return createHash('sha256').update('upstart-peer: programs of this host\n').update(seed).digest('hex')
 }
 
 /**
- * Derives the key with which a local program reads the status of its peer without a ticket (SPEC C77). Unlike a token, a key is
+ * Derives the key with which a local program reads the status of its peer without a ticket. Unlike a token, a key is
  * never sent, so a command that goes on to contact other peers reveals nothing to them. Only the local peer accepts the key,
  * and only for the control protocol.
  */

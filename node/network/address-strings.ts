@@ -1,4 +1,4 @@
-/** Handles multiaddrs as strings. A restarting peer needs these functions before it loads the library that parses multiaddrs (SPEC D33). */
+/** Handles multiaddrs as strings. A restarting peer needs these functions before it loads the library that parses multiaddrs. */
 import { networkInterfaces } from 'node:os'
 
 /** Returns the multiaddrs of this host's interfaces, excluding loopback and link-local addresses. */

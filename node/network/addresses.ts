@@ -1,5 +1,5 @@
 /**
- * Parses and classifies multiaddrs, and determines where other peers can dial this peer (SPEC N23). libp2p announces a public
+ * Parses and classifies multiaddrs, and determines where other peers can dial this peer. libp2p announces a public
  * address only after another host has confirmed it. We let the operator choose which addresses are listened on and announced.
  */
 import { BlockList, isIP } from 'node:net'

@@ -1,5 +1,5 @@
 /**
- * The `attest` protocol (SPEC I6, I7), with which a process proves that it is alive. A request is sent directly or forwarded by
+ * The `attest` protocol (SPEC I7), with which a process proves that it is alive. A request is sent directly or forwarded by
  * another peer. Comparing the proofs from two connections shows whether the connections lead to different processes that share
  * one identity.
  */
@@ -115,7 +115,7 @@ export class WireRespondent implements Respondent {
 export type ProcessPair = readonly [Attestation | undefined, Attestation | undefined]
 
 /**
- * Checks whether two respondents are different processes of the same peer (SPEC I6). Returns both processes if that is proven,
+ * Checks whether two respondents are different processes of the same peer. Returns both processes if that is proven,
  * and undefined otherwise. Throws Refusal.
  */
 export async function inquire(

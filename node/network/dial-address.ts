@@ -1,4 +1,4 @@
-/** Completes an address for a dial. This is not in `addresses.ts`, because the library for peer ids is slow to load (SPEC D33). */
+/** Completes an address for a dial. This is not in `addresses.ts`, because the library for peer ids is slow to load. */
 import { peerIdFromString } from '@libp2p/peer-id'
 import { type Multiaddr, multiaddr } from '@multiformats/multiaddr'
 import { peerIn } from './addresses.ts'

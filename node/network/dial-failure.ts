@@ -1,4 +1,4 @@
-/** Explains why a peer could not be dialled at an address (SPEC J8). We distinguish the causes because each needs a different fix. */
+/** Explains why a peer could not be dialled at an address. We distinguish the causes because each needs a different fix. */
 
 import { errorMessage } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'

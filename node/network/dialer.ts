@@ -1,5 +1,5 @@
 /**
- * Dials all addresses of a peer with staggered starts until one connects (SPEC N22). The address that worked last is tried
+ * Dials all addresses of a peer with staggered starts until one connects. The address that worked last is tried
  * first. libp2p waits for each address to time out before it tries the next, so an address that drops packets would delay every
  * call to that peer.
  */

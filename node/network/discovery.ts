@@ -1,5 +1,5 @@
 /**
- * Discovers peers of the fleet on the local network with multicast DNS (SPEC N17). The service name is derived from the fleet's
+ * Discovers peers of the fleet on the local network with multicast DNS. The service name is derived from the fleet's
  * trust root, so fleets that share a network do not find each other. Announcements are not authenticated: they only provide
  * addresses to dial.
  */

@@ -1,5 +1,5 @@
 /**
- * Detects processes that share one identity, for example after a data directory was copied (SPEC I6, I7). `OwnDuplicates` looks
+ * Detects processes that share one identity, for example after a data directory was copied (SPEC I7). `OwnDuplicates` looks
  * for processes with this peer's identity. `PeerDuplicates` checks whether two sessions of another peer lead to different
  * processes.
  */

@@ -121,8 +121,8 @@ interface Beating extends GossipSub {
 type Components = GossipSubComponents & { events: TypedEventTarget<Libp2pEvents> }
 
 /**
- * Creates a gossipsub service whose heartbeat slows down while there are no recent messages or changes of neighbours (SPEC
- * N28). The heartbeat maintains the mesh and advertises recent messages. At its normal rate of once a second, the heartbeat
+ * Creates a gossipsub service whose heartbeat slows down while there are no recent messages or changes of neighbours.
+ * The heartbeat maintains the mesh and advertises recent messages. At its normal rate of once a second, the heartbeat
  * would cause most of an idle peer's wakeups.
  */
 export function restingGossipsub(options: Partial<GossipsubOpts>): (components: Components) => GossipSub {
@@ -199,7 +199,7 @@ export class GossipsubGossip implements Gossip {
     this.#names = new Map(TOPICS.map((topic) => [protocolOf(fleet, topic), topic]))
   }
 
-  /** Whether broadcasts are sent to a peer (SPEC A6). */
+  /** Whether broadcasts are sent to a peer. */
   admits(peer: string): boolean {
     return this.#events?.admits(peer) ?? true
   }

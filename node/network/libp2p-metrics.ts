@@ -1,4 +1,4 @@
-/** Exposes libp2p's own metrics (SPEC W9). This is a separate module because importing it slows startup and few peers need it. */
+/** Exposes libp2p's own metrics. This is a separate module because importing it slows startup and few peers need it. */
 import { prometheusMetrics } from '@libp2p/prometheus-metrics'
 import { Registry } from 'prom-client'
 

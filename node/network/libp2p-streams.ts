@@ -1,5 +1,5 @@
 /**
- * Adapts libp2p streams to the `Wire` interface (SPEC N2), and patches libp2p to make fewer system calls. By default the muxer,
+ * Adapts libp2p streams to the `Wire` interface, and patches libp2p to make fewer system calls. By default the muxer,
  * the encryption layer and the socket write each fragment separately, and every received frame triggers a window update. That
  * overhead dominates the cost of small calls.
  */

@@ -1,5 +1,5 @@
 /**
- * The network layer of a peer (SPEC N1, N2, N5, N6). It provides sessions with ordered messages to other peers of the fleet,
+ * The network layer of a peer (SPEC N1, N5). It provides sessions with ordered messages to other peers of the fleet,
  * gossip, and wires (byte streams) for other protocols. Tests can run it on an in-memory transport.
  */
 
@@ -27,7 +27,7 @@ import {
 export interface NetworkInit extends Omit<TransportInit, 'gossip' | 'discover' | 'relays'> {
   /** The fleet's hash, as 64 hex digits. Sessions are established only with peers of the same fleet. */
   fleet: string
-  /** Whether to discover peers on the local network and be discoverable there (SPEC N17). @default false */
+  /** Whether to discover peers on the local network and be discoverable there. @default false */
   mdns?: boolean
   /** Limits on the traffic that this peer relays for others (SPEC N24). By default the peer does not act as a relay. */
   relay?: RelayLimits
@@ -48,7 +48,7 @@ export interface NetworkHandlers {
   message(peer: string, message: Message): void | Promise<void>
   /** Called before an entry or statement is delivered or forwarded. Returning `reject` closes the sender's session. */
   validate(topic: GossipTopic, bytes: Uint8Array, from: string): Verdict
-  /** Whether broadcasts are sent to a peer (SPEC A6). By default they are sent to every peer. */
+  /** Whether broadcasts are sent to a peer. By default they are sent to every peer. */
   admits?(peer: string): boolean
   /** Whether this peer relays connections to and from the given peer. Defaults to `admits`. */
   relaysFor?(peer: string): boolean
@@ -62,7 +62,7 @@ export interface NetworkHandlers {
   addressesOf?(peer: string): readonly string[]
   /**
    * Called when a peer begins a session on this wire. If an earlier session is still open, two processes may share the peer's
-   * identity (SPEC I6). Messages are held back until the returned promise settles, and are dropped if it resolves with false.
+   * identity. Messages are held back until the returned promise settles, and are dropped if it resolves with false.
    */
   entered?(wire: Wire): Promise<boolean> | undefined
 }

@@ -1,5 +1,5 @@
 /**
- * The control protocol (SPEC N15), which carries operators' requests. The operator's machine does not have to be a peer.
+ * The control protocol, which carries operators' requests. The operator's machine does not have to be a peer.
  * Requests on a wire are handled in order. There are limits on the number of wires, on the size of a request, and on the time
  * that a client may take to send a request.
  */

@@ -1,5 +1,5 @@
 /**
- * The two halves of a session with a peer (SPEC N6). A session uses a long-lived wire in each direction and carries
+ * The two halves of a session with a peer. A session uses a long-lived wire in each direction and carries
  * length-prefixed CBOR messages. The sender has a bounded queue in which bundle pieces have the lowest priority. The receiver
  * validates each message and reads no faster than its consumer.
  */

@@ -1,5 +1,5 @@
 /**
- * Splits bundle pieces into parts for sending, and reassembles them (SPEC N6). Sending a piece can take seconds on a slow link,
+ * Splits bundle pieces into parts for sending, and reassembles them. Sending a piece can take seconds on a slow link,
  * so other messages must be allowed through between its parts. The receiver acknowledges each part.
  */
 

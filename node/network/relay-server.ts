@@ -1,5 +1,5 @@
 /**
- * Relays connections between members that cannot reach each other directly, using libp2p's circuit relay (SPEC N24, N26). By
+ * Relays connections between members that cannot reach each other directly, using libp2p's circuit relay (SPEC N24). By
  * default, libp2p limits the size and duration of a relayed connection, which would interrupt calls and bundle transfers. We
  * limit the number of connections and their combined bandwidth instead. A reservation lasts as long as the connection on which
  * it was made.

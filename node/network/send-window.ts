@@ -1,5 +1,5 @@
 /**
- * Limits how many bytes of bundle pieces are in flight on a connection (SPEC N6). Data handed to the kernel delays all later
+ * Limits how many bytes of bundle pieces are in flight on a connection. Data handed to the kernel delays all later
  * messages and calls, so we hand over only as much as the link can carry in a short time. The link's bandwidth is estimated
  * from the receiver's acknowledgements.
  */

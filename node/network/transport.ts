@@ -1,5 +1,5 @@
 /**
- * Implements `Transport` with libp2p, using TCP, Noise encryption and yamux multiplexing (SPEC N1, N2). The limits are high
+ * Implements `Transport` with libp2p, using TCP, Noise encryption and yamux multiplexing (SPEC N1). The limits are high
  * enough to run a whole fleet on one host.
  */
 import type { GossipSub } from '@chainsafe/libp2p-gossipsub'
@@ -42,7 +42,7 @@ export interface TransportInit {
   announce?: string[]
   /** The gossip configuration. Gossip is disabled if it is omitted. */
   gossip?: GossipInit
-  /** The fleet whose peers are discovered on the local network (SPEC N17). Discovery is disabled if it is omitted. */
+  /** The fleet whose peers are discovered on the local network. Discovery is disabled if it is omitted. */
   discover?: string
   /** The relay client and server (SPEC N24). Relaying is disabled if it is omitted. */
   relays?: Relays

@@ -1,5 +1,5 @@
 /**
- * The interfaces between our protocols and the underlying network (SPEC N2): ordered byte streams between authenticated peers,
+ * The interfaces between our protocols and the underlying network: ordered byte streams between authenticated peers,
  * and broadcast. `transport.ts` and `gossipsub.ts` implement them with libp2p. The tests have an in-memory implementation.
  */
 import { Refusal } from '../../src/errors.ts'

@@ -30,7 +30,7 @@ const recordSchema = z.object({
   everyMs: z.number().positive().optional(),
   /** The last attempt, if it failed. */
   failure: z.object({ at: timeSchema, reason: z.string() }).optional(),
-  /** The last backup that was written, if it lacks data that the last good one had (SPEC D45). */
+  /** The last backup that was written, if it lacks data that the last good one had. */
   shortfall: z.object({ at: timeSchema, reason: z.string() }).optional()
 })
 

@@ -1,4 +1,4 @@
-/** Lists the addresses at which clients connect to a peer: its listeners, and the ports of its servers (SPEC C82). */
+/** Lists the addresses at which clients connect to a peer: its listeners, and the ports of its servers. */
 import type { TrafficFlow } from '../../src/overlay/protocol/annex-reports.ts'
 import type { PeerStatus, Status } from './status.ts'
 

@@ -1,4 +1,4 @@
-/** Grades the free space and the free inodes on a peer's disk. The peer and `upstart doctor` use the same thresholds (SPEC O31). */
+/** Grades the free space and the free inodes on a peer's disk. The peer and `upstart doctor` use the same thresholds. */
 import { accessSync, closeSync, constants, openSync, statfsSync } from 'node:fs'
 import { join } from 'node:path'
 import { hasCode } from '../../src/error-codes.ts'

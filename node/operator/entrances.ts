@@ -1,4 +1,4 @@
-/** Determines how clients reach each object, so that `upstart doctor` can report a service that no client can reach (SPEC J15). */
+/** Determines how clients reach each object, so that `upstart doctor` can report a service that no client can reach. */
 import { HTTP_METHOD } from '../../src/http-method.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
 import { findServer } from '../../src/upgrade/server.ts'

@@ -1,5 +1,5 @@
 /**
- * Assesses the health of each version of each object across all known peers, using their records and annexes (SPEC C41). The
+ * Assesses the health of each version of each object across all known peers, using their records and annexes. The
  * assessment continues after an upgrade has been committed. Each object gets at most one symptom per peer, the most severe one in
  * `SYMPTOMS`. `estimateOrigin` then decides whether the fault more likely lies with a host or with the version.
  */
@@ -204,7 +204,7 @@ export function listCases(peers: readonly PeerStatus[], object: string, version:
 }
 
 /**
- * Estimates where a fault lies (SPEC C53). A healthy peer is evidence that the version works only if it has successfully done
+ * Estimates where a fault lies. A healthy peer is evidence that the version works only if it has successfully done
  * what the unhealthy peer fails to do. Every healthy peer has started the version, but an idle peer proves nothing about how
  * the version handles calls.
  */

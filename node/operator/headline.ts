@@ -1,4 +1,4 @@
-/** The state of the fleet in one sentence (SPEC C42): the worst concern, or the progress of the newest upgrade. */
+/** The state of the fleet in one sentence: the worst concern, or the progress of the newest upgrade. */
 
 import { formatCount, formatSome } from '../../src/format.ts'
 import { remedyOf } from './earlier-releases.ts'

@@ -1,4 +1,4 @@
-/** Builds the history that a peer reports as JSON: log entries, statements, trust roots and its own upgrades (SPEC O26). */
+/** Builds the history that a peer reports as JSON: log entries, statements, trust roots and its own upgrades. */
 import type { UpgradeNote } from '../../src/overlay/gossip/peer-history.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
 import type { Statement, StatementBody } from '../../src/statements/statement.ts'
@@ -31,7 +31,7 @@ export type HistoryItem = {
 )
 
 /**
- * Something that this peer has seen happen anywhere in the fleet (SPEC C80). It holds no output of a service, no error text and
+ * Something that this peer has seen happen anywhere in the fleet. It holds no output of a service, no error text and
  * no keys of entries.
  */
 export interface FleetEvent {

@@ -1,5 +1,5 @@
 /**
- * When a version was last called anywhere in the fleet (SPEC R7). The census is not stored on disk, so its times are lost if all
+ * When a version was last called anywhere in the fleet. The census is not stored on disk, so its times are lost if all
  * peers restart at once.
  */
 import { HOUR_MS } from '../../src/overlay/gossip/census-line.ts'

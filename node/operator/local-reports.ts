@@ -1,5 +1,5 @@
 /**
- * The formats and the readers of the reports that a peer keeps in its data directory for commands on its host (SPEC J15, X18).
+ * The formats and the readers of the reports that a peer keeps in its data directory for commands on its host.
  * The daemon writes them.
  */
 import { existsSync } from 'node:fs'

@@ -1,5 +1,5 @@
 /**
- * Decides whether anything will still happen on the known peers without an operator (SPEC C42). Endless retries of something that
+ * Decides whether anything will still happen on the known peers without an operator. Endless retries of something that
  * keeps failing do not count, and neither does the expiry of a pause.
  */
 

@@ -1,5 +1,5 @@
 /**
- * Says in a few words what an object on a peer is doing during a roll-out (SPEC C35, W10). `upstart wait` and the dashboard show
+ * Says in a few words what an object on a peer is doing during a roll-out. `upstart wait` and the dashboard show
  * these words for each peer. They name a fault but not its cause, which is stated once for the whole fleet. `upstart explain`
  * shows the peer's complete reason.
  */

@@ -1,5 +1,5 @@
 /**
- * Corrects the reasons of peers that wait for a halted roll-out (SPEC W13). A peer consults its guards only after its conditions
+ * Corrects the reasons of peers that wait for a halted roll-out. A peer consults its guards only after its conditions
  * are met. Until then, its record names the times at which it would upgrade, although the halt will stop it.
  */
 import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'

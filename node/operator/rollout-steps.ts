@@ -1,6 +1,6 @@
 /**
- * Lists the steps of the newest upgrade's schedule that apply to this fleet, and determines which step the fleet has reached
- * (SPEC W13). Each peer keeps its own timers, so the end of a soak is known only from a peer that has got past it. The steps
+ * Lists the steps of the newest upgrade's schedule that apply to this fleet, and determines which step the fleet has reached.
+ * Each peer keeps its own timers, so the end of a soak is known only from a peer that has got past it. The steps
  * only inform operators, and no peer bases a decision on them.
  */
 import { formatCount } from '../../src/format.ts'

@@ -1,4 +1,4 @@
-/** Counts of peers by version and phase, and the history of these counts during a roll-out (SPEC W6). */
+/** Counts of peers by version and phase, and the history of these counts during a roll-out. */
 
 export interface VersionTally {
   version: number

@@ -1,5 +1,5 @@
 /**
- * Determines whether a server's `undo` and `finish` rules still allow a version to be rolled back (SPEC X12). The result
+ * Determines whether a server's `undo` and `finish` rules still allow a version to be rolled back. The result
  * reflects one peer's view, which may be stale, so each member repeats the check before it stops.
  */
 import { isGone } from './peer-status.ts'

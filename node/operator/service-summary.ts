@@ -1,4 +1,4 @@
-/** Decides which service the dashboard and `status` show first, and formats its traffic by version for both (SPEC W30). */
+/** Decides which service the dashboard and `status` show first, and formats its traffic by version for both. */
 import { formatPercent } from '../../src/format.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
 import type { ObjectTally } from './rollout-timeline.ts'

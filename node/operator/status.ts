@@ -32,7 +32,7 @@ export interface AnsweredCount {
   count: number
 }
 
-/** The number of calls to other nodes' objects that this node translated with local adapters (SPEC G10). */
+/** The number of calls to other nodes' objects that this node translated with local adapters. */
 export interface GuestCount {
   object: string
   class: string
@@ -175,7 +175,7 @@ export interface Unreached {
   text: string
 }
 
-/** What still uses a version (SPEC R7): peers that run it or an older one, classes whose code calls it, and the last call. */
+/** What still uses a version: peers that run it or an older one, classes whose code calls it, and the last call. */
 export interface VersionUsage {
   /** The known peers that still run this version or an older one, starting with the peer that is furthest behind. */
   behind: { peer: string; object: string; version: number; heardAt: string }[]

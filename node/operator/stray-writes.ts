@@ -1,4 +1,4 @@
-/** Tells from a peer's status whether a client's call without a target is a write that a later call may not find (SPEC N30). */
+/** Tells from a peer's status whether a client's call without a target is a write that a later call may not find. */
 import { errorMessage } from '../../src/error-codes.ts'
 import { Refusal, toRefusal } from '../../src/errors.ts'
 import type { CallRequest } from '../../src/versions/author-api.ts'

@@ -1,6 +1,6 @@
 /**
  * Builds the traffic part of the status: the calls served per peer, per version and by canaries, and the guards that have
- * halted a roll-out (SPEC S52, S53).
+ * halted a roll-out (SPEC S52).
  */
 import { formatCount, shortPeer } from '../../src/format.ts'
 import type { Peer } from '../../src/overlay/peer.ts'

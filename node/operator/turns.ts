@@ -45,7 +45,7 @@ export function describeTurns({ peers, rosters, at }: Pick<Status, 'peers' | 'ro
   })
 }
 
-/** A pending reboot is no problem that should wake anybody, so the status only mentions it (SPEC C91). */
+/** A pending reboot is no problem that should wake anybody, so the status only mentions it. */
 export function describeRebootNeeds({ peers }: Pick<Status, 'peers'>): string[] {
   const due = peers.filter((peer) => peer.rebootNeed !== undefined && peer.turn === undefined && !isGone(peer))
   return [...Map.groupBy(due, ({ rebootNeed }) => rebootNeed!)].map(([need, some]) => {

@@ -1,4 +1,4 @@
-/** Lists what the queried peer cannot know about its fleet (SPEC C51). A report that finds no problems must mention these gaps. */
+/** Lists what the queried peer cannot know about its fleet. A report that finds no problems must mention these gaps. */
 
 import { formatCount, shortPeer } from '../../src/format.ts'
 import { advise, option, type Remedy, type RemedyOption, step, upstart, withFix } from '../../src/remedy.ts'

@@ -1,5 +1,5 @@
 /**
- * The ways on from a version that must not stay: a rollback, or a corrected version (SPEC R9). Each option works in the state
+ * The ways on from a version that must not stay: a rollback, or a corrected version. Each option works in the state
  * that the status shows. `init` and `deploy` find the directory of the service themselves.
  */
 import { advise, option, type Remedy, type RemedyOption, type RemedyStep, step, upstart } from '../../src/remedy.ts'

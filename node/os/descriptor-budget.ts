@@ -1,5 +1,5 @@
 /**
- * Shares the file descriptors of the process among the clients of all listeners (SPEC Y7).
+ * Shares the file descriptors of the process among the clients of all listeners.
  *
  * A process without a free descriptor cannot accept a client, write its store, start an object or dial a peer. The budget
  * therefore keeps a reserve that clients never get. When the rest is used up, the connection that has been idle the longest is

@@ -1,5 +1,5 @@
 /**
- * Writes the log to stderr in a way that can never block or crash the process (SPEC J13). Lines are dropped if they cannot be
+ * Writes the log to stderr in a way that can never block or crash the process. Lines are dropped if they cannot be
  * written, because the disk is full or because the reader has exited or is stuck. The number of dropped lines is logged once
  * writing works again.
  */

@@ -1,4 +1,4 @@
-/** Finds out whether this host has installed updates that take effect only with a reboot (SPEC C91). */
+/** Finds out whether this host has installed updates that take effect only with a reboot. */
 import { existsSync, readdirSync, statSync } from 'node:fs'
 import { release, uptime } from 'node:os'
 import { join } from 'node:path'

@@ -1,5 +1,5 @@
 /**
- * Gives access to the sockets that systemd holds for this process (SPEC J21). Node can neither send a file descriptor to systemd
+ * Gives access to the sockets that systemd holds for this process. Node can neither send a file descriptor to systemd
  * nor inspect a descriptor without taking it over, so this module calls libsystemd and the C library through the optional package
  * koffi.
  */

@@ -1,5 +1,5 @@
 /**
- * Handles write errors on a command's stdout (SPEC C1). A closed pipe does not affect the exit code, because a reader such as
+ * Handles write errors on a command's stdout. A closed pipe does not affect the exit code, because a reader such as
  * `head` may simply have seen enough. Any other write error, such as a full disk, makes the command fail.
  */
 import { errorCode } from '../../src/error-codes.ts'

@@ -1,4 +1,4 @@
-/** Describes operating system errors in plain words (SPEC C11), and recognizes errors caused by resource limits or a full disk. */
+/** Describes operating system errors in plain words, and recognizes errors caused by resource limits or a full disk. */
 
 import { constants, homedir } from 'node:os'
 import { dirname } from 'node:path'

@@ -1,4 +1,4 @@
-/** Plans, downloads and installs the updates of all packages except those that belong to a recipe (SPEC C90). */
+/** Plans, downloads and installs the updates of all packages except those that belong to a recipe. */
 import { mkdtempSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { errorMessage, unlessMissing } from '../../src/error-codes.ts'

@@ -1,5 +1,5 @@
 /**
- * The program that `host patch` runs on a host, as root over the operator's ssh (SPEC C90). Its arguments are a step, that step's
+ * The program that `host patch` runs on a host, as root over the operator's ssh. Its arguments are a step, that step's
  * options, and the packages that recipes name. The peer and its agent never run it.
  */
 import { spawnSync } from 'node:child_process'

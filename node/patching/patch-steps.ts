@@ -1,5 +1,5 @@
 /**
- * The steps of `host patch` on one host (SPEC C90). Each step derives its work from the state of the host, so a run that was
+ * The steps of `host patch` on one host. Each step derives its work from the state of the host, so a run that was
  * interrupted at any instant is continued by the next one.
  */
 import { listGrants } from '../agent/grants.ts'

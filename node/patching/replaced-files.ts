@@ -1,4 +1,4 @@
-/** Finds the units whose processes still use programs or libraries that an update has replaced (SPEC C91). Only root can see them. */
+/** Finds the units whose processes still use programs or libraries that an update has replaced. Only root can see them. */
 import { existsSync, readdirSync, readFileSync, readlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import { unlessGone } from '../os/processes.ts'

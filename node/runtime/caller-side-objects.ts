@@ -1,5 +1,5 @@
 /**
- * Runs simulation objects inside the process of the object that calls them (SPEC G11), which saves a round trip through another
+ * Runs simulation objects inside the process of the object that calls them, which saves a round trip through another
  * process. The daemon places a simulation object here only after it has run in one of the daemon's own processes. Any call that
  * cannot take this shortcut goes through the daemon as usual.
  */

@@ -1,5 +1,5 @@
 /**
- * Collects the custom metrics of a hosted object (SPEC W20). They are reported once per second, because an object may increment
+ * Collects the custom metrics of a hosted object. They are reported once per second, because an object may increment
  * a counter on every call.
  */
 import type { ClassMetrics, Value } from '../../src/versions/author-api.ts'

@@ -1,5 +1,5 @@
 /**
- * Runs one object (SPEC H2, H3). The runtime holds the object's state and the chain of versions that it serves: the current
+ * Runs one object (SPEC H3). The runtime holds the object's state and the chain of versions that it serves: the current
  * version plus its simulation objects. It runs either in a hosted process or inside the daemon.
  */
 import { once } from 'node:events'
@@ -257,7 +257,7 @@ export class ObjectRuntime {
     return this.#state
   }
 
-  /** Gives running calls up to `boundMs` to finish, aborts the remaining calls, and closes the state (SPEC H7). */
+  /** Gives running calls up to `boundMs` to finish, aborts the remaining calls, and closes the state. */
   async stop(boundMs: number): Promise<{ cut: number }> {
     let cut = 0
     if (this.#chain !== null) {
@@ -399,7 +399,7 @@ function checkAnswer(answer: Value): void {
     throw new Refusal('Oversize', `the return value is ${byteLength} bytes; at most ${MAX_ANSWER_BYTES} can be sent`)
 }
 
-/** Constructs the simulation objects that run on behalf of callers on this peer (SPEC G8). */
+/** Constructs the simulation objects that run on behalf of callers on this peer. */
 export async function makeGuest(
   { peer, links, delegate }: GuestPlan,
   outward: { delegate(call: DelegateCall): Promise<Value>; log: RuntimeOutward['log'] }
@@ -483,13 +483,13 @@ export interface FailedCall {
 }
 
 export interface CallWatch {
-  /** Receives the IDs of calls that have started but not yet returned, so that the daemon can send more calls (SPEC H14). */
+  /** Receives the IDs of calls that have started but not yet returned, so that the daemon can send more calls. */
   begun?(ids: number[]): void
   /** Receives the error of each failed call. */
   threw?(method: string, error: unknown, call: FailedCall): void
 }
 
-/** Returns the handlers with which a hosted process executes and cancels the calls that its daemon sends (SPEC H4, H10). */
+/** Returns the handlers with which a hosted process executes and cancels the calls that its daemon sends (SPEC H4). */
 export function callHandlers(runtime: () => ObjectRuntime, { begun: tellBegun, threw }: CallWatch = {}): Handlers {
   /** The calls that have not returned yet. */
   const tickets = new InFlight<Ticket>()

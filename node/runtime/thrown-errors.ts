@@ -1,5 +1,5 @@
 /**
- * Formats errors from hosted code for the code's author (SPEC H13), with a source-mapped stack trace and the text of the line
+ * Formats errors from hosted code for the code's author, with a source-mapped stack trace and the text of the line
  * that threw. These details go to the log of the hosting peer. Callers receive only the error message.
  */
 import { existsSync, readFileSync } from 'node:fs'

@@ -1,5 +1,5 @@
 /**
- * Runs a dummy object and a dummy transform on empty state, so that V8 compiles the runtime's code in advance (SPEC D22).
+ * Runs a dummy object and a dummy transform on empty state, so that V8 compiles the runtime's code in advance.
  * Otherwise the slow first run would happen during the downtime. The files are created in the process's working directory and
  * are deleted with it.
  */

@@ -1,4 +1,4 @@
-/** Tells the file copier which pages of large SQLite databases have changed (SPEC H17). */
+/** Tells the file copier which pages of large SQLite databases have changed. */
 import { once } from 'node:events'
 import { type Stats, statfsSync } from 'node:fs'
 import { extname } from 'node:path'

@@ -1,4 +1,4 @@
-/** Finds the large SQLite databases in a state, for advice to operators and to prepare them for a migration (SPEC H17). */
+/** Finds the large SQLite databases in a state, for advice to operators and to prepare them for a migration. */
 import { existsSync } from 'node:fs'
 import { DatabaseSync } from 'node:sqlite'
 import { errorMessage } from '../../src/error-codes.ts'

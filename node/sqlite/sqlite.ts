@@ -1,5 +1,5 @@
 /**
- * Opens SQLite databases and determines which of their errors are caused by a full disk (SPEC D5, D14). SQLite reports only
+ * Opens SQLite databases and determines which of their errors are caused by a full disk (SPEC D5). SQLite reports only
  * ENOSPC as a full disk. It reports an I/O error if a quota is exceeded or if there is no room to create a file.
  */
 import { writeFileSync } from 'node:fs'

@@ -1,4 +1,4 @@
-/** Reads the page numbers in the WAL of a database that another process is writing to (SPEC H17). */
+/** Reads the page numbers in the WAL of a database that another process is writing to. */
 import { fstatSync, type Stats } from 'node:fs'
 import { formatStamp } from '../files/copied-files.ts'
 import type { FileCalls } from '../files/file-calls.ts'

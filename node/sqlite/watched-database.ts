@@ -1,4 +1,4 @@
-/** Tracks the changes of one database while its service opens, closes and replaces it (SPEC H17). */
+/** Tracks the changes of one database while its service opens, closes and replaces it. */
 import { constants, fstatSync } from 'node:fs'
 import { unlessMissing } from '../../src/error-codes.ts'
 import { formatStamp, hasWholeSeconds, stampOf } from '../files/copied-files.ts'

@@ -1,5 +1,5 @@
 /**
- * Loads the dependencies from about 50 bundled files instead of about 700, which halves the startup time (SPEC D33). Node
+ * Loads the dependencies from about 50 bundled files instead of about 700, which halves the startup time. Node
  * imports this module before each of this package's programs. `scripts/libraries.ts` generates the files, both in a checkout
  * and for the published package. If they are missing or out of date, the dependencies are loaded normally.
  *

@@ -1,5 +1,5 @@
 /**
- * Runs the daemon from one prebuilt file instead of from several hundred modules (SPEC D33). `scripts/prebuilt-daemon.ts` generates
+ * Runs the daemon from one prebuilt file instead of from several hundred modules. `scripts/prebuilt-daemon.ts` generates
  * that file.
  *
  * Node's compile cache stores a module before any of its functions has run, so every start compiles those functions again. This

@@ -1,6 +1,6 @@
 /**
  * Manages a peer's data directory. The directory is private to its user and is owned by one process at a time. Its store is
- * created atomically (SPEC D2, D3, D6), and a restore replaces the peer's data as a whole (SPEC D35).
+ * created atomically (SPEC D3), and a restore replaces the peer's data as a whole (SPEC D35).
  */
 
 import { existsSync, lchownSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'

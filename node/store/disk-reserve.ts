@@ -1,5 +1,5 @@
 /**
- * Reserves disk space that can be released when the disk fills up (SPEC D14). The store must still be able to record a
+ * Reserves disk space that can be released when the disk fills up. The store must still be able to record a
  * rollback, because the files that filled the disk are deleted only after that record is durable.
  *
  * When a commit finds the disk full, the store releases the reserve and retries once. If the retry fails too, the daemon holds

@@ -1,4 +1,4 @@
-/** Information that only a running peer knows but that backups and exports need (SPEC D34, Z13). The peer saves it in its store. */
+/** Information that only a running peer knows but that backups and exports need (SPEC D34). The peer saves it in its store. */
 
 export const HINTS_KEY = 'peer-hints'
 

@@ -1,6 +1,6 @@
 /**
- * The record of an object's deleted files, and the files through which a command on the host asks the peer about them (SPEC D43,
- * D44). The command writes a request, and the peer keeps rewriting its response until the request has an outcome.
+ * The record of an object's deleted files, and the files through which a command on the host asks the peer about them
+ * (SPEC D44). The command writes a request, and the peer keeps rewriting its response until the request has an outcome.
  */
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'

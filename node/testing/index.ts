@@ -1,5 +1,5 @@
 /**
- * The `upstart-peer/testing` entry point, which runs objects in memory under any test runner (SPEC Q27). A group of peers runs
+ * The `upstart-peer/testing` entry point, which runs objects in memory under any test runner. A group of peers runs
  * inside the test's process, using the same code as real peers. It supports adapters and upgrades, but has no network,
  * schedules or time limits.
  */

@@ -1,4 +1,4 @@
-/** Measures how far the peers' estimates of upgrade progress (the census) are from the true count (SPEC M26). */
+/** Measures how far the peers' estimates of upgrade progress (the census) are from the true count. */
 
 import type { Entry } from '../../src/upgrade/manifest.ts'
 import type { Machine } from '../machine/machine.ts'

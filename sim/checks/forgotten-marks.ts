@@ -1,5 +1,5 @@
 /**
- * Detects missed change notifications inside a peer (SPEC M76, O13). A component of the core runs only when it is told that its
+ * Detects missed change notifications inside a peer (SPEC M76). A component of the core runs only when it is told that its
  * inputs have changed, so a forgotten notification leaves work undone.
  *
  * All inputs of each peer are recorded. After the run, a new peer replays them up to a randomly chosen step and then runs all

@@ -1,5 +1,5 @@
 /**
- * Collects the metrics of a run (SPEC M26): when each peer learned of the latest upgrade, fetched its bundle and began to serve
+ * Collects the metrics of a run: when each peer learned of the latest upgrade, fetched its bundle and began to serve
  * it, and a time series for the whole fleet. Every callback takes constant time and never iterates over the fleet.
  */
 

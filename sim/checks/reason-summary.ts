@@ -1,5 +1,5 @@
 /**
- * Shortens the reasons that peers give for waiting, so that reports can count similar reasons together (SPEC M26). Summaries
+ * Shortens the reasons that peers give for waiting, so that reports can count similar reasons together. Summaries
  * are for display only. They affect neither the checkers nor the decision to end a run.
  */
 

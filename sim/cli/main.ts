@@ -1,7 +1,7 @@
 /** The entry point of the simulator. All I/O happens in the command-line code; a simulation run itself performs none (SPEC M1). */
 import { simulate } from './command-line.ts'
 
-// Ignore EPIPE, so that `upstart sim … | head` still exits with the result of the runs (SPEC C1).
+// Ignore EPIPE, so that `upstart sim … | head` still exits with the result of the runs.
 let failure: NodeJS.ErrnoException | undefined
 process.stdout.on('error', (error: NodeJS.ErrnoException) => {
   if (error.code !== 'EPIPE') failure ??= error

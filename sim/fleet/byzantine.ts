@@ -1,5 +1,5 @@
 /**
- * Simulates compromised peers (SPEC M46). The attacker has the peer's own key, which can sign only the peer's record. The
+ * Simulates compromised peers. The attacker has the peer's own key, which can sign only the peer's record. The
  * peer's normal traffic continues. In addition, the attacker uses the peer's connections to forge and replay messages, to offer
  * pieces that the peer does not have, and to send contradictory messages.
  *

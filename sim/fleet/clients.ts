@@ -1,5 +1,5 @@
 /**
- * Simulates client calls in order to measure how a roll-out and faults affect callers (SPEC M27). It counts how many calls are
+ * Simulates client calls in order to measure how a roll-out and faults affect callers. It counts how many calls are
  * served by simulation objects, how many are delayed, and how many fail.
  *
  * Calls come either from external clients or from the fleet's own peers. External clients call continuously and fail over to

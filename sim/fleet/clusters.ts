@@ -1,5 +1,5 @@
 /**
- * Simulates the clustered servers of a fleet (SPEC M8, M78). The servers of one object in one group form a cluster. A cluster
+ * Simulates the clustered servers of a fleet (SPEC M78). The servers of one object in one group form a cluster. A cluster
  * behaves like a Raft group: a member is ready when it has caught up and can reach a majority that has a leader. Peers observe
  * the cluster only through probes and hooks, so their knowledge always lags behind. A fleet without servers does not use this
  * module.

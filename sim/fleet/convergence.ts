@@ -307,8 +307,8 @@ export class Convergence {
   }
 
   /**
-   * Returns whether the schedule depends on other peers and is blocked by a failure of this or an earlier version (S8, S22, S40
-   * to S43).
+   * Returns whether the schedule depends on other peers and is blocked by a failure of this or an earlier version
+   * (S8, S22).
    */
   #isHeldByOthers({ target, why }: ObjectRecord): boolean {
     const { machines, scenario, world } = this.#fleet

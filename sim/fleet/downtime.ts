@@ -1,5 +1,5 @@
 /**
- * Measures the downtime of peers and services, whatever its cause: a crash, an upgrade, churn or a partition (SPEC M70).
+ * Measures the downtime of peers and services, whatever its cause: a crash, an upgrade, churn or a partition.
  * Clients are assumed to be outside the fleet, on the larger side of any partition. Each group is one service, which is
  * available as long as any member serves. A fleet without groups is a single service. Each update takes constant time.
  */

@@ -1,5 +1,5 @@
 /**
- * Models the load on the peers (SPEC M71). Client demand varies with the time of day and is shared among the serving peers, so
+ * Models the load on the peers. Client demand varies with the time of day and is shared among the serving peers, so
  * a peer that is down increases the load on the rest of its service. When demand exceeds capacity, calls are queued, and calls
  * that would miss their deadline are rejected.
  *

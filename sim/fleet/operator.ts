@@ -1,5 +1,5 @@
 /**
- * Simulates the operator (SPEC M10), who creates log entries and statements and injects each of them at a random running peer.
+ * Simulates the operator, who creates log entries and statements and injects each of them at a random running peer.
  * If the peer refuses or does not respond, the operator tries another peer, just as a person would rerun `upstart inject`.
  */
 
@@ -84,7 +84,7 @@ export class Operator {
 
   /**
    * Creates the entries and statements for these actions and marks the actions as done, for a fleet that starts with them
-   * already applied (SPEC M32).
+   * already applied.
    */
   presume(indexes: readonly number[]): void {
     for (const index of indexes) {

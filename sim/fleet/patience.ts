@@ -1,5 +1,5 @@
 /**
- * Decides when to abandon a run (SPEC M72). A fixed time limit cannot be derived from a scenario, because groups that upgrade
+ * Decides when to abandon a run. A fixed time limit cannot be derived from a scenario, because groups that upgrade
  * one by one may take arbitrarily long. A run without a `duration` is therefore abandoned when no peer has made progress for
  * longer than any wait that the scenario can cause.
  */

@@ -1,5 +1,5 @@
 /**
- * Generates the requests that each peer serves, with the failures and latencies that guards evaluate (SPEC M90). All requests
+ * Generates the requests that each peer serves, with the failures and latencies that guards evaluate. All requests
  * in a window are generated together and reach the peer as one event, as they do in the daemon.
  *
  * If a scenario has `errors` but no `requests`, guards judge the simulated writes instead. If it has neither, peers publish no

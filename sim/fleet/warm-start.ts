@@ -1,5 +1,5 @@
 /**
- * Sets up a fleet whose peers already know each other and run version 1 when the run begins (SPEC M32).
+ * Sets up a fleet whose peers already know each other and run version 1 when the run begins.
  *
  * Each peer starts from a disk that contains version 1. It then receives the messages that would have told it about its
  * neighbours, their records and the census, and becomes idle. All of this happens before the run and bypasses the event queue.

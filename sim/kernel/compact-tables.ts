@@ -1,5 +1,5 @@
 /**
- * Memory-efficient tables for simulating a million machines (SPEC M32). Most machines hold only a few entries, and many
+ * Memory-efficient tables for simulating a million machines. Most machines hold only a few entries, and many
  * machines hold the same entries. So the short lists of all machines share one typed array, equal values are stored once, and
  * simulated disks share a common base image.
  */

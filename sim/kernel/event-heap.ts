@@ -1,5 +1,5 @@
 /**
- * A 4-ary min-heap of event slots (SPEC M3). It orders the few events of the current millisecond by their time, and then by the
+ * A 4-ary min-heap of event slots. It orders the few events of the current millisecond by their time, and then by the
  * order in which they were scheduled.
  */
 

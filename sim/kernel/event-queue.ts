@@ -1,5 +1,5 @@
 /**
- * The simulator's virtual clock and event queue, implemented as a timing wheel (SPEC M1, M3).
+ * The simulator's virtual clock and event queue, implemented as a timing wheel (SPEC M1).
  *
  * The events of the current millisecond are in a small heap. Later events are in unordered lists: one per millisecond of the
  * current span, one per later span, and one for everything beyond the wheel. A list is distributed only when its time comes, so
@@ -37,7 +37,7 @@ export const EventKind = {
   left: 15,
   /** Sets up a fleet that is already formed (the warm start). */
   form: 16,
-  /** A shared CPU has finished its current work (SPEC M60). */
+  /** A shared CPU has finished its current work. */
   processorIdle: 17,
   /** A machine is switched on or off according to its daily schedule. */
   presence: 18,

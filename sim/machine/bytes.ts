@@ -1,5 +1,5 @@
 /**
- * Simulated byte arrays, which have a length and an identity but no content (SPEC M4). Signed bytes hold a reference to the
+ * Simulated byte arrays, which have a length and an identity but no content. Signed bytes hold a reference to the
  * signed object. Peers only read the length of a byte array, so these objects can replace a `Uint8Array` while using a third of
  * the memory. A direct reference is also cheaper for the garbage collector than a WeakMap with millions of keys.
  */

@@ -1,4 +1,4 @@
-/** The disk of a simulated machine (SPEC M9). It holds the peer's persisted key-value pairs and the pieces of bundles. */
+/** The disk of a simulated machine. It holds the peer's persisted key-value pairs and the pieces of bundles. */
 
 import type { Effect, Event } from '../../src/overlay/protocol/events.ts'
 import { SmallMap } from '../../src/small-map.ts'

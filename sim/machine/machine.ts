@@ -1,5 +1,5 @@
 /**
- * A simulated machine, which consists of a disk, a host, and a process that runs a peer (SPEC M7, M9). Like the daemon's event
+ * A simulated machine, which consists of a disk, a host, and a process that runs a peer (SPEC M7). Like the daemon's event
  * loop, `step` passes an event to the peer and performs the resulting effects in batches, following the rules in
  * `src/overlay/protocol/events.ts` (E1 to E4). Anything that takes time, such as an fsync, a host command or a message,
  * completes through a later event.
@@ -162,7 +162,7 @@ export class Machine implements ObservedMachine, HostContext {
     else this.#begin(this.#decide(event))
   }
 
-  /** Passes several events to the peer as a single step. Only the warm start uses this (SPEC M32). */
+  /** Passes several events to the peer as a single step. Only the warm start uses this. */
   stepAll(events: readonly Event[], acquaintance?: Acquaintance): void {
     const { peer } = this
     const prepare = acquaintance && ((components: Components) => assumeRest(components, acquaintance))
@@ -225,7 +225,7 @@ export class Machine implements ObservedMachine, HostContext {
   }
 
   /**
-   * Commits a batch, possibly cutting the power at the write or at one of the actions (SPEC M62). Returns whether the machine
+   * Commits a batch, possibly cutting the power at the write or at one of the actions. Returns whether the machine
    * is still running.
    */
   #commitUnderCuts(persist: Persist, actions: readonly Action[], effects: readonly Effect[]): boolean {
@@ -459,13 +459,13 @@ export class Machine implements ObservedMachine, HostContext {
     this.violation('M19', `the peer threw: ${text.split('\n').slice(0, 6).join(' | ')}`)
   }
 
-  /** Gives a new machine a shared disk image on which version 1 of these objects is installed and serving (SPEC M32). */
+  /** Gives a new machine a shared disk image on which version 1 of these objects is installed and serving. */
   install(image: Image, objects: readonly string[]): void {
     this.disk = new Disk(image)
     for (const object of objects) this.host.install(object)
   }
 
-  /** Switches the machine to another context. The warm start uses this to replace the context temporarily (SPEC M32). */
+  /** Switches the machine to another context. The warm start uses this to replace the context temporarily. */
   enter(context: MachineContext): void {
     this.#context = context
   }
@@ -629,7 +629,7 @@ export class Machine implements ObservedMachine, HostContext {
 
 /**
  * Tracks a machine's load: its share of the fleet's calls, plus any extra load from a fault. Like the daemon, it notifies the
- * peer when the load crosses a threshold (SPEC S25).
+ * peer when the load crosses a threshold.
  */
 class LoadMeter {
   readonly #report: (event: Event) => void

@@ -1,5 +1,5 @@
 /**
- * Injects power cuts at durable steps (SPEC M62). A durable step stores a write, a piece, an unpacked bundle or the result of a
+ * Injects power cuts at durable steps. A durable step stores a write, a piece, an unpacked bundle or the result of a
  * host command. The power may be cut just before the step, or after it but before the peer is notified. It may also be cut
  * between the actions that follow a write.
  */

@@ -1,5 +1,5 @@
 /**
- * The simulated host of one machine (SPEC M8). It completes each command after a random delay, fails some commands, and keeps
+ * The simulated host of one machine. It completes each command after a random delay, fails some commands, and keeps
  * the state of a test object for each upgrade attempt. If the peer issues a command that would lose or corrupt state on a real
  * host, the host reports a violation.
  */
@@ -143,7 +143,7 @@ export class SimulatedHost {
     return true
   }
 
-  /** Counts a write as a call. The call fails with a probability equal to its version's error rate (SPEC S24). */
+  /** Counts a write as a call. The call fails with a probability equal to its version's error rate. */
   #count(object: string, hosted: SimulatedObject): void {
     const { attempt, version } = hosted.open!
     if (hosted.rate?.attempt !== attempt) hosted.rate = { attempt, window: new CallWindow() }

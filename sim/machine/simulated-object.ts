@@ -1,5 +1,5 @@
 /**
- * The state of the objects on a simulated host: their directories, processes and pending commands (SPEC M8). Nearly all objects
+ * The state of the objects on a simulated host: their directories, processes and pending commands. Nearly all objects
  * in a fleet simply serve from a single directory. To save memory, hosts share this state and copy it on write.
  */
 import type { CallWindow } from '../../src/overlay/protocol/call-sample.ts'

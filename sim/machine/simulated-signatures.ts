@@ -1,5 +1,5 @@
 /**
- * Simulates the keys and signatures of a fleet (SPEC M4). `SigningWorld` acts for all signers. It accepts only bytes that it
+ * Simulates the keys and signatures of a fleet. `SigningWorld` acts for all signers. It accepts only bytes that it
  * created itself, so signatures cost no CPU time and cannot be forged. Entries, statements and records use the production
  * types.
  */
@@ -280,7 +280,7 @@ export class SigningWorld {
     return new TextEncoder().encode(text)
   }
 
-  /** Evaluates a custom schedule using the scenario's code (S63). */
+  /** Evaluates a custom schedule using the scenario's code. */
   answerOf({ question, bundle, module, facts }: Extract<Effect, { type: 'ask-schedule' }>): Event {
     try {
       const code = this.schedules.get(bundle)?.[module]

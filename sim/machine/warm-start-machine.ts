@@ -1,5 +1,5 @@
 /**
- * Simulates the period before a run begins (SPEC M32), one machine at a time and without the event queue. Disk and host
+ * Simulates the period before a run begins, one machine at a time and without the event queue. Disk and host
  * operations complete immediately. Outgoing messages are dropped, because the warm start itself delivers what each peer would
  * have received.
  */

@@ -1,5 +1,5 @@
 /**
- * Models CPUs that several peers share, as when many peers run on one host (SPEC M60). Everything that a peer does takes CPU
+ * Models CPUs that several peers share, as when many peers run on one host. Everything that a peer does takes CPU
  * time, and events that arrive meanwhile wait in a queue. Without this model, computation takes no virtual time.
  */
 

@@ -1,5 +1,5 @@
 /**
- * Models the gossipsub mesh, which is the set of links over which peers forward broadcasts (SPEC M33). It follows the rules of
+ * Models the gossipsub mesh, which is the set of links over which peers forward broadcasts. It follows the rules of
  * the library that real peers use. Links are grafted when a connection opens, and heartbeats replace lost links. The mesh has
  * no timers of its own, so `gossipsub.ts` calls it.
  */

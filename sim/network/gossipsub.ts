@@ -1,5 +1,5 @@
 /**
- * Simulates how libp2p's gossipsub spreads broadcasts (SPEC M6, M33). The publisher sends a message to its neighbours. A peer
+ * Simulates how libp2p's gossipsub spreads broadcasts. The publisher sends a message to its neighbours. A peer
  * that receives a new message forwards it to its mesh (gossipsub-mesh.ts). At its next heartbeats it also announces the message
  * (IHAVE) to neighbours outside the mesh, which request it (IWANT) if they lack it. To save time, a heartbeat is only scheduled
  * if it will change something.

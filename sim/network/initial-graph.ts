@@ -1,5 +1,5 @@
 /**
- * Builds the neighbour graph for a fleet that starts already formed (SPEC M32). Every peer gets the same number of random
+ * Builds the neighbour graph for a fleet that starts already formed. Every peer gets the same number of random
  * neighbours, and is also connected to all members of its group.
  */
 import type { Generator } from '../../src/prng.ts'

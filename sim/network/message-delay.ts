@@ -1,5 +1,5 @@
 /**
- * Computes how long messages take (SPEC M25). The delay is the latency between two places, plus the time that the message needs
+ * Computes how long messages take. The delay is the latency between two places, plus the time that the message needs
  * to cross the sender's link, the links between regions, and the receiver's link. This module also counts the bytes that each
  * peer sends.
  */

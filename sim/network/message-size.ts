@@ -1,4 +1,4 @@
-/** Estimates the size that a message would have on the wire between real peers (SPEC M25). */
+/** Estimates the size that a message would have on the wire between real peers. */
 import type { Message } from '../../src/overlay/protocol/messages.ts'
 
 /** The sizes that the simulated bundles and their pieces would have in reality. */

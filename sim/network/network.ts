@@ -115,7 +115,7 @@ export class Network implements GossipTransport {
     return alive ? this.#connections.otherAt(end) : -1
   }
 
-  /** Connects two nodes immediately, for a fleet that starts already formed (SPEC M32). */
+  /** Connects two nodes immediately, for a fleet that starts already formed. */
   join(a: number, b: number): void {
     const latencyMs = this.#links.delayMs(a, b) * (0.5 + this.#random.fraction())
     const id = this.#connections.add(a, b, latencyMs)

@@ -1,5 +1,5 @@
 /**
- * Assigns labels, regions and bootstrap contacts to simulated peers (SPEC M24). Labels and regions are derived from the
+ * Assigns labels, regions and bootstrap contacts to simulated peers. Labels and regions are derived from the
  * scenario's seed and the peer's index, so they need not be stored.
  */
 

@@ -1,6 +1,6 @@
 /**
  * Adds random events other than plain upgrades to a scenario: forks, bad versions, exclusions, pauses, key rotations, hostile
- * peers and tickets (SPEC M45, M46). Each kind has its own random stream, so that changing one kind does not affect the others.
+ * peers and tickets. Each kind has its own random stream, so that changing one kind does not affect the others.
  */
 
 import { Generator } from '../../src/prng.ts'

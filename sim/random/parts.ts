@@ -1,5 +1,5 @@
 /**
- * Removes actions, faults or groups from a scenario, in order to shrink a failing scenario (SPEC M47). Anything that refers to
+ * Removes actions, faults or groups from a scenario, in order to shrink a failing scenario. Anything that refers to
  * a removed part is removed as well, so that the result is still a valid scenario.
  */
 

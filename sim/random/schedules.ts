@@ -1,4 +1,4 @@
-/** Generates random schedule conditions that depend on other peers: waves, domains, signals and other classes (SPEC M11, S40 to S44). */
+/** Generates random schedule conditions that depend on other peers: waves, domains, signals and other classes (SPEC M11). */
 import { Generator } from '../../src/prng.ts'
 import { type Condition, MILLION, type Schedule } from '../../src/schedule/schedule.ts'
 import { conflictingOrders } from '../../src/upgrade/schedule-checks.ts'

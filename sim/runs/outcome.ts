@@ -227,7 +227,7 @@ function availabilityOf({ availability, groupDownMax, served }: Result): Outcome
   }
 }
 
-/** Returns the mean time that a broadcast takes for one hop (SPEC M26). */
+/** Returns the mean time that a broadcast takes for one hop. */
 export function roundMsOf(scenario: Scenario): number {
   const { jitterMs, passMs } = scenario.network
   return meanDelayMs(scenario) + jitterMs / 2 + passMs

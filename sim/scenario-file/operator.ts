@@ -1,4 +1,4 @@
-/** Converts the operator commands in a scenario file into actions (SPEC M24). */
+/** Converts the operator commands in a scenario file into actions. */
 
 import type { Condition } from '../../src/schedule/schedule.ts'
 import { groupOf, membersOf } from '../inventory.ts'

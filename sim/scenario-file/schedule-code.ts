@@ -1,4 +1,4 @@
-/** Loads the code of a scenario's custom conditions (SPEC S60). The code is sent to worker threads as a string. */
+/** Loads the code of a scenario's custom conditions. The code is sent to worker threads as a string. */
 import { runInThisContext } from 'node:vm'
 import { Refusal } from '../../src/errors.ts'
 import type { ScheduleCode } from '../scenario.ts'

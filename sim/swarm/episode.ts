@@ -1,5 +1,5 @@
 /**
- * Defines an episode, and draws one from a seed (SPEC M81). In an episode, a random operator works on one group that runs the toy
+ * Defines an episode, and draws one from a seed. In an episode, a random operator works on one group that runs the toy
  * server or a class. No step refers to another step, so any selection of the steps is an episode too.
  */
 import { Generator } from '../../src/prng.ts'

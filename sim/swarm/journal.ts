@@ -1,4 +1,4 @@
-/** What happened in an episode, and which laws were broken (SPEC M82). */
+/** What happened in an episode, and which laws were broken. */
 
 export interface Breach {
   /** A law such as `law 2`, or a rule of the simulator such as `M13`. */

@@ -1,4 +1,4 @@
-/** Saves a failing scenario as a JSON file that can be replayed (SPEC M47). The code of custom schedules is stored by name. */
+/** Saves a failing scenario as a JSON file that can be replayed. The code of custom schedules is stored by name. */
 import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { z } from 'zod'

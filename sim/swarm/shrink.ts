@@ -1,5 +1,5 @@
 /**
- * Shrinks a failing scenario for as long as it still violates the same rule (SPEC M47). It applies delta debugging to the
+ * Shrinks a failing scenario for as long as it still violates the same rule. It applies delta debugging to the
  * groups, faults and actions, and then tries a list of simplifications. Each attempt is a full run, so the number of attempts
  * is limited.
  */

@@ -1,5 +1,5 @@
 /**
- * The processes of the toy server in an episode (SPEC M81). This is the truth by which the laws are judged: it reads nothing from
+ * The processes of the toy server in an episode. This is the truth by which the laws are judged: it reads nothing from
  * any peer. A class is a toy server without hooks or a quorum.
  */
 import type { HookName } from '../../src/upgrade/server-recipe.ts'

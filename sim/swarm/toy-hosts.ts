@@ -1,4 +1,4 @@
-/** What happens on the hosts of an episode (SPEC M81): kills, power cuts, `systemctl`, `maintain`, backups and restores. */
+/** What happens on the hosts of an episode: kills, power cuts, `systemctl`, `maintain`, backups and restores. */
 import type { Peer } from '../../src/overlay/peer.ts'
 import type { LocalRequest } from '../../src/overlay/protocol/turn.ts'
 import type { Fleet } from '../fleet/fleet.ts'

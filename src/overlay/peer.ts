@@ -169,7 +169,7 @@ export class Peer {
     return this.#context.timeAt(now)
   }
   /**
-   * Whether a peer no longer counts as part of the fleet (O32). That is the case if it has left, or if it is not connected and
+   * Whether a peer no longer counts as part of the fleet. That is the case if it has left, or if it is not connected and
    * an operator has declared it gone.
    */
   isGone(record: PeerRecord): boolean {

@@ -1,5 +1,5 @@
 /**
- * Runs a peer's components after an event (SPEC O13). A component runs if a change has woken it or its timer is due. Components
+ * Runs a peer's components after an event. A component runs if a change has woken it or its timer is due. Components
  * run in the order of the table `BY_NAME`, repeatedly, until none is due.
  */
 

@@ -1,5 +1,5 @@
 /**
- * Handles the entries, statements, acceptances and roots that an operator submits to this peer (SPEC T5, T10, O12). Each submission is
+ * Handles the entries, statements, acceptances and roots that an operator submits to this peer (SPEC T5, O12). Each submission is
  * validated, gets a response, and is sent to the fleet at once if it is accepted.
  */
 

@@ -1,5 +1,5 @@
 /**
- * Fast-forwards a new peer to the state that it would reach after ten minutes in a fleet larger than its view (SPEC M32). Only
+ * Fast-forwards a new peer to the state that it would reach after ten minutes in a fleet larger than its view. Only
  * the simulator uses this, because simulating those messages would cost more than the rollout under test.
  * `test/sim/fleet/warm-start.test.ts` compares the result with the state that real messages produce.
  */

@@ -1,8 +1,8 @@
 /**
  * Evaluates the conditions that depend on other peers. `canary` and `waves` select peers by their place, a pseudorandom number
- * from 0 to 1 (SPEC S7 to S9, S40). The place is a hash of the peer's id and the upgrade's entry, so all peers agree on the
- * canaries, and each upgrade has different ones. `domains` selects peers by label (S41), `after` by class (S42), and
- * `signalled` counts ready peers (S43).
+ * from 0 to 1 (SPEC S7, S8). The place is a hash of the peer's id and the upgrade's entry, so all peers agree on the
+ * canaries, and each upgrade has different ones. `domains` selects peers by label, `after` by class, and
+ * `signalled` counts ready peers.
  */
 
 import { shortened } from '../waiting-times.ts'

@@ -1,5 +1,5 @@
 /**
- * Makes a peer wait for cohorts of other peers, such as canaries or earlier waves (SPEC S8, S40 to S42). Each cohort in turn
+ * Makes a peer wait for cohorts of other peers, such as canaries or earlier waves (SPEC S8). Each cohort in turn
  * must run the version and be healthy, and then a soak time must pass. The state of those peers comes from their signed
  * records.
  *

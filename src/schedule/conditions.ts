@@ -1,6 +1,6 @@
 /**
- * Evaluates the condition of a schedule to a verdict, which is either to proceed or to wait for a stated reason (SPEC S2 to
- * S14, S25 to S27, S44). The evaluation is a pure function. The caller passes the progress in and stores the new progress, so
+ * Evaluates the condition of a schedule to a verdict, which is either to proceed or to wait for a stated reason
+ * (SPEC S2 to S10, S27). The evaluation is a pure function. The caller passes the progress in and stores the new progress, so
  * soak times survive restarts.
  */
 

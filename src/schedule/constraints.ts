@@ -1,5 +1,5 @@
 /**
- * Evaluates the constraints of a schedule (SPEC S5, S20 to S23). They are checked once the condition holds, and again before
+ * Evaluates the constraints of a schedule (SPEC S5, S20 to S22). They are checked once the condition holds, and again before
  * the object stops. Nothing overrides them. The permit for `rolling` is obtained from the group (SPEC P); everything else is
  * decided here.
  */

@@ -1,4 +1,4 @@
-/** The input and the return value of a custom schedule's function (SPEC S60, S61). */
+/** The input and the return value of a custom schedule's function. */
 import { Generator } from '../prng.ts'
 
 /** The state of a peer, according to its signed record. */

@@ -1,5 +1,5 @@
 /**
- * The `custom` condition, in which code from the bundle decides whether to proceed or to wait (SPEC S60 to S63). The code runs
+ * The `custom` condition, in which code from the bundle decides whether to proceed or to wait. The code runs
  * in a separate process, and the core only sees its last result or failure.
  */
 import { z } from 'zod'

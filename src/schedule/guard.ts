@@ -1,5 +1,5 @@
 /**
- * Decides whether a guard halts a version, and whether the evidence blames that version (SPEC S22, S23, S51, S53). Peers that
+ * Decides whether a guard halts a version, and whether the evidence blames that version (SPEC S22). Peers that
  * have not started the upgrade act on this verdict, and the status shows the same verdict.
  *
  * Errors count as worse if the failure rate exceeds the baseline by both the guard's factor and its margin, and by more than

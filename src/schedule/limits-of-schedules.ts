@@ -1,5 +1,5 @@
 /**
- * Produces warnings about a schedule before it is used (SPEC S47, S48). The warnings list the problems that the schedule cannot
+ * Produces warnings about a schedule before it is used (SPEC S47). The warnings list the problems that the schedule cannot
  * detect, and labels that no peer has.
  */
 import { didYouMean } from '../did-you-mean.ts'

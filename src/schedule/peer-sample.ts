@@ -1,5 +1,5 @@
 /**
- * The view that schedules have of other peers (SPEC S8, S40 to S43, O9). A *panel* is a bounded set of peers, such as the
+ * The view that schedules have of other peers (SPEC S8, O9). A *panel* is a bounded set of peers, such as the
  * canaries. All peers eventually agree on its members, whatever the size of the fleet. Each member's state comes from its
  * signed record.
  */

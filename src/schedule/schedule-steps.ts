@@ -1,4 +1,4 @@
-/** Describes a schedule as a list of steps for display (SPEC W13). Peers do not use these steps; they evaluate the conditions directly. */
+/** Describes a schedule as a list of steps for display. Peers do not use these steps; they evaluate the conditions directly. */
 import { formatCount, formatPercent } from '../format.ts'
 import { firstWave } from './canaries-and-waves.ts'
 import { formatDuration } from './duration.ts'

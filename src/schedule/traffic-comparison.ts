@@ -1,5 +1,5 @@
 /**
- * Compares the calls of one period with those of another (SPEC S23, S51). Guards, the status and a peer's own history all use these tests,
+ * Compares the calls of one period with those of another. Guards, the status and a peer's own history all use these tests,
  * so they agree on what "worse" means.
  */
 import type { Slower, Worse } from './schedule.ts'

@@ -1,5 +1,5 @@
 /**
- * Adds a guard to schedules with waves (SPEC S50). A wave observes at most 64 peers of each earlier wave, so in a large fleet
+ * Adds a guard to schedules with waves. A wave observes at most 64 peers of each earlier wave, so in a large fleet
  * most failures would be missed. A guard counts all failures.
  */
 import { branchOf, type Condition, type Constraint, MAX_CONSTRAINTS, MILLION, type Schedule } from './schedule.ts'

@@ -1,4 +1,4 @@
-/** Computes the times of the `window` condition (SPEC S12). A cron expression in a time zone defines when each window opens. */
+/** Computes the times of the `window` condition. A cron expression in a time zone defines when each window opens. */
 import { Cron } from 'croner'
 
 interface WindowTimes {

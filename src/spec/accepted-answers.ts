@@ -1,5 +1,5 @@
 /**
- * Accepts results that are correct even though they differ from the model's result (SPEC Q35). If a contract leaves something
+ * Accepts results that are correct even though they differ from the model's result. If a contract leaves something
  * unspecified, such as the order of a list, one model state can then represent all variants.
  */
 import { answerKeyOf, same } from './deep-equality.ts'

@@ -1,5 +1,5 @@
 /**
- * A stage that runs the stateless methods of simulation objects on the caller's side (SPEC Q14). Histories must give the same
+ * A stage that runs the stateless methods of simulation objects on the caller's side. Histories must give the same
  * results as on the callee's node, and the methods must really be stateless in every run.
  */
 import type { Interface } from '../upgrade/manifest.ts'

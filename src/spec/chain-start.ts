@@ -1,4 +1,4 @@
-/** Tests that an upgrade and its rollback can start on an empty state, together with all their simulation objects (SPEC Q41). */
+/** Tests that an upgrade and its rollback can start on an empty state, together with all their simulation objects. */
 import { type Finding, historyRows } from './findings.ts'
 import { type ChainSetup, INSTALLATION_SEED, type Move, play, type Response } from './paired-histories.ts'
 

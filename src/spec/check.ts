@@ -1,5 +1,5 @@
 /**
- * Checks a class upgrade against its specification (SPEC Q3 to Q10). It first checks that the specification is consistent, and
+ * Checks a class upgrade against its specification (SPEC Q5). It first checks that the specification is consistent, and
  * then tests the real code against it in several passes. The report is plain data, which `upstart check` prints and `pack`
  * records.
  *

@@ -1,5 +1,5 @@
 /**
- * Instruments a link's code with interruption points, at which the check can run another call or kill the process (SPEC Q8).
+ * Instruments a link's code with interruption points, at which the check can run another call or kill the process.
  * There are points before and after each delegate call, and between a mutator or interception and its commit.
  */
 import type { Interface } from '../upgrade/manifest.ts'

@@ -1,5 +1,5 @@
 /**
- * Converts plain values to canonical strings, which are used for comparisons and in reports (SPEC Q28). Equal values have equal
+ * Converts plain values to canonical strings, which are used for comparisons and in reports. Equal values have equal
  * strings, regardless of the order of object keys and of Set or Map members. Undefined, null, NaN, the infinities, 0 and '0'
  * are all distinct. -0 equals 0, as it does for `===`.
  */

@@ -1,5 +1,5 @@
 /**
- * Derives the shadows that a specification may omit (SPEC Q1). A shadow is a mutator's effect on the other version's state. It
+ * Derives the shadows that a specification may omit. A shadow is a mutator's effect on the other version's state. It
  * can be derived if both versions have the same method, or if both states are always equal.
  */
 import { keyOf } from './deep-equality.ts'

@@ -1,5 +1,5 @@
 /**
- * Checks a simulation object's `effects` method against the shadows in the specification (SPEC Q18). That method is called only
+ * Checks a simulation object's `effects` method against the shadows in the specification. That method is called only
  * when another simulation object is stacked on top, which never happens with just two versions. The check therefore stacks a
  * probe on top, which records the effects that it receives.
  */

@@ -1,5 +1,5 @@
 /**
- * Decides whether callers could tell two model states apart (SPEC Q3). States that differ only internally, such as in the order
+ * Decides whether callers could tell two model states apart. States that differ only internally, such as in the order
  * of a list that no method reveals, are treated as equivalent.
  */
 import { isAlike } from './accepted-answers.ts'

@@ -1,4 +1,4 @@
-/** Defines and formats the findings that the check reports when it tests an upgrade without a specification (SPEC Q41). */
+/** Defines and formats the findings that the check reports when it tests an upgrade without a specification. */
 import { exactDuration } from '../schedule/duration.ts'
 import { answerKeyOf, argumentText } from './deep-equality.ts'
 import type { ChainCall, ChainSetup, PairedHistory, Response } from './paired-histories.ts'

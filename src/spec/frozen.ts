@@ -1,5 +1,5 @@
 /**
- * Deep-freezes the values that are passed to models (SPEC Q29). States are shared between histories, so a model that modified
+ * Deep-freezes the values that are passed to models. States are shared between histories, so a model that modified
  * its state in place would corrupt all comparisons.
  */
 

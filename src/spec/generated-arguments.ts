@@ -1,4 +1,4 @@
-/** Generates arguments for methods that have no specification (SPEC Q40). */
+/** Generates arguments for methods that have no specification. */
 
 import { getOrInsert } from '../caches.ts'
 import type { Generator } from '../prng.ts'

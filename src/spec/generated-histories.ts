@@ -1,6 +1,6 @@
 /**
  * Generates histories of calls for a class that has no specification, and chooses the moments in each history at which peers
- * upgrade (SPEC Q40). A *level* is the index of a version in the chain.
+ * upgrade. A *level* is the index of a version in the chain.
  */
 import type { Generator } from '../prng.ts'
 import { GeneratedArguments } from './generated-arguments.ts'

@@ -1,5 +1,5 @@
 /**
- * Generates random histories for a replicated group (SPEC Q7). Calls go to any member while the members upgrade one by one,
+ * Generates random histories for a replicated group. Calls go to any member while the members upgrade one by one,
  * restart, and get disconnected one at a time.
  */
 import { Generator as Draws } from '../prng.ts'

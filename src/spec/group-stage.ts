@@ -1,5 +1,5 @@
 /**
- * An in-memory group of nodes for checking a replicated class (SPEC Q7). Each member has its own store and chain, and upgrades
+ * An in-memory group of nodes for checking a replicated class. Each member has its own store and chain, and upgrades
  * independently. When a member calls the replicated class, the call is delivered to the other members, unless the sender or the
  * receiver is disconnected.
  */

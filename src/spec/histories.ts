@@ -1,4 +1,4 @@
-/** Enumerates and runs all histories up to a given length, using small argument values and starting with the shortest (SPEC Q7). */
+/** Enumerates and runs all histories up to a given length, using small argument values and starting with the shortest. */
 import { Generator as Draws } from '../prng.ts'
 import type { Coverage } from './coverage.ts'
 import { judge, type Observers, observersOf, someOf } from './judge.ts'

@@ -1,4 +1,4 @@
-/** Pauses a call at one of its interruption points, so that another call can run or the process can be killed (SPEC Q8). */
+/** Pauses a call at one of its interruption points, so that another call can run or the process can be killed. */
 
 /** A call that has not finished after this many microtasks is assumed to be blocked by the paused call. */
 const PATIENCE_TURNS = 100

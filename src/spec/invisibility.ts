@@ -1,5 +1,5 @@
 /**
- * Tests that an upgrade is invisible to callers (SPEC Q39 to Q42). The same calls must get the same responses no matter when a
+ * Tests that an upgrade is invisible to callers (SPEC Q39). The same calls must get the same responses no matter when a
  * peer upgrades, restarts or rolls back. The already released code serves as the specification.
  */
 import { Generator } from '../prng.ts'

@@ -1,5 +1,5 @@
 /**
- * Runs one history on a node and compares every result with the specification (SPEC Q6). Each violation is labelled with the
+ * Runs one history on a node and compares every result with the specification. Each violation is labelled with the
  * requirement that it breaks: *type*, *sequence* or *disallow*.
  */
 import type { Generator as Draws } from '../prng.ts'

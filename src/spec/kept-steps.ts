@@ -1,4 +1,4 @@
-/** Decides whether a history saved by an earlier check is still valid, since the specification may have changed (SPEC Q33). */
+/** Decides whether a history saved by an earlier check is still valid, since the specification may have changed. */
 import fc from 'fast-check'
 import { same } from './deep-equality.ts'
 import type { Domain, Specification } from './specification.ts'

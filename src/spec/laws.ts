@@ -1,5 +1,5 @@
 /**
- * Checks that a specification is consistent in itself, without running any code (SPEC Q3). The laws are:
+ * Checks that a specification is consistent in itself, without running any code. The laws are:
  * - The mapping is defined for every old state, satisfies the invariant, and agrees with the shadows.
  * - Each shadow preserves the invariant, and has an effect that the affected type's own mutators could have.
  * - No call returns a result that depends on an undetermined part of a state.

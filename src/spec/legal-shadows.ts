@@ -1,4 +1,4 @@
-/** Checks that the effect of a shadow on one type's state could also be produced by the mutators of that type (SPEC Q3). */
+/** Checks that the effect of a shadow on one type's state could also be produced by the mutators of that type. */
 
 import { getOrInsert } from '../caches.ts'
 import { differInType } from './equivalence.ts'

@@ -1,4 +1,4 @@
-/** Reads a specification's descriptions of the values that the code generates, such as ids and timestamps (SPEC Q24). */
+/** Reads a specification's descriptions of the values that the code generates, such as ids and timestamps. */
 import { modelled } from './model.ts'
 import { type Forms, patternForm, sameForms } from './opaque.ts'
 import type { MadeUp, MadeUpForm, Specification } from './specification.ts'

@@ -1,5 +1,5 @@
 /**
- * Builds the table that shows how each method of each version is served before and after the upgrade (SPEC Q10). It is computed
+ * Builds the table that shows how each method of each version is served before and after the upgrade. It is computed
  * from the interfaces. A specification, if there is one, adds the refusals.
  */
 import type { Interface } from '../upgrade/manifest.ts'

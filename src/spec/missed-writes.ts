@@ -1,5 +1,5 @@
 /**
- * Finds data that the new version stores when new callers write, but not when old callers write (SPEC Q41). Typical causes are
+ * Finds data that the new version stores when new callers write, but not when old callers write. Typical causes are
  * a new index, or a changed entry that has no form.
  *
  * Such a fault does not depend on when the peer upgrades, so comparing two peers cannot reveal it. Instead, the same calls are

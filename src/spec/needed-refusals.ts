@@ -1,5 +1,5 @@
 /**
- * Determines which refusals a design really needs (SPEC Q4).
+ * Determines which refusals a design really needs.
  *
  * Regardless of its code, a simulation object can know only three things: the calls made to it, the calls that it intercepts,
  * and its delegate's state whenever it runs. Sometimes this knowledge is not enough to determine a result, or the state that

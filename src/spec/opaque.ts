@@ -1,5 +1,5 @@
 /**
- * Handles generated values that can only be compared for equality, such as ids and timestamps (SPEC Q24). The code derives them
+ * Handles generated values that can only be compared for equality, such as ids and timestamps. The code derives them
  * from random numbers or the clock, so a model cannot predict them. The model uses placeholder names instead, and the check
  * matches those names one to one with the values that the code returns.
  */

@@ -1,5 +1,5 @@
 /**
- * Handles calls from the code under test to other classes (SPEC Q36). The specification provides stubs for them, and the check
+ * Handles calls from the code under test to other classes. The specification provides stubs for them, and the check
  * makes them fail one at a time.
  */
 import { CallError } from '../errors.ts'

@@ -1,5 +1,5 @@
 /**
- * Copies values with exactly the same result as encoding and decoding them with the peer's codec (SPEC N3, Q28). The check
+ * Copies values with exactly the same result as encoding and decoding them with the peer's codec (SPEC N3). The check
  * copies every argument and response, and this is much faster than the real codec. Lossy values, which only code packed by
  * earlier releases can pass, are altered just as the codec alters them.
  */

@@ -1,5 +1,5 @@
 /**
- * Generates random histories in which every call is for a version that is served at that point (SPEC Q7). Each history favours
+ * Generates random histories in which every call is for a version that is served at that point. Each history favours
  * different methods before and after the upgrade. As a result, states grow large and then shrink again, which rarely happens if
  * all methods are equally likely.
  */

@@ -1,5 +1,5 @@
 /**
- * Suggests how to change the specification if the code's behaviour is intended (SPEC Q6). A violation can be a bug in either
+ * Suggests how to change the specification if the code's behaviour is intended. A violation can be a bug in either
  * the code or the specification, and only the author knows which. Each suggestion therefore states the condition under which it
  * applies.
  */

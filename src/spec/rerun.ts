@@ -1,4 +1,4 @@
-/** Checks whether a transform function produces the same state when it is run again after a crash (SPEC Q6, Q30). */
+/** Checks whether a transform function produces the same state when it is run again after a crash. */
 import { keyOf, same } from './deep-equality.ts'
 import { eraseNames, OpaqueTexts } from './opaque.ts'
 

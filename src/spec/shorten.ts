@@ -1,4 +1,4 @@
-/** Shrinks a failing history to as few steps, and as simple arguments, as possible (SPEC Q7). */
+/** Shrinks a failing history to as few steps, and as simple arguments, as possible. */
 
 import { getOrInsert } from '../caches.ts'
 import type { Value } from '../versions/author-api.ts'

@@ -1,5 +1,5 @@
 /**
- * The API for writing the specification of a class upgrade (SPEC Q1). It treats a node as one logical object with two types,
+ * The API for writing the specification of a class upgrade. It treats a node as one logical object with two types,
  * the old and the new. The author provides a model of each type, an invariant between their states, and the *shadow* of each
  * mutator, which is its effect on the other type's state. `upstart check` tests the real code against this specification.
  */

@@ -1,6 +1,6 @@
 /**
- * The graph of model states, in which each node is a pair of old and new states and each edge is a call with small arguments
- * (SPEC Q3, Q4). The graph ignores refusals, so that the search for unnecessary refusals can reuse it for many variants of one
+ * The graph of model states, in which each node is a pair of old and new states and each edge is a call with small arguments.
+ * The graph ignores refusals, so that the search for unnecessary refusals can reuse it for many variants of one
  * specification.
  */
 

@@ -1,5 +1,5 @@
 /**
- * The basic types of the check (SPEC Q6). A *history* is a test case that consists of a sequence of steps, such as calls,
+ * The basic types of the check. A *history* is a test case that consists of a sequence of steps, such as calls,
  * upgrades and crashes. A *violation* is a history in which the code deviates from its specification.
  */
 import { argumentText } from './deep-equality.ts'

@@ -1,5 +1,5 @@
 /**
- * Suggests ways to fix a violation (SPEC Q15). It finds either the smallest set of calls that the simulation objects could
+ * Suggests ways to fix a violation. It finds either the smallest set of calls that the simulation objects could
  * refuse, or the calls that they would have to intercept in order to refuse nothing.
  */
 import { CallError } from '../errors.ts'

@@ -1,5 +1,5 @@
 /**
- * Turns a failure in a long random history into a finding (SPEC Q41). Each `judge…` function shrinks the history, rules out
+ * Turns a failure in a long random history into a finding. Each `judge…` function shrinks the history, rules out
  * causes that are unrelated to the upgrade, and decides how certain the fault is.
  */
 import { callText, clipped, type Finding, historyRows, responseText } from './findings.ts'

@@ -1,6 +1,6 @@
 /**
  * Checks two things that callers rely on even if the specification does not mention them: how long data is kept, and the names
- * of errors (SPEC Q6, Q37). The reference is a node that runs only the caller's version. A deviation from the model counts as a
+ * of errors. The reference is a node that runs only the caller's version. A deviation from the model counts as a
  * violation only if the reference node agrees with the model.
  */
 import { errorName, isExpectedError } from './accepted-answers.ts'

@@ -1,5 +1,5 @@
 /**
- * Represents the declared types of methods as plain data (SPEC Q40). The check uses them to generate arguments and to validate
+ * Represents the declared types of methods as plain data. The check uses them to generate arguments and to validate
  * responses.
  */
 

@@ -1,5 +1,5 @@
 /**
- * Classifies a violation (SPEC Q6). In a *type* violation, the callers of one version got results that their version's type
+ * Classifies a violation. In a *type* violation, the callers of one version got results that their version's type
  * could never produce, no matter what other callers did in between. Any other violation is a *sequence* violation.
  */
 

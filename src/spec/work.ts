@@ -1,4 +1,4 @@
-/** A work budget for searches (SPEC Q32). It counts steps rather than time, so that the same input always gives the same result. */
+/** A work budget for searches. It counts steps rather than time, so that the same input always gives the same result. */
 export class OutOfWork extends Error {
   override name = 'OutOfWork'
 }

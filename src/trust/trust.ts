@@ -1,5 +1,5 @@
 /**
- * Verifies entries, statements and tickets against a fleet's chain of roots (SPEC T1 to T3, T10, T13 to T17, A2). A document
+ * Verifies entries, statements and tickets against a fleet's chain of roots (SPEC T1 to T3, T13 to T17, A2). A document
  * must be signed by the keys that the newest root requires. If only an earlier root accepts its signatures, it has *lapsed*,
  * unless a later root vouches for it by listing its hash.
  *

@@ -1,5 +1,5 @@
 /**
- * The definition of an upgrade as its author writes it in `upgrade.ts` (SPEC U1). It is plain data that refers to modules by
+ * The definition of an upgrade as its author writes it in `upgrade.ts`. It is plain data that refers to modules by
  * path. This file validates it without reading those modules. `pack` later bundles them and builds the manifest.
  */
 import { z } from 'zod'

@@ -1,5 +1,5 @@
 /**
- * Locates pieces in a bundle and finds pieces that two bundles share (SPEC U3, U11). It is separate from `piece-table.ts`
+ * Locates pieces in a bundle and finds pieces that two bundles share (SPEC U3). It is separate from `piece-table.ts`
  * because code on the daemon's event loop must not import anything that hashes bundles.
  */
 

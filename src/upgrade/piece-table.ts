@@ -1,5 +1,5 @@
 /**
- * Builds the piece table of a bundle (SPEC U3, U11). The table holds the SHA-256 of each piece, so that pieces can be verified
+ * Builds the piece table of a bundle (SPEC U3). The table holds the SHA-256 of each piece, so that pieces can be verified
  * individually. Piece boundaries are content-defined, so content that two versions have in common mostly yields the same
  * pieces, even if it has moved within the bundle.
  */

@@ -1,5 +1,5 @@
 /**
- * Records that a version has the same code as an earlier version (SPEC Y23). For example, a rollback restores version 1 as
+ * Records that a version has the same code as an earlier version. For example, a rollback restores version 1 as
  * version 3, and version 4 reintroduces version 2. The earlier version is encoded in the name of the object's module, because
  * manifests cannot gain new fields.
  */

@@ -1,5 +1,5 @@
 /**
- * Validates the schedules of an upgrade when it is packed and when it is injected (SPEC S45, S46). The classes that the
+ * Validates the schedules of an upgrade when it is packed and when it is injected (SPEC S45). The classes that the
  * schedules refer to must exist, and the schedules must not make peers wait for each other.
  *
  * Peers do not apply these checks to entries that arrive through gossip. They store such an entry, and keep waiting.

@@ -1,5 +1,5 @@
 /**
- * A base class for hand-written simulation objects, which the manual calls adapters (SPEC V22). It is included in bundles, so
+ * A base class for hand-written simulation objects, which the manual calls adapters. It is included in bundles, so
  * it runs on peers of every release.
  */
 import { didYouMean } from '../did-you-mean.ts'

@@ -1,6 +1,6 @@
 /**
  * A proxy that lets callers use an object with ordinary method syntax. Each property is a function that calls the method of
- * that name (SPEC V20).
+ * that name.
  */
 import type { Value } from './author-api.ts'
 

@@ -1,5 +1,5 @@
 /**
- * The chain of one object (SPEC V1 to V12). A chain has one link per served version: the past simulation objects, the current
+ * The chain of one object (SPEC V3 to V11). A chain has one link per served version: the past simulation objects, the current
  * object, and the future simulation objects. A call for version x goes to link x. Each link knows only its delegate, which is
  * the adjacent link in the direction of the current object.
  */

@@ -1,5 +1,5 @@
 /**
- * Application counters (SPEC W20). A class declares their names and labels in `static metrics` and increments them through
+ * Application counters. A class declares their names and labels in `static metrics` and increments them through
  * `context.metrics`. The peer exports the totals at `/metrics`. Using a counter incorrectly never makes a call fail.
  */
 import type { ClassMetrics, MetricDeclaration } from './author-api.ts'

@@ -1,5 +1,5 @@
 /**
- * A polyfill that bundles include for peers of earlier releases, whose contexts lack `object` and `metrics` (SPEC V21). On
+ * A polyfill that bundles include for peers of earlier releases, whose contexts lack `object` and `metrics`. On
  * those peers the counters do nothing.
  */
 import type { CallTarget, ObjectContext } from './author-api.ts'

@@ -1,4 +1,4 @@
-/** Executes one method on one link of a chain (SPEC V5, V7, V10, V14). */
+/** Executes one method on one link of a chain (SPEC V7, V10, V14). */
 import { errorMessage } from '../error-codes.ts'
 import { CallError, type CallErrorName } from '../errors.ts'
 import type { Effect, StateWrite, Value } from './author-api.ts'

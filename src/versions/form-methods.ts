@@ -31,7 +31,7 @@ export const asCalled = (declared: Interface): Interface => ({
 })
 
 /**
- * The key under which a class lists the earlier versions that have the same code (SPEC Y23). For example, a rollback restores
+ * The key under which a class lists the earlier versions that have the same code. For example, a rollback restores
  * version 1 as version 3, and version 4 reintroduces version 2. Manifests have no field for this. Bundles of other releases use
  * this symbol, so it must not change.
  */

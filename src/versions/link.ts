@@ -1,5 +1,5 @@
 /**
- * A link of a chain, which is the code of one version together with its own state and context (SPEC V1, V5, V8). The code can
+ * A link of a chain, which is the code of one version together with its own state and context (SPEC V8). The code can
  * reach the chain only through that context.
  */
 

@@ -1,5 +1,5 @@
 /**
- * Tracks which code of a chain is running and what it is allowed to do (SPEC V4 to V6).
+ * Tracks which code of a chain is running and what it is allowed to do (SPEC V6).
  *
  * An operation is one external call, including all nested calls that it causes. A call context covers one invocation of a
  * method or hook (such as `start` or `intercept`) on one link. It is propagated across awaits, so that `context.delegate` and

@@ -1,5 +1,5 @@
 /**
- * Builds the context that the code of one link receives (SPEC V1, V5). It gives the code access to its state, its group and its
+ * Builds the context that the code of one link receives. It gives the code access to its state, its group and its
  * log, and lets it call itself, its delegate and other objects.
  */
 import type { CallTarget, GroupMember, KeyValueStore, SimulationContext, Value } from './author-api.ts'

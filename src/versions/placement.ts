@@ -1,5 +1,5 @@
 /**
- * Decides where the simulation objects for a call run (SPEC G1, G2, G5). If the callee serves the called version, they run on
+ * Decides where the simulation objects for a call run (SPEC G2, G5). If the callee serves the called version, they run on
  * the callee's node. Otherwise the caller's node runs the simulation objects between the called version and the closest version
  * that the callee serves.
  */

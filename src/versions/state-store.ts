@@ -1,5 +1,5 @@
 /**
- * The store that an object shares with its simulation objects, and how it is divided among them (SPEC V8, V9). Each call runs
+ * The store that an object shares with its simulation objects, and how it is divided among them (SPEC V8). Each call runs
  * in a savepoint within the transaction of its group commit.
  */
 import type { KeyValueStore } from './author-api.ts'

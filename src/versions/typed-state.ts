@@ -1,4 +1,4 @@
-/** Types for the `context.state` of a class that declares its entries by key prefix (SPEC V23). This file has no runtime code. */
+/** Types for the `context.state` of a class that declares its entries by key prefix. This file has no runtime code. */
 
 /** A key that starts with one of the declared prefixes. */
 export type EntryKey<Entries> = `${keyof Entries & string}${string}`

@@ -24,7 +24,7 @@ describe('README.md', function () {
     }
   })
 
-  it('C62: its commands print what it shows, and the fleet starts again with its data', async () => {
+  it('its commands print what it shows, and the fleet starts again with its data', async () => {
     // The page shows its examples first, and then how to start and stop the fleet in which they run.
     const page = readPage('README.md')
     const [start, stop] = blocksUnder(page, 'Try it on your machine')

@@ -88,7 +88,7 @@ describe(PAGE, function () {
   })
 
   for (const release of releases)
-    it(`V22: peers of ${release} run the adapters that list what they forward`, async () => {
+    it(`peers of ${release} run the adapters that list what they forward`, async () => {
       const node = await nodeFor('split', await releasedRuntimes(reader.directory, release))
       await node.call(2, 'assign', 'a', 'ann')
       await node.upgrade()

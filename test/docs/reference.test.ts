@@ -28,7 +28,7 @@ describe('reference pages', () => {
       assert(page.includes(`| \`${name}\` |`), name)
     for (const name of ['mocha', 'playwright-core']) assert(!page.includes(`| \`${name}\` |`), name)
   })
-  it('J1: docs/reference/configuration.md is current, has each setting once, and its example is a valid file', async () => {
+  it('docs/reference/configuration.md is current, has each setting once, and its example is a valid file', async () => {
     const page = read('configuration.md')
     assert.equal(page, configurationPage(), FIX)
     assert.deepEqual(Object.values(TASKS).flat().sort(), FIELDS.map(({ name }) => name).sort())

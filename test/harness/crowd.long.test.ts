@@ -15,7 +15,7 @@ describe('many real peers on one host (test harness)', () => {
     assert.deepEqual(partsOf([look('a'), look('b')]), { parts: 2, oneSided: 0 })
   })
 
-  it('M21, S14: thirty peers form one overlay, and a pause blocks all of them and a peer that joins later', async () => {
+  it('M21: thirty peers form one overlay, and a pause blocks all of them and a peer that joins later', async () => {
     const fleet = await LiveFleet.create()
     const crowd: Crowd = fleet.crowd(2)
     const all = async (what: string, count: number, holds: (look: Look) => boolean) => {

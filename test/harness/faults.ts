@@ -15,7 +15,7 @@ export interface HostedProcess {
   version: number
 }
 
-/** Finds the processes that daemons started for a data directory, by their command lines (SPEC H6). Their daemon may have exited. */
+/** Finds the processes that daemons started for a data directory, by their command lines. Their daemon may have exited. */
 export function hostedProcesses(directory: string): HostedProcess[] {
   const options = { encoding: 'utf8', maxBuffer: 2 ** 26 } as const
   const lines = execFileSync('ps', ['-axww', '-o', 'pid=,ppid=,args='], options).split('\n')

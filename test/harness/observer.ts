@@ -1,5 +1,5 @@
 /**
- * Traces the event loops of the peers in this process (SPEC D30). It records when each peer was informed, fetched the bundle
+ * Traces the event loops of the peers in this process. It records when each peer was informed, fetched the bundle
  * and upgraded, and how long each piece of work took.
  */
 import { subscribe } from 'node:diagnostics_channel'

@@ -118,7 +118,7 @@ describe('client', () => {
     stated = []
   })
 
-  it('N16: discovers other peers, spreads calls over them, and fails over when a peer is Unavailable', async () => {
+  it('discovers other peers, spreads calls over them, and fails over when a peer is Unavailable', async () => {
     const [a, b, c] = [await serve(), await serve(), await serve()]
     const one = await client(a)
     const call = (to: 'any' | { group: string } | { peer: string } = 'any') =>
@@ -159,7 +159,7 @@ describe('client', () => {
     assert.equal(c.answered.length, expected[2]! + 1)
   })
 
-  it('N16: connects to any of the configured peers', async () => {
+  it('connects to any of the configured peers', async () => {
     const [a, b] = [await serve(), await serve()]
     const one = await client(a, b)
     await a.network.close()
@@ -167,7 +167,7 @@ describe('client', () => {
     assert.deepEqual(await one.call({ class: 'Kv', version: 2, method: 'get', args: [] }), ['Kv', 2, 'get'])
   })
 
-  it('N16: injects a whole upgrade with progress, and injecting it again is harmless', async () => {
+  it('injects a whole upgrade with progress, and injecting it again is harmless', async () => {
     const a = await serve()
     const one = await client(a)
     await assert.rejects(one.injectUpgrade(file(0)), { name: 'UnderThreshold' })
@@ -179,7 +179,7 @@ describe('client', () => {
     assert.equal(await one.injectStatement(new Uint8Array(10)), 'statement of 10 bytes')
   })
 
-  it('V20: an object has the declared methods of its class, with their types, and nothing else', async () => {
+  it('an object has the declared methods of its class, with their types, and nothing else', async () => {
     class Kv {
       static methods = { get: 'observer', put: 'mutator' } as const
       readonly context: ObjectContext<typeof Kv>
@@ -230,7 +230,7 @@ describe('client', () => {
     assert.deepEqual(await one.object('Kv', 1).anything(1), ['Kv', 1, 'anything', 1])
   })
 
-  it('N16: an upgrade file is given by its path or by its bytes; a damaged one is refused before anything is sent', async () => {
+  it('an upgrade file is given by its path or by its bytes; a damaged one is refused before anything is sent', async () => {
     const a = await serve()
     const one = await client(a)
     const bundle = new Uint8Array(6 * 256 * 1024).map((_, at) => at >> 18)
@@ -263,7 +263,7 @@ describe('client', () => {
     }
   })
 
-  it('N16: retries a request if the peer closes the idle connection at the same moment', async () => {
+  it('retries a request if the peer closes the idle connection at the same moment', async () => {
     const requestMs = 250
     const a = await serve(requestMs)
     const one = await client(a)
@@ -274,7 +274,7 @@ describe('client', () => {
     assert.equal((await one.status()).peer, a.network.peer)
   })
 
-  it('N16: reports a missing peer, an invalid address and a foreign fleet by their error names', async () => {
+  it('reports a missing peer, an invalid address and a foreign fleet by their error names', async () => {
     const a = await serve()
     await assert.rejects(createClient({ root: rootBytes, peers: [] }), { name: 'Usage' })
     await assert.rejects(createClient({ root: rootBytes, peers: ['/ip4/127.0.0.1/tcp/1'] }), { name: 'Usage' })

@@ -13,7 +13,7 @@ import { removeDirectory } from '../harness/removal.ts'
 const DEPLOY = join(import.meta.dirname, '../../scripts/deploy')
 const textOf = (name: string): string => readFileSync(join(DEPLOY, name), 'utf8')
 const portOf = (address: string): number => Number(/(?:\/tcp\/|:)(\d+)$/.exec(address)?.[1])
-/** The number of seconds that a daemon needs for a clean shutdown (SPEC D26). */
+/** The number of seconds that a daemon needs for a clean shutdown. */
 const END_S = 5
 
 /** Parses a configuration as the daemon does, so unknown names and values are rejected. */
@@ -30,7 +30,7 @@ function directives(unit: string): Map<string, string[]> {
   return new Map([...grouped].map(([name, found]) => [name, found.map(([, , value]) => value!)]))
 }
 
-describe('the deployment files (SPEC J6)', () => {
+describe('the deployment files', () => {
   let directory: string
   before(() => {
     directory = mkdtempSync(join(tmpdir(), 'deploy-'))
@@ -50,7 +50,7 @@ describe('the deployment files (SPEC J6)', () => {
       return unit.get(name)![0]!
     }
 
-    it('J6: starts with the accompanying configuration, whose directory systemd creates', async () => {
+    it('starts with the accompanying configuration, whose directory systemd creates', async () => {
       const { data } = await fromText(textOf('peer.yaml'))
       assert.equal(dirname(data), `/var/lib/${only('StateDirectory')}`)
       assert.equal(only('ExecStart'), '/usr/local/bin/upstart-peer --config /etc/upstart-peer/peer.yaml')
@@ -58,14 +58,14 @@ describe('the deployment files (SPEC J6)', () => {
       assert.ok(Number.parseInt(only('TimeoutStopSec'), 10) > END_S)
     })
 
-    it('J13: restarts the peer until it runs, unless its configuration is wrong', () => {
+    it('restarts the peer until it runs, unless its configuration is wrong', () => {
       assert.equal(only('StartLimitIntervalSec'), '0')
       assert.equal(only('Restart'), 'on-failure')
       assert.ok(Number.parseInt(only('RestartSec'), 10) >= 5)
       assert.equal(only('RestartPreventExitStatus'), '2 3')
     })
 
-    it('J6: has no setting that denies bubblewrap its namespaces or /proc, or denies V8 executable memory', () => {
+    it('has no setting that denies bubblewrap its namespaces or /proc, or denies V8 executable memory', () => {
       const hindering = [
         'RestrictNamespaces',
         'ProtectKernelTunables',
@@ -79,21 +79,21 @@ describe('the deployment files (SPEC J6)', () => {
       assert.ok(only('SystemCallFilter').split(' ').includes('@mount'))
     })
 
-    it('J6: keeps the other services running when the kernel kills one process for lack of memory', () => {
+    it('keeps the other services running when the kernel kills one process for lack of memory', () => {
       assert.equal(only('OOMPolicy'), 'continue')
     })
 
-    it('J6: permits the system calls without which some databases do not start', () => {
+    it('permits the system calls without which some databases do not start', () => {
       for (const call of ['mincore', 'seccomp']) assert.ok(only('SystemCallFilter').split(' ').includes(call), call)
       assert.equal(only('SystemCallErrorNumber'), 'ENOSYS', 'programs fall back to older calls on this error')
     })
 
-    it('J21: holds the listeners, and binds privileged ports with a program that the package has', () => {
+    it('holds the listeners, and binds privileged ports with a program that the package has', () => {
       assert.equal(only('Environment'), `FDSTORE=${only('FileDescriptorStoreMax')}`)
       assert.ok(existsSync(join(DEPLOY, '../..', `${/ \S+\/dist\/(\S+)\.js /.exec(only('ExecStartPre'))![1]}.ts`)))
     })
 
-    it("J21: the program that runs as root loads no package from the peer's home directory", () => {
+    it("the program that runs as root loads no package from the peer's home directory", () => {
       const [, ...flags] = only('ExecStartPre').split(' ').slice(0, -2)
       mkdirSync(join(directory, '.node_modules'))
       writeFileSync(join(directory, '.node_modules/missing-package.js'), '')
@@ -103,7 +103,7 @@ describe('the deployment files (SPEC J6)', () => {
       assert.deepEqual([isLoaded(), isLoaded(...flags)], [true, false])
     })
 
-    it('J21: the program that runs as root obeys no configuration that another user can change', () => {
+    it('the program that runs as root obeys no configuration that another user can change', () => {
       const path = join(directory, 'open.yaml')
       writeFileSync(path, 'data: data\nroot: root.json\ngateway: [Cart@1=127.0.0.1:80]\nadopt: [Cart]\n')
       chmodSync(path, 0o666)
@@ -113,7 +113,7 @@ describe('the deployment files (SPEC J6)', () => {
       assert.match(stderr, /a user other than root can change/)
     })
 
-    it('J6: is accepted by systemd', function () {
+    it('is accepted by systemd', function () {
       if (spawnSync('systemd-analyze', ['--version']).status !== 0) return this.skip() // lacks: systemd-analyze
       // systemd checks that the program exists.
       const path = join(directory, 'upstart-peer.service')
@@ -127,7 +127,7 @@ describe('the deployment files (SPEC J6)', () => {
     const text = textOf('Dockerfile').replaceAll('\\\n', ' ')
     const argument = (name: string): string => new RegExp(`^${name} (.+)$`, 'm').exec(text)![1]!.trim()
 
-    it('J6: contains a configuration with the listen addresses and the data directory', async () => {
+    it('contains a configuration with the listen addresses and the data directory', async () => {
       const [, target] = /\/scripts\/deploy\/peer\.yaml" .*--write-config +(\S+)/.exec(text)!
       // No other variable may be set, because it would override a configuration file that a user mounts there.
       assert.equal(argument('ENV'), `UPSTART_PEER_CONFIG=${target}`)
@@ -139,7 +139,7 @@ describe('the deployment files (SPEC J6)', () => {
       assert.deepEqual(JSON.parse(argument('ENTRYPOINT')), ['tini', '--', 'upstart-peer'])
     })
 
-    it('J6: is built only from the package', () => {
+    it('is built only from the package', () => {
       const { name } = JSON.parse(readFileSync(join(DEPLOY, '../../package.json'), 'utf8')) as { name: string }
       const seen = [...textOf('Dockerfile.dockerignore').matchAll(/^!(.+)$/gm)].map(([, pattern]) => pattern!)
       assert.deepEqual(seen, [`${name}-*.tgz`])
@@ -154,7 +154,7 @@ describe('the deployment files (SPEC J6)', () => {
     const pod = set.spec.template.spec
     const [peer] = pod.containers
 
-    it('J6: the peer accepts its configuration, and stores its data in a dedicated directory on the volume', async () => {
+    it('the peer accepts its configuration, and stores its data in a dedicated directory on the volume', async () => {
       const { data, root, listen, http } = await fromText(ofKind('ConfigMap').data['peer.yaml'])
       const mounts = Object.fromEntries(peer.volumeMounts.map((one: any) => [one.mountPath, one.name]))
       assert.equal(mounts[dirname(data)], set.spec.volumeClaimTemplates[0].metadata.name)
@@ -177,19 +177,19 @@ describe('the deployment files (SPEC J6)', () => {
         assert.ok(ports.has(peer[probe].httpGet.port))
     })
 
-    it('J10: a pod can join through pods that are not ready, because all pods start at once and have names early', () => {
+    it('a pod can join through pods that are not ready, because all pods start at once and have names early', () => {
       assert.equal(peer.readinessProbe.httpGet.path, '/readyz')
       assert.equal(set.spec.podManagementPolicy, 'Parallel')
       assert.equal(ofKind('Service').spec.publishNotReadyAddresses, true)
     })
 
-    it('X18: no probe kills a member that lacks a quorum, and a server has time to stop', () => {
+    it('no probe kills a member that lacks a quorum, and a server has time to stop', () => {
       assert.deepEqual([peer.startupProbe.httpGet.path, peer.livenessProbe.httpGet.path], ['/healthz', '/healthz'])
       const { stop } = serverProgramSchema.parse({ command: 'server', ready: 'true' })
       assert.ok(pod.terminationGracePeriodSeconds > parseDuration(stop.within)! / 1000 + END_S)
     })
 
-    it('J6: all selectors match the same pods, and the pods have time to stop', () => {
+    it('all selectors match the same pods, and the pods have time to stop', () => {
       const { labels } = set.spec.template.metadata
       const selectors = [
         set.spec.selector.matchLabels,

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { fuzz } from '../../scripts/src/fuzz/fuzz.ts'
 
 describe('scripts/fuzz', () => {
-  it('N3, N4, T10: every entry point accepts an almost valid input or rejects it with a named error @long', async function () {
+  it('N3: every entry point accepts an almost valid input or rejects it with a named error @long', async function () {
     this.timeout(60_000)
     const tallies = await fuzz(25_000, 11)
     for (const [name, { inputs, accepted, refused, defects }] of tallies) {

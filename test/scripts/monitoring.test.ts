@@ -1,4 +1,4 @@
-/** Checks that the package's alert rules and dashboard match the metrics that peers export (SPEC W14). */
+/** Checks that the package's alert rules and dashboard match the metrics that peers export. */
 import assert from 'node:assert/strict'
 import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -32,7 +32,7 @@ const ADDED = ['job', 'instance']
 describe('monitoring', function () {
   this.timeout(60_000)
 
-  it('W14: the rules and the dashboard use only metrics and labels that a peer exports', async () => {
+  it('the rules and the dashboard use only metrics and labels that a peer exports', async () => {
     const { text } = await new Metrics().text(new FakeFleet().status)
     const told = new Set([...text.matchAll(/^# TYPE (\w+)/gm)].map(([, name]) => name!))
     assert.ok(expressions.length > 25)
@@ -50,7 +50,7 @@ describe('monitoring', function () {
     }
   })
 
-  it('W14: the dashboard needs no plugin', () => {
+  it('the dashboard needs no plugin', () => {
     assert.deepEqual(
       [...new Set(panels.map(({ type }) => type))].filter((type) => !BUILT_IN.has(type)),
       []
@@ -65,7 +65,7 @@ describe('monitoring', function () {
       }
     })
 
-    it("W14: accepts the rules and the dashboard's expressions", () => {
+    it("accepts the rules and the dashboard's expressions", () => {
       promtool('check', 'rules', RULES)
       const directory = mkdtempSync(join(tmpdir(), 'upstart-dashboard-'))
       try {
@@ -83,7 +83,7 @@ describe('monitoring', function () {
       }
     })
 
-    it('W14: each problem fires its alert once for the fleet, and a healthy fleet fires none @long', async () => {
+    it('each problem fires its alert once for the fleet, and a healthy fleet fires none @long', async () => {
       const metrics = new Metrics()
       const tell = async (change: (status: Status) => void): Promise<string> => {
         const { status } = new FakeFleet()

@@ -1,4 +1,4 @@
-/** SPEC J7: the programs of an installed package on a machine whose node is too old. */
+/** The programs of an installed package on a machine whose node is too old. */
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
 import { cpSync, mkdirSync, mkdtempSync, readFileSync, realpathSync, rmSync, writeFileSync } from 'node:fs'
@@ -33,7 +33,7 @@ describe('the programs on a version of Node that is too old', () => {
   })
   afterEach(() => directory && rmSync(directory, { recursive: true }))
 
-  it('J7: in a project, the error shows the command that adds the pinned Node, which is then used', () => {
+  it('in a project, the error shows the command that adds the pinned Node, which is then used', () => {
     writeFileSync(join(directory, 'package.json'), '{}')
     installNode('node_modules', '22.20.0')
     const { status, stderr } = start('upstart')
@@ -43,7 +43,7 @@ describe('the programs on a version of Node that is too old', () => {
     assert.equal(start('upstart').stdout, 'installed: status\n')
   })
 
-  it("J7: a global installation gets its own Node, and the machine's Node is unchanged", () => {
+  it("a global installation gets its own Node, and the machine's Node is unchanged", () => {
     const command = `npm install --prefix ${directory}/node_modules/.upstart-node ${NAME}@${locked}`
     assert.equal(start('upstart-peer').stderr.trim().split('\n').at(-1)!.trim(), command)
     installNode('node_modules/.upstart-node/node_modules', locked)

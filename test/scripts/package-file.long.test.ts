@@ -20,7 +20,7 @@ interface Packed {
   files: { path: string }[]
 }
 
-describe('the package, installed as a file (SPEC J7)', function () {
+describe('the package, installed as a file', function () {
   this.timeout(400_000)
   let directory: string
   let project: string
@@ -57,7 +57,7 @@ describe('the package, installed as a file (SPEC J7)', function () {
     removeDirectory(directory)
   })
 
-  it('J7: contains the build, the libraries, the manual and the deployment files, and is small', () => {
+  it('contains the build, the libraries, the manual and the deployment files, and is small', () => {
     const folders = new Set(packed.files.map(({ path }) => path.split('/').slice(0, 2).join('/')))
     const pages = [...folders].filter((path) => path.startsWith('docs/'))
     assert.ok(pages.includes('docs/reference/concepts.md'))
@@ -73,7 +73,7 @@ describe('the package, installed as a file (SPEC J7)', function () {
     assert.ok(packed.unpackedSize < MOST_UNPACKED_BYTES, `${packed.unpackedSize} bytes unpacked`)
   })
 
-  it('J7: every entry point has types and code', () => {
+  it('every entry point has types and code', () => {
     const names = Object.keys(manifestOf(ROOT).exports).map((path) => path.replace('.', 'upstart-peer'))
     const lines = names.map((name, at) => `import * as entry${at} from '${name}'`)
     const counts = names.map((_, at) => `Object.keys(entry${at}).length`)
@@ -83,7 +83,7 @@ describe('the package, installed as a file (SPEC J7)', function () {
     assert.ok(Number(run(process.execPath, ['use.mts'])) > 0)
   })
 
-  it('J7: an example that is copied out of the clone can be packed', () => {
+  it('an example that is copied out of the clone can be packed', () => {
     cpSync(join(ROOT, 'examples/kv'), join(project, 'kv'), { recursive: true })
     upstart('keygen', 'me')
     upstart('root', 'new', '--open', '--root', 'me.pub', '--sign', 'me')
@@ -96,7 +96,7 @@ describe('the package, installed as a file (SPEC J7)', function () {
       assert.equal(version, dependencies[name] ?? devDependencies[name], name)
   })
 
-  it('J7: an installation in a clone builds nothing', () => {
+  it('an installation in a clone builds nothing', () => {
     const clone = join(directory, 'repository')
     removeDirectory(join(clone, 'dist'))
     const { npm_package_resolved: _, ...environment } = process.env
@@ -104,7 +104,7 @@ describe('the package, installed as a file (SPEC J7)', function () {
     assert.deepEqual([status, stderr, existsSync(join(clone, 'dist'))], [0, '', false])
   })
 
-  it('J7: a peer runs from the package with its dashboard, and a missing build is reported', async () => {
+  it('a peer runs from the package with its dashboard, and a missing build is reported', async () => {
     const root = join(directory, 'root.json')
     writeFileSync(root, testFleet(0).rootBytes)
     const args = ['--data', join(directory, 'peer'), '--root', root]

@@ -1,4 +1,4 @@
-/** Installs the package by its git URL, in which case npm builds it in a clone (SPEC J7). */
+/** Installs the package by its git URL, in which case npm builds it in a clone. */
 import assert from 'node:assert/strict'
 import { execFileSync, spawnSync } from 'node:child_process'
 import { mkdirSync, mkdtempSync, writeFileSync } from 'node:fs'
@@ -35,12 +35,12 @@ function lockWithAddresses(): Lock {
   return lock
 }
 
-describe('the package, installed by its git URL (SPEC J7)', function () {
+describe('the package, installed by its git URL', function () {
   this.timeout(400_000)
   const directory = mkdtempSync(join(tmpdir(), 'package-'))
   after(() => removeDirectory(directory))
 
-  it('J7: is built, and runs', function () {
+  it('is built, and runs', function () {
     const [repository, project] = [join(directory, 'repository'), join(directory, 'project')]
     makeRepository(repository)
     mkdirSync(project)

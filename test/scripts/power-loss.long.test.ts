@@ -9,7 +9,7 @@ import type { Cuts } from '../../sim/machine/power-loss.ts'
 import { Generator } from '../../src/prng.ts'
 
 describe('scripts/power-loss', () => {
-  it('M62: nothing is lost if the power fails before or after any step of an upgrade', function () {
+  it('nothing is lost if the power fails before or after any step of an upgrade', function () {
     this.timeout(60_000)
     const cuts: Cuts = {}
     let points = 0
@@ -27,7 +27,7 @@ describe('scripts/power-loss', () => {
     const host = ['warm', 'transform', 'prove', 'serve', 'start', 'clean'].map((one) => `host: ${one}`)
     for (const step of [...kept, ...host, 'store a piece', 'unpack a bundle']) assert.ok(cuts[step] !== undefined, step)
   })
-  it('M63: the store opens in every disk state that a power cut can leave, and contains all acknowledged writes', function () {
+  it('the store opens in every disk state that a power cut can leave, and contains all acknowledged writes', function () {
     this.timeout(60_000)
     if (cannotRecord() !== undefined) this.skip() // lacks: strace, or the right to trace
     const { disks, acknowledged, broken } = cutStore(5, 2)
@@ -36,7 +36,7 @@ describe('scripts/power-loss', () => {
     assert.ok(disks > 500, `${disks} disks`)
   })
 
-  it('M63: a power cut during an upgrade loses nothing and leaves no stray files', async function () {
+  it('a power cut during an upgrade loses nothing and leaves no stray files', async function () {
     this.timeout(900_000)
     if (cannotRecord() !== undefined) this.skip() // lacks: strace, or the right to trace
     const { broken, kinds, cutKinds } = await cutDaemon(1, 8, () => undefined)
@@ -44,7 +44,7 @@ describe('scripts/power-loss', () => {
     assert.ok(kinds > 50 && cutKinds === 6, `${cutKinds} of ${kinds} kinds of steps`)
   })
 
-  it('M63: a full disk at any step loses nothing, and does not count as a failure of the version', async function () {
+  it('a full disk at any step loses nothing, and does not count as a failure of the version', async function () {
     this.timeout(900_000)
     const found = await fillDisks()
     if (found === undefined) return this.skip() // lacks: the right to mount
@@ -53,7 +53,7 @@ describe('scripts/power-loss', () => {
     assert.ok(found.postponed >= 15, `${found.postponed} upgrades were postponed`)
   })
 
-  it('M63: a disk keeps synced contents and names, and may lose or tear the rest', () => {
+  it('a disk keeps synced contents and names, and may lose or tear the rest', () => {
     const left = (steps: Step[], loss: Loss) => {
       const model = new DiskModel('/d')
       for (const step of steps) model.apply(step)

@@ -119,7 +119,7 @@ describe('the results of the simulator', () => {
     assert.ok(!('cost' in regions))
   })
 
-  it('M32: peers that return after all their neighbours have gone rejoin through their contacts @long', () => {
+  it('peers that return after all their neighbours have gone rejoin through their contacts @long', () => {
     const [peers, minute] = [16, 60_000]
     const upgrade = { what: 'upgrade', pieces: 2, future: true, past: true, schedule: immediateSchedule } as const
     // All peers except one go down at once, and then come back in turn for ten minutes each.

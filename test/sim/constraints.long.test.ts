@@ -140,7 +140,7 @@ describe('constraints on a simulated fleet (SPEC S20 to S27)', function () {
     assert.equal(most.served.size, PEERS - 5)
   })
 
-  it('S23: a guard halts a version that fails more calls than before, while few peers run it', () => {
+  it('a guard halts a version that fails more calls than before, while few peers run it', () => {
     const schedule = { when: gradual({ over: '60m' }), constraints: [guard({ worseThanBaseline: true })] }
     const fields = { writesPerSecond: 60, injectedMs: 10 * MINUTE, durationMs: 80 * MINUTE }
     const worse = rollOut(schedule, { ...fields, errors: { before: 0.02, after: 0.3 } })
@@ -152,7 +152,7 @@ describe('constraints on a simulated fleet (SPEC S20 to S27)', function () {
     assert.equal(same.served.size, PEERS)
   })
 
-  it('S25: with quiet, a busy node upgrades only after its load has been low for long enough, and the others upgrade immediately', () => {
+  it('with quiet, a busy node upgrades only after its load has been low for long enough, and the others upgrade immediately', () => {
     const schedule = { when: quiet({ loadBelow: 10, for: '2m' }), constraints: [] }
     const load = (atMs: number, node: number, perSecond: number) => ({ atMs, what: 'load' as const, node, perSecond })
     const faults = [
@@ -169,7 +169,7 @@ describe('constraints on a simulated fleet (SPEC S20 to S27)', function () {
     assert.equal(kinds[9], 'quiet')
   })
 
-  it('S26: with lock, a node waits until its programs release their locks or the timeout expires', () => {
+  it('with lock, a node waits until its programs release their locks or the timeout expires', () => {
     const schedule = { when: lock({ timeout: '6m' }), constraints: [] }
     const hold = (node: number, forMs: number) => ({ atMs: 20_000, what: 'lock' as const, node, forMs })
     const faults = [

@@ -1,4 +1,4 @@
-/** Tests custom schedules on a simulated fleet of sixty (SPEC S60 to S63). A function in the scenario responds to the core. */
+/** Tests custom schedules on a simulated fleet of sixty. A function in the scenario responds to the core. */
 import assert from 'node:assert/strict'
 import { run } from '../../sim/fleet/simulator.ts'
 import type { ScheduleCode } from '../../sim/scenario.ts'
@@ -42,10 +42,10 @@ function upgraded(code: ScheduleCode[string], peers = PEERS) {
   return { result, served, asked: () => asked }
 }
 
-describe('custom schedules on a simulated fleet of sixty (SPEC S60 to S63)', function () {
+describe('custom schedules on a simulated fleet of sixty', function () {
   this.timeout(60_000)
 
-  it('S60: in a cascade, a few nodes start, and each other node upgrades once a third of its neighbours have @long', () => {
+  it('in a cascade, a few nodes start, and each other node upgrades once a third of its neighbours have @long', () => {
     const { result, served } = upgraded(({ place, neighbours, version }) => {
       const gone = neighbours.filter((one) => one.version >= version).length
       return place < 0.2 || 3 * gone >= neighbours.length ? { go: true } : { wait: `${gone} of ${neighbours.length}` }
@@ -58,13 +58,13 @@ describe('custom schedules on a simulated fleet of sixty (SPEC S60 to S63)', fun
     assert.ok(times.at(-1)! - times[0]! > 5_000, 'it took rounds')
   })
 
-  it('S61: the code is not called again for a quarter of an hour while nothing changes', () => {
+  it('the code is not called again for a quarter of an hour while nothing changes', () => {
     const { served, asked } = upgraded(() => ({ wait: 'for something that never comes' }))
     assert.equal(served.size, 0)
     assert.ok(asked() <= 8 * PEERS, `${asked()} questions`)
   })
 
-  it('S62: code that throws in a third of its calls only delays the roll-out @long', () => {
+  it('code that throws in a third of its calls only delays the roll-out @long', () => {
     const { result, served } = upgraded(({ random }) => {
       if (random() < 1 / 3) throw new Error('an outage of what it asks')
       return { go: true }
@@ -73,7 +73,7 @@ describe('custom schedules on a simulated fleet of sixty (SPEC S60 to S63)', fun
     assert.equal(served.size, PEERS)
   })
 
-  it('S63: the same scenario gives the same run', () => {
+  it('the same scenario gives the same run', () => {
     const code: ScheduleCode[string] = ({ random }) => (random() < 0.5 ? { go: true } : { wait: 'a coin', inMs: 7_000 })
     assert.equal(upgraded(code, 9).result.trace, upgraded(code, 9).result.trace)
   })

@@ -1,4 +1,4 @@
-/** The bound of docs/reference/schedules.md, "The default schedule" (SPEC U1), in a small fleet. */
+/** The bound of docs/reference/schedules.md, "The default schedule", in a small fleet. */
 import assert from 'node:assert/strict'
 import { defaultSchedule } from '../../src/schedule/dsl.ts'
 import { countTries } from './bad-version.ts'

@@ -1,4 +1,4 @@
-/** Tests how often the default schedule halts a version that is no worse than its predecessor (SPEC S23). */
+/** Tests how often the default schedule halts a version that is no worse than its predecessor. */
 import assert from 'node:assert/strict'
 import { MINUTE_MS, rollOut } from './real-traffic.ts'
 
@@ -8,7 +8,7 @@ import { MINUTE_MS, rollOut } from './real-traffic.ts'
  */
 export function testFalseHalts(count: number, limits: [number, number, number]): void {
   for (const [index, noise] of [0, 0.5, 1].entries())
-    it(`S23: with 5% errors on both versions and a noise of ${noise}, at most ${limits[index]} of ${count} roll-outs see a halt`, () => {
+    it(`with 5% errors on both versions and a noise of ${noise}, at most ${limits[index]} of ${count} roll-outs see a halt`, () => {
       const runs = Array.from({ length: count }, (_, at) =>
         rollOut({ peers: 2, seed: at + 1, errors: [0.05, 0.05], noise, watchMs: 10 * MINUTE_MS })
       )

@@ -1,4 +1,4 @@
-/** Tests when the scheduled future simulation objects of a fleet of sixty start (SPEC L21). */
+/** Tests when the scheduled future simulation objects of a fleet of sixty start. */
 import assert from 'node:assert/strict'
 import { run, Simulator } from '../../sim/fleet/simulator.ts'
 import { type Action, type Scenario, scenario } from '../../sim/scenario.ts'
@@ -42,7 +42,7 @@ function started(simulate: Condition | undefined, fields: Partial<Scenario> = {}
   return times
 }
 
-describe('scheduled future simulation objects, on a simulated fleet of sixty (SPEC L21)', function () {
+describe('scheduled future simulation objects, on a simulated fleet of sixty', function () {
   this.timeout(60_000)
 
   it('none starts unless the upgrade schedules it', () =>
@@ -81,7 +81,7 @@ describe('scheduled future simulation objects, on a simulated fleet of sixty (SP
   })
 })
 
-describe('a simulated operator (SPEC M45)', () => {
+describe('a simulated operator', () => {
   it('L15: discards the future simulation objects that missed calls when faults stop', () => {
     const calm = scenario({ seed: 7, peers: 6, groupSize: 0 })
     const [install] = calm.actions

@@ -43,13 +43,13 @@ const holders = ({ machines, world }: Simulator): number[] =>
   world.entries.map(({ manifest }) => machines.filter((one) => one.disk.hasBundle(manifest.bundle.sha256)).length)
 
 describe('keepers in simulated fleets', () => {
-  it('B2, B5: three of twelve peers keep each unneeded bundle, and every peer keeps the bundle that it runs', () => {
+  it('B2: three of twelve peers keep each unneeded bundle, and every peer keeps the bundle that it runs', () => {
     const { simulator, result } = watch({ ...fleet(12), idleMs: 1_000_000 })
     assert.ok(result.converged)
     assert.deepEqual(holders(simulator), [3, 3, 3, 12])
   })
 
-  it('B4: a peer that is three versions behind finds each bundle, although most peers removed it long ago', () => {
+  it('a peer that is three versions behind finds each bundle, although most peers removed it long ago', () => {
     const seen: number[][] = []
     const { simulator, result } = watch(fleet(12), ({ kernel, machines, world }) => {
       const late = machines[LATE]!
@@ -74,7 +74,7 @@ describe('keepers in simulated fleets', () => {
     assert.equal(simulator.machines[LATE]!.host.servedVersion('Thingv1'), VERSIONS)
   })
 
-  it('B4: it also finds them if its view holds an eighth of the fleet and its neighbours keep no bundles @long', () => {
+  it('it also finds them if its view holds an eighth of the fleet and its neighbours keep no bundles @long', () => {
     const { simulator, result } = watch(fleet(150, { limits: { view: 20, degree: 6, degreeMax: 8 } }))
     assert.ok(result.converged)
     assert.equal(simulator.machines[LATE]!.host.servedVersion('Thingv1'), VERSIONS)

@@ -1,4 +1,4 @@
-/** The figures of docs/internals/simulation.md, "Guards in simulated roll-outs" (SPEC S23, S51 to S54). */
+/** The figures of docs/internals/simulation.md, "Guards in simulated roll-outs" (SPEC S52). */
 import assert from 'node:assert/strict'
 import { canary, guard } from '../../src/schedule/dsl.ts'
 import type { Schedule } from '../../src/schedule/schedule.ts'
@@ -13,11 +13,11 @@ const countHalted = (runs: number, traffic: Traffic): number =>
 describe('the default schedule with real traffic', function () {
   this.timeout(1_800_000)
 
-  it('S23: a version that fails every request reaches one of 40 peers at five requests a second', () => {
+  it('a version that fails every request reaches one of 40 peers at five requests a second', () => {
     assert.equal(rollOut({ peers: 40, errors: [0, 1], watchMs: 3 * MINUTE_MS }).upgraded, 1)
   })
 
-  it('S23: the halt outlasts the deadline of the canaries, and a restart of every peer', () => {
+  it('the halt outlasts the deadline of the canaries, and a restart of every peer', () => {
     const faults = [0, 1, 2].map((node) => ({
       atMs: INJECTED_MS + (3 + node) * MINUTE_MS,
       what: 'crash' as const,
@@ -28,12 +28,12 @@ describe('the default schedule with real traffic', function () {
     assert.deepEqual([upgraded, Object.keys(halts)], [1, ['errors']])
   })
 
-  it('S23: it is noticed at one request in three seconds, and not at one in twenty', () => {
+  it('it is noticed at one request in three seconds, and not at one in twenty', () => {
     assert.equal(countHalted(10, { errors: [0, 1], perSecond: 1 / 3 }), 10)
     assert.equal(countHalted(3, { errors: [0, 1], perSecond: 1 / 20 }), 0)
   })
 
-  it('S23: at five requests a second a rise from 1% to 10% is noticed, and a rise to 2% is not', () => {
+  it('at five requests a second a rise from 1% to 10% is noticed, and a rise to 2% is not', () => {
     assert.equal(countHalted(10, { errors: [0.01, 0.1] }), 10)
     assert.equal(countHalted(3, { errors: [0.01, 0.02] }), 0)
   })
@@ -44,7 +44,7 @@ describe('the default schedule with real traffic', function () {
   })
 
   for (const afterMs of [-2 * MINUTE_MS, 30_000, 45_000])
-    it(`S53: an outage that begins ${afterMs / 1000} s after the injection halts without blame, and the roll-out goes on after it`, () => {
+    it(`an outage that begins ${afterMs / 1000} s after the injection halts without blame, and the roll-out goes on after it`, () => {
       const outages = [{ atMs: INJECTED_MS + afterMs, forMs: 4 * MINUTE_MS, errors: 0.3, slowdown: 1 }]
       const { upgraded, halts } = rollOut({ peers: 3, outages, watchMs: 8 * MINUTE_MS })
       assert.equal(upgraded, 3)
@@ -72,7 +72,7 @@ describe('the default schedule with real traffic', function () {
 describe('limits that an author adds', function () {
   this.timeout(600_000)
 
-  it('S51: a version that is four times slower is halted, and one that is a third slower is not', () => {
+  it('a version that is four times slower is halted, and one that is a third slower is not', () => {
     const schedule: Schedule = {
       when: canary({ count: 1, soak: '1m' }),
       constraints: [guard({ slowerThanBaseline: true })]
@@ -84,7 +84,7 @@ describe('limits that an author adds', function () {
     assert.ok(upgraded === 3 && halts['shared-latency']! > 0 && (halts.latency ?? 0) <= 10_000, JSON.stringify(halts))
   })
 
-  it('S54: with a minimum number of calls a quiet service waits for them, and a bad version is noticed', () => {
+  it('with a minimum number of calls a quiet service waits for them, and a bad version is noticed', () => {
     const when = canary({ count: 1, soak: '1m', minimumCalls: 50 })
     const quiet: Traffic = { schedule: { when, constraints: [guard({ worseThanBaseline: true })] }, perSecond: 1 / 20 }
     assert.equal(rollOut({ ...quiet, watchMs: 8 * MINUTE_MS }).upgraded, 1)

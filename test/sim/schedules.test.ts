@@ -1,4 +1,4 @@
-/** Each condition of a schedule on a simulated fleet of sixty (SPEC S11 to S13). */
+/** Each condition of a schedule on a simulated fleet of sixty. */
 import assert from 'node:assert/strict'
 import { run } from '../../sim/fleet/simulator.ts'
 import { type Action, EPOCH_MS, scenario } from '../../sim/scenario.ts'
@@ -56,7 +56,7 @@ function upgraded(when: Condition, durationMs = 60 * MINUTE): Map<number, number
 const within = (times: Iterable<number>, from: number, to: number): number =>
   [...times].filter((time) => time >= from && time < to).length
 
-describe('schedules on a simulated fleet (SPEC S11 to S13)', function () {
+describe('schedules on a simulated fleet', function () {
   this.timeout(60_000)
 
   it('at: no peer upgrades before the time, and all upgrade within seconds of it', () => {

@@ -23,7 +23,7 @@ describe('sim: clusters of servers, many seeds', function () {
     ['a server counts as ready once it runs', 'M15'],
     ['the cleanup deletes the data that a server keeps in place', 'M78']
   ])
-    it(`M48: the swarm finds that ${what}`, async () => {
+    it(`the swarm finds that ${what}`, async () => {
       const mutant = coreMutants.find((one) => one.what === what)!
       assert.equal((await findBySwarm(mutant, 1, 10))?.rule, rule)
     })

@@ -1,4 +1,4 @@
-/** Tests canaries and waves in fleets that are larger than any peer's view (SPEC S7 to S9, S40, O9). */
+/** Tests canaries and waves in fleets that are larger than any peer's view (SPEC S7, S8, O9). */
 import assert from 'node:assert/strict'
 import { type Result, run, type Simulator } from '../../sim/fleet/simulator.ts'
 import type { Machine } from '../../sim/machine/machine.ts'
@@ -140,7 +140,7 @@ describe('the default schedule, in groups of three', () => {
     return { ...calm, actions }
   }
 
-  it('U1: a few peers run the version for a minute, and then all upgrade, one member of a group at a time', () => {
+  it('a few peers run the version for a minute, and then all upgrade, one member of a group at a time', () => {
     const { result, served } = watch(groups(false))
     assert.ok(result.converged)
     assert.equal(served.size, 30)
@@ -149,7 +149,7 @@ describe('the default schedule, in groups of three', () => {
     assert.ok(first >= 1 && first <= 6, `${first} go first: ${times}`)
   })
 
-  it('U1: a failing version stops at the canary', () => {
+  it('a failing version stops at the canary', () => {
     const { begun } = watch(groups(true))
     assert.ok(begun.size >= 1 && begun.size <= 6, `${begun.size} began`)
   })
@@ -160,7 +160,7 @@ describe('waves in a simulated fleet of 120 with views of 24', function () {
   const SHARES = [0.03, 0.2, 1]
   const waveOf = (hash: string, { id }: Machine) => SHARES.findIndex((end) => placeOf(hash, id) < end)
 
-  it('S40: each wave starts only after the previous wave has soaked', () => {
+  it('each wave starts only after the previous wave has soaked', () => {
     const { result, simulator, served, begun, order } = watch(fleet(waves(SHARES, { every: SOAK_MS }), false))
     assert.ok(result.converged)
     assert.equal(served.size, PEERS)
@@ -175,7 +175,7 @@ describe('waves in a simulated fleet of 120 with views of 24', function () {
     }
   })
 
-  it('O9, S40: if a version fails in the second wave, the third wave never starts, and reports which peer failed', () => {
+  it('O9: if a version fails in the second wave, the third wave never starts, and reports which peer failed', () => {
     let failing: Machine | undefined
     const one = fleet(waves(SHARES, { every: 0 }), false, { idleMs: 100_000 })
     const { simulator, begun, order } = watch(one, (made) => {

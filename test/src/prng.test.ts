@@ -3,7 +3,7 @@ import fc from 'fast-check'
 import { Generator } from '../../src/prng.ts'
 
 describe('prng', () => {
-  it('M2: gives the sequence of sfc32', () => {
+  it('gives the sequence of sfc32', () => {
     // Written down once from an independent transcription of sfc32 (state 1, 0, 0, counter 1, 15 rounds discarded).
     let [a, b, c, counter] = [1, 0, 0, 1].map(BigInt) as [bigint, bigint, bigint, bigint]
     const mask = 0xffff_ffffn
@@ -19,7 +19,7 @@ describe('prng', () => {
     for (let index = 0; index < 1000; index++) assert.equal(generator.bits(), next())
   })
 
-  it('M2: depends on every bit of the seed and on the stream', () => {
+  it('depends on every bit of the seed and on the stream', () => {
     const first = (seed: number, stream = 0) => new Generator(seed, stream).bits()
     const seen = new Set<number>([first(0), first(0, 1)])
     for (let bit = 0; bit < 53; bit++) seen.add(first(2 ** bit))
@@ -27,7 +27,7 @@ describe('prng', () => {
     assert.equal(first(2 ** 40 + 7, 3), first(2 ** 40 + 7, 3))
   })
 
-  it('M2: below() is uniform (chi-squared) and stays in range', () => {
+  it('below() is uniform (chi-squared) and stays in range', () => {
     const generator = new Generator(7)
     const counts = new Array<number>(10).fill(0)
     for (let index = 0; index < 100_000; index++) counts[generator.below(10)]!++
@@ -36,7 +36,7 @@ describe('prng', () => {
     assert.throws(() => generator.below(0), RangeError)
   })
 
-  it('M2: shuffle() makes every order equally likely (chi-squared over the 24 orders of 4)', () => {
+  it('shuffle() makes every order equally likely (chi-squared over the 24 orders of 4)', () => {
     const generator = new Generator(11)
     const counts = new Map<string, number>()
     for (let index = 0; index < 48_000; index++) {
@@ -48,7 +48,7 @@ describe('prng', () => {
     assert.ok(chiSquared < 49.7, `chi-squared ${chiSquared} is beyond the 0.1 % quantile of 23 degrees of freedom`)
   })
 
-  it('M2: shuffle() permutes, sample() chooses without repetition and leaves its list alone', () => {
+  it('shuffle() permutes, sample() chooses without repetition and leaves its list alone', () => {
     fc.assert(
       fc.property(fc.integer(), fc.uniqueArray(fc.integer()), fc.nat(20), (seed, list, count) => {
         const generator = new Generator(seed)

@@ -4,7 +4,7 @@ import { shortenAtWord } from '../../src/format.ts'
 import { advise, formatCommand, ITS_HOST, option, step, upstart } from '../../src/remedy.ts'
 
 describe('remedies', () => {
-  it('C11: a value is exactly one argument, and is quoted for a shell', () => {
+  it('a value is exactly one argument, and is quoted for a shell', () => {
     const command = upstart`init ${"ann's shop; $&"} ${[]} ${['--again', 2]} --set=${'a b'} --sign KEY --class ${'KV'}`
     assert.deepEqual(command.argv.slice(2, 6), ["ann's shop; $&", '--again', '2', '--set=a b'])
     assert.deepEqual(command.blanks, ['KEY'])
@@ -14,7 +14,7 @@ describe('remedies', () => {
     )
   })
 
-  it('C11: the fix of a refusal is rendered from its remedy', () => {
+  it('the fix of a refusal is rendered from its remedy', () => {
     const remedy = [
       option('retry', 'if the disk is full', step('free some space', null, ITS_HOST), step('retry', upstart`retry 2`)),
       ...advise('proceed', '', upstart`approve 2`)

@@ -1,4 +1,4 @@
-/** The storage of a version 1 member: all rows are in memory, and every change is written to a log file (SPEC K11). */
+/** The storage of a version 1 member: all rows are in memory, and every change is written to a log file. */
 import { open, rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { type Ballot, compare, NO_BALLOT, type Row as VotedRow } from 'upstart-peer/voting'

@@ -1,5 +1,5 @@
 /**
- * Version 1 of the replicated key-value store. Keys are flat, and the last write wins (SPEC K).
+ * Version 1 of the replicated key-value store. Keys are flat, and the last write wins.
  *
  * Clients call get, put, delete and keys on any member, which then consults the group through `Register`. Members call prepare,
  * accept, read and page on each other; these methods implement the acceptor. All methods are `concurrent`, so that many writes

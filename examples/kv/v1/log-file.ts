@@ -1,6 +1,6 @@
 /**
  * An append-only file of JSON lines, grouped into frames of the form ⟨length, crc32, payload⟩. Each frame is one group commit.
- * A frame is written only after the previous frame has been synced, so a crash can tear only the last frame (SPEC K11).
+ * A frame is written only after the previous frame has been synced, so a crash can tear only the last frame.
  */
 import { createReadStream } from 'node:fs'
 import { type FileHandle, open, stat } from 'node:fs/promises'

@@ -1,7 +1,7 @@
-/** Naming in version 2. A cell is a key within a namespace. The default namespace holds the keys of version 1 (SPEC K13). */
+/** Naming in version 2. A cell is a key within a namespace. The default namespace holds the keys of version 1. */
 import type { Entry } from '../replica.ts'
 
-/** An entry that can expire. Members at version 1 store and forward `expiresAt` without interpreting it (SPEC K9). */
+/** An entry that can expire. Members at version 1 store and forward `expiresAt` without interpreting it. */
 export interface Entry2 extends Entry {
   /** A Unix time in milliseconds, according to the clock of the coordinator that wrote the entry. */
   expiresAt?: number

@@ -1,8 +1,8 @@
 /**
- * The future adapter, which serves version 2 on a peer whose object is still a KV (SPEC K14).
+ * The future adapter, which serves version 2 on a peer whose object is still a KV.
  *
  * The default namespace consists of the object's flat keys. The object casts the votes for these keys, and preserves the fields
- * of an entry that version 1 does not know (SPEC K9). The adapter does not need to intercept any call, because every write
+ * of an entry that version 1 does not know. The adapter does not need to intercept any call, because every write
  * gives the entry a new stamp, and that stamp is the entry's version. The adapter stores all other namespaces in its own state,
  * which the migration carries over.
  *

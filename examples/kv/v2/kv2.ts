@@ -1,6 +1,6 @@
 /**
  * Version 2 of the key-value store. It adds namespaces and expiry, replaces put with compare-and-set, and keeps its data in the
- * host's key-value store (SPEC K12 to K16). The voting methods are plain mutators: the host runs each call in a transaction,
+ * host's key-value store. The voting methods are plain mutators: the host runs each call in a transaction,
  * and commits simultaneous calls together.
  */
 import type { MethodDeclarationInput, ObjectContext } from 'upstart-peer'

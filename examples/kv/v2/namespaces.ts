@@ -1,6 +1,6 @@
 /**
  * The client methods of version 2, shared by the object and by the future adapter that runs on version 1 peers. Any member can
- * coordinate a call. It calls the other members of its group at version 2 (SPEC K13 to K16).
+ * coordinate a call. It calls the other members of its group at version 2.
  */
 import type { MethodDeclarationInput, ObjectContext, Value } from 'upstart-peer'
 import {
@@ -88,7 +88,7 @@ export abstract class Namespaces {
       const current = versioned(live.entry)
       if ((current?.version ?? null) !== expected) {
         // The group agrees on the entry again, so that a proposal from an earlier attempt of this call cannot win after this
-        // response (SPEC K16).
+        // response.
         return { entry: live.buried ?? found ?? undefined, result: { ok: false, current } }
       }
       const entry: Entry2 = { stamp, value, calls: remember(live.entry, id, stamp) }
@@ -128,7 +128,7 @@ export abstract class Namespaces {
   }
 
   /**
-   * Reads an entry. If the entry has expired, the first reader has the group agree on its deletion (SPEC K15). Clients of version 1
+   * Reads an entry. If the entry has expired, the first reader has the group agree on its deletion. Clients of version 1
    * see the value until then, or until a catch-up round of version 2 deletes it.
    */
   protected async look(cell: string): Promise<Entry2 | null> {

@@ -1,5 +1,5 @@
 /**
- * The past adapter, which serves version 1 on a peer whose object is a KV2 (SPEC K14). Flat keys are the keys of the default
+ * The past adapter, which serves version 1 on a peer whose object is a KV2. Flat keys are the keys of the default
  * namespace, so the adapter needs no state. It translates both client calls and voting calls into calls of version 2.
  */
 
@@ -43,7 +43,7 @@ export default class PastKV {
   }
 
   /**
-   * Overwrites the value and clears any expiry, as a put does on a version 1 peer (SPEC K16). Every attempt carries the same
+   * Overwrites the value and clears any expiry, as a put does on a version 1 peer. Every attempt carries the same
    * call id, so a retry can detect that the put has already taken effect.
    */
   async put(key: string, value: string): Promise<void> {

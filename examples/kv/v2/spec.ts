@@ -3,9 +3,9 @@
  * namespaces, versions and compare-and-set.
  *
  * The check runs a single peer, which forms a group of one. The specification therefore does not cover:
- * - majorities, offline members and rolling upgrades (SPEC K1 to K7, K10, K18), which are tested in test/examples/kv
- * - retries with the same call id (SPEC K8)
- * - expiry (SPEC K15): a value can have a TTL, but no value expires during a history
+ * - majorities, offline members and rolling upgrades, which are tested in test/examples/kv
+ * - retries with the same call id
+ * - expiry: a value can have a TTL, but no value expires during a history
  * - the calls between members (prepare, accept, read and page)
  */
 import fc from 'fast-check'
@@ -109,7 +109,7 @@ export default defineSpec({
   old: KV,
   new: KV2,
   opaque: /^\d{15}\.\d{6}\..+$/,
-  // The flat keys and their stamps are the same as those of the default namespace (SPEC K13).
+  // The flat keys and their stamps are the same as those of the default namespace.
   invariant: (kv, kv2) => {
     const [left, right] = [kv, flat(kv2)].map((cells) => JSON.stringify(Object.entries(cells).sort()))
     return left === right

@@ -1,4 +1,4 @@
-/** Version 2 keeps its rows in the host's key-value store, whose transactions make each vote durable (SPEC K12). */
+/** Version 2 keeps its rows in the host's key-value store, whose transactions make each vote durable. */
 import type { KeyValueStore, Value } from 'upstart-peer'
 import { type Ballot, NO_BALLOT, type Row } from 'upstart-peer/voting'
 import type { Cells } from '../replica.ts'

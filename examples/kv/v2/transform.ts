@@ -1,5 +1,5 @@
 /**
- * The migration from version 1 to version 2 (SPEC K17). It streams the log file of a KV, including the remembered calls, into
+ * The migration from version 1 to version 2. It streams the log file of a KV, including the remembered calls, into
  * the store of a KV2, and then adds the state of the future adapter. It reads each line once and holds one frame in memory. It
  * never modifies its inputs, so it can be interrupted at any point and run again from the start.
  */
@@ -16,7 +16,7 @@ export default async function transform(context: TransformContext): Promise<void
   const path = join(context.old.directory, FILE_NAME)
   if (existsSync(path)) await copyFlat(path, context)
   if (context.future) copyNamed(context.future, context.new)
-  // If no future adapter ran, this peer has no data for the other namespaces, and copies it from the group (SPEC K6).
+  // If no future adapter ran, this peer has no data for the other namespaces, and copies it from the group.
   context.progress(1)
 }
 

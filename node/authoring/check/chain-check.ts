@@ -1,5 +1,5 @@
 /**
- * Runs the specification-free check on each class of a packed upgrade (SPEC Q39 to Q42). The check calls the author's code with
+ * Runs the specification-free check on each class of a packed upgrade (SPEC Q39). The check calls the author's code with
  * generated arguments, so it runs in a child process that cannot write outside its directory, start programs or use the
  * network. The network is blocked only if the permission model of the installed version of Node covers it.
  */

@@ -1,5 +1,5 @@
 /**
- * The child process that runs generated calls (SPEC Q42). `chain-check.ts` starts the process for one class, and kills the
+ * The child process that runs generated calls. `chain-check.ts` starts the process for one class, and kills the
  * process after receiving its report.
  */
 import fs from 'node:fs'

@@ -1,5 +1,5 @@
 /**
- * Formats the report of the specification-free check (SPEC Q42). The report says what was compared and what was not. A finding
+ * Formats the report of the specification-free check. The report says what was compared and what was not. A finding
  * with the severity `broken` always fails the check, whereas a difference fails it only with `--strict`. If the check does not
  * fail, the verdict is inconclusive when there is a difference, a warning, or a class for which nothing was compared.
  */

@@ -1,5 +1,5 @@
 /**
- * Prepares the input of a check in one temporary directory (SPEC Q11). It builds the author's modules as it would for a bundle,
+ * Prepares the input of a check in one temporary directory. It builds the author's modules as it would for a bundle,
  * and unpacks the old object's code from its upgrade file.
  */
 import { basename, dirname, join } from 'node:path'

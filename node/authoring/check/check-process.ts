@@ -1,5 +1,5 @@
 /**
- * Runs checks in a child process, because the author's code may loop, print or exit (SPEC Q11). The parent calls `runChecks`,
+ * Runs checks in a child process, because the author's code may loop, print or exit. The parent calls `runChecks`,
  * which starts this same file as the child.
  */
 import { type ChildProcess, fork } from 'node:child_process'

@@ -1,5 +1,5 @@
 /**
- * The simulated clock that the code under check sees (SPEC Q37). Time stands still until a history advances the clock. Any
+ * The simulated clock that the code under check sees. Time stands still until a history advances the clock. Any
  * timers that become due then fire immediately and in order. While a timer's callback runs, the clock shows that timer's due
  * time.
  */

@@ -68,7 +68,7 @@ export function planTransform({ old, new: next, transform }: LinkedCode, isSimul
   return { ...CHECKED, module: transform, from: old.version, to: next.version, skipped: [], carried: [], futures }
 }
 
-/** The errors after which a client retries a call with the same id (SPEC N14, Q25). */
+/** The errors after which a client retries a call with the same id (SPEC N14). */
 const RETRIABLE: ReadonlySet<string> = new Set(['Unavailable', 'OutcomeUnknown'])
 /** 100 retries, 5 ms apart, are enough for an object that calls itself while it starts. */
 const MAX_RETRIES = 100

@@ -1,5 +1,5 @@
 /**
- * Simulates a process that runs the code under check (SPEC Q23). The simulation runs inside the checker's own process. The
+ * Simulates a process that runs the code under check. The simulation runs inside the checker's own process. The
  * check can suspend a call or kill the simulated process before each file change and in the middle of each write.
  *
  * AsyncLocalStorage attributes each change to the process that makes it. Changes by native code, such as a database that the

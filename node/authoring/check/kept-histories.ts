@@ -1,5 +1,5 @@
 /**
- * Saves failing histories next to the author's sources (SPEC Q33). The next check runs the saved histories first, and
+ * Saves failing histories next to the author's sources. The next check runs the saved histories first, and
  * `--replay` replays one of them. Their directory is ignored by git, because the histories are only meant for local use.
  */
 

@@ -1,5 +1,5 @@
 /**
- * Makes random numbers and time deterministic (SPEC Q30). A transform function may generate ids or timestamps. Under the same
+ * Makes random numbers and time deterministic. A transform function may generate ids or timestamps. Under the same
  * conditions it generates the same values again, so any remaining difference between two runs is a bug in the function.
  */
 import crypto from 'node:crypto'

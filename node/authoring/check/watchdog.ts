@@ -1,5 +1,5 @@
 /**
- * Identifies the call that makes a check hang (SPEC Q11). Code in an infinite loop cannot report the problem, so a worker
+ * Identifies the call that makes a check hang. Code in an infinite loop cannot report the problem, so a worker
  * thread monitors the code and kills the process. If the code awaits a promise that never settles, the process exits by itself.
  * In both cases the name of the call is written to a file.
  */

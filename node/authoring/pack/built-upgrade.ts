@@ -1,4 +1,4 @@
-/** Builds the modules of an upgrade, including the modules that are derived from the forms of its classes (SPEC U9, U13). */
+/** Builds the modules of an upgrade, including the modules that are derived from the forms of its classes (SPEC U9). */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { ClassDefinition, UpgradeDefinition } from '../../../src/upgrade/define.ts'

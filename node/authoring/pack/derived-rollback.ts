@@ -80,7 +80,7 @@ function reuseWays(
   })
 }
 
-/** Defines the rollback of a class that is a server in either version (SPEC X11). It reuses the previous version's module unchanged. */
+/** Defines the rollback of a class that is a server in either version. It reuses the previous version's module unchanged. */
 function rollBackServer({ upgrade, replaced, former, undo }: ChangedClass, parts: Parts): ClassDefinition {
   const old = replaced.upgrade
   const server = findServer(old)

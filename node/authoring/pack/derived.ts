@@ -1,5 +1,5 @@
 /**
- * Derives simulation objects and transform functions from the form of a class (SPEC U13). It decides which of them can be
+ * Derives simulation objects and transform functions from the form of a class. It decides which of them can be
  * derived, explains why the others cannot, and generates the modules that `pack` adds.
  *
  * Derived and hand-written parts do not always mix. A hand-written transform function cannot read the side rows in which derived

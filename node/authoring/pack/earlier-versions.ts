@@ -1,5 +1,5 @@
 /**
- * Examines the history of a class before it is upgraded (SPEC U13). This module finds the versions that the upgrade
+ * Examines the history of a class before it is upgraded. This module finds the versions that the upgrade
  * reintroduces, and checks that the derived simulation objects of older versions can still read the stored entries.
  */
 import { Refusal } from '../../../src/errors.ts'

@@ -1,5 +1,5 @@
 /**
- * Detects edits to the sources of a version that has already been packed (SPEC U22). Peers run the packed code, so the edits do
+ * Detects edits to the sources of a version that has already been packed. Peers run the packed code, so the edits do
  * not affect the peers. However, a later version that imports those sources would be based on code that never ran.
  */
 import { existsSync } from 'node:fs'

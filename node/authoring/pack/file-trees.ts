@@ -1,5 +1,5 @@
 /**
- * Packs a directory tree into one archive, which can hold arbitrary file names, executables and symlinks (SPEC Y20). Identical
+ * Packs a directory tree into one archive, which can hold arbitrary file names, executables and symlinks. Identical
  * trees produce identical bytes, so peers only have to download the parts that changed.
  */
 

@@ -1,4 +1,4 @@
-/** Extracts the code of a class, and the files that it needs, from the upgrade file of an earlier version (SPEC U13). */
+/** Extracts the code of a class, and the files that it needs, from the upgrade file of an earlier version. */
 import { readdir, readFile } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'

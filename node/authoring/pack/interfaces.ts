@@ -1,5 +1,5 @@
 /**
- * Checks the interfaces of a class upgrade against the interfaces of the previous version (SPEC U10). Finding bugs that are not
+ * Checks the interfaces of a class upgrade against the interfaces of the previous version. Finding bugs that are not
  * visible in the interfaces is the job of `upstart check`.
  */
 import { z } from 'zod'

@@ -1,4 +1,4 @@
-/** Finds scripts with Windows line ends (SPEC X13). Linux reports such a script as missing, although the file exists. */
+/** Finds scripts with Windows line ends. Linux reports such a script as missing, although the file exists. */
 import { isAbsolute, join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import type { Program } from '../../../src/upgrade/program.ts'

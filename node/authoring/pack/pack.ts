@@ -58,7 +58,7 @@ export interface PackOptions {
   expiresMs: number
   /** The upgrade file to write. */
   out: string
-  /** The record of a successful check (SPEC Q12). @default none */
+  /** The record of a successful check. @default none */
   checked?: Manifest['checked']
   /** The keys that sign the upgrade. @default none */
   signers?: readonly Signer[]

@@ -1,7 +1,6 @@
 /**
  * Packs the external programs that an upgrade specifies instead of modules, and generates the wrapper modules that start them
- * (SPEC Y1). Packages, and files that a bundle cannot hold individually, are stored in one archive that the wrapper unpacks
- * (SPEC Y20).
+ * (SPEC Y1). Packages, and files that a bundle cannot hold individually, are stored in one archive that the wrapper unpacks.
  */
 
 import { createHash } from 'node:crypto'

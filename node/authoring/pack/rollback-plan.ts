@@ -1,5 +1,5 @@
 /**
- * Plans a rollback: which classes it restores, what the author has to supply, and its schedule (SPEC U12, U14, X11). `pack`
+ * Plans a rollback: which classes it restores, what the author has to supply, and its schedule (SPEC U12, U14). `pack`
  * derives a rollback from the plan or checks a hand-written rollback against it, and `init --undo` generates sources from it.
  */
 

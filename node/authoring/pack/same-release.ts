@@ -1,5 +1,5 @@
 /**
- * Generates the wrappers for versions that count as the same release of the user's code (SPEC Y23). This happens when a
+ * Generates the wrappers for versions that count as the same release of the user's code. This happens when a
  * rollback restores a version, or when a later version reintroduces it with `again`.
  */
 import { HTTP_METHOD } from '../../../src/http-method.ts'

@@ -1,5 +1,5 @@
 /**
- * Keeps secrets out of bundles, which are sent to every peer of the fleet (SPEC U9, Y20). Private keys are recognized by their
+ * Keeps secrets out of bundles, which are sent to every peer of the fleet (SPEC U9). Private keys are recognized by their
  * contents, whatever the file is called. Files that usually hold secrets are recognized by their names.
  *
  * A private key makes packing fail, and any other secret is left out with a warning. The author can include either kind by

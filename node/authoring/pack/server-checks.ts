@@ -1,4 +1,4 @@
-/** The checks and warnings that `pack` applies to servers (SPEC X13). */
+/** The checks and warnings that `pack` applies to servers. */
 import { statSync } from 'node:fs'
 import { isAbsolute, join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'

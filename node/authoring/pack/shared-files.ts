@@ -1,5 +1,5 @@
 /**
- * Finds files that a bundle already contains, so that they are packed only once (SPEC X13). Files are recognized by their
+ * Finds files that a bundle already contains, so that they are packed only once. Files are recognized by their
  * contents, even under another name or inside a program's archive.
  */
 import { hash } from 'node:crypto'

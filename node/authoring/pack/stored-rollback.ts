@@ -1,5 +1,5 @@
 /**
- * Stores a rollback's bundle inside the bundle of its upgrade (SPEC U12, X13). It is usually stored as a single file, which
+ * Stores a rollback's bundle inside the bundle of its upgrade (SPEC U12). It is usually stored as a single file, which
  * every release can read. A server's rollback may instead be stored as a list of byte ranges that refer to other files in the
  * bundle. That is safe because releases that do not understand this format cannot run servers anyway.
  */

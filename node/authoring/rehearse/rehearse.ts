@@ -1,5 +1,5 @@
 /**
- * Rehearses an upgrade file and its rollback on a copy of real state (SPEC Q20, Q21, Q34). This file finds the state, the code
+ * Rehearses an upgrade file and its rollback on a copy of real state (SPEC Q20, Q34). This file finds the state, the code
  * and the requests. The comparison itself is the one that peers run. Servers and first versions have nothing to compare, so they
  * only go through their steps.
  */

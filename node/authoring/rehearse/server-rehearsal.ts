@@ -1,6 +1,6 @@
 /**
- * Rehearses the steps that a peer runs before it commits a new version of a server: the migration and the `check` hook (SPEC
- * X14). The server itself is never started, because a second copy of a member could join the real cluster.
+ * Rehearses the steps that a peer runs before it commits a new version of a server: the migration and the `check` hook.
+ * The server itself is never started, because a second copy of a member could join the real cluster.
  */
 import { mkdir } from 'node:fs/promises'
 import { Refusal } from '../../../src/errors.ts'

@@ -1,6 +1,5 @@
 /**
- * Generates the sources of a next version whose simulation objects, transform function and rollback are derived from forms
- * (SPEC U13).
+ * Generates the sources of a next version whose simulation objects, transform function and rollback are derived from forms.
  */
 import type { Interface } from '../../../src/upgrade/manifest.ts'
 import { acceptsRequests } from '../../library/forms/requests.ts'

@@ -1,4 +1,4 @@
-/** Generates the sources that `upstart init` writes for the first or the next version of a server (SPEC X14). */
+/** Generates the sources that `upstart init` writes for the first or the next version of a server. */
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
 import {
   DEFAULT_MIN_READY,

@@ -1,4 +1,4 @@
-/** Translates the stop settings of a systemd unit into the `stop` field of a server's recipe (SPEC X14). */
+/** Translates the stop settings of a systemd unit into the `stop` field of a server's recipe. */
 import { constants } from 'node:os'
 import { exactDuration } from '../../../src/schedule/duration.ts'
 import { type ServerRecipe, serverProgramSchema } from '../../../src/upgrade/server-recipe.ts'

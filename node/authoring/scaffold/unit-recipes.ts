@@ -1,4 +1,4 @@
-/** Reads the tested recipes in `examples/recipes`, from which `upstart init --manage` starts (SPEC X37). */
+/** Reads the tested recipes in `examples/recipes`, from which `upstart init --manage` starts. */
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type Document, parseDocument, type Scalar, type YAMLMap } from 'yaml'

@@ -1,4 +1,4 @@
-/** Type-checks the sources of an upgrade with the TypeScript compiler of the author's own project (SPEC U22). */
+/** Type-checks the sources of an upgrade with the TypeScript compiler of the author's own project. */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync, readFileSync } from 'node:fs'

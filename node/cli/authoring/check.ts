@@ -1,5 +1,5 @@
 /**
- * Implements `upstart check` (SPEC Q11, Q39). It tests the code of an upgrade and of its rollback against their specifications, and
+ * Implements `upstart check` (SPEC Q39). It tests the code of an upgrade and of its rollback against their specifications, and
  * then tests that callers do not notice the packed upgrade.
  */
 

@@ -1,4 +1,4 @@
-/** Implements `upstart init --running --latest` (SPEC X37), which puts the package versions that the hosts offer into the next recipe. */
+/** Implements `upstart init --running --latest`, which puts the package versions that the hosts offer into the next recipe. */
 import { Refusal } from '../../../src/errors.ts'
 import type { NextServer } from '../../authoring/scaffold/server-scaffold.ts'
 import { type PackageOffer, RemoteHost } from '../../fleet/remote-host.ts'

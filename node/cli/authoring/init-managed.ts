@@ -1,4 +1,4 @@
-/** Implements `upstart init --manage` (SPEC X37), which describes a server as it runs under its own systemd unit on the fleet's hosts. */
+/** Implements `upstart init --manage`, which describes a server as it runs under its own systemd unit on the fleet's hosts. */
 
 import { Refusal } from '../../../src/errors.ts'
 import { advise, formatCommand, upstart } from '../../../src/remedy.ts'

@@ -1,5 +1,5 @@
 /**
- * Plans the version that `upstart init --running` and `--parent` generate (SPEC R9): its classes, the versions that it replaces,
+ * Plans the version that `upstart init --running` and `--parent` generate: its classes, the versions that it replaces,
  * and its sources. The version starts with the newest code of each class.
  */
 import { join } from 'node:path'

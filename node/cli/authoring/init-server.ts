@@ -1,5 +1,5 @@
 /**
- * Implements `upstart init --server` (SPEC X14), which derives the first version of a server from its systemd unit, its
+ * Implements `upstart init --server`, which derives the first version of a server from its systemd unit, its
  * process, or the options.
  */
 

@@ -43,7 +43,7 @@ export const effortOf = ({ effort, strict }: Pick<PackOptions, 'effort' | 'stric
   effort ?? (strict === true ? 'normal' : 'short')
 
 /**
- * Runs the check against the specifications (SPEC Q12).
+ * Runs the check against the specifications.
  * @returns A summary of the check and its hints, or undefined if no class has a specification.
  * @throws Refusal `CheckFailed` if a class violates its specification.
  */

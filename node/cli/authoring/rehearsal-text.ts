@@ -24,7 +24,7 @@ const stepLines = ({ from, transformMs, startMs }: Rehearsal): string[] => [
   `  start       ${seconds(startMs)} until the new version and its past adapters were healthy`
 ]
 
-/** Returns the lines that replace the usual migration and start lines in the report for a server (SPEC X14). */
+/** Returns the lines that replace the usual migration and start lines in the report for a server. */
 function serverStepLines({ from, ok, transformMs }: Rehearsal, server: RehearsedServer): string[] {
   const timed = transformMs === 0 && !ok ? 'did not complete' : `${seconds(transformMs)}, including copying the state`
   const check = server.checked ? 'passed' : ok ? 'the recipe has no "check" hook' : 'did not pass'

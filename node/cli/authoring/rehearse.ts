@@ -96,7 +96,7 @@ async function checkUnsigned(upgrade: string): Promise<void> {
     })
 }
 
-/** Writes the measurements into the upgrade file, so that `status` can show them (SPEC Q26). @returns The new hash of the entry. */
+/** Writes the measurements into the upgrade file, so that `status` can show them. @returns The new hash of the entry. */
 async function record(upgrade: string, results: readonly Rehearsal[]): Promise<string> {
   await using file = await openUpgradeFile(upgrade)
   const { content, expires } = file.envelope

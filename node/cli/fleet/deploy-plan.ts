@@ -1,5 +1,5 @@
 /**
- * Works out what the peers would do with a packed version, for `deploy --dry-run` (SPEC C63). It reads the bundles with the
+ * Works out what the peers would do with a packed version, for `deploy --dry-run`. It reads the bundles with the
  * functions that peers use, and never runs their code. What depends on a host or on the moment is listed as unknown.
  */
 import { join } from 'node:path'

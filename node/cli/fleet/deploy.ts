@@ -1,5 +1,5 @@
 /**
- * Implements `deploy` (SPEC C63), which checks, packs, signs and injects the next version of a service and waits for the
+ * Implements `deploy`, which checks, packs, signs and injects the next version of a service and waits for the
  * outcome.
  *
  * The command keeps no state. When it is run again, it compares the sources with the upgrade file and the fleet to find out

@@ -1,5 +1,5 @@
 /**
- * Implements `fleet new` and `fleet stop` (SPEC C62). `fleet new` skips every step whose result already exists. It therefore
+ * Implements `fleet new` and `fleet stop`. `fleet new` skips every step whose result already exists. It therefore
  * never replaces a key or a root, and running it again resumes where it stopped.
  */
 

@@ -1,4 +1,4 @@
-/** `host add` (SPEC C65): installs, admits and starts peers over ssh, and adds them to the roster of their group. */
+/** `host add`: installs, admits and starts peers over ssh, and adds them to the roster of their group. */
 
 import { Refusal } from '../../../src/errors.ts'
 import { formatCommand, option, step, upstart } from '../../../src/remedy.ts'

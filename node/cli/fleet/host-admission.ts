@@ -1,4 +1,4 @@
-/** Issues the tickets of `host add` (SPEC C65). */
+/** Issues the tickets of `host add`. */
 
 import { readFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'

@@ -1,4 +1,4 @@
-/** The plan and the result of `host patch` (SPEC C90). */
+/** The plan and the result of `host patch`. */
 
 import { basename } from 'node:path'
 import { formatCount, formatSome } from '../../../src/format.ts'

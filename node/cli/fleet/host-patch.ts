@@ -1,5 +1,5 @@
 /**
- * Implements `host patch` (SPEC C90), which installs the updates of one host at a time, each in one turn of its group, and stops at
+ * Implements `host patch`, which installs the updates of one host at a time, each in one turn of its group, and stops at
  * the first failure. The command keeps no state: every run asks the hosts what is left to do.
  */
 

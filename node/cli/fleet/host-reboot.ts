@@ -1,4 +1,4 @@
-/** Implements `host reboot` (SPEC C79), which reboots one host at a time, each in its group's turn, and stops at the first failure. */
+/** Implements `host reboot`, which reboots one host at a time, each in its group's turn, and stops at the first failure. */
 
 import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { option, step, upstart } from '../../../src/remedy.ts'

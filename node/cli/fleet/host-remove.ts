@@ -1,5 +1,5 @@
 /**
- * Implements `host remove` (SPEC C66), which removes a peer from its group and fleet, revokes its ticket, and disables it. Its
+ * Implements `host remove`, which removes a peer from its group and fleet, revokes its ticket, and disables it. Its
  * data is kept.
  */
 

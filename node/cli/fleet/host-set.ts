@@ -1,4 +1,4 @@
-/** Changes the settings of running peers (SPEC C78). This is all that `host add --set` does if it is given no destinations. */
+/** Changes the settings of running peers. This is all that `host add --set` does if it is given no destinations. */
 
 import { Refusal } from '../../../src/errors.ts'
 import { advise, upstart } from '../../../src/remedy.ts'

@@ -1,4 +1,4 @@
-/** Implements `host update` (SPEC C68), which installs a release of upstart-peer on one host at a time and stops at the first failure. */
+/** Implements `host update`, which installs a release of upstart-peer on one host at a time and stops at the first failure. */
 
 import { Refusal } from '../../../src/errors.ts'
 import { advise, option, step } from '../../../src/remedy.ts'

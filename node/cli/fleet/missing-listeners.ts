@@ -1,4 +1,4 @@
-/** Finds the services of an upgrade that no client outside the fleet can reach, for the result of `deploy` (SPEC C63). */
+/** Finds the services of an upgrade that no client outside the fleet can reach, for the result of `deploy`. */
 
 import { HTTP_METHOD } from '../../../src/http-method.ts'
 import { formatCommand, upstart } from '../../../src/remedy.ts'

@@ -1,4 +1,4 @@
-/** Implements `keygen` and `sign` (SPEC C2). Both commands work offline. */
+/** Implements `keygen` and `sign`. Both commands work offline. */
 import type { Command } from 'commander'
 import { attempt, Refusal } from '../../../src/errors.ts'
 import { formatCount } from '../../../src/format.ts'

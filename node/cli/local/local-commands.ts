@@ -1,6 +1,6 @@
 /**
- * Defines the commands that run on a peer's host and are authorized by access to its data directory: `lock` and `unlock` (SPEC
- * S26), `return`, `logs`, `ready`, `backup` and `restore` (D34, D35), and `rescue` (D44).
+ * Defines the commands that run on a peer's host and are authorized by access to its data directory: `lock` and `unlock`,
+ * `return`, `logs`, `ready`, `backup` and `restore` (D34, D35), and `rescue` (D44).
  */
 
 import { existsSync } from 'node:fs'

@@ -1,6 +1,6 @@
 /**
- * Defines the membership commands: `roster` and `exclude` for groups (SPEC C7), `leave` (implemented in `leave.ts`), and
- * `admit` and `revoke` for the tickets of a private fleet (SPEC A2, A3, C20).
+ * Defines the membership commands: `roster` and `exclude` for groups, `leave` (implemented in `leave.ts`), and
+ * `admit` and `revoke` for the tickets of a private fleet (SPEC A2, A3).
  */
 import { statSync } from 'node:fs'
 import { type Command, Option } from 'commander'

@@ -1,5 +1,5 @@
 /**
- * Implements `finish` (SPEC X12). It gives up the ability to roll back a version of a server, after which every member runs its
+ * Implements `finish`. It gives up the ability to roll back a version of a server, after which every member runs its
  * `finish` hook.
  */
 import { Refusal } from '../../../src/errors.ts'

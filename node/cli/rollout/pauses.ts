@@ -1,5 +1,5 @@
 /**
- * Implements `pause` and `resume` (SPEC C7), and `hold` and `release` (SPEC C15). A hold is a pause that is limited to one peer
+ * Implements `pause` and `resume`, and `hold` and `release`. A hold is a pause that is limited to one peer
  * or label.
  */
 

@@ -1,5 +1,5 @@
 /**
- * Finds out who still needs an old version (SPEC R6 to R8). Retirement cannot be undone, so `status` recommends it only if
+ * Finds out who still needs an old version (SPEC R6). Retirement cannot be undone, so `status` recommends it only if
  * there is no sign that the version is in use.
  */
 import type { ReportedListener } from '../../../src/overlay/protocol/annex.ts'

@@ -1,4 +1,4 @@
-/** Summarizes the servers in an upgrade for the people who sign or inject it (SPEC X12). */
+/** Summarizes the servers in an upgrade for the people who sign or inject it. */
 import { parseDuration } from '../../../src/schedule/duration.ts'
 import type { UpgradeDefinition } from '../../../src/upgrade/define.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
@@ -36,7 +36,7 @@ export function describeServers({ classes }: Manifest): string[] {
   })
 }
 
-/** Names the hosts that cannot download the packages that an upgrade is going to replace (SPEC X36). */
+/** Names the hosts that cannot download the packages that an upgrade is going to replace. */
 export function describeMissingRollbacks(
   { classes }: Pick<UpgradeDefinition, 'classes'>,
   status: Pick<Status, 'peers' | 'log' | 'fleetProblems'>

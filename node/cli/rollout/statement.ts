@@ -1,5 +1,5 @@
 /**
- * The shared implementation of commands that produce a statement, which is a signed operator command (SPEC C7). The statement
+ * The shared implementation of commands that produce a statement, which is a signed operator command. The statement
  * is signed with the keys of `--sign`. It is then sent to a peer (`--peer`), or written to a file (`--out`) so that others can
  * add signatures. The acceptance of single findings is a document of another type, which is made in the same way.
  */

@@ -1,5 +1,5 @@
 /**
- * Defines the operator commands that apply to a single upgrade (SPEC C7, C12): `approve`, `hasten`, `abort`, `retry`, `accept`,
+ * Defines the operator commands that apply to a single upgrade (SPEC C12): `approve`, `hasten`, `abort`, `retry`, `accept`,
  * `retire`, `forget` and `finish`. The implementations of `accept` and `finish` are loaded only when those commands run.
  */
 import type { Command } from 'commander'

@@ -1,4 +1,4 @@
-/** Implements `doctor` (SPEC J4), which finds problems with a peer or its host and suggests a fix for each. It changes nothing. */
+/** Implements `doctor`, which finds problems with a peer or its host and suggests a fix for each. It changes nothing. */
 
 import type { Command } from 'commander'
 import { Refusal } from '../../../src/errors.ts'

@@ -1,4 +1,4 @@
-/** Formats the request rate of each peer for `upstart status` (SPEC C82), so that a host without traffic stands out. */
+/** Formats the request rate of each peer for `upstart status`, so that a host without traffic stands out. */
 import { isGone, nameOf } from '../../operator/peer-status.ts'
 import type { Status } from '../../operator/status.ts'
 

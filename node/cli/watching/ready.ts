@@ -1,5 +1,5 @@
 /**
- * Implements `ready` (SPEC X18), which waits until the servers of the local peer are ready, so that a script can continue with
+ * Implements `ready`, which waits until the servers of the local peer are ready, so that a script can continue with
  * the next host.
  */
 import { existsSync } from 'node:fs'

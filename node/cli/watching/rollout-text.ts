@@ -1,4 +1,4 @@
-/** Formats the roll-out sections of `upstart status` (SPEC W30): the steps of each schedule, and the traffic per version. */
+/** Formats the roll-out sections of `upstart status`: the steps of each schedule, and the traffic per version. */
 import { byUrgency, describeDue, formatFigures, formatTraffic, trafficOf } from '../../operator/service-summary.ts'
 import type { RolloutSteps, Status } from '../../operator/status.ts'
 import { wrappedTable } from '../../os/text-layout.ts'

@@ -1,5 +1,5 @@
 /**
- * Formats the output of `upstart status` in the order and the words of the dashboard (SPEC C42): the verdict, each problem once
+ * Formats the output of `upstart status` in the order and the words of the dashboard: the verdict, each problem once
  * with its remedy, the steps of the roll-out, and a short row for each peer. `--verbose` appends the details.
  */
 

@@ -1,4 +1,4 @@
-/** Commands that show the state of a fleet: `status`, `history`, `explain` and `wait` (C35). */
+/** Commands that show the state of a fleet: `status`, `history`, `explain` and `wait`. */
 
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Command } from 'commander'

@@ -1,5 +1,5 @@
 /**
- * Implements `doctor --test-notification` (SPEC J4). The peer sends the message itself, so the test covers its account, its
+ * Implements `doctor --test-notification`. The peer sends the message itself, so the test covers its account, its
  * proxy and the restrictions of its unit.
  */
 import { join } from 'node:path'

@@ -1,4 +1,4 @@
-/** Warns if `call` sends a write to whichever peer comes first, although the peers have separate data (SPEC N30). */
+/** Warns if `call` sends a write to whichever peer comes first, although the peers have separate data. */
 import { formatRemedy, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import type { CallRequest } from '../../../src/versions/author-api.ts'
 import { DECLARE_INTERCHANGEABLE, describeUntargetedWrite } from '../../calls/sharing.ts'

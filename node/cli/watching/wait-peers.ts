@@ -1,5 +1,5 @@
 /**
- * Implements `wait --peers N` (SPEC C35). It exits once a peer responds and is connected to enough other peers, so that a
+ * Implements `wait --peers N`. It exits once a peer responds and is connected to enough other peers, so that a
  * script can start peers and then continue.
  */
 import { setTimeout as delay } from 'node:timers/promises'

@@ -1,4 +1,4 @@
-/** Turns a status into the lines that `wait` shows before the outcome: what each peer is doing, and other problems (SPEC C35). */
+/** Turns a status into the lines that `wait` shows before the outcome: what each peer is doing, and other problems. */
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { isGone, isPlacedElsewhere } from '../../operator/peer-status.ts'
 import { Activities, compareNames, figureOf } from '../../operator/rollout-activity.ts'

@@ -1,5 +1,5 @@
 /**
- * Implements `wait` (SPEC C35), which blocks until the outcome of an upgrade is certain. Each outcome has a one-line message
+ * Implements `wait`, which blocks until the outcome of an upgrade is certain. Each outcome has a one-line message
  * and its own exit code, so scripts do not have to poll the status. Meanwhile, the command shows what each peer is doing.
  *
  * The outcome is `done` if every known peer that hosts a class of the upgrade serves that version or a later one, no server is

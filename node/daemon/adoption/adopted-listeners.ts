@@ -1,6 +1,6 @@
 /**
- * Stores the listeners that `upstart adopt` configures, so that the peer accepts clients on every address that the service used
- * (SPEC Z16). They are stored with the adoption, because the peer cannot write its configuration file and may not have one.
+ * Stores the listeners that `upstart adopt` configures, so that the peer accepts clients on every address that the service used.
+ * They are stored with the adoption, because the peer cannot write its configuration file and may not have one.
  * They stay in effect until the operator changes the `--proxy` listeners for that port.
  */
 import { isIP } from 'node:net'

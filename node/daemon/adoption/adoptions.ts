@@ -1,5 +1,5 @@
 /**
- * The daemon's side of `upstart adopt` (SPEC Z1, Z3). It responds to the command's requests, and it takes over the ports of the
+ * The daemon's side of `upstart adopt` (SPEC Z3). It responds to the command's requests, and it takes over the ports of the
  * service or hands them back.
  */
 

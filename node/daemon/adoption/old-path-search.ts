@@ -1,6 +1,6 @@
 /**
- * Searches the command and the settings of a server for the old location of its data, before `upstart adopt` stops the service
- * (SPEC X15). A server gets no trial start, so its text is the only evidence that is available in advance. The search can miss
+ * Searches the command and the settings of a server for the old location of its data, before `upstart adopt` stops the service.
+ * A server gets no trial start, so its text is the only evidence that is available in advance. The search can miss
  * a path, such as a default that is compiled in. The sandbox and the check after the start cover those cases.
  */
 import { readFile, stat } from 'node:fs/promises'

@@ -1,5 +1,5 @@
 /**
- * Forwards waiting requests to a service that takes its data back when an adoption is undone (SPEC Z7). The listeners of the
+ * Forwards waiting requests to a service that takes its data back when an adoption is undone. The listeners of the
  * class stay open and hold requests until the service needs the port. Once the service is listening, the held requests are
  * passed to it.
  */

@@ -1,5 +1,5 @@
 /**
- * Starts a class on the copied data while the service to be adopted is still running (SPEC Z10). This detects a program that
+ * Starts a class on the copied data while the service to be adopted is still running. This detects a program that
  * does not work under the peer before anything is stopped. The trial writes only to the copy, which `upstart adopt` later
  * compares with the original data again.
  */

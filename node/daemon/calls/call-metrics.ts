@@ -1,5 +1,5 @@
 /**
- * Reports call statistics to the core (SPEC S24, S25). The calls of each object are reported in windows of a few seconds. The
+ * Reports call statistics to the core. The calls of each object are reported in windows of a few seconds. The
  * load is measured only while a schedule depends on it, and is reported when it crosses a threshold.
  */
 import { CallError } from '../../../src/errors.ts'

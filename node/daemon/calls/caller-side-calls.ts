@@ -117,7 +117,7 @@ export class CallerSideCalls {
     return this.#callPlaced({ call, candidate, deadline: performance.now() + call.timeoutMs, ...known })
   }
 
-  /** Forwards a delegate call from SOs that run in the calling object's process. That process handles refusals itself (SPEC G11). */
+  /** Forwards a delegate call from SOs that run in the calling object's process. That process handles refusals itself. */
   async #callSimulated(candidate: Candidate, call: Call, known: KnownVersions | undefined): Promise<Encoded> {
     const { class: className, version, simulates = version } = call
     const simulated = known?.versions.find((one) => one.version === simulates)

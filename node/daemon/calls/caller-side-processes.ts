@@ -1,5 +1,5 @@
 /**
- * A bounded pool of processes that run simulation objects for callers on this peer (SPEC G8). A process is started by the first
+ * A bounded pool of processes that run simulation objects for callers on this peer. A process is started by the first
  * call that needs it, shared by later calls, and stopped when it is idle.
  */
 

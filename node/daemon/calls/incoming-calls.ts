@@ -1,5 +1,5 @@
 /**
- * Handles calls to this peer's objects (SPEC D23, D24). It resolves the caller's class and version to an object and checks
+ * Handles calls to this peer's objects. It resolves the caller's class and version to an object and checks
  * access. If the caller uses a newer version, it starts the future simulation object (SO) for that version.
  */
 import { didYouMean } from '../../../src/did-you-mean.ts'
@@ -21,7 +21,7 @@ import { absenceOf, knownClasses } from './service-directory.ts'
 
 /**
  * The longest wait for a future SO if the caller could run the SO itself, in milliseconds. It is long enough to start an SO
- * whose code is already on this peer (SPEC G6).
+ * whose code is already on this peer.
  */
 const START_MS = 1_000
 /**
@@ -100,7 +100,7 @@ export class IncomingCalls {
   }
 
   /**
-   * Tells the core, at most once an hour, that a version is in use (SPEC R7). A call from a simulation object also counts for
+   * Tells the core, at most once an hour, that a version is in use. A call from a simulation object also counts for
    * the version that it simulates.
    */
   reportCalled(object: string, { version, simulates }: Pick<ReceivedCall, 'version' | 'simulates'>): void {
@@ -203,7 +203,7 @@ export class IncomingCalls {
 
   /**
    * If the version is not served and the caller can run the simulation object itself, tells the caller which versions are
-   * served (SPEC G6).
+   * served.
    */
   #checkMisplaced(object: string | undefined, version: number): void {
     const record = object === undefined ? undefined : this.#init.peer.objects.get(object)?.record()

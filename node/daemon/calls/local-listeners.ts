@@ -1,6 +1,6 @@
 /**
- * Keeps a peer's `--gateway` and `--proxy` listeners in line with its configuration (SPEC Y7, Y8). The listeners of an adopted
- * class stay closed while the original service has the data, because that service uses the same port (SPEC Z1, Z3).
+ * Keeps a peer's `--gateway` and `--proxy` listeners in line with its configuration (SPEC Y8). The listeners of an adopted
+ * class stay closed while the original service has the data, because that service uses the same port (SPEC Z3).
  */
 
 import type { Adoption } from '../../../src/overlay/rollout/adoptions.ts'
@@ -183,7 +183,7 @@ export class LocalListeners {
       }))
   }
 
-  /** If systemd queues new connections for the next start, this finishes the requests of the connected clients (SPEC J21). */
+  /** If systemd queues new connections for the next start, this finishes the requests of the connected clients. */
   async drain(): Promise<void> {
     if (this.drainMs > 0) await this.#gateway!.drain(this.drainMs)
   }

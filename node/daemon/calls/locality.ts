@@ -1,4 +1,4 @@
-/** Keeps the calls of a gateway with their data, and finds the writes that may go to the wrong peer (SPEC N29, N30). */
+/** Keeps the calls of a gateway with their data, and finds the writes that may go to the wrong peer (SPEC N29). */
 
 import type { Logger } from 'pino'
 import { HTTP_METHOD } from '../../../src/http-method.ts'

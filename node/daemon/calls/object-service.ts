@@ -1,5 +1,5 @@
 /**
- * Dispatches the calls of one object (SPEC D23). Calls go to the process that serves the object, and wait in a queue while the
+ * Dispatches the calls of one object. Calls go to the process that serves the object, and wait in a queue while the
  * object is being upgraded or restarted.
  */
 
@@ -31,7 +31,7 @@ export function maxWaitMs(leftMs: number): number {
   return Math.max(1, Math.min(MAX_WAIT_MS, leftMs - Math.max(0.2 * leftMs, MARGIN_MS)))
 }
 
-/** Returns true if a call continues an HTTP request that is already in progress. A stopping object still accepts such calls (SPEC D29). */
+/** Returns true if a call continues an HTTP request that is already in progress. A stopping object still accepts such calls. */
 function isContinued({ method, args }: HostCall): boolean {
   if (method !== HTTP_METHOD) return false
   const { step, more } = ((args.value as Value[])[0] ?? {}) as { step?: string; more?: boolean }
@@ -347,7 +347,7 @@ export class ObjectService {
     return left
   }
 
-  /** Continues an HTTP request that is in progress while the object is stopping (SPEC D29). */
+  /** Continues an HTTP request that is in progress while the object is stopping. */
   async #continue(call: HostCall): Promise<Encoded> {
     const ended = this.#last && this.#watch(this.#last, call, performance.now())
     try {

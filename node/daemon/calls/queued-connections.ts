@@ -1,4 +1,4 @@
-/** Decides when a starting peer accepts the connections that systemd has queued for a listener (SPEC J21). */
+/** Decides when a starting peer accepts the connections that systemd has queued for a listener. */
 import type { Pinned } from '../../config/http-address.ts'
 import type { RunningCore } from '../running-core.ts'
 import { candidates } from './service-directory.ts'

@@ -1,6 +1,6 @@
 /**
- * Counts the traffic that this peer's objects serve: method calls, HTTP requests, and connections to a server's `ports` (SPEC
- * S24, Y25). Each is counted once, under the version that the client requested and the version that was running. The guards,
+ * Counts the traffic that this peer's objects serve: method calls, HTTP requests, and connections to a server's `ports`
+ * (SPEC Y25). Each is counted once, under the version that the client requested and the version that was running. The guards,
  * `status` and the metrics all use these counts, so they always agree on what is a failure.
  */
 import { CallError, type CallErrorName } from '../../../src/errors.ts'

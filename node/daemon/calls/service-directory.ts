@@ -1,4 +1,4 @@
-/** Looks up which peers host a class and which versions they serve, using the records that this peer holds (SPEC N12). */
+/** Looks up which peers host a class and which versions they serve, using the records that this peer holds. */
 import { Refusal } from '../../../src/errors.ts'
 import type { Peer } from '../../../src/overlay/peer.ts'
 import { hasLeft, type PeerRecord } from '../../../src/overlay/protocol/record.ts'
@@ -72,7 +72,7 @@ export function isRepeatable(peer: Peer, className: string, version: number, met
   return declared?.kind === 'observer' || declared?.idempotent === true
 }
 
-/** Returns the first 16 hex digits of the hash of the log entry that introduced this version of the class (SPEC D24). */
+/** Returns the first 16 hex digits of the hash of the log entry that introduced this version of the class. */
 export function entryOf(peer: Peer, className: string, version: number): string | undefined {
   return peer.resolve(className, version)?.entry.hash.slice(0, 16)
 }

@@ -1,5 +1,5 @@
 /**
- * Turns a series of statuses into events: problems that begin and end, crashes, turns, and roll-outs that end (SPEC C80).
+ * Turns a series of statuses into events: problems that begin and end, crashes, turns, and roll-outs that end.
  *
  * Events are stored and sent to other systems, so they must hold no users' data. They are built only from validated names,
  * numbers, constant words, and operators' reasons for turns. The text and the cause of a problem are never read here.

@@ -1,5 +1,5 @@
 /**
- * Keeps the history of the problems that this peer has seen, and passes its events on to the notifier (SPEC C80, C81).
+ * Keeps the history of the problems that this peer has seen, and passes its events on to the notifier (SPEC C81).
  *
  * The events, the open problems and the undelivered notifications are one file, which is replaced atomically. After a crash, a
  * notification may therefore be sent twice, but is not lost. The file is not part of the store, because a damaged history must

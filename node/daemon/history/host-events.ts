@@ -1,4 +1,4 @@
-/** Finds the turns, reboots, updates and restarts of the fleet's peers, by comparing each status with the last one (SPEC C80). */
+/** Finds the turns, reboots, updates and restarts of the fleet's peers, by comparing each status with the last one. */
 import { z } from 'zod'
 import type { ReportedTurn } from '../../../src/overlay/protocol/annex-reports.ts'
 import { hasBegun } from '../../../src/overlay/protocol/turn.ts'

@@ -1,4 +1,4 @@
-/** Decides whether the roll-out of an upgrade has ended, for the history and for notifications (SPEC C80). */
+/** Decides whether the roll-out of an upgrade has ended, for the history and for notifications. */
 import { formatCount } from '../../../src/format.ts'
 import type { FleetEvent } from '../../operator/history.ts'
 import { isGone, isPlacedElsewhere, isStayingReady } from '../../operator/peer-status.ts'

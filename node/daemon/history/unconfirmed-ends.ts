@@ -1,5 +1,5 @@
 /**
- * Decides whether the absence of a problem from a status shows that the problem has ended (SPEC C80). A peer that has restarted
+ * Decides whether the absence of a problem from a status shows that the problem has ended. A peer that has restarted
  * has forgotten its problems and the records of other peers, so for a while its silence proves nothing.
  */
 import { shortened } from '../../../src/waiting-times.ts'

@@ -1,5 +1,5 @@
 /**
- * Chooses the listen address when `--listen` is not given (SPEC N25). A private fleet serves only admitted peers, so the peer
+ * Chooses the listen address when `--listen` is not given. A private fleet serves only admitted peers, so the peer
  * listens on the local address that has a route to the bootstrap peers. In an open fleet, any program that reaches the port may
  * make calls, so the peer listens on loopback by default.
  */

@@ -1,6 +1,6 @@
 /**
- * Tracks a peer's connection to its fleet: why dials to other peers fail (SPEC J8), which `--bootstrap` addresses do not work
- * (J10), and whether the peer has ever joined since its data directory was created (J11).
+ * Tracks a peer's connection to its fleet: why dials to other peers fail, which `--bootstrap` addresses do not work,
+ * and whether the peer has ever joined since its data directory was created.
  */
 
 import type { Logger } from 'pino'

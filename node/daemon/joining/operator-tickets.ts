@@ -1,5 +1,5 @@
 /**
- * Tracks the operator tickets that a peer has seen, in order to warn before they expire (SPEC A22). An operator shows a ticket
+ * Tracks the operator tickets that a peer has seen, in order to warn before they expire. An operator shows a ticket
  * only to the peer that it connects to, so peers share what they know in their annexes.
  *
  * A peer announces a ticket if it expires soon, or if another peer announces an older ticket of the same operator. The other

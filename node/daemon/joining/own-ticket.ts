@@ -1,4 +1,4 @@
-/** The ticket that admits this peer to a private fleet (SPEC A9): the configured file, or a ticket that was delivered through the fleet. */
+/** The ticket that admits this peer to a private fleet: the configured file, or a ticket that was delivered through the fleet. */
 
 import { existsSync } from 'node:fs'
 import { readFile, stat } from 'node:fs/promises'

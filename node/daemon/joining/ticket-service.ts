@@ -1,5 +1,5 @@
 /**
- * Handles ticket renewal on a peer of a private fleet (SPEC A20 to A22). It stores tickets that are delivered to this peer,
+ * Handles ticket renewal on a peer of a private fleet (SPEC A20, A21). It stores tickets that are delivered to this peer,
  * forwards tickets to members that the operator cannot reach, and lists the tickets that expire soon.
  */
 import { attempt, Refusal } from '../../../src/errors.ts'

@@ -1,4 +1,4 @@
-/** Finds out why the process of an object has exited, without reading its output, which may hold users' data (SPEC C80). */
+/** Finds out why the process of an object has exited, without reading its output, which may hold users' data. */
 import { readFileSync } from 'node:fs'
 import { isSystemError } from '../../../src/error-codes.ts'
 import type { CrashCause } from '../../../src/overlay/protocol/annex-reports.ts'

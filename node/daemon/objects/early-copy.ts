@@ -1,5 +1,5 @@
 /**
- * Copies an object's state while the object is still serving, to shorten the downtime of an upgrade (SPEC L6, H15). If the
+ * Copies an object's state while the object is still serving, to shorten the downtime of an upgrade (SPEC H15). If the
  * transform function can work incrementally, the copied store is also converted. The first round copies the whole state. Each
  * further round copies the changes since the previous round, until little work remains to be done while the object is stopped.
  */

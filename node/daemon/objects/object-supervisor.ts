@@ -1,5 +1,5 @@
 /**
- * Executes the core's commands for objects by starting and stopping hosted processes (SPEC D22). Each object has an
+ * Executes the core's commands for objects by starting and stopping hosted processes. Each object has an
  * `ObjectService`, which dispatches its calls. During an upgrade it also has an attempt, which works in a separate directory.
  */
 
@@ -316,7 +316,7 @@ export class ObjectSupervisor {
 
   /**
    * Moves the simulation objects that an object calls into the calling object's process, if they need the same permissions as
-   * that object (SPEC G11).
+   * that object.
    */
   async place(object: string, plan: GuestPlan, needs: readonly (Needs | undefined)[]): Promise<void> {
     const running = this.serving(object)

@@ -1,5 +1,5 @@
 /**
- * Takes a snapshot of a serving object's state (SPEC H17). A sandboxed process copies the state while the object serves. The
+ * Takes a snapshot of a serving object's state. A sandboxed process copies the state while the object serves. The
  * object is then paused, as for a backup, while that process copies the last changes.
  */
 import { setTimeout as delay } from 'node:timers/promises'

@@ -1,5 +1,5 @@
 /**
- * One attempt to upgrade an object, up to the commit (SPEC D22, L6, H15). It takes the steps of `AttemptDriver`, and copies the
+ * One attempt to upgrade an object, up to the commit (SPEC H15). It takes the steps of `AttemptDriver`, and copies the
  * state ahead of them while the old version is still serving.
  */
 import { stat } from 'node:fs/promises'

@@ -1,4 +1,4 @@
-/** Reports how clients reach this peer: its listeners, the ports of its servers, and a shortage of file descriptors (SPEC R8, C82, Y7). */
+/** Reports how clients reach this peer: its listeners, the ports of its servers, and a shortage of file descriptors. */
 import { isIPv6 } from 'node:net'
 import { MAX_PORTS, type ReportedPort } from '../../../src/overlay/protocol/annex-reports.ts'
 import { findServer } from '../../../src/upgrade/server.ts'

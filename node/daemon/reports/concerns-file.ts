@@ -1,5 +1,5 @@
 /**
- * Writes `concerns.json` in the data directory (SPEC J15). The file holds the part of the status that `upstart doctor
+ * Writes `concerns.json` in the data directory. The file holds the part of the status that `upstart doctor
  * --data` needs to check the peer's objects and its fleet.
  */
 import { join } from 'node:path'

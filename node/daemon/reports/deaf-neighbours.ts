@@ -1,5 +1,5 @@
 /**
- * Notices a neighbour that ignores this peer (SPEC C52). In a private fleet, a peer that does not accept this peer's ticket drops
+ * Notices a neighbour that ignores this peer. In a private fleet, a peer that does not accept this peer's ticket drops
  * all its messages. It is connected, so it does not count as unreachable, but it never learns that it was accepted as a
  * neighbour, and keeps asking.
  */

@@ -1,5 +1,5 @@
 /**
- * Notices that a peer runs on an older copy of its data directory, as after the return to a snapshot (SPEC D46). A record cannot
+ * Notices that a peer runs on an older copy of its data directory, as after the return to a snapshot. A record cannot
  * show that, because each start takes a higher incarnation from the clock, and a write changes no record.
  *
  * 1. At each start, and while its objects write, a peer stores a rising mark and then publishes it. A mark is a Unix time in

@@ -1,4 +1,4 @@
-/** Remembers which `--gateway` and `--proxy` listeners have clients, so that `upstart retire` does not cut them off (SPEC R8). */
+/** Remembers which `--gateway` and `--proxy` listeners have clients, so that `upstart retire` does not cut them off. */
 import { MAX_FAULT_TEXT, type ReportedListener } from '../../../src/overlay/protocol/annex.ts'
 import { pinnedOf } from '../../config/http-address.ts'
 import type { Addresses, Listed } from '../../http/gateway/gateway.ts'

@@ -1,5 +1,5 @@
 /**
- * Lets every peer learn that a host is down (SPEC C52). A peer dials only its neighbours and its group, so in a large fleet
+ * Lets every peer learn that a host is down. A peer dials only its neighbours and its group, so in a large fleet
  * most peers would never notice a dead host. This module implements the suspicion mechanism of SWIM (Das, Gupta and Motivala,
  * 2002) on top of annexes:
  *

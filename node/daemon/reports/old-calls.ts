@@ -1,5 +1,5 @@
 /**
- * Publishes when this peer last served a call to a version that is too old for the census (SPEC R7). The census covers only the
+ * Publishes when this peer last served a call to a version that is too old for the census. The census covers only the
  * newest versions of an object, and peers of earlier releases reject any other version in the census. The times of calls to
  * older versions are therefore published in the annex.
  */

@@ -1,5 +1,5 @@
 /**
- * Maintains this peer's annex, the signed document that it publishes in addition to its record (SPEC O31). The annex holds the
+ * Maintains this peer's annex, the signed document that it publishes in addition to its record. The annex holds the
  * peer's name, the restart counts of its objects, and the faults of its host. Every change is sent to all peers. To limit that
  * traffic, counts are rounded to steps.
  */

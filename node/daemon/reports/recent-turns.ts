@@ -1,5 +1,5 @@
 /**
- * Publishes this peer's last turns and the boot of its host, for the histories of all peers (SPEC C80). The current turn would
+ * Publishes this peer's last turns and the boot of its host, for the histories of all peers. The current turn would
  * not do, because many turns begin and end between two polls.
  */
 import { readFileSync } from 'node:fs'

@@ -1,5 +1,5 @@
 /**
- * Writes `servers.json` in the data directory (SPEC X18). The file holds the state of each server on this peer, for
+ * Writes `servers.json` in the data directory. The file holds the state of each server on this peer, for
  * `upstart ready` and `upstart doctor`.
  */
 

@@ -1,6 +1,6 @@
 /**
  * Monitors a running peer's settings. It reports settings that do not work, and applies changes to the configuration and ticket
- * files (SPEC J9, J10).
+ * files (SPEC J9).
  */
 import type { Logger } from 'pino'
 import type { Peer } from '../../../src/overlay/peer.ts'

@@ -1,5 +1,5 @@
 /**
- * Notices when the steady traffic of a listener stops (SPEC C82). A firewall or a load balancer can cut a host off from its
+ * Notices when the steady traffic of a listener stops. A firewall or a load balancer can cut a host off from its
  * clients without causing a single error on that host.
  */
 import type { TrafficFlow } from '../../../src/overlay/protocol/annex-reports.ts'

@@ -1,4 +1,4 @@
-/** The source of the problems of servers that their own systemd units run (SPEC X36). */
+/** The source of the problems of servers that their own systemd units run. */
 import type { OwnProblem } from '../../operator/problems/kinds.ts'
 import type { ManagedUnit } from '../../units/managed-unit.ts'
 

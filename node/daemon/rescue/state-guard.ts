@@ -1,4 +1,4 @@
-/** Connects the watches for deleted files to the supervisor, the core, the problems and `upstart rescue` (SPEC D43, D44). */
+/** Connects the watches for deleted files to the supervisor, the core, the problems and `upstart rescue` (SPEC D44). */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { errorMessage } from '../../../src/error-codes.ts'

@@ -1,5 +1,5 @@
 /**
- * Keeps the deleted files of one object, and puts them back when its process has exited (SPEC D43, D44). The invariants are:
+ * Keeps the deleted files of one object, and puts them back when its process has exited (SPEC D44). The invariants are:
  *
  * 1. The peer has a lost file open until a final copy of it is durable, so no exit of the object destroys the data.
  * 2. The record names only a complete copy, and the verdict is durable before the state is touched.

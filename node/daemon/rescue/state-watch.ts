@@ -1,4 +1,4 @@
-/** Watches the open files of one object, as cheaply as possible while none of them is deleted (SPEC D43). */
+/** Watches the open files of one object, as cheaply as possible while none of them is deleted. */
 import { existsSync } from 'node:fs'
 import { uptime } from 'node:os'
 import { dirname, join } from 'node:path'

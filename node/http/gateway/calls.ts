@@ -1,4 +1,4 @@
-/** The routes of a `--gateway` listener (SPEC Y7): method calls to one version of a class, and their OpenAPI description. */
+/** The routes of a `--gateway` listener: method calls to one version of a class, and their OpenAPI description. */
 import type { FastifyInstance } from 'fastify'
 import type { CallError } from '../../../src/errors.ts'
 import type { Interface } from '../../../src/upgrade/manifest.ts'

@@ -1,5 +1,5 @@
 /**
- * Manages the HTTP listeners through which ordinary programs reach objects (SPEC Y7, Y8). Each listener serves one version of
+ * Manages the HTTP listeners through which ordinary programs reach objects (SPEC Y8). Each listener serves one version of
  * one class. Listeners are opened and closed as the configuration changes.
  */
 import type { Server as HttpServer } from 'node:http'
@@ -56,7 +56,7 @@ const DEFAULT_WAIT_MS = 300_000
 const LINGER_MS = 1_000
 const DRAIN_POLL_MS = 20
 
-/** The part that systemd plays for the listeners (SPEC J21). */
+/** The part that systemd plays for the listeners. */
 export interface Activation {
   sockets: HeldSockets
   /** Resolves when a listener can serve the connections that were queued while the peer was down. */

@@ -1,4 +1,4 @@
-/** Limits the total memory that requests and responses use across all connections (SPEC Y7). */
+/** Limits the total memory that requests and responses use across all connections. */
 import type { ServerResponse } from 'node:http'
 import { CallError } from '../../../src/errors.ts'
 

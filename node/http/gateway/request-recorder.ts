@@ -1,5 +1,5 @@
 /**
- * Records the requests to `--proxy` listeners, together with their response status (SPEC Y24). The file has a size limit. Only
+ * Records the requests to `--proxy` listeners, together with their response status. The file has a size limit. Only
  * the account that the peer runs as can read it, because it contains request bodies and URLs exactly as they were sent.
  */
 import { createHmac, randomBytes } from 'node:crypto'

@@ -16,7 +16,7 @@ import { peers, shortHash } from './status-summary.ts'
 const DECISION = 'asks'
 
 /**
- * Shows the most severe concern with its cause and its fix, or otherwise the progress of the newest upgrade (SPEC C42). No other
+ * Shows the most severe concern with its cause and its fix, or otherwise the progress of the newest upgrade. No other
  * part of the dashboard repeats that concern.
  */
 export function Headline({ status }: { status: Status }) {

@@ -134,7 +134,7 @@ const DIRECTING = /[\u202a-\u202e\u2066-\u2069]/g
 const parse = (text: string): unknown =>
   JSON.parse(text, (_, value) => (typeof value === 'string' ? value.replace(DIRECTING, '\ufffd') : value))
 
-/** Subscribes to the peer's events while the browser tab is visible (SPEC W8). */
+/** Subscribes to the peer's events while the browser tab is visible. */
 function useLive(): Live {
   const [live, setLive] = useState<Live>(NOTHING)
   useEffect(() => {

@@ -1,5 +1,5 @@
 /**
- * Preserves the data that hand-written future simulation objects have stored for their callers (SPEC U13, U14). That data
+ * Preserves the data that hand-written future simulation objects have stored for their callers (SPEC U14). That data
  * consists of acknowledged writes, so an upgrade must not drop it. Each peer inspects the state to find out whether such data
  * exists, because the code of a simulation object does not reveal it.
  */

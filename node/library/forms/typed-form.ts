@@ -1,4 +1,4 @@
-/** Types for forms between classes that declare the types of their entries (SPEC V23). This file has no runtime code. */
+/** Types for forms between classes that declare the types of their entries. This file has no runtime code. */
 import type { EntriesIn } from '../../../src/versions/typed-state.ts'
 
 /** The entries that a class declares in the type of its `context`, or `any` if it declares none. */

@@ -1,5 +1,5 @@
 /**
- * Runs a hand-written transform function and maintains the side rows for it (SPEC U13). The function can neither read nor write
+ * Runs a hand-written transform function and maintains the side rows for it. The function can neither read nor write
  * side rows. After the function returns, the side rows are either copied, or computed from the function's output. Callers of
  * other versions therefore keep the data that only their version can represent.
  */

@@ -1,4 +1,4 @@
-/** Converts the JSON body of a response for an adapter, and keeps the rest of the response correct (SPEC Y10). */
+/** Converts the JSON body of a response for an adapter, and keeps the rest of the response correct. */
 import type { CompressCallback } from 'node:zlib'
 import { BytesBody } from '../../http1/message.ts'
 import { PassedResponse } from './passed-response.ts'

@@ -1,4 +1,4 @@
-/** Looks for the program of an object or a migration, and for its interpreter, while the old version is still serving (SPEC Y2). */
+/** Looks for the program of an object or a migration, and for its interpreter, while the old version is still serving. */
 import { isAbsolute, join } from 'node:path'
 import type { TransformProgram } from '../../../src/upgrade/program.ts'
 import { findObstacle, findObstacleIn, isCreatable, type Lookup } from '../../os/program-lookup.ts'

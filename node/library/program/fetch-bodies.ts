@@ -1,4 +1,4 @@
-/** Converts between this project's HTTP bodies and the bodies of the Fetch API's `Request` and `Response` (SPEC Y10). */
+/** Converts between this project's HTTP bodies and the bodies of the Fetch API's `Request` and `Response`. */
 import { type Body, BytesBody } from '../../http1/message.ts'
 
 /**

@@ -1,5 +1,5 @@
 /**
- * Reads a program's host-specific environment variables (SPEC Y2). They are not included in the bundle, because every peer
+ * Reads a program's host-specific environment variables. They are not included in the bundle, because every peer
  * receives the bundle. Instead, each host has a file with their values, in the format of systemd's `EnvironmentFile`.
  */
 

@@ -1,4 +1,4 @@
-/** Turns an HTTP request into a method call (SPEC Y7, Y11). It is used by the gateway and for the outgoing calls of hosted programs. */
+/** Turns an HTTP request into a method call. It is used by the gateway and for the outgoing calls of hosted programs. */
 import type { IncomingHttpHeaders, IncomingMessage, ServerResponse } from 'node:http'
 import { Refusal } from '../../../src/errors.ts'
 import type { CallRequest, CallTarget, Value } from '../../../src/versions/author-api.ts'

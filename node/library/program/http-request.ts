@@ -1,4 +1,4 @@
-/** Sends HTTP requests to a hosted program. They are either method calls (SPEC Y4) or client requests that are forwarded unchanged (Y8). */
+/** Sends HTTP requests to a hosted program. They are either method calls or client requests that are forwarded unchanged (Y8). */
 import { CallError } from '../../../src/errors.ts'
 import { BytesBody, type HttpRequest, type HttpResponse } from '../../http1/message.ts'
 import { connectTo, type ServiceAddress } from '../../http1/service-address.ts'

@@ -1,4 +1,4 @@
-/** The 'upstart-peer/http' entry point, which provides the base class for adapters of HTTP services (SPEC Y10). */
+/** The 'upstart-peer/http' entry point, which provides the base class for adapters of HTTP services. */
 import { AsyncLocalStorage } from 'node:async_hooks'
 import type { SimulationContext, Value } from '../../../src/versions/author-api.ts'
 import { type Body, bytesOf, type HttpRequest, type HttpResponse } from '../../http1/message.ts'

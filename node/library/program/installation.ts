@@ -1,5 +1,5 @@
 /**
- * Installs program files that the bundle contains as a single archive (SPEC Y20, Y21). The archive holds the program's
+ * Installs program files that the bundle contains as a single archive (SPEC Y21). The archive holds the program's
  * packages, or the whole directory of an unmodified service. It is unpacked once per state directory. This code is itself part
  * of the bundle, so it also runs on peers of earlier releases.
  *
@@ -46,7 +46,7 @@ export interface PackedFiles {
 }
 
 /**
- * The pax header that marks an entry whose contents are stored in another archive (SPEC X13). Its value is `[archive, offset,
+ * The pax header that marks an entry whose contents are stored in another archive. Its value is `[archive, offset,
  * length]` as JSON.
  */
 export const BORROWED = 'UPSTART.borrowed'

@@ -1,5 +1,5 @@
 /**
- * A faster `Response.json` for code that handles client requests (SPEC Y10). The built-in version creates a stream for every
+ * A faster `Response.json` for code that handles client requests. The built-in version creates a stream for every
  * response, which takes longer than forwarding the entire request.
  */
 import { BytesBody } from '../../http1/message.ts'

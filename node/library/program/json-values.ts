@@ -1,5 +1,5 @@
 /**
- * Converts plain values to and from JSON, for programs written in other languages (SPEC Y4). Integers are preserved exactly,
+ * Converts plain values to and from JSON, for programs written in other languages. Integers are preserved exactly,
  * and become bigints if a JavaScript number cannot represent them. Values that the conversion would silently alter are
  * rejected.
  */

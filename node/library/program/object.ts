@@ -1,5 +1,5 @@
 /**
- * Runs a program written in any language as an object (SPEC Y2 to Y5). The program serves HTTP on a socket that is named in its
+ * Runs a program written in any language as an object (SPEC Y3, Y5). The program serves HTTP on a socket that is named in its
  * environment. Each method call becomes a POST request with the arguments as JSON. If the program exits, the object fails.
  */
 
@@ -33,7 +33,7 @@ import type { ReusedConnections } from './reused-connections.ts'
 
 const SOCKET = 'http.sock'
 const CALLS_SOCKET = 'calls.sock'
-/** The request that tells an early-started program that its state is now ready (SPEC Y22). */
+/** The request that tells an early-started program that its state is now ready. */
 const START_REQUEST = { method: 'POST', path: '/start', headers: {} }
 /** The time that a program has to become healthy. It is slightly shorter than the host's own timeout. */
 const START_MS = 50_000

@@ -1,4 +1,4 @@
-/** Lets a hosted program call other objects (SPEC Y11). The program sends each call as an HTTP request to a Unix socket. */
+/** Lets a hosted program call other objects. The program sends each call as an HTTP request to a Unix socket. */
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { createServer, type Server } from 'node:http'
 import type { CallRequest, ObjectContext } from '../../../src/versions/author-api.ts'

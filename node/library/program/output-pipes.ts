@@ -1,5 +1,5 @@
 /**
- * Creates real pipes for the output of a child process (SPEC Y2). Node would use a socket pair, and Linux cannot open
+ * Creates real pipes for the output of a child process. Node would use a socket pair, and Linux cannot open
  * `/dev/stdout` or `/dev/stderr` if it refers to a socket. Many programs are configured to log to these paths.
  *
  * Node has no binding for pipe(2), so `mkfifo` makes FIFOs. Each FIFO is unlinked at once, and is reached through a descriptor

@@ -1,4 +1,4 @@
-/** The `Response` that a simulation object receives from the adjacent version (SPEC Y10). */
+/** The `Response` that a simulation object receives from the adjacent version. */
 import { type Body, bytesOf, type HttpResponse } from '../../http1/message.ts'
 import { contentOf, received } from './fetch-bodies.ts'
 

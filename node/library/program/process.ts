@@ -1,5 +1,5 @@
 /**
- * Runs a program as a child process (SPEC Y2, Y3). The program starts in a temporary directory that contains its files, reads
+ * Runs a program as a child process (SPEC Y3). The program starts in a temporary directory that contains its files, reads
  * its configuration from the environment, and is killed when the hosted process that started it exits.
  */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'

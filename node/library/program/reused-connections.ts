@@ -1,5 +1,5 @@
 /**
- * A pool of keep-alive connections to a program (SPEC Y4). Only requests that are safe to retry reuse a connection, because a
+ * A pool of keep-alive connections to a program. Only requests that are safe to retry reuse a connection, because a
  * program may close an idle connection at any moment, and nobody could then tell whether it had read the request.
  */
 import type { Socket } from 'node:net'

@@ -1,5 +1,5 @@
 /**
- * Converts a client's request to the `Request` that a simulation object receives (SPEC Y10). It also does the reverse
+ * Converts a client's request to the `Request` that a simulation object receives. It also does the reverse
  * conversion when the simulation object passes a `Request` to the adjacent version.
  */
 import { type Headers as HeaderPairs, type HttpRequest, signalOf } from '../../http1/message.ts'

@@ -1,5 +1,5 @@
 /**
- * Bypasses needless translation between versions of an HTTP service that run the same code (SPEC Y23).
+ * Bypasses needless translation between versions of an HTTP service that run the same code.
  *
  * For example, a rollback restores version 1 as version 3, and version 4 reintroduces version 2. A request for version 1 would
  * then be translated to version 2 and back, which can lose information. To avoid that, each simulation object looks for a link

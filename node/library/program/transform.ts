@@ -1,5 +1,5 @@
 /**
- * Runs a program written in any language as a transform function (SPEC Y6). Environment variables tell the program which
+ * Runs a program written in any language as a transform function. Environment variables tell the program which
  * directories to read and write.
  */
 

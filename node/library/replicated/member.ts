@@ -450,7 +450,7 @@ export class Member<E extends Entry> {
   /**
    * Throws unless this member is voting, so that the other members treat a non-voting member as down. This happens after every
    * upgrade, until the member has caught up. The error is therefore NotCommitted, which no release counts as a failure of the
-   * version (SPEC S24).
+   * version.
    */
   #mustVote(): void {
     if (!this.#votes)

@@ -1,4 +1,4 @@
-/** Uses a replicated class as the simulation object for its own version (SPEC E15). */
+/** Uses a replicated class as the simulation object for its own version. */
 import { Replicated } from './replicated.ts'
 
 type AnyReplicated = new (...args: any[]) => Replicated

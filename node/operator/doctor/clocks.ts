@@ -1,4 +1,4 @@
-/** Finds wrong clocks by comparing each peer's clock with the time on which most clocks agree (SPEC J4). */
+/** Finds wrong clocks by comparing each peer's clock with the time on which most clocks agree. */
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { CLOCK_FIX, nameIn } from '../peer-status.ts'
 import type { Status } from '../status.ts'

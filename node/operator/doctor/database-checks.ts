@@ -1,4 +1,4 @@
-/** The `upstart doctor` check for large SQLite databases that lengthen the pause of upgrades and backups (SPEC H17). */
+/** The `upstart doctor` check for large SQLite databases that lengthen the pause of upgrades and backups. */
 import { join } from 'node:path'
 import { isSystemError } from '../../../src/error-codes.ts'
 import { obstacle } from '../../os/system-errors.ts'

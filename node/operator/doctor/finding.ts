@@ -1,4 +1,4 @@
-/** One line of `upstart doctor` (SPEC J4): the result of a probe, or a problem from the status. */
+/** One line of `upstart doctor`: the result of a probe, or a problem from the status. */
 import { formatRemedy, type Remedy } from '../../../src/remedy.ts'
 import { type Problem as BrokenSetting, causeOf } from '../../config/setting-problems.ts'
 import { KEPT_STATE } from '../kept-state-problems.ts'

@@ -1,4 +1,4 @@
-/** The `upstart doctor` checks of a local data directory. They work whether or not the peer is running (SPEC J4). */
+/** The `upstart doctor` checks of a local data directory. They work whether or not the peer is running. */
 
 import { existsSync, fsyncSync, statSync, writeSync } from 'node:fs'
 import { join } from 'node:path'

@@ -1,5 +1,5 @@
 /**
- * Tries the client ports of the fleet from the machine on which `doctor` runs (SPEC C82). A probe opens a TCP connection and
+ * Tries the client ports of the fleet from the machine on which `doctor` runs. A probe opens a TCP connection and
  * closes it without sending anything.
  */
 import { connect } from 'node:net'

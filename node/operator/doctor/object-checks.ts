@@ -1,5 +1,5 @@
 /**
- * Shows the problems and the objects of a peer in `upstart doctor` (SPEC J15), from either a live status or the report in the data
+ * Shows the problems and the objects of a peer in `upstart doctor`, from either a live status or the report in the data
  * directory. The problems are the same as in `upstart status`.
  */
 

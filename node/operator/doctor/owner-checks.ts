@@ -1,4 +1,4 @@
-/** The `upstart doctor` check for files that the peer cannot use, because root or another user has put them there (SPEC J4). */
+/** The `upstart doctor` check for files that the peer cannot use, because root or another user has put them there. */
 import { lstatSync, readdirSync, readFileSync, type Stats, statSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import { unlessCode, unlessMissing } from '../../../src/error-codes.ts'

@@ -1,5 +1,5 @@
 /**
- * The findings of `upstart doctor` about a running peer (SPEC J4). They are the problems in its status, and the results of probes:
+ * The findings of `upstart doctor` about a running peer. They are the problems in its status, and the results of probes:
  * the clocks, ports and statuses of the peer and of its neighbours. A few more lines describe the installation.
  */
 

@@ -1,4 +1,4 @@
-/** The `upstart doctor` probes of a peer's servers, and of the states that it has kept from failed upgrades (SPEC X18). */
+/** The `upstart doctor` probes of a peer's servers, and of the states that it has kept from failed upgrades. */
 import { join, resolve } from 'node:path'
 import { holdersOf, isPortTaken } from '../../os/listening-ports.ts'
 import { familyOf } from '../../os/processes.ts'

@@ -1,4 +1,4 @@
-/** The `upstart doctor` probes of updates that have not taken effect, and of programs that restart servers outside of a turn (SPEC C91). */
+/** The `upstart doctor` probes of updates that have not taken effect, and of programs that restart servers outside of a turn. */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { errorMessage } from '../../../src/error-codes.ts'

@@ -1,5 +1,5 @@
 /**
- * Collects the problems of the fleet as one peer sees it (SPEC C42, C50): its own problems, those that other peers have published,
+ * Collects the problems of the fleet as one peer sees it (SPEC C50): its own problems, those that other peers have published,
  * and those that follow from the records. The result depends only on the arguments.
  */
 

@@ -1,4 +1,4 @@
-/** The kinds of problems between a peer and the programs that connect to it or that it notifies (SPEC Y7, C81, C82). */
+/** The kinds of problems between a peer and the programs that connect to it or that it notifies (SPEC C81). */
 
 import { z } from 'zod'
 import { formatSome } from '../../../src/format.ts'

@@ -1,4 +1,4 @@
-/** The kinds of problems of upgrades that continue only when an operator acts (SPEC C42): approvals, holds, pauses, aborts and hooks. */
+/** The kinds of problems of upgrades that continue only when an operator acts: approvals, holds, pauses, aborts and hooks. */
 
 import { splitReason } from '../../../src/errors.ts'
 import { formatCount } from '../../../src/format.ts'

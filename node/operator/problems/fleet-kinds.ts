@@ -1,4 +1,4 @@
-/** The kinds of problems of the fleet as a whole: unreachable peers, a forked upgrade log, the root and tickets (SPEC C42, A22). */
+/** The kinds of problems of the fleet as a whole: unreachable peers, a forked upgrade log, the root and tickets. */
 
 import { formatCount, formatSome, shortPeer } from '../../../src/format.ts'
 import { ROOT_WARNING_MS } from '../../../src/overlay/gossip/roots.ts'

@@ -1,4 +1,4 @@
-/** The kinds of problems that a peer reports about its own host and settings (SPEC O31, C50). Their names are on the wire. */
+/** The kinds of problems that a peer reports about its own host and settings (SPEC C50). Their names are on the wire. */
 
 import { z } from 'zod'
 import { nameSchema, versionSchema } from '../../../src/names.ts'

@@ -1,5 +1,5 @@
 /**
- * The table of all kinds of problems (SPEC C42). A new kind needs one row and one source. The source of a derived kind is the
+ * The table of all kinds of problems. A new kind needs one row and one source. The source of a derived kind is the
  * `find` of its row. The source of a reported kind is added to `OwnProblems` in the daemon.
  */
 

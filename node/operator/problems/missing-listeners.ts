@@ -1,4 +1,4 @@
-/** Finds the HTTP services that no client can reach on a peer (SPEC J15). */
+/** Finds the HTTP services that no client can reach on a peer. */
 import type { ObjectStatus } from '../status.ts'
 import type { OwnProblem } from './kinds.ts'
 

@@ -1,5 +1,5 @@
 /**
- * The one shape of everything that needs an operator's attention (SPEC C42). A problem is data. Its words come from the table
+ * The one shape of everything that needs an operator's attention. A problem is data. Its words come from the table
  * in `kinds.ts`, and the status, `doctor`, `explain`, `wait`, the dashboard, the metrics and the alerts are views of one list.
  * The kind and the subject identify a problem, so two sources that find the same problem yield one entry.
  */

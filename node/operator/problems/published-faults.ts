@@ -1,5 +1,5 @@
 /**
- * Converts between problems and the faults in an annex, which is the released wire format (SPEC O31, C50). The fields of a fault
+ * Converts between problems and the faults in an annex, which is the released wire format (SPEC C50). The fields of a fault
  * hold the published facts, the subject (`object`, `version` and `id`), and the time at which the problem began (`since`, in seconds).
  */
 import { shortenAtWord } from '../../../src/format.ts'

@@ -1,4 +1,4 @@
-/** The kinds of problems that a peer reports about state that is lost, or is about to be (SPEC D43 to D45). */
+/** The kinds of problems that a peer reports about state that is lost, or is about to be (SPEC D44). */
 
 import { z } from 'zod'
 import { ITS_HOST, option, type Remedy, step, upstart } from '../../../src/remedy.ts'

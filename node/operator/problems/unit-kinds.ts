@@ -1,4 +1,4 @@
-/** The kinds of problems that a peer reports about servers that their own systemd units run (SPEC X36). */
+/** The kinds of problems that a peer reports about servers that their own systemd units run. */
 
 import { z } from 'zod'
 import { ITS_HOST, option, step, system, upstart } from '../../../src/remedy.ts'

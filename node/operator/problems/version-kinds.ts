@@ -1,5 +1,5 @@
 /**
- * The kinds of problems of a version that fails on some peers (SPEC C41, C53). The fix depends on where the fault most likely lies:
+ * The kinds of problems of a version that fails on some peers. The fix depends on where the fault most likely lies:
  * a rollback of the whole fleet does not repair one host, and it puts all other hosts through another upgrade.
  */
 

@@ -1,6 +1,6 @@
 /**
- * Puts an existing service and its data under the control of the peer on the same host, and can reverse that step (SPEC Z4 to
- * Z8). At any moment exactly one side owns the data and may run. The service owns the data until the peer commits the
+ * Puts an existing service and its data under the control of the peer on the same host, and can reverse that step
+ * (SPEC Z5, Z6). At any moment exactly one side owns the data and may run. The service owns the data until the peer commits the
  * installation. After that, the object owns the data until the peer releases it.
  */
 
@@ -62,7 +62,7 @@ export interface ServiceAdoptionInit {
   /** The longest downtime that the operator accepts, in milliseconds, or null if there is no limit. */
   atMostMs: number | null
   trial: TrialReach
-  /** Whether the class is a server (SPEC X15). */
+  /** Whether the class is a server. */
   isServer: boolean
   /** Holds back clients during the handover of the port, starting `ms` milliseconds before the service stops. */
   hold?: { clients: ClientHold; ms: number } | undefined
@@ -162,7 +162,7 @@ export class ServiceAdoption {
     return await this.complete(copied, begun)
   }
 
-  /** Checks for problems that would otherwise appear only after the service has stopped (SPEC Z10). @throws Refusal */
+  /** Checks for problems that would otherwise appear only after the service has stopped. @throws Refusal */
   async #checkAhead(): Promise<void> {
     const { data, name, plan, trial, isServer, say } = this.#init
     await checkPort(plan)

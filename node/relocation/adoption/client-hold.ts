@@ -1,5 +1,5 @@
 /**
- * Holds back clients during the handover of a port (SPEC Z4). An nftables rule drops their packets, so they retransmit and wait
+ * Holds back clients during the handover of a port. An nftables rule drops their packets, so they retransmit and wait
  * instead of being refused by a closed port. The rules are owned by an `nft` child process that exits with this process, so a
  * crash leaves no rules behind.
  */

@@ -1,4 +1,4 @@
-/** Finds the addresses that a service listens on before its adoption, and checks that they still respond afterwards (SPEC Z16). */
+/** Finds the addresses that a service listens on before its adoption, and checks that they still respond afterwards. */
 import { once } from 'node:events'
 import { get } from 'node:http'
 import { connect } from 'node:net'

@@ -1,5 +1,5 @@
 /**
- * The extra checks for adopting a server (SPEC X15). A server gets no trial start, and there is no automatic fallback after its
+ * The extra checks for adopting a server. A server gets no trial start, and there is no automatic fallback after its
  * commit. The old service's processes and sockets are therefore checked as thoroughly as possible before the old service stops.
  */
 import { lstatSync, type Stats } from 'node:fs'

@@ -35,7 +35,7 @@ export interface Request {
   /** For `vacate` and `check`, the port of the service, or null if it has none. */
   port?: number | null
   /**
-   * For `check`, the addresses on which the peer should first configure listeners for `port` (SPEC Z16). Earlier releases
+   * For `check`, the addresses on which the peer should first configure listeners for `port`. Earlier releases
    * ignore this field.
    */
   addresses?: readonly string[]
@@ -51,7 +51,7 @@ export interface Trial {
   readonly failure: string
 }
 
-/** The additional information that the peer reports for a server (SPEC X15). */
+/** The additional information that the peer reports for a server. */
 export interface ServerView {
   /** The recipe's `ports`, as pairs of the peer's port and the server's port. */
   ports: [number, number][]

@@ -1,4 +1,4 @@
-/** Checks in advance for problems that would otherwise appear only after the service has stopped (SPEC Z10). */
+/** Checks in advance for problems that would otherwise appear only after the service has stopped. */
 import { existsSync, readFileSync, statSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'

@@ -1,5 +1,5 @@
 /**
- * Derives the stop, start, disable and enable commands for `--unit NAME` from the unit's current state in systemd (SPEC Z9).
+ * Derives the stop, start, disable and enable commands for `--unit NAME` from the unit's current state in systemd.
  * Drop-ins, aliases and triggering units are taken into account.
  *
  * The unit is disabled with a drop-in whose condition is never true. Unlike `systemctl disable`, this removes no symlinks and

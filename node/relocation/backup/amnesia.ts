@@ -1,4 +1,4 @@
-/** The warning that is printed if a restore or `upstart return` resets a server to an earlier state (SPEC X16). */
+/** The warning that is printed if a restore or `upstart return` resets a server to an earlier state. */
 
 /**
  * Returns the warning for one server. The peer cannot tell whether the server uses a

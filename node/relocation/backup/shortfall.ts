@@ -1,4 +1,4 @@
-/** Compares a backup with the last complete one, so that a backup of lost data does not replace the backups that have it (SPEC D45). */
+/** Compares a backup with the last complete one, so that a backup of lost data does not replace the backups that have it. */
 import { basename, join } from 'node:path'
 import { z } from 'zod'
 import { errorMessage } from '../../../src/error-codes.ts'

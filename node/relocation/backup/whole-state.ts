@@ -1,4 +1,4 @@
-/** Asks the peer on this host about deleted files, and refuses to copy a state that lacks some (SPEC D43). */
+/** Asks the peer on this host about deleted files, and refuses to copy a state that lacks some. */
 import { randomUUID } from 'node:crypto'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'

@@ -1,5 +1,5 @@
 /**
- * Exports an object's key-value store as JSON Lines for other programs (SPEC Z14). One file has the entries of the class, and a
+ * Exports an object's key-value store as JSON Lines for other programs. One file has the entries of the class, and a
  * second file has the data that is visible only to callers of other versions.
  */
 

@@ -1,5 +1,5 @@
 /**
- * Converts the values of a replicated class to the form of the running version (SPEC Z14). Members convert values only when
+ * Converts the values of a replicated class to the form of the running version. Members convert values only when
  * they are read, so a store contains several forms, and converting them requires code from the bundle. That code runs in a
  * child process as the peer's user, without permission to write files or start programs. This file is also the entry point of
  * that child process.

@@ -1,5 +1,5 @@
 /**
- * Completes the files of an exported server from its bundle (SPEC X17). A peer installs files only after the commit, so the
+ * Completes the files of an exported server from its bundle. A peer installs files only after the commit, so the
  * peer may have stopped with the previous version's files still in place. A peer also keeps packages outside the server's
  * directory.
  */

@@ -1,4 +1,4 @@
-/** Generates a systemd unit that starts a program or server the same way as its peer did (SPEC Z13, X17). */
+/** Generates a systemd unit that starts a program or server the same way as its peer did. */
 
 import { readFileSync } from 'node:fs'
 import { delimiter, dirname, join, resolve } from 'node:path'
@@ -68,7 +68,7 @@ export function buildProgramUnit(init: UnitInit): ServiceUnit {
   return { ...written, port: listens, notes: listProgramNotes(name, program, port, listens) }
 }
 
-/** Generates the unit of a server (SPEC X17). The returned `port` is the server's own port for the first entry in the recipe's `ports`. */
+/** Generates the unit of a server. The returned `port` is the server's own port for the first entry in the recipe's `ports`. */
 export function buildServerUnit(init: Omit<UnitInit, 'program' | 'port'>, recipe: ServerProgram): ServiceUnit {
   const { name } = init
   const { environment, stop, ports } = recipe

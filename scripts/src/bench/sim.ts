@@ -3,7 +3,7 @@
  * [--over MINUTES] [--idle HOURS] [--join] [--seed N] [--events] [--json]`
  *
  * Each fleet size runs in its own process. The peers have no groups and 8 neighbours each, and they start connected and at
- * version 1 (SPEC M32). They are idle for two minutes, and then upgrade to version 2 gradually over an hour. The run ends one
+ * version 1. They are idle for two minutes, and then upgrade to version 2 gradually over an hour. The run ends one
  * minute after the last peer serves version 2.
  *
  * Counts are determined by the seed. Times are the CPU time of all threads, and depend on the machine and its load. The printed

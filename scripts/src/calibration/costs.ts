@@ -1,5 +1,5 @@
 /**
- * Measures the costs of individual operations between dedicated processes (SPEC M61). None of these costs is taken from the
+ * Measures the costs of individual operations between dedicated processes. None of these costs is taken from the
  * runs that are later compared.
  */
 import type { ProcessorOptions } from '../../../sim/environment.ts'

@@ -1,5 +1,5 @@
 /**
- * Injects one fault per member into the rolling upgrade of a group of three (SPEC M77). One member is down when the upgrade
+ * Injects one fault per member into the rolling upgrade of a group of three. One member is down when the upgrade
  * arrives. The first member to stop for the upgrade is killed during its transform function, and the second is partitioned from
  * the others during its transform function. The same code drives real hosts and the groups of a simulated fleet, and records
  * what it observes.

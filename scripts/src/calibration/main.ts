@@ -1,5 +1,5 @@
 /**
- * `scripts/validate --real` runs the same upgrades on real peers over loopback and in the simulator (SPEC M61). The simulator
+ * `scripts/validate --real` runs the same upgrades on real peers over loopback and in the simulator. The simulator
  * uses costs that are measured separately. The script fails if a percentile is outside its bound.
  */
 import { existsSync } from 'node:fs'

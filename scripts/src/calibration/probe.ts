@@ -1,5 +1,5 @@
 /**
- * One end of a connection over which individual costs are measured (SPEC M61), run by a `Worker`. It uses the daemon's network
+ * One end of a connection over which individual costs are measured, run by a `Worker`. It uses the daemon's network
  * layer, piece store and signature verification in isolation.
  */
 import { randomBytes } from 'node:crypto'

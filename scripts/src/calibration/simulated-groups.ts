@@ -1,4 +1,4 @@
-/** Injects the faults of `faulty-group.ts` into every group of a simulated fleet at the same time (SPEC M77). */
+/** Injects the faults of `faulty-group.ts` into every group of a simulated fleet at the same time. */
 import { calmHost, calmNetwork, type HostOptions, type Range } from '../../../sim/environment.ts'
 import { applyFault } from '../../../sim/fleet/fault-injection.ts'
 import { Simulator } from '../../../sim/fleet/simulator.ts'

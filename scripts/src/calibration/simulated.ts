@@ -1,4 +1,4 @@
-/** Simulates the real fleet, using the measured costs (SPEC M61). */
+/** Simulates the real fleet, using the measured costs. */
 
 import { calmNetwork } from '../../../sim/environment.ts'
 import { Simulator } from '../../../sim/fleet/simulator.ts'

@@ -67,7 +67,7 @@ export class TimedRollouts {
     return looks.reduce((sum, { neighbours }) => sum + neighbours.length, 0) / looks.length
   }
 
-  /** The mean number of pieces per bundle. It varies, because piece boundaries depend on the content (SPEC U11). */
+  /** The mean number of pieces per bundle. It varies, because piece boundaries depend on the content. */
   get pieces(): number {
     const all = this.#made.map(({ envelope }) => envelope.content.bundle.pieces.length)
     return Math.round(all.reduce((sum, one) => sum + one, 0) / all.length)

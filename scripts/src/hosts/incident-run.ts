@@ -190,7 +190,7 @@ export class IncidentRun {
   async #otherRelease(): Promise<void> {
     const host = this.#hosts.machines[1]!
     const peer = this.#address(0)
-    // The example wants its future SOs started while all members are up (K18).
+    // The example wants its future SOs started while all members are up.
     await this.#operator.state(peer, 'pause')
     await this.#operator.release(2, peer)
     await this.#clients.call.start([1, 2])

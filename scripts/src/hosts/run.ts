@@ -90,7 +90,7 @@ class UpgradeRun {
     watch.countFromNow()
     const begun = performance.now()
     const address = members.at(-1)!.addresses[0]!
-    // The example wants its future SOs started while all members are up (K18): they start by the first calls at version 2.
+    // The example wants its future SOs started while all members are up: they start by the first calls at version 2.
     await this.#operator.state(address, 'pause')
     await this.#operator.release(2, address)
     await call.start([1, 2])

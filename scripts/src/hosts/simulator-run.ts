@@ -1,5 +1,5 @@
 /**
- * `scripts/hosts --on simulator` (SPEC M77): three hosts go through the faults of `calibration/faulty-group.ts` several times, and so does
+ * `scripts/hosts --on simulator`: three hosts go through the faults of `calibration/faulty-group.ts` several times, and so does
  * each group of a simulated fleet. What the simulator is told of the hosts is measured before, without faults.
  */
 import { writeFile } from 'node:fs/promises'

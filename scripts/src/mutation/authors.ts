@@ -1,5 +1,5 @@
 /**
- * Typical mistakes of upgrade authors, planted in the examples other than examples/sets (SPEC Q17). Each mutant goes through
+ * Typical mistakes of upgrade authors, planted in the examples other than examples/sets. Each mutant goes through
  * the check that `pack` runs, and the resulting message must name the method.
  */
 import { join } from 'node:path'

@@ -1,4 +1,4 @@
-/** Defects in the core that the swarm simulation must find (SPEC M48). */
+/** Defects in the core that the swarm simulation must find. */
 import { execFile } from 'node:child_process'
 import { join } from 'node:path'
 import { promisify } from 'node:util'

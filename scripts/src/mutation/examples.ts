@@ -1,6 +1,6 @@
 /**
  * Breaks the simulation objects and transform functions of examples/sets in one place at a time, and runs the check on each
- * mutant (SPEC Q17). If no history can distinguish a mutant from the correct code, the catalogue explains why.
+ * mutant. If no history can distinguish a mutant from the correct code, the catalogue explains why.
  */
 import { join } from 'node:path'
 import { families } from '../../../examples/sets/variants/index.ts'

@@ -1,5 +1,5 @@
 /**
- * Simulates small fleets with random histories, and cuts the power at durable steps (SPEC M62). A restart must find the state
+ * Simulates small fleets with random histories, and cuts the power at durable steps. A restart must find the state
  * from either before or after the step. No acknowledged write may be lost, and the fleet must converge once the cuts stop.
  */
 

@@ -1,5 +1,5 @@
 /**
- * Tests a real peer against power cuts (SPEC M63). It records the system calls of a peer and its hosted processes, from the
+ * Tests a real peer against power cuts. It records the system calls of a peer and its hosted processes, from the
  * first start through three upgrades. At chosen steps it builds a disk image that a power cut could leave, and starts a new
  * peer on that image. The new peer must reach every acknowledged version, have every acknowledged write, and keep no leftovers
  * from other upgrade attempts.

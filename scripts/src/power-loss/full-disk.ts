@@ -1,5 +1,5 @@
 /**
- * Tests a real peer against full disks (SPEC M63). While a client writes, the disk is filled just before one step of an
+ * Tests a real peer against full disks. While a client writes, the disk is filled just before one step of an
  * upgrade. This is repeated for every step and for every way of creating the new state. The upgrade must either finish or be
  * postponed. The version must not be marked as failed, no write may be lost, and no files may be left behind.
  */

@@ -1,5 +1,5 @@
 /**
- * Models what a disk may contain after a power cut (SPEC M63). Everything that was synced survives. Any unsynced write may
+ * Models what a disk may contain after a power cut. Everything that was synced survives. Any unsynced write may
  * survive, be lost, or be torn at a sector boundary. Any unsynced change to a directory entry may survive or be lost. Syncing a
  * file makes its contents durable, and syncing a directory makes its entries durable.
  */

@@ -1,5 +1,5 @@
 /**
- * Tests the real store against power cuts (SPEC M63). A program commits and acknowledges changes while its system calls are
+ * Tests the real store against power cuts. A program commits and acknowledges changes while its system calls are
  * recorded. After each call, the test builds and opens disk images that a power cut could leave. Each image must contain
  * exactly the acknowledged commits, or one commit more.
  */

@@ -1,5 +1,5 @@
 /**
- * The liveness mode, which judges laws 3 and 4 (SPEC M82). No new fault occurs, and no fault ends unless a remedy ends it. The
+ * The liveness mode, which judges laws 3 and 4. No new fault occurs, and no fault ends unless a remedy ends it. The
  * operator follows the remedies in the status until the fleet is healthy, and then ships one more version, because a group that
  * looks healthy may still be locked. Whether the fleet is healthy is read from the toy server, and never from the status.
  *

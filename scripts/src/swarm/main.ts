@@ -1,5 +1,5 @@
 /**
- * The command line for randomised testing (SPEC M47, M48). It generates scenarios from seeds and runs them. A scenario that
+ * The command line for randomised testing. It generates scenarios from seeds and runs them. A scenario that
  * violates a rule is shrunk to the actions and faults that are needed to reproduce the violation.
  */
 

@@ -1,4 +1,4 @@
-/** Plays an episode (SPEC M81): first its steps, and then the liveness mode, in which the operator only follows remedies. */
+/** Plays an episode: first its steps, and then the liveness mode, in which the operator only follows remedies. */
 
 import { peerName } from '../../../sim/names.ts'
 import type { Deed, Episode } from '../../../sim/swarm/episode.ts'

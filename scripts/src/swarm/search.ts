@@ -1,4 +1,4 @@
-/** Plays many episodes, groups their failures by kind, and shrinks the first failure of each kind (SPEC M81). */
+/** Plays many episodes, groups their failures by kind, and shrinks the first failure of each kind. */
 import { once } from 'node:events'
 import { writeSync } from 'node:fs'
 import { isMainThread, parentPort, Worker, workerData } from 'node:worker_threads'

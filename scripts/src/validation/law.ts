@@ -1,4 +1,4 @@
-/** The formulas of the theoretical laws, the types for their measurements, and the report that compares the two (SPEC M34). */
+/** The formulas of the theoretical laws, the types for their measurements, and the report that compares the two. */
 import { framed, gallery } from '../../../sim/report/page.ts'
 import { escapeXml, type Plot, renderSvg } from '../../../sim/report/svg-plot.ts'
 

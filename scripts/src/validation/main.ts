@@ -1,4 +1,4 @@
-/** Compares the simulated protocol with theory (SPEC M34). It prints tables, and with --out it also writes plots and an HTML report. */
+/** Compares the simulated protocol with theory. It prints tables, and with --out it also writes plots and an HTML report. */
 
 import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'

@@ -1,5 +1,5 @@
 /**
- * Searches for a peer that has the missing pieces of a bundle (SPEC O7, B4). The search starts when no piece is in flight and
+ * Searches for a peer that has the missing pieces of a bundle (SPEC O7). The search starts when no piece is in flight and
  * no neighbour is known to have the missing pieces. That happens if an announcement was lost, every holder has timed out, or
  * only keepers have the bundle. The search requests pieces from peers that did not announce them, with exponential back-off.
  */

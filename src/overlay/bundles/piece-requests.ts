@@ -232,7 +232,7 @@ export class PieceRequests {
     return next
   }
 
-  /** Starts copying the pieces that a complete local bundle shares with this one (SPEC U11). Returns true until the copying is done. */
+  /** Starts copying the pieces that a complete local bundle shares with this one. Returns true until the copying is done. */
   #isReusing(bundle: Bundle): boolean {
     if (bundle.reuse !== 'due') return bundle.reuse === 'under way'
     const hasSome = this.#bundles.some(({ held, table }) => held.isWhole && sharePieces(bundle.table, table))

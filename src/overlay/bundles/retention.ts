@@ -50,7 +50,7 @@ export class BundleRetention {
   /** Whether this peer is a keeper of each bundle. The cache is valid while the view's change counter equals `#rankedView`. */
   readonly #keeps = new SmallMap<string, boolean>()
   #rankedView = -1
-  /** The bundles that were removed because the disk was full. This process does not keep them for other peers again (SPEC B8). */
+  /** The bundles that were removed because the disk was full. This process does not keep them for other peers again. */
   readonly #evicted = new SmallSet<string>()
 
   constructor(context: PeerContext, view: View, membership: Membership) {
@@ -109,7 +109,7 @@ export class BundleRetention {
   }
 
   /**
-   * Removes one bundle because the disk was too full for `sha256`, whose transfer is then retried (SPEC B8). The bundle that
+   * Removes one bundle because the disk was too full for `sha256`, whose transfer is then retried. The bundle that
    * has been unneeded the longest is removed first. If there is no unneeded bundle and `sha256` is needed, the oldest bundle
    * that is kept for other peers is removed.
    */

@@ -1,5 +1,5 @@
 /**
- * Restricts the hours in which a peer sends bundles to other peers (SPEC B9). The sender enforces the restriction, so it works
+ * Restricts the hours in which a peer sends bundles to other peers. The sender enforces the restriction, so it works
  * with receivers of every release. It does not apply to peers that have nothing to serve yet, to versions that replace a faulty
  * version, or to hastened versions.
  */

@@ -117,7 +117,7 @@ export class AntiEntropy {
     if (ms !== undefined) this.#schedule.startWithin(ms, now)
   }
 
-  /** Skips to the state of a large fleet in which nothing has changed since the neighbours connected at `metAt` (SPEC M32). */
+  /** Skips to the state of a large fleet in which nothing has changed since the neighbours connected at `metAt`. */
   rest(metAt: number, now: number): void {
     this.#schedule.rest(metAt, now)
     for (const peer of this.#context.neighbours) this.#exchanges.set(peer, 'greeted')
@@ -363,7 +363,7 @@ export class AntiEntropy {
 
   /**
    * Each record is sent with the time since its peer's last sign of life, in whole minutes, so that forwarding a record does
-   * not count as a new sign of life (O11).
+   * not count as a new sign of life.
    */
   #withAges(records: readonly SignedRecord[], now: number): { records: Uint8Array[]; agesMs: number[] } {
     const agesMs = records.map(({ record: { peer } }) => {

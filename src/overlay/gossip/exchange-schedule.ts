@@ -80,7 +80,7 @@ export class ExchangeSchedule {
 
   /**
    * Sets the timers to the values that they would have in a large fleet in which nothing has changed since the neighbours
-   * connected at `metAt` (SPEC M32).
+   * connected at `metAt`.
    */
   rest(metAt: number, now: number): void {
     const { limits, generator, neighbours } = this.#context

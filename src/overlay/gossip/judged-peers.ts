@@ -1,5 +1,5 @@
 /**
- * Tracks the peers that schedules depend on, such as canaries (SPEC O9, O25, S8, S40 to S43). Their records are *pinned*: the
+ * Tracks the peers that schedules depend on, such as canaries (SPEC O9, S8). Their records are *pinned*: the
  * view stores and sends them before other records.
  */
 
@@ -23,14 +23,14 @@ interface Reach {
   readonly isAlone: boolean
 }
 
-/** The maximum number of peers that are pinned because they run old versions (O25). */
+/** The maximum number of peers that are pinned because they run old versions. */
 const MAX_BEHIND = 8
 /** The maximum number of cached unpinned panels. It exceeds the number of panels that a peer's pending upgrades can have. */
 const MAX_UNPINNED = 256
 const NONE: never[] = []
 
 /**
- * Keeps one ranking for each panel of the newest schedules (O9), and one for the peers that are furthest behind (O25). A peer
+ * Keeps one ranking for each panel of the newest schedules (O9), and one for the peers that are furthest behind. A peer
  * is pinned if any ranking pins it. Every peer ranks in the same order, so all peers soon base their decisions on the same
  * records, whatever the size of the fleet.
  *
@@ -172,7 +172,7 @@ export class JudgedPeers implements PanelListener {
     return panels.length > 0 || readiness.length > 0
   }
 
-  /** Whether a schedule counts ready peers, and this peer's readiness for that upgrade has changed since its last record (S43). */
+  /** Whether a schedule counts ready peers, and this peer's readiness for that upgrade has changed since its last record. */
   isReadinessNews(present: Pick<PeerRecord, 'head' | 'objects'>): boolean {
     const { self, log } = this.#context
     const { readiness } = panelsWatchedBy(log.schema)

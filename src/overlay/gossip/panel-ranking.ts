@@ -1,4 +1,4 @@
-/** A panel is a set of peers whose state a schedule depends on, such as the canaries, a wave or a domain (SPEC O9, S7, S40 to S42). */
+/** A panel is a set of peers whose state a schedule depends on, such as the canaries, a wave or a domain (SPEC O9, S7). */
 import type { Candidate, VersionState } from '../../schedule/peer-sample.ts'
 import { type Filter, type FirstWave, filterKey, MILLION } from '../../schedule/schedule.ts'
 import type { StatementSet } from '../../statements/statement-set.ts'
@@ -23,7 +23,7 @@ export interface PanelListener extends PinListener {
 export const mayWriteOff = (statements: StatementSet): boolean =>
   statements.mayHave('leave') || statements.mayHave('exclude')
 
-/** A peer counts for an object's schedules if it hosts the object, has not left, and was not removed by an operator (S9). */
+/** A peer counts for an object's schedules if it hosts the object, has not left, and was not removed by an operator. */
 export function countsFor(object: string, record: PeerRecord, statements: StatementSet): boolean {
   if (record.objects[object] === undefined || hasLeft(record)) return false
   return !mayWriteOff(statements) || !isWrittenOff(record, statements)
@@ -77,7 +77,7 @@ export class PanelRanking extends Ranking {
 
   /**
    * The peers that a schedule sees. These are the pinned peers or, in a panel that selects by label, all matching peers in the
-   * view (S41).
+   * view.
    */
   get members(): readonly Candidate[] {
     const { ranked, limit } = this

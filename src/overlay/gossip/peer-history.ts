@@ -1,5 +1,5 @@
 /**
- * A bounded, persistent history of this peer (SPEC O26). It records when the peer received each entry and statement, and the
+ * A bounded, persistent history of this peer. It records when the peer received each entry and statement, and the
  * outcome of each upgrade of its objects.
  */
 import { SmallMap } from '../../small-map.ts'

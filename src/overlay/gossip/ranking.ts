@@ -1,5 +1,5 @@
 /**
- * Rankings of peers. Every peer computes the same order, so that all views pin the same records (SPEC O9, O25).
+ * Rankings of peers. Every peer computes the same order, so that all views pin the same records (SPEC O9).
  *
  * Peers are ordered by their place, which is a hash of the upgrade and the peer id (`places.ts`). The peers with the lowest
  * places are pinned.
@@ -129,7 +129,7 @@ export abstract class Ranking {
   }
 }
 
-/** Ranks the peers whose objects are the most versions behind (O25). Each missing version lowers a peer's place by one. */
+/** Ranks the peers whose objects are the most versions behind. Each missing version lowers a peer's place by one. */
 export class FurthestBehind extends Ranking {
   protected rank(record: PeerRecord): number | undefined {
     const behind = versionsBehind(record, this.context.log.schema)

@@ -312,7 +312,7 @@ const isSameObject = (a: ObjectRecord, b: ObjectRecord): boolean =>
   same(a.failed, b.failed)
 
 /**
- * Sets `since`, the time at which each object entered its phase or started to wait for its current reason (SPEC O20). Unchanged
+ * Sets `since`, the time at which each object entered its phase or started to wait for its current reason. Unchanged
  * objects are reused from `before`, which saves memory when many simulated peers hold different versions of a record.
  * @param objects is modified in place
  * @param time the current time in Unix seconds

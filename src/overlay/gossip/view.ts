@@ -186,7 +186,7 @@ export class View {
   }
 
   /**
-   * Fills the view as it would be after a long time in a large fleet (SPEC M32), with the neighbours and the lowest-ranked
+   * Fills the view as it would be after a long time in a large fleet, with the neighbours and the lowest-ranked
    * strangers that fit. The view must contain only this peer's record, and no version may have failed.
    */
   fill(neighbours: readonly SignedRecord[], strangers: readonly SignedRecord[], seenAt: number): void {

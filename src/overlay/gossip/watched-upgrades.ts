@@ -1,6 +1,6 @@
 /**
  * Uses the newest schedules to decide which information about other peers must spread quickly (SPEC O21, S22). It also lists
- * the schedules' panels, which are the sets of peers that a schedule depends on (O9, S43). `judged-peers.ts` pins the records
+ * the schedules' panels, which are the sets of peers that a schedule depends on (O9). `judged-peers.ts` pins the records
  * of each panel.
  */
 

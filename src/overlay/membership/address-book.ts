@@ -1,6 +1,6 @@
 /**
  * Finds the addresses of other peers in their records, the passive view, the configuration, and the contacts that earlier runs
- * persisted (SPEC O2, O10).
+ * persisted (SPEC O2).
  */
 
 import { listOf } from '../../small-map.ts'

@@ -1,5 +1,5 @@
 /**
- * Connection reversal, for reaching a peer that cannot be dialled (SPEC O30). A third peer that is connected to both peers
+ * Connection reversal, for reaching a peer that cannot be dialled. A third peer that is connected to both peers
  * forwards a `seek` message, and the unreachable peer dials back. If that dial fails too, the unreachable peer reserves a relay
  * slot at the forwarding peer (SPEC N24).
  */

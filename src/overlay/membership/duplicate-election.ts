@@ -8,7 +8,7 @@
  *   attestations.
  * - I3: A process stops only in favour of a process that has signed that it stays. If both have, the lower number stays. At
  *   least one process therefore keeps running, regardless of the order and the number of challenges.
- * - I4: The process that has been in the fleet longer stays. If its previous run yielded to another process, its first ten
+ * - The process that has been in the fleet longer stays. If its previous run yielded to another process, its first ten
  *   minutes do not count, so that a copy cannot win just because its host booted first after a power failure.
  */
 import { attempt, Refusal } from '../../errors.ts'
@@ -124,7 +124,7 @@ export class OwnProcess {
     const mine = this.#open(before)
     const theirs = this.#open(last)
     // A snapshot may include this process's memory, in which case the original and the restored process have the same number.
-    // An attestation with a higher count than this process has reached reveals the copy (I5).
+    // An attestation with a higher count than this process has reached reveals the copy.
     if ([mine, theirs].some((one) => one?.process === this.#number && one.count > this.#count)) {
       this.#number = this.#init.draw()
       return
@@ -138,7 +138,7 @@ export class OwnProcess {
     this.#role = this.#decide(theirs, now)
   }
 
-  /** Applies the rules I3 and I4. */
+  /** Decides which of the two processes stays (I3). */
   #decide(theirs: Attestation, now: number): Role {
     const isLower = this.#number < theirs.process
     if (this.#role === 'stopped' || theirs.role === 'stopped') return this.#role

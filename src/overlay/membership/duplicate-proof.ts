@@ -1,5 +1,5 @@
 /**
- * Determines whether two paths to a peer lead to two different processes (SPEC I6). The paths are challenged alternately, and
+ * Determines whether two paths to a peer lead to two different processes. The paths are challenged alternately, and
  * each challenge contains the last response from the other path. If the same process number appears before and after a
  * different number, both processes were alive at the same time. A restart, a change of address or a dead connection cannot
  * produce this sequence of responses.

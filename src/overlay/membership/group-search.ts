@@ -1,5 +1,5 @@
 /**
- * Searches for members of this peer's group whose address is unknown or outdated (SPEC O28). In a small fleet all peers know
+ * Searches for members of this peer's group whose address is unknown or outdated. In a small fleet all peers know
  * each other. In a fleet larger than the view, two members may never meet, although each needs the other's grant for a permit.
  */
 

@@ -1,5 +1,5 @@
 /**
- * Membership as in HyParView (SPEC O2, O10 to O12). A peer has an active view of neighbours and a passive view of contacts,
+ * Membership as in HyParView (SPEC O2, O12). A peer has an active view of neighbours and a passive view of contacts,
  * which is refreshed by shuffles. In addition to what the HyParView paper describes, this class searches for the members of the
  * peer's group, and probes peers that have been silent for a long time.
  *
@@ -100,7 +100,7 @@ export class Membership {
     this.passive.drop(peer)
     if (!this.book.hasEnoughContacts) this.#wakeShuffles(now)
     this.neighbours.onConnectFailed(peer, now)
-    // The probed peer has been silent for a long time and is now unreachable, so its record is dropped (SPEC O11).
+    // The probed peer has been silent for a long time and is now unreachable, so its record is dropped.
     if (peer !== this.#probed) return
     this.#probed = ''
     this.#view.drop(peer)
@@ -205,7 +205,7 @@ export class Membership {
     if (addresses.length > 0) this.passive.add({ peer, addresses, lastSeenAt: now })
   }
 
-  /** Dials the peer that has been silent the longest, and drops its record if it cannot be reached (SPEC O11). */
+  /** Dials the peer that has been silent the longest, and drops its record if it cannot be reached. */
   #probe(now: number): number {
     if (this.#probeAt === 0) this.#earliestProbe = this.#probeAt = now + this.#context.generator.jittered(PROBE_MS)
     if (now < this.#earliestProbe) return this.#probeAt

@@ -1,5 +1,5 @@
 /**
- * HyParView's passive view: a bounded random sample of the fleet's peers with their addresses (SPEC O10). Its content comes
+ * HyParView's passive view: a bounded random sample of the fleet's peers with their addresses. Its content comes
  * from other peers and is not verified, so a contact is only an address to try. The connection itself proves which peer is at
  * that address.
  */

@@ -1,6 +1,6 @@
 /**
- * HyParView's shuffles: neighbours exchange a few contacts, so that each passive view stays a fresh random sample of the fleet
- * (SPEC O10). A shuffle makes one hop instead of a random walk. The interval between shuffles grows while the neighbours stay
+ * HyParView's shuffles: neighbours exchange a few contacts, so that each passive view stays a fresh random sample of the fleet.
+ * A shuffle makes one hop instead of a random walk. The interval between shuffles grows while the neighbours stay
  * the same.
  */
 
@@ -49,7 +49,7 @@ export class Shuffles {
     this.#nextAt = Math.min(this.#nextAt, now + this.#context.generator.jittered(this.#intervalMs))
   }
 
-  /** Sets the interval to the value that it reaches ten minutes after the last change of neighbours (SPEC M32). */
+  /** Sets the interval to the value that it reaches ten minutes after the last change of neighbours. */
   rest(now: number): void {
     this.#intervalMs = RESTING_MS
     this.#nextAt = now + this.#context.generator.jittered(this.#intervalMs)

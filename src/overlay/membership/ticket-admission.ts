@@ -1,5 +1,5 @@
 /**
- * Admission control for a private fleet (SPEC A3 to A6). Peers exchange tickets when they connect. Until a peer has presented a
+ * Admission control for a private fleet (SPEC A3 to A5). Peers exchange tickets when they connect. Until a peer has presented a
  * valid ticket, only a few kinds of message are sent to it or accepted from it. Open fleets do not use this class.
  *
  * Tickets are checked again every minute and after each new statement or root. If a ticket has expired or was revoked, its

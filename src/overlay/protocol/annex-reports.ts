@@ -1,5 +1,5 @@
 /**
- * The reports in a peer's annex (SPEC O31). Reports are shown to operators, and no peer decides from them whether to stop an
+ * The reports in a peer's annex. Reports are shown to operators, and no peer decides from them whether to stop an
  * object. They get the space that the other fields leave, so any report may be omitted, and `reportsAll` then becomes false.
  */
 import { z } from 'zod'
@@ -71,10 +71,10 @@ const faultSchema = z.object({
     .catch(undefined)
 })
 
-/** Whether clients arrive steadily, or did so and have stopped (SPEC C82). Sparse or irregular traffic has neither value. */
+/** Whether clients arrive steadily, or did so and have stopped. Sparse or irregular traffic has neither value. */
 const trafficFlowSchema = z.enum(['steady', 'stopped'])
 
-/** A `--gateway` or `--proxy` listener (SPEC R7). */
+/** A `--gateway` or `--proxy` listener. */
 const listenerSchema = z.object({
   flag: z.enum(['gateway', 'proxy']),
   class: nameSchema,
@@ -89,19 +89,19 @@ const listenerSchema = z.object({
 /** An address in the form `HOST:PORT` at which the peer forwards connections to a server. */
 const portSchema = z.object({ object: nameSchema, address: z.string().max(64), traffic: lenient(trafficFlowSchema) })
 
-/** A neighbour whose connection broke, with its incarnation and its `alive` number at that time (SPEC O31). */
+/** A neighbour whose connection broke, with its incarnation and its `alive` number at that time. */
 const lostPeerSchema = z.object({ peer: peerIdSchema, incarnation: count, alive: count })
 
-/** The last hour, counted from 1970, in which the peer served a call to a version that is too old to be counted in the census (SPEC R7). */
+/** The last hour, counted from 1970, in which the peer served a call to a version that is too old to be counted in the census. */
 const oldCallSchema = z.object({ object: nameSchema, version: versionSchema, hour: count })
 
-/** An operator's ticket that the peer has seen (SPEC A22). */
+/** An operator's ticket that the peer has seen. */
 const operatorTicketSchema = z.object({ peer: peerIdSchema, number: count, expires: count })
 
 /** A state from before a hand-written migration, which the peer keeps until a time in Unix seconds. */
 const previousStateSchema = z.object({ object: nameSchema, version: versionSchema, until: count.max(2 ** 40) })
 
-/** The newest mark on the peer's disk, and the ranges in which that disk knows of no mark (SPEC D46). */
+/** The newest mark on the peer's disk, and the ranges in which that disk knows of no mark. */
 const markSchema = z.int().min(0).max(Date.UTC(9999, 0))
 const diskMarkSchema = z.object({ mark: markSchema, gaps: z.array(z.tuple([markSchema, markSchema])).max(MAX_GAPS) })
 

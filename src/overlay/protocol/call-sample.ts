@@ -1,5 +1,5 @@
 /**
- * Statistics on the calls, failures and latencies of one object (SPEC S24). The daemon or the simulator counts calls in a
+ * Statistics on the calls, failures and latencies of one object. The daemon or the simulator counts calls in a
  * `CallWindow` and passes each window to the core, which adds the windows up.
  */
 import type { CallCounts, Figures } from '../../schedule/traffic-comparison.ts'

@@ -1,5 +1,5 @@
 /**
- * The kinds of change that one component of a peer reports to the others (SPEC O13). The code that makes a change calls
+ * The kinds of change that one component of a peer reports to the others. The code that makes a change calls
  * `PeerContext.report`. The table in `reconcile.ts` lists the components that each change wakes.
  */
 export type Change =

@@ -224,7 +224,7 @@ export type Event =
   | { type: 'piece-sent'; to: string; bundle: string; index: number }
   /**
    * `wrong` means that the piece does not match its hash, which is the sender's fault. `failed` means that the local disk
-   * failed or, with `full`, that there is no more space for bundles (B8).
+   * failed or, with `full`, that there is no more space for bundles.
    */
   | {
       type: 'piece-stored'
@@ -334,10 +334,10 @@ export type Event =
    * copy could not keep up.
    */
   | { type: 'copy-lost'; object: string; attempt: number }
-  /** Whether files of an object's state are deleted and, if so, whether they are still open (SPEC D43). */
+  /** Whether files of an object's state are deleted and, if so, whether they are still open. */
   | { type: 'deleted-files'; object: string; files: 'intact' | 'open' | 'closed'; rescue?: RescueWish | undefined }
   /**
-   * The calls that an attempt's process has served since the last such event, as a `CallSample` (SPEC S24). `fault` describes
+   * The calls that an attempt's process has served since the last such event, as a `CallSample`. `fault` describes
    * the last failure.
    */
   | {
@@ -419,7 +419,7 @@ export type Effect =
   /** Deletes all data that has been stored for a bundle so far. Later writes are kept. No completion event follows. */
   | { type: 'remove-bundle'; bundle: string }
   | { type: 'run'; command: HostCommand }
-  /** Runs a custom schedule from a bundle in a separate process, with limits on time and memory (S62). */
+  /** Runs a custom schedule from a bundle in a separate process, with limits on time and memory. */
   | { type: 'ask-schedule'; question: number; bundle: string; module: string; facts: ScheduleFacts }
   /**
    * Reads what the bundle of `entry` asks peers to rehearse, or rehearses the upgrade while the object serves. A `rehearsal`

@@ -70,7 +70,7 @@ export interface ObjectState {
   futures: number[]
   /** The hash of the entry that each future simulation object came from. After a fork, the version alone is ambiguous (T6). */
   simulated?: Record<number, string>
-  /** The progress of each entry's `simulate` condition, by entry hash (L21). */
+  /** The progress of each entry's `simulate` condition, by entry hash. */
   simulations?: Record<string, Progress>
   /**
    * The versions in `futures` that are not started, because the object crashed while their simulation objects were running
@@ -85,7 +85,7 @@ export interface ObjectState {
   /** A failure of the current version means that the previous server was killed at the stop (`rollout/server-kill.ts`). */
   failures: Failure[]
   /**
-   * The counts of this peer's calls before the current version, or null if there were no calls (S24). After a downgrade, release
+   * The counts of this peer's calls before the current version, or null if there were no calls. After a downgrade, release
    * 0.1.0 copies this value into its record, where any other field makes the record invalid. Release 0.2.0 stored more fields here.
    */
   before?: Baseline | null
@@ -97,7 +97,7 @@ export interface ObjectState {
   interruptions: number
   /** The progress of the target version's schedule. */
   progress: Progress
-  /** The hash of the entry that `progress` belongs to. Progress survives a rollback that was not the version's fault (L12). */
+  /** The hash of the entry that `progress` belongs to. Progress survives a rollback that was not the version's fault. */
   progressOf?: string
   /** The last version of a server that has stayed ready for its minimum time without a crash. */
   stayedReady?: number

@@ -163,7 +163,7 @@ export const messageSchema = z.discriminatedUnion('kind', [
   }),
   /**
    * Tells `peer` that the peer `by` cannot dial it, and gives the addresses of `by`. A third peer that is connected to both
-   * forwards the message (SPEC O30).
+   * forwards the message.
    */
   z.strictObject({ kind: z.literal('seek'), peer: peerIdSchema, by: peerIdSchema, addresses: sharedAddresses }),
   /** Two neighbours exchange their counts if the digests differ. `answer` requests the receiver's counts in return. */
@@ -176,7 +176,7 @@ export const messageSchema = z.discriminatedUnion('kind', [
     root: headSchema.optional()
   }),
   /**
-   * Offers contacts: the sender, its neighbours and part of its passive view (SPEC O10). `answer` requests the same number of
+   * Offers contacts: the sender, its neighbours and part of its passive view. `answer` requests the same number of
    * contacts in return.
    */
   z.strictObject({

@@ -11,7 +11,7 @@ export interface PeerInit {
   addresses: string[]
   /** The classes that this node hosts, or null for every class of the fleet. */
   classes: string[] | null
-  /** The classes that start with the data of an existing service on this host (SPEC Z1). */
+  /** The classes that start with the data of an existing service on this host. */
   adopt?: readonly string[]
   /** The permissions that the operator grants to confined code, or undefined if code is not confined (H11). */
   allowed?: readonly string[] | undefined

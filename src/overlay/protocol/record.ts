@@ -87,11 +87,11 @@ export const objectRecordSchema = z.strictObject({
     .optional(),
   /** When the phase, the target or the kind of reason last changed, in Unix seconds on the peer's clock. A restart resets it. */
   since: count.optional(),
-  /** The number of consecutive crashes, if there were at least two. It is cleared once the object has served long enough (SPEC L16). */
+  /** The number of consecutive crashes, if there were at least two. It is cleared once the object has served long enough. */
   crashes: z.int().min(2).max(1_000_000).optional(),
   /**
    * The number of calls, and the number of failures that the object caused. Both are given for the current version and for the
-   * time before this node upgraded (SPEC S24).
+   * time before this node upgraded.
    */
   calls: z.strictObject({ now: callsSchema, before: callsSchema }).optional(),
   failed: z.array(z.strictObject({ version: versionSchema, reason: z.string().max(MAX_REASON_LENGTH) })).max(MAX_FAILED)
@@ -172,8 +172,8 @@ export const isLeaving = (record: PeerRecord, statements: Pick<Departures, 'leav
   hasLeft(record) || Math.min(MAX_OBEYED, statements.leaveOrders(record.peer).length) > (record.obeyed ?? 0)
 
 /**
- * Whether a peer has left, or an operator has declared it gone. Such a peer is omitted from all totals, estimates and evidence
- * (O32). Permits are not affected: a permit ends only when it is released or its holder is excluded from the group.
+ * Whether a peer has left, or an operator has declared it gone. Such a peer is omitted from all totals, estimates and evidence.
+ * Permits are not affected: a permit ends only when it is released or its holder is excluded from the group.
  */
 export const isWrittenOff = (record: PeerRecord, statements: Departures): boolean =>
   isLeaving(record, statements) || statements.excludedAnywhere(record.peer)

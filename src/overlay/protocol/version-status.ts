@@ -1,4 +1,4 @@
-/** Derives a peer's status with respect to one version from its record (SPEC S8, S43). */
+/** Derives a peer's status with respect to one version from its record (SPEC S8). */
 import type { VersionState } from '../../schedule/peer-sample.ts'
 import { failsMore } from '../../schedule/traffic-comparison.ts'
 import type { UpgradeLog } from '../../upgrade/log.ts'
@@ -54,7 +54,7 @@ export function impliesBundle(record: Shows | undefined, { version, hash }: Entr
 }
 
 /**
- * Whether a peer's calls may contribute to triggering a guard, in which case its record must spread quickly (S23). The test is
+ * Whether a peer's calls may contribute to triggering a guard, in which case its record must spread quickly. The test is
  * deliberately loose, because guards add up the calls of many peers. Use `failsMore` for a verdict on a single peer.
  */
 export function callsGotWorse(calls: ObjectRecord['calls']): boolean {

@@ -1,5 +1,5 @@
 /**
- * Tracks the classes whose initial state on this peer is the data of an existing service on the host (SPEC Z1 to Z4). The
+ * Tracks the classes whose initial state on this peer is the data of an existing service on the host (SPEC Z2, Z3). The
  * object is installed once `upstart adopt` has copied that data, and stops permanently if the service takes its data back.
  */
 import { PHRASES } from '../../earlier-releases.ts'
@@ -155,7 +155,7 @@ export class AdoptedClasses {
     return undefined
   }
 
-  /** Whether a rollback has restored the adopted version of a server, whose data the service can read (SPEC X15). */
+  /** Whether a rollback has restored the adopted version of a server, whose data the service can read. */
   #isRolledBack({ object, current }: ObjectState, first: LineageVersion | undefined): boolean {
     const { schema } = this.#log
     let running = schema.at(object, current!.version)

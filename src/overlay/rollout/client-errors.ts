@@ -1,5 +1,5 @@
 /**
- * Notices when a new version rejects the requests that its predecessor accepted (SPEC S24). A 4xx status usually blames the client,
+ * Notices when a new version rejects the requests that its predecessor accepted. A 4xx status usually blames the client,
  * so it is not a failure. But if the responses go from almost no 4xx to mostly 4xx with an upgrade, the clients have not changed.
  * The 4xx responses then count as failed calls, which the guards of every release already act on.
  */

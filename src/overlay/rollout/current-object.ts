@@ -1,5 +1,5 @@
 /**
- * Keeps the current version of an object running (SPEC L4, L16, R6). It starts the process, restarts it with back-off, and
+ * Keeps the current version of an object running (SPEC L4, R6). It starts the process, restarts it with back-off, and
  * removes retired past simulation objects (SOs) from it.
  */
 import type { StatementSet } from '../../statements/statement-set.ts'

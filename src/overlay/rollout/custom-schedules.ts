@@ -1,5 +1,5 @@
 /**
- * Runs the code of custom schedules, one run at a time (SPEC S60 to S63). The code runs when a condition needs its result and
+ * Runs the code of custom schedules, one run at a time. The code runs when a condition needs its result and
  * its inputs have changed. Between runs, its last result is used. Results are not stored on disk, so the code runs again after a
  * restart.
  */
@@ -128,7 +128,7 @@ export class CustomSchedules {
     return `${view.changes} ${fleet.estimatesByCensus ? census.readChanges() : ''} ${statements.size} ${log.size}`
   }
 
-  /** Hashes the inputs. The time, the random seed and this peer's own phase are omitted, so they do not cause another run (S61). */
+  /** Hashes the inputs. The time, the random seed and this peer's own phase are omitted, so they do not cause another run. */
   #newsIn({ now: _now, seed: _seed, self, ...rest }: ScheduleFacts): number {
     return this.#context.hash53(JSON.stringify({ ...rest, self: { ...self, phase: '' } }))
   }

@@ -1,4 +1,4 @@
-/** The objects whose state lacks files that were deleted (SPEC D43). No planned stop begins for them, except for their rescue (D44). */
+/** The objects whose state lacks files that were deleted. No planned stop begins for them, except for their rescue (D44). */
 import { formatCommand, upstart } from '../../remedy.ts'
 import type { EventOf } from '../protocol/events.ts'
 import type { RescueWish } from '../protocol/turn.ts'

@@ -1,5 +1,5 @@
 /**
- * Manages the future simulation objects (SOs) of one object (SPEC L8, L14, L15, L21). They start in ascending order of version,
+ * Manages the future simulation objects (SOs) of one object (SPEC L8, L14, L15). They start in ascending order of version,
  * because each SO calls the version below it. After repeated crashes they are *withheld*: the object starts without them, until
  * an operator's retry discards their state.
  */
@@ -125,7 +125,7 @@ export class FutureSos {
     return next
   }
 
-  /** Requests each simulation object that should start before any call needs it, according to the schedule of its upgrade (L21). */
+  /** Requests each simulation object that should start before any call needs it, according to the schedule of its upgrade. */
   #considerSchedules(current: { version: number; entry: string }, now: number): number {
     let next = Number.POSITIVE_INFINITY
     for (const one of this.#ahead(current)) {
@@ -210,7 +210,7 @@ export class FutureSos {
   }
 
   /**
-   * Withholds the simulation objects from an abandoned branch of a fork (D24, R3). Their state belongs to a different upgrade
+   * Withholds the simulation objects from an abandoned branch of a fork (R3). Their state belongs to a different upgrade
    * with the same version number. They serve no calls, no transform function reads their state, and an operator decides when to
    * discard it.
    */
@@ -306,7 +306,7 @@ export class FutureSos {
 }
 
 /**
- * Evaluates the `simulate` condition of an upgrade, which starts its future simulation object before a call needs it (L21).
+ * Evaluates the `simulate` condition of an upgrade, which starts its future simulation object before a call needs it.
  *
  * If the condition waits for canaries, a canary counts only once it has upgraded. A canary that merely runs the simulation object
  * does not count, because no peer measures how long a simulation object has run without problems.

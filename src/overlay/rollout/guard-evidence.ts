@@ -228,7 +228,7 @@ function withCalls(peer: string, { reason, why }: ObjectRecord, report: TrafficR
   return [{ peer, recent, usual, baseline, reason: why === undefined ? reason : '' }]
 }
 
-/** Adds one peer's calls to `all`. Returns a description if the peer's calls have got worse, and false otherwise (S23). */
+/** Adds one peer's calls to `all`. Returns a description if the peer's calls have got worse, and false otherwise. */
 function compare(
   { calls, reason }: ObjectRecord,
   all: { calls: number; failed: number; expected: number; before: number }

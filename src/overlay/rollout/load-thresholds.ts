@@ -1,5 +1,5 @@
 /**
- * Tracks this node's load for schedules (SPEC S25). The driver measures the load only if a schedule has recently asked about a
+ * Tracks this node's load for schedules. The driver measures the load only if a schedule has recently asked about a
  * threshold, and reports only when the load crosses a threshold.
  */
 import { SmallMap } from '../../small-map.ts'

@@ -1,4 +1,4 @@
-/** The local inputs of schedules: this node's clock, its load, and the locks of local programs (SPEC S25 to S27). */
+/** The local inputs of schedules: this node's clock, its load, and the locks of local programs (SPEC S27). */
 import type { ClockSkew } from '../gossip/clock-skew.ts'
 import type { EventOf } from '../protocol/events.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'

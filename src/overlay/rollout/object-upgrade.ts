@@ -379,7 +379,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     return 'copy' in this.#preparation ? this.#preparation.copy : undefined
   }
 
-  /** Whether the copy of the state for this version has caught up (L6). It starts the copy if there is none. */
+  /** Whether the copy of the state for this version has caught up. It starts the copy if there is none. */
   #isCopied(target: LineageVersion): boolean {
     // A copy cannot follow an object that is failing, and the upgrade may be the repair, so do not wait for a copy.
     if (this.service !== 'serving') return true
@@ -597,7 +597,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     this.run({ command: 'serve', object: this.state.object, attempt, version: target, ...kept })
   }
 
-  /** Handles a failed step. A failure of the version is recorded, but a failure of the node is retried later (L12). */
+  /** Handles a failed step. A failure of the version is recorded, but a failure of the node is retried later. */
   #unsuccessful(event: Done, now: number): void {
     if (event.interrupted === true) return this.#repeat(event.reason)
     if (event.again !== true) return this.#fail(event.reason)

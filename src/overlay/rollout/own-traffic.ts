@@ -1,5 +1,5 @@
 /**
- * Keeps the traffic history of one object, stores it, and decides when the peer publishes it (SPEC S24, S52). Every publication
+ * Keeps the traffic history of one object, stores it, and decides when the peer publishes it (SPEC S52). Every publication
  * is sent to all peers, so a report is replaced only for one of these reasons:
  *
  * - The number of calls served has reached its next step, which happens a bounded number of times for each version.

@@ -1,6 +1,6 @@
 /**
  * Counts the crashes of one object, to decide how long its restart is delayed and whether its future simulation objects are
- * presumed to be the cause (SPEC L4, L14, L16, L20, D28).
+ * presumed to be the cause (SPEC L4, L14, L20).
  *
  * The first restart is immediate. While the object keeps exiting within five seconds, the delay doubles from 200 ms up to 30 s.
  * Two consecutive crashes make the object unstable, and after three crashes it is started without its future simulation
@@ -52,7 +52,7 @@ export class RestartBackoff {
     return waitMs
   }
 
-  /** The number of consecutive crashes if the object is unstable, and 0 otherwise (L16). */
+  /** The number of consecutive crashes if the object is unstable, and 0 otherwise. */
   get crashes(): number {
     const own = this.count - this.#kills
     return own >= UNSTEADY ? own : 0

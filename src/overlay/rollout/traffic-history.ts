@@ -1,5 +1,5 @@
 /**
- * The history of one object's calls at one version, as plain data that the peer stores (SPEC S24). It describes how the object
+ * The history of one object's calls at one version, as plain data that the peer stores. It describes how the object
  * is doing now (`recentOf`), and how it usually does (`usualOf`). The usual figures become the baseline of the next version.
  *
  * - The recent calls are reset whenever new calls differ from them significantly, so hours of good calls never hide a fault.

@@ -118,7 +118,7 @@ export class TurnRequests {
     this.#host.forced = this.#requests.find(({ isForced, purpose }) => isForced && purpose !== 'backup')
   }
 
-  /** While an object has deleted files open, only its rescue or forced work may stop it (D43). */
+  /** While an object has deleted files open, only its rescue or forced work may stop it. */
   #reviewDeletedFiles(): void {
     const { deletedFiles } = this.#host
     if (deletedFiles === undefined) return

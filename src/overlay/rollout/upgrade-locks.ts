@@ -1,5 +1,5 @@
 /**
- * The locks with which local programs delay upgrades of this node (SPEC S26). Each lock has a name and an expiry.
+ * The locks with which local programs delay upgrades of this node. Each lock has a name and an expiry.
  *
  * A lock lasts for at most a week, survives restarts, and is renewed by acquiring it again. It delays only the upgrades whose
  * schedules contain `lock()`.

@@ -1,4 +1,4 @@
-/** SPEC Q23: the check finds defects that show only if the example is killed between two of its file writes. */
+/** The check finds defects that show only if the example is killed between two of its file writes. */
 import assert from 'node:assert/strict'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'

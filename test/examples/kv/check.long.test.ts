@@ -1,4 +1,4 @@
-/** SPEC K, Q24, Q25: the check of a single peer of the example finds planted defects. */
+/** The check of a single peer of the example finds planted defects. */
 import assert from 'node:assert/strict'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'

@@ -1,4 +1,4 @@
-/** SPEC K14, K17: the packed example in real processes, over the real store. */
+/** The packed example in real processes, over the real store. */
 import assert from 'node:assert/strict'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'

@@ -1,5 +1,5 @@
 /**
- * SPEC K7, K8, K14: each key behaves as one register, so no acknowledged write is lost and no read is stale. Clients of both
+ * Each key behaves as one register, so no acknowledged write is lost and no read is stale. Clients of both
  * versions call any member, while members upgrade, crash, restart and lose their disks, and while messages are lost.
  */
 import assert from 'node:assert/strict'
@@ -216,11 +216,11 @@ describe('examples/kv, any history', () => {
   })
   const runs = Number(process.env['KV_RUNS'] ?? 40)
 
-  it('K7, K8: each key behaves as one register through upgrades, crashes and lost disks', async function () {
+  it('each key behaves as one register through upgrades, crashes and lost disks', async function () {
     this.timeout(120_000 + runs * 1000)
     await fc.assert(check(0), { numRuns: runs, endOnFailure: true })
   })
-  it('K7, K8: each key behaves as one register while messages are lost too @long', async function () {
+  it('each key behaves as one register while messages are lost too @long', async function () {
     this.timeout(120_000 + runs * 1000)
     await fc.assert(check(0.15), { numRuns: runs, endOnFailure: true })
   })

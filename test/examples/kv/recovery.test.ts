@@ -1,4 +1,4 @@
-/** SPEC K5, K6, K10, K11: the state of a member after it was down, was killed, or lost its disk. */
+/** The state of a member after it was down, was killed, or lost its disk. */
 import assert from 'node:assert/strict'
 import { appendFile, readFile, stat, truncate, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -40,7 +40,7 @@ describe('examples/kv, recovery', () => {
       for (const [i, version] of mix.split(' ').entries()) if (version === '2') await fleet.member(i).upgrade()
     }
 
-    it(`K10: a member that was down catches up on the writes that it missed (${mix})`, async () => {
+    it(`a member that was down catches up on the writes that it missed (${mix})`, async () => {
       await upgrade()
       await fleet.member(2).down()
       await fill(fleet, 'k')
@@ -53,7 +53,7 @@ describe('examples/kv, recovery', () => {
     })
 
     for (const version of [1, 2] as const)
-      it(`K6: an empty member at v${version} recovers its state from members at ${mix}`, async () => {
+      it(`an empty member at v${version} recovers its state from members at ${mix}`, async () => {
         await upgrade()
         await fleet.member(0).down()
         await fill(fleet, 'k')
@@ -67,7 +67,7 @@ describe('examples/kv, recovery', () => {
         await assertFull(fleet, 0, 'k')
       })
 
-    it(`K3: acknowledged writes survive when all members are killed at once (${mix})`, async () => {
+    it(`acknowledged writes survive when all members are killed at once (${mix})`, async () => {
       await upgrade()
       await fill(fleet, 'k')
       for (const member of fleet.members) await member.crash()
@@ -76,7 +76,7 @@ describe('examples/kv, recovery', () => {
     })
   }
 
-  it('K6: an empty member does not vote while another member is unreachable', async () => {
+  it('an empty member does not vote while another member is unreachable', async () => {
     const { patienceMs } = Register
     Register.patienceMs = 100
     try {
@@ -94,7 +94,7 @@ describe('examples/kv, recovery', () => {
     }
   })
 
-  it('K5: a promise holds after a restart and after the upgrade', async () => {
+  it('a promise holds after a restart and after the upgrade', async () => {
     const entry = { stamp: EARLY, value: 'v', calls: [] }
     const [restarted, upgraded] = fleet.members
     for (const member of [restarted!, upgraded!]) {
@@ -106,7 +106,7 @@ describe('examples/kv, recovery', () => {
     }
   })
 
-  it('K6: a member that lost its disk still keeps its earlier promises', async () => {
+  it('a member that lost its disk still keeps its earlier promises', async () => {
     const [lost, other] = fleet.members
     for (const member of [lost!, other!]) assert.equal((await member.call(1, 'prepare', ['k', LATE])).yes, true)
     for (const version of [1, 2] as const) {
@@ -117,7 +117,7 @@ describe('examples/kv, recovery', () => {
     }
   })
 
-  it('K3: a v1 member does not respond until the write is on its disk', async () => {
+  it('a v1 member does not respond until the write is on its disk', async () => {
     const { durable } = FileCells.prototype
     const { promise: synced, resolve: sync } = Promise.withResolvers<void>()
     FileCells.prototype.durable = () => synced
@@ -138,7 +138,7 @@ describe('examples/kv, recovery', () => {
     }
   })
 
-  it('K11: a torn end of the log file is truncated, but an acknowledged line never is', async () => {
+  it('a torn end of the log file is truncated, but an acknowledged line never is', async () => {
     await fleet.member(0).call(1, 'put', ['k', 'v'])
     const path = join(fleet.member(0).directory, 'kv.log')
     await fleet.member(0).down()
@@ -158,7 +158,7 @@ describe('examples/kv, recovery', () => {
     await cells.close()
   })
 
-  it('K11: damage before the end of the log file is reported, and nothing is truncated', async () => {
+  it('damage before the end of the log file is reported, and nothing is truncated', async () => {
     await fleet.member(0).call(1, 'put', ['k', 'v'])
     await fleet.member(0).call(1, 'put', ['l', 'w'])
     const path = join(fleet.member(0).directory, 'kv.log')
@@ -172,7 +172,7 @@ describe('examples/kv, recovery', () => {
     await writeFile(path, bytes)
   })
 
-  it('K11: many writes share one fsync, and a log file with many obsolete lines is compacted', async () => {
+  it('many writes share one fsync, and a log file with many obsolete lines is compacted', async () => {
     const { cells } = await FileCells.open(fleet.root)
     const row = (i: number) => ({ ballot: `${i}`, entry: { stamp: `${i}`, value: `${i}`, calls: [] } })
     cells.join()

@@ -1,4 +1,4 @@
-/** SPEC K3, K8, K16: a proposal that no majority accepted must not resurface later. */
+/** A proposal that no majority accepted must not resurface later. */
 import assert from 'node:assert/strict'
 import { absent, type Entry, hasValue } from '../../../examples/kv/replica.ts'
 import {
@@ -26,7 +26,7 @@ describe('examples/kv, lost proposals', () => {
     Register.patienceMs = patienceMs
   })
 
-  it('K3: a coordinator that withdraws its proposal overwrites that proposal', async () => {
+  it('a coordinator that withdraws its proposal overwrites that proposal', async () => {
     const accepted: Entry[] = []
     let round = 0
     const register = new Register<Entry>(
@@ -51,7 +51,7 @@ describe('examples/kv, lost proposals', () => {
     )
   })
 
-  it('K3: without a majority, a call fails with OutcomeUnknown, whether or not it made a proposal', async () => {
+  it('without a majority, a call fails with OutcomeUnknown, whether or not it made a proposal', async () => {
     const register = (accepts: boolean) =>
       new Register<Entry>(
         new Clock('me', 1),
@@ -68,7 +68,7 @@ describe('examples/kv, lost proposals', () => {
     await assert.rejects(register(true).change('k', write), { name: 'OutcomeUnknown' })
   })
 
-  it('K7: a listing finishes, however many members respond at the same moment', async () => {
+  it('a listing finishes, however many members respond at the same moment', async () => {
     const page: Page = { rows: [], next: null, joined: true, clock: '' }
     for (const answers of [1, 2, 3]) {
       const pages = () => Array.from({ length: 3 }, (_, i) => (i < answers ? Promise.resolve(page) : away()))
@@ -88,7 +88,7 @@ describe('examples/kv, lost proposals', () => {
     assert.deepEqual(await collect({}, pages, () => Promise.resolve(null), hasValue), [['k', entry]])
   })
 
-  it('K16: a compare-and-set that reported "not written" does not take effect later', async () => {
+  it('a compare-and-set that reported "not written" does not take effect later', async () => {
     const fleet = await Fleet.create()
     try {
       await fleet.member(0).call(1, 'put', ['k', 'v'])

@@ -1,4 +1,4 @@
-/** SPEC K11, K12: the example opens the state that it stored under an earlier release. */
+/** The example opens the state that it stored under an earlier release. */
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { globSync, mkdtempSync } from 'node:fs'

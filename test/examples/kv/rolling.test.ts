@@ -1,4 +1,4 @@
-/** SPEC K18: a group is upgraded one member at a time under load, and no call of a client fails. */
+/** A group is upgraded one member at a time under load, and no call of a client fails. */
 import assert from 'node:assert/strict'
 import type { Value } from '../../../src/versions/author-api.ts'
 import { Fleet, type Version } from './fleet.ts'
@@ -49,7 +49,7 @@ class Clients {
 }
 
 describe('examples/kv, a rolling upgrade', () => {
-  it('K18: no call fails, no write is lost, and all four pairs of versions call each other', async () => {
+  it('no call fails, no write is lost, and all four pairs of versions call each other', async () => {
     const fleet = await Fleet.create()
     try {
       const clients = new Clients(fleet)
@@ -76,7 +76,7 @@ describe('examples/kv, a rolling upgrade', () => {
     }
   })
 
-  it('K17: the migration streams a log of many frames, and keeps the last line for each key', async () => {
+  it('the migration streams a log of many frames, and keeps the last line for each key', async () => {
     const fleet = await Fleet.create(1)
     try {
       const [member] = fleet.members

@@ -1,4 +1,4 @@
-/** SPEC K14 to K17: how calls at one version affect the other version, on members of either version. */
+/** How calls at one version affect the other version, on members of either version. */
 import assert from 'node:assert/strict'
 import { Fleet } from './fleet.ts'
 
@@ -13,7 +13,7 @@ describe('examples/kv, one group in two versions', () => {
     await fleet.close()
   })
 
-  it('K7: an acknowledged write can be read at every member and at both versions, before, during and after the upgrade', async () => {
+  it('an acknowledged write can be read at every member and at both versions, before, during and after the upgrade', async () => {
     for (let upgraded = 0; upgraded <= 3; upgraded++) {
       if (upgraded > 0) await fleet.member(upgraded - 1).upgrade()
       for (const writer of fleet.members) {
@@ -38,7 +38,7 @@ describe('examples/kv, one group in two versions', () => {
     )
   })
 
-  it('K13: a put changes the version, so a stale compare-and-set fails on members of either version', async () => {
+  it('a put changes the version, so a stale compare-and-set fails on members of either version', async () => {
     for (let upgraded = 0; upgraded <= 3; upgraded++) {
       if (upgraded > 0) await fleet.member(upgraded - 1).upgrade()
       for (const a of fleet.members) {
@@ -56,7 +56,7 @@ describe('examples/kv, one group in two versions', () => {
     }
   })
 
-  it('K14, K17: other namespaces survive the upgrade and are invisible to version 1', async () => {
+  it('other namespaces survive the upgrade and are invisible to version 1', async () => {
     const { version } = await fleet.member(0).call(2, 'compareAndSet', ['blue', 'k', null, 'v', {}])
     for (const member of fleet.members) {
       assert.deepEqual(await member.call(2, 'get', ['blue', 'k']), { value: 'v', version })
@@ -69,7 +69,7 @@ describe('examples/kv, one group in two versions', () => {
     }
   })
 
-  it('K15: an entry expires for both versions at the same time, whichever versions the members run', async () => {
+  it('an entry expires for both versions at the same time, whichever versions the members run', async () => {
     for (let upgraded = 0; upgraded <= 3; upgraded++) {
       if (upgraded > 0) await fleet.member(upgraded - 1).upgrade()
       const key = `k${upgraded}`
@@ -88,14 +88,14 @@ describe('examples/kv, one group in two versions', () => {
     }
   })
 
-  it('K15: an expired entry that nobody reads is removed, even on v1 members', async () => {
+  it('an expired entry that nobody reads is removed, even on v1 members', async () => {
     await fleet.member(0).call(2, 'compareAndSet', ['default', 'k', null, 'v', { ttlMs: 1000 }])
     Date.now = () => now() + 2000
     await fleet.catchUp(2)
     assert.equal(await fleet.member(1).call(1, 'get', ['k']), null)
   })
 
-  it('K16: a put clears the expiry on members of either version', async () => {
+  it('a put clears the expiry on members of either version', async () => {
     await fleet.member(1).upgrade()
     for (const [i, writer] of fleet.members.entries()) {
       const key = `k${i}`
@@ -110,7 +110,7 @@ describe('examples/kv, one group in two versions', () => {
     }
   })
 
-  it('K9: an expiry is kept when v1 members repair the key', async () => {
+  it('an expiry is kept when v1 members repair the key', async () => {
     fleet.fate = (_, to, method) => (to === 'member2' && method === 'accept' ? 'request lost' : 'passes')
     await fleet.member(0).call(2, 'compareAndSet', ['default', 'k', null, 'v', { ttlMs: 1000 }])
     fleet.fate = () => 'passes'
@@ -122,7 +122,7 @@ describe('examples/kv, one group in two versions', () => {
     assert.equal(await fleet.member(2).call(2, 'get', ['default', 'k']), null)
   })
 
-  it('K8: a retry with the same id is recognized at another member, at another version, and after the upgrade', async () => {
+  it('a retry with the same id is recognized at another member, at another version, and after the upgrade', async () => {
     await fleet.member(0).call(1, 'put', ['a', 'one'], 'id-a')
     const set = await fleet.member(0).call(2, 'compareAndSet', ['default', 'b', null, 'one', {}], 'id-b')
     assert.equal(await fleet.member(0).call(1, 'delete', ['b'], 'id-c'), true)

@@ -24,7 +24,7 @@ describe('examples/python on real peers @long', function () {
     this.skip() // lacks: python3
   })
 
-  it('Y2: a program serves calls, keeps its state across restarts, and reports its errors', async () => {
+  it('a program serves calls, keeps its state across restarts, and reports its errors', async () => {
     const daemon = await fleet.spawn('p0')
     const client = await fleet.client()
     const call = (method: string, ...args: any[]) => client.call({ class: 'Stock', version: 1, method, args })
@@ -52,7 +52,7 @@ describe('examples/python on real peers @long', function () {
     )
   })
 
-  it('Y6: a program migrates the state while callers of both versions are active, and nothing is lost', async () => {
+  it('a program migrates the state while callers of both versions are active, and nothing is lost', async () => {
     const daemon = await fleet.spawn('p0')
     const client = await fleet.client()
     const stock = (method: string, ...args: any[]) => client.call({ class: 'Stock', version: 1, method, args })

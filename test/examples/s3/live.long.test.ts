@@ -1,5 +1,5 @@
 /**
- * SPEC Y10, Y20, Y21: an existing third-party server becomes version 1, unchanged and with its data. It is then upgraded
+ * SPEC Y21: an existing third-party server becomes version 1, unchanged and with its data. It is then upgraded
  * to an incompatible release while clients of both releases are active.
  */
 import assert from 'node:assert/strict'

@@ -12,7 +12,7 @@ describe('examples/etcd: three members lose no acknowledged write', function () 
     await assertRelease(site(), /^3\.3\./)
   })
 
-  it('D43: when a member replaces its database by a defragmented one', () =>
+  it('when a member replaces its database by a defragmented one', () =>
     tidyWithoutAlarm(site(), (member) => etcdctl(member, site(), 'defrag')))
 
   it('when a version with a wrong hook halts at the first member, and is aborted', async () => {

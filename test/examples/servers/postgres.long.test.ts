@@ -12,7 +12,7 @@ describe('examples/postgres: a server loses no acknowledged write', function () 
     await assertRelease(site(), /^15\./)
   })
 
-  it('D43: when it removes a table and a WAL segment that a session has open', async () => {
+  it('when it removes a table and a WAL segment that a session has open', async () => {
     const run = (query: string) => psql(site().members[0]!, site(), query)
     // Old segments would otherwise be renamed and reused.
     await run('ALTER SYSTEM SET wal_recycle = off')

@@ -15,7 +15,7 @@ describe('examples/redis: a primary and two replicas lose no acknowledged write'
     await assertRelease(site(), /^7\./)
   })
 
-  it('D43: when a member rewrites its files', () =>
+  it('when a member rewrites its files', () =>
     tidyWithoutAlarm(site(), async (member) => {
       const isIdle = async () =>
         !/(_in_progress|_scheduled):1/.test(await redisCli(member, site(), 'info', 'persistence'))

@@ -12,14 +12,14 @@ import { EXTENTS } from '../../../scripts/src/mutation/verdict.ts'
 
 const page = readFileSync(join(import.meta.dirname, '../../fixtures/broken-examples.md'), 'utf8')
 
-/** Tests the check itself. Each planted defect must be found, with the history that test/fixtures/broken-examples.md lists (SPEC Q17). */
+/** Tests the check itself. Each planted defect must be found, with the history that test/fixtures/broken-examples.md lists. */
 describe('the code of examples/sets with one planted defect', function () {
   this.timeout(120_000)
   const byFile = new Map<string, ExampleMutant[]>()
   for (const mutant of exampleMutants) byFile.set(mutant.within, [...(byFile.get(mutant.within) ?? []), mutant])
   for (const [file, all] of byFile) {
     const found = all.filter(({ same }) => same === undefined).length
-    it(`Q17: ${file}: ${found} of ${all.length} mutants are found, and the others are equivalent to the original`, async () => {
+    it(`${file}: ${found} of ${all.length} mutants are found, and the others are equivalent to the original`, async () => {
       for (const mutant of all) {
         const tried = await tryMutant(mutant, mutant.same === undefined ? undefined : EXTENTS.quick.memory)
         assert.ok(!isMissed(tried), `${mutant.what}: ${tried.found?.history.join('; ') ?? 'nothing was found'}`)

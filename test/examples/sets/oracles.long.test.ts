@@ -2,14 +2,14 @@ import assert from 'node:assert/strict'
 import { families } from '../../../examples/sets/variants/index.ts'
 import { judgeDesign } from '../../../scripts/src/mutation/designs.ts'
 
-/** The check must give the known verdict for each design of the worked examples (SPEC Q17). */
+/** The check must give the known verdict for each design of the worked examples. */
 describe('designs of the sets', function () {
   this.timeout(60_000)
   for (const family of families) {
     describe(family.upgrade, () => {
       for (const variant of family.variants) {
         const verdict = variant.expected.is === 'correct' ? 'correct' : `violates ${variant.expected.rule}`
-        it(`Q17: ${variant.design}: ${verdict}`, async () => {
+        it(`${variant.design}: ${verdict}`, async () => {
           const { disagreements, found } = await judgeDesign(
             family,
             variant,

@@ -264,7 +264,7 @@ describe('the bundle store', () => {
     assertUnpacked(await second.unpack(table))
   })
 
-  it('D11: data that exceeds the quota or the free space is rejected before it is written', async () => {
+  it('data that exceeds the quota or the free space is rejected before it is written', async () => {
     const small = await open({ quotaBytes: given.piece(0).length + given.piece(1).length + 1000 })
     await small.store(table, 0, given.piece(0))
     await small.store(table, 1, given.piece(1))
@@ -279,7 +279,7 @@ describe('the bundle store', () => {
     assert.ok(!existsSync(join(directory, bundle)))
   })
 
-  it("U11: pieces shared with another bundle are verified and reused, and survive that bundle's removal", async () => {
+  it("pieces shared with another bundle are verified and reused, and survive that bundle's removal", async () => {
     const bundles = await open()
     await storeAll(bundles)
     const changed = await sample([3])
@@ -304,7 +304,7 @@ describe('the bundle store', () => {
       assert.ok(Buffer.from(bytes).equals(readFileSync(join(path, name))), name)
   })
 
-  it('D13: a removed bundle disappears immediately, and can be stored again during the removal', async () => {
+  it('a removed bundle disappears immediately, and can be stored again during the removal', async () => {
     const bundles = await open()
     for (let index = 0; index < table.pieces.length; index++) await bundles.store(table, index, given.piece(index))
     await bundles.unpack(table)
@@ -323,7 +323,7 @@ describe('the bundle store', () => {
     assert.deepEqual((await open()).held(), [])
   })
 
-  it('D13: a removal that is interrupted by a crash leaves no incomplete bundle marked as unpacked', async () => {
+  it('a removal that is interrupted by a crash leaves no incomplete bundle marked as unpacked', async () => {
     const bundles = await open()
     for (let index = 0; index < table.pieces.length; index++) await bundles.store(table, index, given.piece(index))
     await bundles.unpack(table)
@@ -511,7 +511,7 @@ describe('the bundle store', () => {
     assert.equal(bundles.textIn(bundle, path), undefined)
   })
 
-  it('D12: the modules on the event loop import no hashing and no synchronous file access, except to check a small bundle', () => {
+  it('the modules on the event loop import no hashing and no synchronous file access, except to check a small bundle', () => {
     const seen = new Set([resolve(import.meta.dirname, '../../../node/bundles/unpack-record.ts')])
     const outside = new Set<string>()
     const visit = (file: string) => {

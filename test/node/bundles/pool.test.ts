@@ -20,7 +20,7 @@ const PROGRAM = `
 `
 
 describe('the worker threads for bundles', () => {
-  it('D12: small jobs share one thread, and a second thread starts while a whole bundle is processed', async () => {
+  it('small jobs share one thread, and a second thread starts while a whole bundle is processed', async () => {
     const { stdout } = await promisify(execFile)(process.execPath, ['--input-type=module', '--eval', PROGRAM])
     assert.deepEqual(JSON.parse(stdout), [1, 2])
   })

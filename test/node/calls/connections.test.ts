@@ -153,7 +153,7 @@ for (const [name, create] of forms) {
       assert.deepEqual(await late, ['small'])
     })
 
-    it('N11: the calls of one caller that run at once are bounded; other callers are not delayed', async () => {
+    it('the calls of one caller that run at once are bounded; other callers are not delayed', async () => {
       const [a, b, c] = [await make(), await make({ concurrency: 2 }), await make()]
       const queued = Array.from({ length: 5 }, (_, index) => call(a, b, message('late', index)))
       await until('two are running', () => b.running.length === 2)
@@ -169,7 +169,7 @@ for (const [name, create] of forms) {
       )
     })
 
-    it('N11: a flooding caller uses only its own share, and other callers are still served', async () => {
+    it('a flooding caller uses only its own share, and other callers are still served', async () => {
       const [flooding, b, c] = [await make(), await make(), await make()]
       const flood = Array.from({ length: 4_000 }, (_, index) => call(flooding, b, message('late', index), 60_000))
       await until('its share is running', () => b.running.length === 256)
@@ -228,7 +228,7 @@ for (const [name, create] of forms) {
       await assert.rejects(gone, { name: 'Unavailable' })
     })
 
-    it('N10: the log head is sent with calls and replies, once per change', async () => {
+    it('the log head is sent with calls and replies, once per change', async () => {
       const seen: string[] = []
       const heads = { a: 1, b: 1 }
       const head = (of: 'a' | 'b') => () => {
@@ -248,7 +248,7 @@ for (const [name, create] of forms) {
       assert.equal(seen.at(-1), '3 a3')
     })
 
-    it('N7: an idle wire is closed, and is reopened on demand', async () => {
+    it('an idle wire is closed, and is reopened on demand', async () => {
       const [a, b] = [await make({ idleMs: 20 }), await make()]
       await call(a, b, message('echo'))
       a.network.disconnect(b.network.peer, 'not while it is used')

@@ -130,7 +130,7 @@ describe('calls: router', () => {
     assert.deepEqual(asked, ['a'])
   })
 
-  it('G6: an unsolicited Misplaced never reaches a caller', async () => {
+  it('an unsolicited Misplaced never reaches a caller', async () => {
     const { router, asked } = scripted({ a: fail('Misplaced'), b: fail('Misplaced') })
     await assert.rejects(router.call({ ...REQUEST, timeoutMs: 100 }), { name: 'Unavailable' })
     assert.ok(asked.includes('a') && asked.includes('b'))
@@ -228,7 +228,7 @@ describe('calls: router', () => {
     assert.ok(ids.every((id) => id.length <= 200))
   })
 
-  it('N12: a serving, near and idle peer is called first, and one without the version last', async () => {
+  it('a serving, near and idle peer is called first, and one without the version last', async () => {
     const all = { far: () => 1, busy: () => 2, idle: () => 3, old: () => 4, down: () => 5 }
     const { router, asked, busy, candidates } = scripted(all, { reachable: (peer) => peer !== 'far' })
     busy.set('busy', 3)
@@ -246,7 +246,7 @@ describe('calls: router', () => {
     assert.deepEqual(refusing.asked.slice(0, 5), ['idle', 'busy', 'far', 'old', 'down'])
   })
 
-  it('D23: a local call identifies the calling object', async () => {
+  it('a local call identifies the calling object', async () => {
     const me: Candidate = { peer: 'me', addresses: [], serving: true, serves: [1, 2] }
     const here: RouterInit['local'] = async ({ from, by }) => Encoded.of([from, by])
     const { router } = scripted({}, { self: 'me', local: here, candidates: () => [me] })
@@ -254,13 +254,13 @@ describe('calls: router', () => {
     assert.deepEqual(await router.call(REQUEST), ['me', undefined])
   })
 
-  it('N12: equal peers share the calls', async () => {
+  it('equal peers share the calls', async () => {
     const { router, asked } = scripted({ a: () => 1, b: () => 1, c: () => 1 })
     for (let count = 0; count < 30; count++) await router.call(REQUEST)
     for (const peer of ['a', 'b', 'c']) assert.equal(asked.filter((one) => one === peer).length, 10)
   })
 
-  it('N12: every caller chooses the same member for a key, and few keys move when a member leaves', async () => {
+  it('every caller chooses the same member for a key, and few keys move when a member leaves', async () => {
     const names = ['a', 'b', 'c', 'd', 'e']
     const chosen = async (members: string[], key: string, reverse = false) => {
       const { router, asked } = scripted(
@@ -347,7 +347,7 @@ describe('calls: router', () => {
     assert.deepEqual(asked, ['a'])
   })
 
-  it('N12: a local object is called without the network, with the same deadline, cancellation and errors', async () => {
+  it('a local object is called without the network, with the same deadline, cancellation and errors', async () => {
     const local: RouterInit['local'] = ({ method, signal, held, observersOnly, entry }) =>
       new Promise((resolve, reject) => {
         if (method === 'get') resolve(Encoded.of([held, observersOnly, entry]))
@@ -378,7 +378,7 @@ describe('calls: router', () => {
     await assert.rejects(router.call({ ...REQUEST, signal: controller.signal }), { name: 'Cancelled' })
   })
 
-  it('N12: the number of counted names is bounded', async () => {
+  it('the number of counted names is bounded', async () => {
     const { router } = scripted({ a: () => 1 })
     for (let count = 0; count < 1_500; count++) await router.call({ ...REQUEST, method: `m${count}` })
     assert.ok(router.counts().length <= 1_001)

@@ -26,7 +26,7 @@ describe('the declaration that members are interchangeable', () => {
       )
   })
 
-  it('N30: holds only within one group', () => {
+  it('holds only within one group', () => {
     const isSeparate = (sharing: Sharing, ...groups: (string | null)[]) =>
       haveSeparateData(groups.map((group) => ({ group, sharing })))
     for (const sharing of ['separate', 'undeclared', 'unknown'] as const)

@@ -69,7 +69,7 @@ describe('upstart admit, revoke', () => {
     await refused('Usage', 'admit', member, '--root', at('open.json'), '-o', at('x.ticket'))
   })
 
-  it('C20: two people sign a ticket in turn, and the ticket lists the role, classes and labels', async () => {
+  it('two people sign a ticket in turn, and the ticket lists the role, classes and labels', async () => {
     const narrow = ['--class', 'Kv', '--label', 'zone=a', '--label', 'disk=ssd']
     const half = await well('admit', member, ...narrow, '--root', at('root.json'), '--sign', at('ann'), '-o', at('t'))
     assert.deepEqual([half.signatures, half.threshold], [1, 2])
@@ -80,7 +80,7 @@ describe('upstart admit, revoke', () => {
     assert.deepEqual(ticket.labels, { zone: 'a', disk: 'ssd' })
   })
 
-  it('C20: an operator is admitted by key file, and every command presents the ticket and the key', async () => {
+  it('an operator is admitted by key file, and every command presents the ticket and the key', async () => {
     const signed = ['--root', at('root.json'), '--sign', at('ann'), '--sign', at('ben')]
     await well('admit', at('op.pub'), '--operator', '--expires', '30d', ...signed, '-o', at('op.ticket'))
     const ticket = await opened('op.ticket')
@@ -93,7 +93,7 @@ describe('upstart admit, revoke', () => {
     await refused('Usage', ...asked, '--ticket', at('op.ticket'))
   })
 
-  it('C20: revoke covers all tickets issued so far', async () => {
+  it('revoke covers all tickets issued so far', async () => {
     const before = Date.now()
     const signed = ['--root', at('root.json'), '--sign', at('ann'), '--sign', at('ben')]
     await well('admit', member, ...signed, '-o', at('last'))
@@ -102,7 +102,7 @@ describe('upstart admit, revoke', () => {
     assert.ok(statement.upTo >= (await opened('last')).number && statement.upTo >= before)
   })
 
-  it('C20: admit refuses an invalid peer, label or class, and a key without the role', async () => {
+  it('admit refuses an invalid peer, label or class, and a key without the role', async () => {
     const root = ['--root', at('root.json'), '-o', at('x')]
     await refused('Usage', 'admit', at('nobody'), ...root)
     await refused('Usage', 'admit', member, '--label', 'zone', ...root)

@@ -13,7 +13,7 @@ import { runUpstart } from './run-upstart.ts'
 const ROOT = fileURLToPath(new URL('../../../', import.meta.url))
 const SETS = join(ROOT, 'examples/sets')
 
-describe('upstart check (SPEC Q11)', function () {
+describe('upstart check', function () {
   this.timeout(60_000)
   let directory: string
   let parent: string
@@ -76,7 +76,7 @@ describe('upstart check (SPEC Q11)', function () {
     assert.deepEqual(
       classes[0].check.passes.map(({ name }: { name: string }) => name),
       ['histories that failed before'],
-      'Q33: what failed is tried first'
+      'what failed is tried first'
     )
     assert.equal(classes[0].failedBefore, join(wrong, '.upstart-check', `${id}.json`))
     assert.deepEqual(classes[0].suggestion, [{ phase: 'before', method: 'insertColor', args: [null, 'red'] }])
@@ -85,7 +85,7 @@ describe('upstart check (SPEC Q11)', function () {
     assert.ok(!/<script|https?:/.test(html), 'it needs nothing else')
   })
 
-  it('Q33: a kept history that the specification no longer allows is dropped @long', async () => {
+  it('a kept history that the specification no longer allows is dropped @long', async () => {
     const wrong = await changed('future-color-set.ts', "static intercepts = ['insert', 'delete'] as const", '')
     const args = ['check', wrong, '--parent', parent, '--effort', 'short']
     const [, id = ''] = /--replay (\w+)\n/.exec((await upstart(...args)).out) ?? []
@@ -98,7 +98,7 @@ describe('upstart check (SPEC Q11)', function () {
     assert.match((await upstart(...args, '--replay', id)).error, /no longer allows/)
   })
 
-  it('Q12: pack runs and records a short check, and refuses a wrong upgrade unless --no-check is passed @long', async () => {
+  it('pack runs and records a short check, and refuses a wrong upgrade unless --no-check is passed @long', async () => {
     await upstart('keygen', join(directory, 'root'))
     const root = join(directory, 'root.json')
     const keys = ['root', 'release', 'operator'].flatMap((role) => [`--${role}`, join(directory, 'root.pub')])
@@ -130,7 +130,7 @@ describe('upstart check (SPEC Q11)', function () {
     assert.match(out, /no undeclared difference was found in [\d,]+ responses, covering 7 of 7 methods/)
   })
 
-  it('U10: refuses an interceptor for a method that is not a mutator, and a missing module', async () => {
+  it('refuses an interceptor for a method that is not a mutator, and a missing module', async () => {
     const odd = await changed('future-color-set.ts', "intercepts = ['insert', 'delete']", "intercepts = ['contains']")
     const { error } = await upstart('check', odd, '--parent', parent)
     assert.match(error, /Malformed: .*contains, .* delete, insert\)/)
@@ -138,7 +138,7 @@ describe('upstart check (SPEC Q11)', function () {
     assert.match((await upstart('check', lost, '--parent', parent)).error, /"\.\/transfrom\.ts", which upgrade\.ts /)
   })
 
-  it('Q11: reports a call that never returns, whether it waits or loops @long', async () => {
+  it('reports a call that never returns, whether it waits or loops @long', async () => {
     const waits = await changed(
       'color-set.ts',
       'getColor(x: number): string | null {',

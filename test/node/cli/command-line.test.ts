@@ -68,7 +68,7 @@ describe('upstart', function () {
   })
   after(() => rm(directory, { recursive: true }))
 
-  it('C2: only its owner can read a private key, and the key is never overwritten', async () => {
+  it('only its owner can read a private key, and the key is never overwritten', async () => {
     assert.equal(statSync(at('alice.key')).mode & 0o777, 0o600)
     await refused('Usage', 'keygen', at('alice.key'))
     await writeFile(at('noise.key'), 'noise')
@@ -159,7 +159,7 @@ describe('upstart', function () {
     assert.equal(fleet.injected.length, before)
   })
 
-  it('C7: roster lists the known members, and takes the next roster number', async () => {
+  it('roster lists the known members, and takes the next roster number', async () => {
     const rest = ['--root', at('root.json'), '--sign', at('dora.key'), '--peer', ADDRESS]
     const { statement } = await json('roster', '--group', 'g', ...rest)
     assert.deepEqual([statement.number, statement.members], [5, [...MEMBERS].sort()])
@@ -183,7 +183,7 @@ describe('upstart', function () {
     assert.match((await warned(...MEMBERS, `12D3KooW${'a'.repeat(44)}`))!, /adds 2 .*--members/)
   })
 
-  it('C7: a statement can be written to a file, signed by others, and injected later', async () => {
+  it('a statement can be written to a file, signed by others, and injected later', async () => {
     const root = ['--root', at('root.json')]
     await refused('Usage', 'pause', ...root)
     const made = await json('pause', ...root, '--out', at('pause.json'), '--note', 'wait')
@@ -194,7 +194,7 @@ describe('upstart', function () {
     await refused('WrongSignature', 'pause', ...root, '--peer', ADDRESS, '--sign', at('alice.key'))
   })
 
-  it('C7: abort, approve, retry and exclude apply to exactly one upgrade or member', async () => {
+  it('abort, approve, retry and exclude apply to exactly one upgrade or member', async () => {
     const rest = ['--root', at('root.json'), '--peer', ADDRESS, '--sign', at('dora.key')]
     const said = async (...words: string[]) => (await json(...words, ...rest)).statement
     for (const what of ['abort', 'approve']) {
@@ -269,7 +269,7 @@ describe('upstart', function () {
     fleet.status.peers[1]!.left = left
   })
 
-  it('R6, R7: retire refuses while a current class calls the version, unless it is forced', async () => {
+  it('R6: retire refuses while a current class calls the version, unless it is forced', async () => {
     const rest = ['--root', at('root.json'), '--peer', ADDRESS, '--sign', at('dora.key')]
     const [entry] = fleet.status.log
     assert.match(await refused('StillNeeded', 'retire', '1', ...rest), /version 1 .*newest.*--force/)
@@ -299,7 +299,7 @@ describe('upstart', function () {
     fleet.status.log.pop()
   })
 
-  it('C7: pause selects a version, and resume selects a pause', async () => {
+  it('pause selects a version, and resume selects a pause', async () => {
     const rest = ['--root', at('root.json'), '--sign', at('dora.key'), '--peer', ADDRESS]
     assert.equal((await json('pause', ...rest)).statement.target, null)
     assert.equal((await json('pause', '1', ...rest)).statement.target, 'a'.repeat(64))
@@ -351,7 +351,7 @@ describe('upstart', function () {
     assert.match(out, /^accepted; entry [0-9a-f]{64}\nwarning: .*this client has no ticket/)
   })
 
-  it('C1: an option before its command gets the advice to move it', async () => {
+  it('an option before its command gets the advice to move it', async () => {
     const text = await refused('Usage', '--sign', at('dora.key'), 'pause')
     assert.match(text, /'--sign' .*: upstart pause /)
   })
@@ -464,7 +464,7 @@ describe('upstart', function () {
       }
   })
 
-  it('C1: a wrong command line prints one line and exits with 2, and connections are closed', async () => {
+  it('a wrong command line prints one line and exits with 2, and connections are closed', async () => {
     for (const args of [['nonsense'], ['sign'], ['pack'], ['status', '--nonsense'], ['call', 'A', 'b', '--at', '0']]) {
       await refused('Usage', ...args)
       assert.equal((await upstart(...args)).code, 2)

@@ -55,7 +55,7 @@ describe('the plan of a deployment', function () {
       }
     })
 
-  it('C63: a corrected hook restarts only the member of an earlier release', async () => {
+  it('a corrected hook restarts only the member of an earlier release', async () => {
     const [db] = await plan(2, peerAt('a', 1), peerAt('old', 1, false), peerAt('empty', 0))
     assert.deepEqual(
       db!.members.map(({ peers, from, restarts, triedHooks }) => [
@@ -73,7 +73,7 @@ describe('the plan of a deployment', function () {
     assert.deepEqual(db!.members[0]!.changes, ['ready.sh'])
   })
 
-  it('C63: other packages and a program restart, and a member that lags takes the version in between first', async () => {
+  it('other packages and a program restart, and a member that lags takes the version in between first', async () => {
     const [db, web] = await plan(3, peerAt('a', 1))
     assert.match(
       describePlan(db!),

@@ -33,7 +33,7 @@ describe('upstart deploy', function () {
     return () => writeFile(fleet.path(path), before)
   }
 
-  it('C63: it stops for a second signature, and continues with the file that was signed', async () => {
+  it('it stops for a second signature, and continues with the file that was signed', async () => {
     await fleet.upstart('keygen anna')
     await fleet.upstart('root rotate --release 2:anna.pub,.upstart/release.pub --sign .upstart/root -o next.json')
     await fleet.upstart('inject next.json')
@@ -44,14 +44,14 @@ describe('upstart deploy', function () {
     await fleet.upstart('call Cart put ann apples --at 1')
   })
 
-  it('C63: a repeated command succeeds, but not for sources that were changed since', async () => {
+  it('a repeated command succeeds, but not for sources that were changed since', async () => {
     assert.equal((await fleet.upstart('deploy shop')).outcome, 'done')
     const restore = await edit('shop/v1/cart.ts', /^}/m, '  extra() {}\n}')
     assert.equal((await fleet.upstart('deploy shop', 1)).error.name, 'StaleParent')
     await restore()
   })
 
-  it('C63: it refuses a version that violates its specification, with or without the strict check', async () => {
+  it('it refuses a version that violates its specification, with or without the strict check', async () => {
     await fleet.upstart('init shop --running')
     const restore = await edit(
       'shop/v2/cart.ts',
@@ -64,7 +64,7 @@ describe('upstart deploy', function () {
     await restore()
   })
 
-  it('C63: a dry run of a class fetches the parent without storing it, and needs no second signature', async () => {
+  it('a dry run of a class fetches the parent without storing it, and needs no second signature', async () => {
     await rename(fleet.path('shop/v1.upgrade'), fleet.path('aside'))
     const { outcome, services } = await fleet.upstart('deploy shop --dry-run --effort short')
     const [{ kind, members, rehearsal, rollback }] = services
@@ -74,7 +74,7 @@ describe('upstart deploy', function () {
     await rename(fleet.path('aside'), fleet.path('shop/v1.upgrade'))
   })
 
-  it('C63: it points out a version number that disagrees with its directory', async () => {
+  it('it points out a version number that disagrees with its directory', async () => {
     for (const wrong of [1, 3]) {
       const restore = await edit('shop/v2/upgrade.ts', 'version: 2,', `version: ${wrong},`)
       const { error } = await fleet.upstart('deploy shop', 1)
@@ -84,7 +84,7 @@ describe('upstart deploy', function () {
     }
   })
 
-  it('C63: it refuses a version without a rollback', async () => {
+  it('it refuses a version without a rollback', async () => {
     const restore = await edit('shop/v2/upgrade.ts', 'version: 2,', 'version: 2, replaces: [1],')
     const { error } = await fleet.upstart('deploy shop', 1)
     assert.deepEqual([error.name, head()], ['CheckFailed', 1], error.message)
@@ -92,7 +92,7 @@ describe('upstart deploy', function () {
     await restore()
   })
 
-  it('C63: it fetches the parent, and rolls back a version that fails on the peer', async () => {
+  it('it fetches the parent, and rolls back a version that fails on the peer', async () => {
     await rm(fleet.path('shop/v1.upgrade'))
     // The checks never store this name, so the version fails only on the real state.
     await edit(
@@ -108,7 +108,7 @@ describe('upstart deploy', function () {
     assert.equal(head(), 3)
   })
 
-  it('C63: it deploys the corrected version after the rollback', async () => {
+  it('it deploys the corrected version after the rollback', async () => {
     await fleet.upstart('init shop --again 2')
     await edit('shop/v4/cart.ts', /^ {2}health.*\n/m, '')
     assert.equal((await fleet.upstart('deploy shop --sign anna --sign .upstart/release')).version, 4)
@@ -125,7 +125,7 @@ describe('upstart deploy --undo-on-failure, when calls fail after the commit', f
   })
   after(() => fleet.close())
 
-  it('C63: it rolls back a version that the halt blames, and the second peer never runs it', async () => {
+  it('it rolls back a version that the halt blames, and the second peer never runs it', async () => {
     const peers = [await fleet.start('a'), await fleet.start('b')]
     await fleet.untilAllKnow(2)
     for (const line of ['roster --group shop', 'init shop --class Cart', 'deploy shop', 'init shop --running'])
@@ -176,7 +176,7 @@ describe('upstart deploy, with a server whose recipe forbids the rollback', func
     )
   }
 
-  it("C63: undo: 'never' needs no --no-undo, and contradicts --undo-on-failure", async () => {
+  it("undo: 'never' needs no --no-undo, and contradicts --undo-on-failure", async () => {
     // An embedded peer cannot run servers, so the commands time out once they have injected the version.
     const peer = await fleet.start('a')
     await write(1)

@@ -4,7 +4,7 @@ import { startupErrorOf } from '../../../node/daemon/process.ts'
 import { unwritable } from '../../../node/os/system-errors.ts'
 import { attempt } from '../../../src/errors.ts'
 
-describe('a file that cannot be written (SPEC C1)', () => {
+describe('a file that cannot be written', () => {
   for (const [code, name, exitCode] of [
     ['ENOSPC', 'NoSpace', 1],
     ['EIO', 'DiskFailure', 1],

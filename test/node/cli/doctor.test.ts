@@ -29,19 +29,19 @@ describe('upstart doctor --peer', () => {
   })
   after(() => rm(directory, { recursive: true }))
 
-  it('J4: suggests checking the firewall if a peer does not respond', async () => {
+  it('suggests checking the firewall if a peer does not respond', async () => {
     const silent = await examine('Unreachable', 'no answer', 'try another')
     assert.match(silent.out, /BAD .*no answer; try another\n.*firewall/s)
     assert.equal(silent.code, 1)
   })
 
-  it('J4: shows the fix from the refusal if a peer refuses', async () => {
+  it('shows the fix from the refusal if a peer refuses', async () => {
     const refused = await examine('NotAdmitted', 'it has sent no ticket', 'give one')
     assert.match(refused.out, /BAD .*NotAdmitted: it has sent no ticket\n\s+fix: give one\n/s)
     assert.equal(refused.code, 1)
   })
 
-  it('J4: does not report a usage error as a finding', async () => {
+  it('does not report a usage error as a finding', async () => {
     const { code, out } = await examine('Usage', '"1.2.3.4" is not an address')
     assert.deepEqual([code, /BAD/.test(out)], [2, false])
   })

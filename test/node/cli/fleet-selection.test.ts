@@ -105,7 +105,7 @@ describe('the context file', function () {
     assert.match(await readFile(file, 'utf8'), /# in the basement/)
   })
 
-  it('C62: "fleet new" continues after an interruption, and never replaces a key or the root', async () => {
+  it('"fleet new" continues after an interruption, and never replaces a key or the root', async () => {
     const read = () =>
       Promise.all(
         ['root.json', 'release', 'operator.pub'].map((name) => readFile(fleet.path(`.upstart/${name}`), 'utf8'))

@@ -27,14 +27,14 @@ describe('commands on the host of a peer @long', function () {
     return JSON.parse(out)
   }
 
-  it('C77: they find the peer and its data directory without options', async () => {
+  it('they find the peer and its data directory without options', async () => {
     const { id } = fleet.peers.get('own')!
     assert.equal((await upstart('status')).peer, id)
     assert.equal((await upstart('lock --reason backup --for 1m')).peer, id)
     assert.equal((await upstart('backup saved')).peer, id)
   })
 
-  it('C77: a flag wins over the file, and no other peer admits this host', async () => {
+  it('a flag wins over the file, and no other peer admits this host', async () => {
     assert.equal((await upstart('ready --for 1s --data nowhere')).error.name, 'Usage')
     const other = fleet.peers.get('other')!.addresses()[0]
     assert.equal((await upstart(`status --peer ${other}`)).error.name, 'NotAdmitted')

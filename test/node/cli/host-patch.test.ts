@@ -1,4 +1,4 @@
-/** SPEC C90: the order and the failures of `host patch`, with stand-ins for the hosts. `scripts/hosts` uses real ones. */
+/** The order and the failures of `host patch`, with stand-ins for the hosts. `scripts/hosts` uses real ones. */
 import assert from 'node:assert/strict'
 import { mock } from 'node:test'
 import { patchHosts } from '../../../node/cli/fleet/host-patch.ts'
@@ -113,7 +113,7 @@ describe('host patch', () => {
   })
   afterEach(() => mock.restoreAll())
 
-  it('C90: downloads first, patches the leader last, outlasts a lost connection, and then has nothing to do', async () => {
+  it('downloads first, patches the leader last, outlasts a lost connection, and then has nothing to do', async () => {
     assert.match(
       (await run({ dryRun: true })).text,
       /^a, b, c: 1 update\n {2}libssl3 .*left to their recipe.*--latest/s
@@ -126,7 +126,7 @@ describe('host patch', () => {
     assert.deepEqual(events, [])
   })
 
-  it('C90: a failure names the state of each host, and the next run begins with that host', async () => {
+  it('a failure names the state of each host, and the next run begins with that host', async () => {
     hosts.c.stage = 'installing'
     await assert.rejects(run(), /not patched: a; patched: b; partly patched: c.*went down while it was installing/)
     await assert.rejects(run(), /partly patched: c/)
@@ -136,7 +136,7 @@ describe('host patch', () => {
     assert.equal(events.join(), 'download a,patch c,wait c,patch a,wait a')
   })
 
-  it('C90: an update that breaks a service does not spread when the command is run again', async () => {
+  it('an update that breaks a service does not spread when the command is run again', async () => {
     hosts.b.isReady = false
     await assert.rejects(run(), /not patched: a, c; not ready: b.*Db crashes/)
     await assert.rejects(run(), /not patched: a, c; not ready: b/)
@@ -144,19 +144,19 @@ describe('host patch', () => {
     await assert.rejects(run({ force: true }), /not patched: a, c; not ready: b/)
   })
 
-  it('C90: hosts that are down are all patched before any is awaited, and before the healthy ones', async () => {
+  it('hosts that are down are all patched before any is awaited, and before the healthy ones', async () => {
     hosts.b.isServing = hosts.c.isServing = false
     await run()
     assert.equal(events.slice(3).join(), 'patch b,patch c,wait b,wait c,patch a,wait a')
   })
 
-  it('C90: a reboot into the old kernel is a failure, and --no-reboot only reports the need', async () => {
+  it('a reboot into the old kernel is a failure, and --no-reboot only reports the need', async () => {
     hosts.b.survey.rebootNeed = 'of the kernel'
     await assert.rejects(run(), /b has rebooted, and still needs a reboot/)
     assert.match((await run({ reboot: false })).text, /b had nothing to do.*note: b: a reboot is still needed/s)
   })
 
-  it('C90: a host without apt, or with an earlier release, is refused before any host changes', async () => {
+  it('a host without apt, or with an earlier release, is refused before any host changes', async () => {
     hosts.c.job.hasPatcher = false
     await assert.rejects(run(), /upstart host update/)
     hosts.c.isEnabled = false
@@ -168,7 +168,7 @@ describe('host patch', () => {
 })
 
 describe('work on all hosts', () => {
-  it('C65: runs at once, and reports a failure only when the other hosts have finished', async () => {
+  it('runs at once, and reports a failure only when the other hosts have finished', async () => {
     const [failed, finished] = [Promise.withResolvers(), [] as unknown[]]
     const work = async (name: string) => {
       if (name === 'slow') return finished.push(await failed.promise)

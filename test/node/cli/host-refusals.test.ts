@@ -53,12 +53,12 @@ describe('hosts that the host commands leave unchanged', function () {
     return [JSON.parse(out).error.name, changes]
   }
 
-  it('C65: a host gets no new ticket unless another peer says that it was not revoked @long', async () => {
+  it('a host gets no new ticket unless another peer says that it was not revoked @long', async () => {
     tickets = []
     assert.deepEqual(await refusalOf('host add b'), ['Unreachable', []])
   })
 
-  it('C65: a host that only one peer knows to be revoked gets no new ticket by deleting or forging its own @long', async () => {
+  it('a host that only one peer knows to be revoked gets no new ticket by deleting or forging its own @long', async () => {
     // The two peers do not know each other, and the first one in the context file has not heard of the revocation.
     await fleet.start('unaware')
     const aware = await fleet.start('aware', [], { bootstrap: [] })
@@ -71,7 +71,7 @@ describe('hosts that the host commands leave unchanged', function () {
       assert.deepEqual(await refusalOf('host add b'), ['NotAdmitted', []])
   })
 
-  it('C78: a setting that cannot work is refused before any host changes', async () => {
+  it('a setting that cannot work is refused before any host changes', async () => {
     tickets = []
     for (const line of [
       'host add b --set data=/large',

@@ -35,7 +35,7 @@ describe('init --again', function () {
     }
   })
 
-  it('Y23: callers of a restored version reach its code directly, even with hand-written adapters', async () => {
+  it('callers of a restored version reach its code directly, even with hand-written adapters', async () => {
     const directory = await mkdtemp(join(tmpdir(), 'upstart-detour-'))
     const versions = [
       await writeSources(join(directory, 'v1'), LABELS),

@@ -1,4 +1,4 @@
-/** Tests that peers which skip versions keep their data, with the migrations that `init` and `pack` generate (SPEC R9, U14). */
+/** Tests that peers which skip versions keep their data, with the migrations that `init` and `pack` generate (SPEC U14). */
 import assert from 'node:assert/strict'
 import { mkdtemp } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -43,7 +43,7 @@ describe('a peer that skips versions', function () {
     return files
   }
 
-  it('R9: applies the forms of two aborted versions and of their replacement, and keeps what their callers wrote', async () => {
+  it('applies the forms of two aborted versions and of their replacement, and keeps what their callers wrote', async () => {
     const paths = await start(wrapping(2), wrapping(3))
     const written = { inner: { inner: NOTE, mark: 2 }, mark: 3 }
     await node.call(3, 'put', written)

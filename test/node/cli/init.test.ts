@@ -57,7 +57,7 @@ describe('upstart init', function () {
     assert(packed.checked.calls > 1000)
   })
 
-  it('U13: generates forms for classes that keep all their data in `context.state` @long', async () => {
+  it('generates forms for classes that keep all their data in `context.state` @long', async () => {
     await json('init plain --class Cart')
     await json('pack plain/v1 --sign me -o plain1.upgrade')
     const next = await json('init plain --parent plain1.upgrade')

@@ -90,7 +90,7 @@ describe('upstart and upstart-peer @long', function () {
     assert.equal((await json('call', 'IntSet', 'contains', '1', '--at', '1')).result, null)
   })
 
-  it('C1: errors of a peer keep their names', async () => {
+  it('errors of a peer keep their names', async () => {
     const call = await upstart('call', 'ColorSet', 'vanish', '--at', '2', '--json')
     assert.deepEqual([call.code, JSON.parse(call.out).error.name], [1, 'NoSuchMethod'])
     const plain = await upstart('call', 'ColorSet', 'vanish', '--at', '2')

@@ -1,5 +1,5 @@
 /**
- * Tests the error messages of both programs (SPEC C1, C11). Each failure must print one line with the cause, the subject and
+ * Tests the error messages of both programs. Each failure must print one line with the cause, the subject and
  * the fix to the right stream, exit with the right code, and report the same with `--json`. Most cases need no fleet, and the
  * others share one peer. One case per program and exit code runs as a real process, to test the streams and the exit code. The
  * other cases run inside this process.
@@ -21,7 +21,7 @@ const BIN = resolve(import.meta.dirname, '../../../node/bin')
 /** The number of concurrent processes. Startup takes most of the time of a case, and half of the startup is spent waiting. */
 const AT_ONCE = 3
 
-describe('the error messages of both programs (C1, C11) @long', function () {
+describe('the error messages of both programs @long', function () {
   this.timeout(240_000)
   let directory: string
   let peer: ChildProcess

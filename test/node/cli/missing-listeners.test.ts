@@ -1,4 +1,4 @@
-/** Tests what `deploy` says about a service that no client can reach (SPEC C63). */
+/** Tests what `deploy` says about a service that no client can reach. */
 import assert from 'node:assert/strict'
 import { adviseOnListeners } from '../../../node/cli/fleet/missing-listeners.ts'
 import type { Status } from '../../../node/operator/status.ts'
@@ -18,7 +18,7 @@ const listening = (name: string) => (status: Status) => {
   status.peers[1]!.listeners = [{ flag: 'proxy', class: name, version: 1, address: '0.0.0.0:8080', inUse: false }]
 }
 
-describe('a service without a listener (SPEC C63)', () => {
+describe('a service without a listener', () => {
   it('gets the command that opens a free port on the hosts', () => {
     assert.deepEqual(advise('http', true).next, ['upstart host add --set proxy+=Shop@2=0.0.0.0:8080'])
     assert.deepEqual(advise('get', true, listening('Mail')).next, [

@@ -1,4 +1,4 @@
-/** Lists user mistakes and what the error message for each must contain (SPEC C1, C11). messages.test.ts runs them. */
+/** Lists user mistakes and what the error message for each must contain. messages.test.ts runs them. */
 
 const NOBODY = '12D3KooWE9ZjYQB1PF3a2QBJLTs2fLHTE6x2Tje5aEwyEZ73FwWK'
 

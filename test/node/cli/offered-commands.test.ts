@@ -1,4 +1,4 @@
-/** Tests that every command that a message suggests is valid (SPEC C11), both in the source and in the remedies for a waiting peer. */
+/** Tests that every command that a message suggests is valid, both in the source and in the remedies for a waiting peer. */
 
 import assert from 'node:assert/strict'
 import { globSync, readFileSync } from 'node:fs'
@@ -103,7 +103,7 @@ function findTemplateError(literals: string[], values: (string | never[])[] = []
 }
 
 describe('commands that messages suggest', () => {
-  it('C11: every command in a message exists, and so do its options', () => {
+  it('every command in a message exists, and so do its options', () => {
     const found = FILES.filter((path) => !path.startsWith('sim/')).flatMap((path) =>
       [...commandsIn(path)].map((line) => ({ path, line }))
     )
@@ -116,7 +116,7 @@ describe('commands that messages suggest', () => {
     assert.deepEqual(wrong, [])
   })
 
-  it('C11: the real parser accepts every command that any remedy can produce', () => {
+  it('the real parser accepts every command that any remedy can produce', () => {
     const found = FILES.flatMap((path) => templatesIn(path).map((literals) => ({ path, literals })))
     assert.ok(found.length > 50, `${found.length} found`)
     const wrong = found.flatMap(({ path, literals }) => {
@@ -134,7 +134,7 @@ describe('commands that messages suggest', () => {
     assert.equal(findParseError(['discard', 'Cart'], 'host'), undefined)
   })
 
-  it('C11: the remedy for every kind of wait is runnable, also without a group or a name', () => {
+  it('the remedy for every kind of wait is runnable, also without a group or a name', () => {
     const { status } = new FakeFleet()
     status.log.push({ ...status.log[0]!, version: 2, hash: '2'.repeat(64) })
     const [pause, peer] = [status.pauses[0]!, status.peers[1]!]

@@ -1,4 +1,4 @@
-/** SPEC C1, J13: what happens to the output of the programs changes neither an outcome nor a service. */
+/** What happens to the output of the programs changes neither an outcome nor a service. */
 import assert from 'node:assert/strict'
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -25,7 +25,7 @@ describe('outputs', function () {
     return { code, error: error.join('') }
   }
 
-  it('C1: wait exits with the code of its outcome, even if its output is closed', async () => {
+  it('wait exits with the code of its outcome, even if its output is closed', async () => {
     const flags = ['--peers', '2', '--for', '100ms', '--root', join(fleet.directory, 'root.json'), '--peer', NOBODY]
     const child = spawn(process.execPath, [join(BIN, 'upstart.js'), 'wait', ...flags], {
       stdio: ['ignore', 'pipe', 'inherit']
@@ -34,7 +34,7 @@ describe('outputs', function () {
     assert.equal(await codeOf(child), 6)
   })
 
-  it('C1: output that does not fit on the disk causes a failure with a message @long', async function () {
+  it('output that does not fit on the disk causes a failure with a message @long', async function () {
     if (!existsSync('/dev/full')) return this.skip() // lacks: a device that is always full
     for (const [program, args] of [
       ['upstart.js', ['help']],
@@ -47,7 +47,7 @@ describe('outputs', function () {
     }
   })
 
-  it('J13: a peer keeps serving when its outputs are closed @long', async () => {
+  it('a peer keeps serving when its outputs are closed @long', async () => {
     const flags = ['--data', join(fleet.directory, 'alone'), '--root', join(fleet.directory, 'root.json')]
     const child = spawn(process.execPath, [join(BIN, 'upstart-peer.js'), ...flags, '--sandbox', 'none'], {
       stdio: ['ignore', 'pipe', 'pipe']

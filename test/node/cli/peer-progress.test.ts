@@ -1,4 +1,4 @@
-/** Tests the display of what each peer is doing, on a terminal and in a pipe (SPEC C35). */
+/** Tests the display of what each peer is doing, on a terminal and in a pipe. */
 import assert from 'node:assert/strict'
 import { openPeerProgress, type PeerLine } from '../../../node/cli/peer-progress.ts'
 import { FakeScreen } from './fake-screen.ts'

@@ -1,4 +1,4 @@
-/** Rehearses an upgrade of a service on a copy of its data, with recorded client requests (SPEC Q34, Y24). */
+/** Rehearses an upgrade of a service on a copy of its data, with recorded client requests (SPEC Q34). */
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'

@@ -1,4 +1,4 @@
-/** Tests rehearsals on the state of a stopped peer, and on a state directory from a backup (SPEC Q20 to Q22). */
+/** Tests rehearsals on the state of a stopped peer, and on a state directory from a backup (SPEC Q20). */
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { createHash } from 'node:crypto'
@@ -64,7 +64,7 @@ describe('upstart rehearse', function () {
     await peer.close()
   })
 
-  it('Y24: refuses a credential that is not valid UTF-8, but only if a request uses it', async () => {
+  it('refuses a credential that is not valid UTF-8, but only if a request uses it', async () => {
     const [requests, credentials] = [join(fleet.directory, 'requests'), join(fleet.directory, 'credentials')]
     const headers = [['authorization', '{{TOKEN}}']]
     const request = { id: '1', class: 'Web', version: 1, method: 'GET', target: '/', headers, status: 200 }
@@ -91,7 +91,7 @@ describe('upstart rehearse', function () {
     assert.deepEqual(await pictureOf(data), before)
   })
 
-  it('Q21: with a specification, compares the observers of both versions before and after the upgrade', async () => {
+  it('with a specification, compares the observers of both versions before and after the upgrade', async () => {
     const parent = ['--parent', v1.path]
     const { code, out } = await rehearse(v2, data, '--source', join(FILES, 'v2'), ...parent)
     assert.equal(code, 0, out)
@@ -129,7 +129,7 @@ describe('upstart rehearse', function () {
     assert.match(stateless.error, /^upstart: Usage: version 2 .*PermFS.*--state/)
   })
 
-  it('Q22: assumes that a single state directory from a backup belongs to the previous version', async () => {
+  it('assumes that a single state directory from a backup belongs to the previous version', async () => {
     const [attempt] = (await readdir(join(data, 'objects/PermFS'))).sort()
     const copy = await mkdtemp(join(tmpdir(), 'attempt-'))
     try {
@@ -145,7 +145,7 @@ describe('upstart rehearse', function () {
     }
   })
 
-  it('Q22: refuses an unrelated directory, a state of another version, and a wrong option', async () => {
+  it('refuses an unrelated directory, a state of another version, and a wrong option', async () => {
     const neither = await rehearse(v2, ROOT)
     assert.equal(neither.code, 2)
     assert.match(neither.error, /^upstart: Usage: .* holds neither/)
@@ -165,7 +165,7 @@ describe('upstart rehearse', function () {
     assert.equal((await upstart('rehearse', v2.path, '--state', data, '--sandbox', 'steel')).code, 2)
   })
 
-  it('Q26: records the measurements in the unsigned upgrade file, and peers report them', async () => {
+  it('records the measurements in the unsigned upgrade file, and peers report them', async () => {
     const signed = await rehearse(v2, data, '--record')
     assert.match(signed.error, /^upstart: Usage: .*signed.*--record/)
     const out = join(fleet.directory, 'recorded.upgrade')
@@ -196,7 +196,7 @@ describe('upstart rehearse', function () {
     }
   })
 
-  it('Q26: a rehearsal that failed is not recorded', async () => {
+  it('a rehearsal that failed is not recorded', async () => {
     const throws = await changed('transform.ts', 'const tree =', "throw new Error('no such luck')\n  const tree =")
     const out = join(fleet.directory, 'failed.upgrade')
     const { fleet: id } = v1.envelope.content
@@ -226,7 +226,7 @@ describe('upstart rehearse', function () {
     assert.deepEqual(unseenBy(said, { files: ['/etc/hostname'] }), ['network'])
   })
 
-  it('C33: an interrupted rehearsal stops its processes, and leaves no copy of the state @long', async () => {
+  it('an interrupted rehearsal stops its processes, and leaves no copy of the state @long', async () => {
     const { path } = await program('sleep 600')
     const temporary = await mkdtemp(join(fleet.directory, 'temporary-'))
     const child = spawn(process.execPath, [UPSTART, 'rehearse', path, '--sandbox', 'none'], {

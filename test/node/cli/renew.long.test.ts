@@ -34,7 +34,7 @@ describe('upstart renew', function () {
     await writeFile(fleet.path(name), signTicket((await ticketIn(name)).content, Date.now() - DAY_MS, [signer]))
   }
 
-  it('A22: every peer warns about members and operators until they are renewed', async () => {
+  it('every peer warns about members and operators until they are renewed', async () => {
     await fleet.start('a')
     await fleet.start('b', ['--expires', '3d', '--label', 'zone=b', '--class', 'Cart'])
     await fleet.start('c')
@@ -59,7 +59,7 @@ describe('upstart renew', function () {
     await until('nobody warns', () => all().every((one) => warnings(one).length === 0))
   })
 
-  it('A9: a restarted peer uses the valid ticket with the highest number', async () => {
+  it('a restarted peer uses the valid ticket with the highest number', async () => {
     await fleet.start('a', ['--expires', '3d'])
     await fleet.upstart('renew --expires 40d')
     await fleet.stop('a')

@@ -27,14 +27,14 @@ describe('warnings before a version is retired', () => {
     second = status.log[1]!
   })
 
-  it('R8: the notes list every affected class and version, except those that are already retired', () => {
+  it('the notes list every affected class and version, except those that are already retired', () => {
     assert.equal(isRecommended(), true)
     assert.deepEqual(retirementNotes(second.hash, status), ['this retires IntSet@1, ColorSet@2, Queue@1, Queue@2'])
     status.log[0]!.retired = true
     assert.deepEqual(retirementNotes(second.hash, status), ['this retires ColorSet@2, Queue@2'])
   })
 
-  it('R8: a listener in use on another peer prevents it, even for an older version under a former class name', () => {
+  it('a listener in use on another peer prevents it, even for an older version under a former class name', () => {
     listen('IntSet', 1, true)
     assert.match(neededBy(second.hash, status)!, /^--proxy IntSet@1 of …/)
     assert.equal(isRecommended(), false)
@@ -42,7 +42,7 @@ describe('warnings before a version is retired', () => {
     assert.equal(neededBy(second.hash, status), undefined)
   })
 
-  it('R8: a listener for a later version, or for a class outside the upgrade, does not prevent it', () => {
+  it('a listener for a later version, or for a class outside the upgrade, does not prevent it', () => {
     listen('ColorSet', 3, true)
     assert.deepEqual([neededBy(second.hash, status), isRecommended()], [undefined, true])
     second.classes.pop()
@@ -57,7 +57,7 @@ describe('warnings before a version is retired', () => {
     ['a peer of an earlier release that is asked', () => delete status.unobserved, /earlier release/]
   ]
   for (const [what, change, note] of DOUBTS)
-    it(`R8: ${what} gives a warning, and status does not recommend the retirement`, () => {
+    it(`${what} gives a warning, and status does not recommend the retirement`, () => {
       change()
       assert.deepEqual([neededBy(second.hash, status), isRecommended()], [undefined, false])
       assert.match(retirementNotes(second.hash, status).at(-1)!, note)

@@ -45,7 +45,7 @@ describe('upstart root', () => {
   })
   after(() => rm(directory, { recursive: true }))
 
-  it('J1: falls back to the root variable of upstart-peer', async () => {
+  it('falls back to the root variable of upstart-peer', async () => {
     process.env['UPSTART_PEER_ROOT'] = at('root.json')
     try {
       assert.equal((await json('root', 'show')).fleet, fleet.trust!.fleet)

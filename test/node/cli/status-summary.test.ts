@@ -1,4 +1,4 @@
-/** What `upstart status` says without `--verbose` about a fleet of three, and whether that fleet continues by itself (SPEC C42). */
+/** What `upstart status` says without `--verbose` about a fleet of three, and whether that fleet continues by itself. */
 import assert from 'node:assert/strict'
 import { statusText } from '../../../node/cli/watching/status-text.ts'
 import { headlineOf } from '../../../node/operator/headline.ts'
@@ -42,7 +42,7 @@ function fleetOf(...records: Partial<ObjectRecord>[]): Status {
 }
 
 describe('the summary of the status', () => {
-  it('C42: a halted fleet of three shows its finding once, within 30 lines of 100 columns', () => {
+  it('a halted fleet of three shows its finding once, within 30 lines of 100 columns', () => {
     const waiting = { ...waits('guard', 0), reason: `halted: ${FINDING}` }
     const status = fleetOf(FAILED, waiting, waiting)
     status.peers[0]!.rehearsals = {
@@ -65,7 +65,7 @@ describe('the summary of the status', () => {
     assertRunnable(withProblems(status).concerns![0]!.remedy!)
   })
 
-  it('C42: a roll-out that has not begun looks neither finished nor like an outage', async () => {
+  it('a roll-out that has not begun looks neither finished nor like an outage', async () => {
     const status = withProblems(fleetOf(waits('at'), waits('at'), waits('at')))
     assert.match(
       statusText(status),
@@ -126,11 +126,11 @@ describe('whether the fleet continues by itself', () => {
     ['a member has never been seen', false, [DONE, waits('permit', 2)]]
   ]
   for (const [what, expected, records] of rows)
-    it(`C42: it ${expected ? 'does' : 'does not'} if ${what}`, () => {
+    it(`it ${expected ? 'does' : 'does not'} if ${what}`, () => {
       assert.equal(continuesByItself(withProblems(fleetOf(...records))), expected)
     })
 
-  it('C42: the last record of an unreachable peer is no evidence of progress', () => {
+  it('the last record of an unreachable peer is no evidence of progress', () => {
     const status = fleetOf(waits('permit', 1), { phase: 'transforming' })
     status.peers[1]!.missed = true
     assert.equal(continuesByItself(withProblems(status)), false)

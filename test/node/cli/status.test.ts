@@ -1,4 +1,4 @@
-/** What operators see of a roll-out and of one node, on a screen of 80 columns and as JSON (SPEC C15). */
+/** What operators see of a roll-out and of one node, on a screen of 80 columns and as JSON. */
 import assert from 'node:assert/strict'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { mkdtemp, rm } from 'node:fs/promises'
@@ -60,7 +60,7 @@ describe('status and explain', () => {
     assert.deepEqual((await json('history')).items[0].keys[0], keyid)
   })
 
-  it('Q26: shows the rehearsal results of a version until every known peer runs it', async () => {
+  it('shows the rehearsal results of a version until every known peer runs it', async () => {
     const [first] = fleet.status.log
     const took = { transformMs: 12_000, startMs: 400, neededBytes: 340 * 1024 ** 2, peakMemoryBytes: 90 * 1024 ** 2 }
     fleet.status.log.push({ ...first!, version: 2, rehearsed: [{ object: 'IntSet', ...took }] })
@@ -221,7 +221,7 @@ describe('status and explain', () => {
     assert.deepEqual([idleRows(out), idleRows((await upstart('status', '--verbose', '--all')).out)], [0, 50])
   })
 
-  it('W30: a service with problems comes first, with its steps and its traffic by version', () => {
+  it('a service with problems comes first, with its steps and its traffic by version', () => {
     const { status } = fleet
     const [tally] = status.tally.objects
     status.tally.objects = [{ ...tally!, object: 'Audit', className: 'Audit' }, tally!]
@@ -279,7 +279,7 @@ describe('status and explain', () => {
     )
   })
 
-  it('R7: shows whether the previous version may be retired, who needs it, and its last call', async () => {
+  it('shows whether the previous version may be retired, who needs it, and its last call', async () => {
     const [entry] = fleet.status.log
     const said = async (evidence: Partial<VersionUsage>) => {
       entry!.evidence = { callers: [], behind: [], lastCall: null, ...evidence }
@@ -468,7 +468,7 @@ describe('status and explain', () => {
     assert.match((await upstart('history', '--last', '1')).out, /^… 2 older/)
   })
 
-  it('C15: hold pauses a peer or a label, and release lifts only that hold', async () => {
+  it('hold pauses a peer or a label, and release lifts only that hold', async () => {
     const { statement } = await signed('hold', SECOND.slice(-8))
     assert.deepEqual([statement.what, statement.target, statement.of], ['pause', null, { peer: SECOND }])
     fleet.status.peers[0]!.labels = { region: 'eu' }
@@ -488,7 +488,7 @@ describe('status and explain', () => {
     assert.equal((await upstart('hold', 'nobody1234', '--sign', join(directory, 'key'))).code, 2)
   })
 
-  it('C15: resume ignores holds and says how to release them, and a version selects its pause', async () => {
+  it('resume ignores holds and says how to release them, and a version selects its pause', async () => {
     const [pause] = fleet.status.pauses
     const ordered = async (...args: string[]) => {
       const { statement, hash } = await signed(...args)
@@ -521,7 +521,7 @@ describe('status and explain', () => {
     )
   })
 
-  it('C7: a repeated pause is a duplicate unless it has another key or lasts longer', async () => {
+  it('a repeated pause is a duplicate unless it has another key or lasts longer', async () => {
     const { keyid } = await readSigner(join(directory, 'key'))
     const [pause] = fleet.status.pauses
     const inAWeek = new Date(Date.parse(fleet.status.at) + 7 * 24 * 3_600_000 - 60_000).toISOString()
@@ -544,7 +544,7 @@ describe('status and explain', () => {
     assert.equal((await signed('pause')).already, undefined, 'another person')
   })
 
-  it('C7: a pause expires by the clock of the peer, and an expiry in the past is refused', async () => {
+  it('a pause expires by the clock of the peer, and an expiry in the past is refused', async () => {
     const { statement, notes } = await signed('pause', '1', '--expires', '30m')
     const signedAt = statement.sequence / 1000 - Date.parse(fleet.status.at)
     assert.ok(signedAt >= 0 && signedAt < 1, `${signedAt}`)
@@ -586,7 +586,7 @@ describe('status and explain', () => {
     assert.equal(await noted('approve', '2'), '', 'it may be one of several conditions')
   })
 
-  it('C7: --node accepts the end of an id as status shows it, and refuses an unknown peer', async () => {
+  it('--node accepts the end of an id as status shows it, and refuses an unknown peer', async () => {
     second().failed = [{ version: 1, reason: 'no' }]
     assert.equal((await signed('retry', '1', '--node', `…${SECOND.slice(-8)}`)).statement.peer, SECOND)
     assert.deepEqual((await signed('pause', '--node', SECOND.slice(-8))).statement.of, { peer: SECOND })

@@ -1,6 +1,6 @@
 /**
  * Adopts json-server, upgrades it across a breaking release, rolls it back, corrects it and upgrades it again, while clients of
- * both releases write (SPEC U14, Y3, Y23). No acknowledged write may be lost, and no request may be refused.
+ * both releases write (SPEC U14, Y3). No acknowledged write may be lost, and no request may be refused.
  */
 import assert from 'node:assert/strict'
 import { type ChildProcess, spawn } from 'node:child_process'

@@ -1,4 +1,4 @@
-/** Tests which outcome `upstart wait` derives from a status, and its exit codes (SPEC C35). */
+/** Tests which outcome `upstart wait` derives from a status, and its exit codes. */
 import assert from 'node:assert/strict'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -42,7 +42,7 @@ const waitsFor = (kind: string, ...peers: string[]): Partial<ObjectRecord> => ({
 describe('wait', () => {
   const outcome = (status: Status, version = status.head.version) => readOutcome(status, String(version)).outcome
 
-  it('C35: done when every peer that hosts the class runs that version or a later one, and serves', () => {
+  it('done when every peer that hosts the class runs that version or a later one, and serves', () => {
     assert.equal(outcome(statusOf([{}, {}], {})), 'done')
     assert.equal(outcome(statusOf([{}, {}], {}), 1), 'done')
     assert.equal(outcome(statusOf([{}, {}], { version: 1 })), undefined)
@@ -62,7 +62,7 @@ describe('wait', () => {
     assert.equal(outcome(unaware), 'done')
   })
 
-  it('C35: ignores a failure of a replaced version, and a failure that is being retried', () => {
+  it('ignores a failure of a replaced version, and a failure that is being retried', () => {
     const second = { version: 1, ...failed(2) }
     assert.equal(outcome(statusOf([{}, {}], second)), 'rolled back')
     assert.equal(outcome(statusOf([{}, {}], { ...second, phase: 'waiting', target: 2 })), undefined)
@@ -71,7 +71,7 @@ describe('wait', () => {
     assert.equal(outcome(statusOf([{}, {}, {}], second)), 'rolled back', 'version 3 comes only after version 2')
   })
 
-  it('C35: the outcome is aborted if the version or an earlier one was aborted, or if it was replaced', () => {
+  it('the outcome is aborted if the version or an earlier one was aborted, or if it was replaced', () => {
     assert.equal(outcome(statusOf([{}, { aborted: true }], { version: 1 })), 'aborted')
     assert.equal(outcome(statusOf([{}, { aborted: true }, {}], { version: 1 })), 'aborted')
     assert.equal(outcome(statusOf([{ aborted: true }, {}], {}), 2), 'done', 'aborted when every peer had passed it')
@@ -79,7 +79,7 @@ describe('wait', () => {
     assert.match(readOutcome(replaced, '2').text, /upstart wait 3$/)
   })
 
-  it('C35: waits for an operator once all remaining peers do', () => {
+  it('waits for an operator once all remaining peers do', () => {
     const [first] = MEMBERS as [string]
     assert.equal(outcome(statusOf([{}, {}], waitsFor('manual'))), 'waits for you')
     assert.equal(outcome(statusOf([{}, {}], waitsFor('manual'), waitsFor('window'))), undefined)
@@ -125,7 +125,7 @@ describe('wait', () => {
     assert.deepEqual([faultOf(2), faultOf(1)], ['waits for you', undefined], 'version 2 may repair version 1')
   })
 
-  it('C35: a halt counts while the other peers still soak, and each outcome says what the canaries have served', () => {
+  it('a halt counts while the other peers still soak, and each outcome says what the canaries have served', () => {
     const status = statusOf([{}, {}], waitsFor('canary', MEMBERS[0]!))
     const about = { object: 'IntSet', version: 2, peers: [MEMBERS[0]!] }
     status.canaries = [{ ...about, served: 0, unreported: 0, required: null, text: 'the canary has served 0 calls' }]
@@ -136,13 +136,13 @@ describe('wait', () => {
     assert.equal(outcome(status, 1), 'done')
   })
 
-  it('C51: a success mentions what the queried peer cannot know', () => {
+  it('a success mentions what the queried peer cannot know', () => {
     const status = statusOf([{}, {}], {})
     delete status.unobserved
     assert.match(readOutcome(status, '2').text, /2 of 2 .*earlier release/)
   })
 
-  it('C35: in a fleet larger than the view, the census must show that no peer is behind', () => {
+  it('in a fleet larger than the view, the census must show that no peer is behind', () => {
     const status = statusOf([{}, {}], {})
     status.tally.by = 'census'
     const [, older] = status.tally.objects[0]!.versions
@@ -185,7 +185,7 @@ describe('wait', () => {
       })
     }
 
-    it('C35: each outcome has its own exit code and a one-line message', async () => {
+    it('each outcome has its own exit code and a one-line message', async () => {
       const pending = statusOf([{}, {}], waitsFor('window'))
       const cases: [Status[], number, RegExp][] = [
         [[pending, statusOf([{}, {}], {})], 0, /^version 2 runs on 2 of 2 peers$/],
@@ -212,7 +212,7 @@ describe('wait', () => {
       assert.equal(JSON.parse(late.out).outcome, 'time is over')
     })
 
-    it('C35: in a pipe, stderr gets a line for each change of a peer, unless the result is JSON or known at once', async () => {
+    it('in a pipe, stderr gets a line for each change of a peer, unless the result is JSON or known at once', async () => {
       const done = statusOf([{}, {}], {})
       const migrating = statusOf([{}, {}], { version: 1, target: 2, phase: 'transforming' })
       const statuses = [statusOf([{}, {}], waitsFor('window')), migrating, migrating, done]
@@ -232,7 +232,7 @@ describe('wait', () => {
       assert.deepEqual([(await answer(statuses, '2', '--json')).error, (await answer([done], '2')).error], ['', ''])
     })
 
-    it('C35: on a terminal, the verdict, the cause and the fix each have a line', async () => {
+    it('on a terminal, the verdict, the cause and the fix each have a line', async () => {
       columns = 120
       const { out } = await answer([statusOf([{}, {}], { version: 1, ...failed(2) })], '2')
       assert.match(
@@ -241,7 +241,7 @@ describe('wait', () => {
       )
     })
 
-    it('C35: mentions each problem once, even if the outcome is a success', async () => {
+    it('mentions each problem once, even if the outcome is a success', async () => {
       const status = statusOf([{}, {}], {})
       const about = { cause: null, peers: [], object: 'IntSet', version: 2 }
       status.concerns = [{ ...about, kind: 'held', grade: 'asks', text: 'it is unfinished', fix: 'upstart finish 2' }]
@@ -253,26 +253,26 @@ describe('wait', () => {
       assert.ok(error.endsWith(note), error)
     })
 
-    it('C35: a recent operator command gets time to take effect', async () => {
+    it('a recent operator command gets time to take effect', async () => {
       const before = statusOf([{}, {}], { version: 1, ...failed(2) })
       const retried = statusOf([{}, {}], { version: 1, ...failed(2), phase: 'transforming', target: 2 })
       assert.equal((await answer([before, before, retried, statusOf([{}, {}], failed(2))], '2')).code, 0)
     })
 
-    it('C35: --settle sets how long an outcome must last', async () => {
+    it('--settle sets how long an outcome must last', async () => {
       const before = statusOf([{}, {}], { version: 1, ...failed(2) })
       const statuses = [before, before, statusOf([{}, {}], failed(2))]
       assert.equal((await answer(statuses, '2')).code, 0)
       assert.equal((await answer(statuses, '2', '--settle', '1ms')).code, 3)
     })
 
-    it('C35: a wrong hash is refused, and so is a fleet without an upgrade', async () => {
+    it('a wrong hash is refused, and so is a fleet without an upgrade', async () => {
       assert.equal((await answer([statusOf([{}], {})], 'deadbeef')).code, 2)
       const empty = statusOf([], {})
       assert.equal((await answer([empty])).code, 2)
     })
 
-    it('C35: with --peers it waits until a peer responds and enough peers are connected', async () => {
+    it('with --peers it waits until a peer responds and enough peers are connected', async () => {
       const fleet = new FakeFleet()
       const [, second] = fleet.status.peers
       Object.assign(second!, { connected: false })
@@ -295,7 +295,7 @@ describe('wait', () => {
   })
 })
 
-describe('success after a crash (SPEC C35)', () => {
+describe('success after a crash', () => {
   it('is final only once it has lasted, because the process may be in a crash loop', () => {
     const status = statusOf([{}], {})
     assert.equal(new Settling().isFinal(readOutcome(status, '1'), 0), true)

@@ -9,7 +9,7 @@ import type { Refusal } from '../../../src/errors.ts'
 import { until } from '../../harness/fleet.ts'
 
 describe('configuration file', () => {
-  it('J1: changes are applied, including changes that are made during startup', async () => {
+  it('changes are applied, including changes that are made during startup', async () => {
     const directory = await mkdtemp(join(tmpdir(), 'upstart-configuration-'))
     const file = join(directory, 'peer.yaml')
     const read = async () => ({ name: await readFile(file, 'utf8') }) as Configuration

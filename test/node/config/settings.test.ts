@@ -40,14 +40,14 @@ describe('configuration of a daemon', () => {
       await assert.rejects(read(`--report-interval=${wrong}`), { name: 'Usage', message: /--report-interval: / }, wrong)
   })
 
-  it('D29: --drain limits how long running calls may continue, in milliseconds', async () => {
+  it('--drain limits how long running calls may continue, in milliseconds', async () => {
     assert.equal((await read()).drainMs, 10_000)
     assert.equal((await read('--drain', '250')).drainMs, 250)
     for (const wrong of ['-1', '1.5', 'soon', '9999999', ''])
       await assert.rejects(read(`--drain=${wrong}`), { name: 'Usage', message: /--drain: / }, wrong)
   })
 
-  it('J11: --join-timeout is a duration, and a number without a unit is in milliseconds', async () => {
+  it('--join-timeout is a duration, and a number without a unit is in milliseconds', async () => {
     assert.equal((await read()).joinTimeoutMs, null)
     for (const [text, ms] of [
       ['90s', 90_000],
@@ -60,7 +60,7 @@ describe('configuration of a daemon', () => {
       await assert.rejects(read(`--join-timeout=${wrong}`), { name: 'Usage', message: /--join-timeout: / }, wrong)
   })
 
-  it('N23: --announce is an address that others can dial, with or without the id of the peer', async () => {
+  it('--announce is an address that others can dial, with or without the id of the peer', async () => {
     const told = ['/ip4/192.0.2.1/tcp/4001', '/dns4/peer.example/tcp/4001/p2p/12D3KooW', '/ip6/3fff::1/tcp/4001']
     assert.deepEqual((await read(...told.flatMap((one) => ['--announce', one]))).announce, told)
     const wrong = [
@@ -74,7 +74,7 @@ describe('configuration of a daemon', () => {
       await assert.rejects(read('--announce', one), { name: 'Usage', message: /--announce: / }, one)
   })
 
-  it('H12: --cpu-limit is a number of CPUs, and there is no limit by default', async () => {
+  it('--cpu-limit is a number of CPUs, and there is no limit by default', async () => {
     assert.equal((await read()).cpuLimit, null)
     for (const wrong of ['0', '-1', 'half', '0.01', '1e9'])
       await assert.rejects(read(`--cpu-limit=${wrong}`), { name: 'Usage', message: /--cpu-limit: / }, wrong)
@@ -82,7 +82,7 @@ describe('configuration of a daemon', () => {
     else await assert.rejects(read('--cpu-limit', '0.5'), { name: 'Usage', message: /--cpu-limit: .*Linux/ })
   })
 
-  it('J1: flags override variables, variables override the file, and the file overrides the defaults', async () => {
+  it('flags override variables, variables override the file, and the file overrides the defaults', async () => {
     await writeFile(path, 'data: of-file\nroot: of-file\ngroup: of-file\nkeepMs: 5')
     const variables = {
       UPSTART_PEER_CONFIG: path,
@@ -98,7 +98,7 @@ describe('configuration of a daemon', () => {
     )
   })
 
-  it('J1: UPSTART_DATA and UPSTART_ROOT are used if no other source sets those values', async () => {
+  it('UPSTART_DATA and UPSTART_ROOT are used if no other source sets those values', async () => {
     const shared = { UPSTART_DATA: 'shared', UPSTART_ROOT: 'shared.json', UPSTART_PEER: '/ip4/127.0.0.1/tcp/1/p2p/x' }
     const { configuration, sources } = await requested([], shared)
     assert.deepEqual([configuration.data, configuration.root, configuration.bootstrap], ['shared', 'shared.json', []])
@@ -108,7 +108,7 @@ describe('configuration of a daemon', () => {
     assert.deepEqual([named.configuration.data, named.configuration.root], ['of-file', 'own.json'])
   })
 
-  it('J1: a flag, a variable and the file set a field to the same value', async () => {
+  it('a flag, a variable and the file set a field to the same value', async () => {
     const samples: Record<string, [flags: string[], variable: string, file: unknown]> = {
       data: [['d2'], 'd2', 'd2'],
       listen: [
@@ -136,12 +136,12 @@ describe('configuration of a daemon', () => {
       assert.ok(help.includes(value ? ` --${flag} ${value} ` : ` --${flag}, `), flag)
   })
 
-  it('J1: no two flags have the same help text', () => {
+  it('no two flags have the same help text', () => {
     const told = FIELDS.map(({ about }) => about)
     assert.equal(new Set(told).size, told.length)
   })
 
-  it('J1: an unknown name is refused with a suggestion', async () => {
+  it('an unknown name is refused with a suggestion', async () => {
     await assert.rejects(read('--log-leve', 'info'), /Unknown option '--log-leve'; did you mean --log-level\?/)
     await assert.rejects(
       requested(NEEDED, { UPSTART_PEER_LOGLEVEL: 'info' }),
@@ -154,7 +154,7 @@ describe('configuration of a daemon', () => {
     await requested(NEEDED, { UPSTART_PEER_SERVICE_HOST: '10.0.0.1', UPSTART_PEER_PORT_4001_TCP_ADDR: '10.0.0.1' })
   })
 
-  it('J1: an error in the file is reported with its line and column', async () => {
+  it('an error in the file is reported with its line and column', async () => {
     for (const [text, message] of [
       ['data: d\ngroup: [a', /peer\.yaml:2:\d+: Flow sequence/],
       ['data: d\ndata: e', /peer\.yaml:2:1: .*unique/],
@@ -173,7 +173,7 @@ describe('configuration of a daemon', () => {
     )
   })
 
-  it('J1: shorthands and quoted values are accepted', async () => {
+  it('shorthands and quoted values are accepted', async () => {
     const { configuration } = await fromFile(
       'data: d\nroot: r\nlisten: /ip4/127.0.0.1/tcp/1\nlabels: zone=a\ndrainMs: 10s\nkeepMs: 1h30m'
     )
@@ -187,7 +187,7 @@ describe('configuration of a daemon', () => {
     }
   })
 
-  it('J1: an invalid value is quoted in the error, together with the expected format', async () => {
+  it('an invalid value is quoted in the error, together with the expected format', async () => {
     for (const [args, message] of [
       [['--http', `unix:/${'x'.repeat(110)}`], /--http: unix:\/x+: .* 111 bytes.* 103/],
       [['--proxy', `A@1=unix:/${'x'.repeat(110)}`], /--proxy: A@1=.*: .* 111 bytes/],
@@ -204,7 +204,7 @@ describe('configuration of a daemon', () => {
     assert.equal((await fromFile('', ...NEEDED)).configuration.data, 'd')
   })
 
-  it('J1: --print-config prints an equivalent file, with the source of each value', async () => {
+  it('--print-config prints an equivalent file, with the source of each value', async () => {
     const first = await requested([...NEEDED, '--label', 'zone=a', '--label', 'odd=#: x', '--no-mdns'], {
       UPSTART_PEER_GROUP: 'g'
     })
@@ -215,7 +215,7 @@ describe('configuration of a daemon', () => {
     assert.deepEqual((await fromFile(text)).configuration, first.configuration)
   })
 
-  it('J1: a file is read in the encodings in which editors and shells write it', async () => {
+  it('a file is read in the encodings in which editors and shells write it', async () => {
     const text = 'data: d\r\nroot: r\r\nlabels: { city: Zürich }\r\n'
     const swapped = Buffer.from(`\ufeff${text}`, 'utf16le').swap16()
     for (const bytes of [
@@ -231,19 +231,19 @@ describe('configuration of a daemon', () => {
     assert.equal((await fromFile('data: d\rroot: r\r')).configuration.root, 'r')
   })
 
-  it('J1: comments may have any encoding', async () => {
+  it('comments may have any encoding', async () => {
     await writeFile(path, Buffer.from('# Straße\ndata: d # Zürich\nroot: r\n', 'latin1'))
     assert.equal((await requested(['--config', path])).configuration.data, 'd')
   })
 
-  it('J1: a string that looks like a number is kept as it was written', async () => {
+  it('a string that looks like a number is kept as it was written', async () => {
     for (const text of ['25921e05', '0123', '1.10', '0x1F', '1_000', 'true', 'NO', '12345678901234567890']) {
       const { configuration } = await fromFile(`data: d\nroot: r\nname: ${text}\nlabels: { a: ${text}, ${text}: b }`)
       assert.deepEqual([configuration.name, configuration.labels], [text, { a: text, [text]: 'b' }])
     }
   })
 
-  it('J1: quotes and carriage returns from an environment file are removed from variables', async () => {
+  it('quotes and carriage returns from an environment file are removed from variables', async () => {
     const meant = join(directory, 'data')
     const dataOf = async (text: string) =>
       (await requested([], { UPSTART_ROOT: 'r', UPSTART_PEER_DATA: text })).configuration.data
@@ -261,7 +261,7 @@ describe('configuration of a daemon', () => {
     assert.equal(plainVariables({ UPSTART_PASSPHRASE: '"secret" ' })['UPSTART_PASSPHRASE'], '"secret" ')
   })
 
-  it('J1: --write-config writes only what was given', async () => {
+  it('--write-config writes only what was given', async () => {
     await writeFile(path, '# The peer of this host.\ndata: d # a disk of its own\nroot: r\ngroup: null # none yet\n')
     const args = ['--config', path, '--label', 'build=25921e05', '--drain', '30s', '--write-config', 'x']
     const request = await requested(args, { UPSTART_PEER_GROUP: 'shop' })

@@ -1,4 +1,4 @@
-/** SPEC Z16: the listeners that `upstart adopt` configures, and the requests with which it finally checks them. */
+/** The listeners that `upstart adopt` configures, and the requests with which it finally checks them. */
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs'
@@ -24,19 +24,19 @@ describe('the listeners of an adopted service', () => {
   }
   const LOOPBACK = 'Notes@2=127.0.0.1:80'
 
-  it('Z16: they cover every address of the service without conflicting with each other', () => {
+  it('they cover every address of the service without conflicting with each other', () => {
     assert.deepEqual(after([], ['0.0.0.0', '::']), ['Notes@2=[::]:80'])
     assert.deepEqual(after([LOOPBACK, 'Notes@3=[::1]:81'], ['0.0.0.0']), ['Notes@3=[::1]:81', 'Notes@2=0.0.0.0:80'])
     assert.deepEqual(after([LOOPBACK], ['192.0.2.1']), ['Notes@2=192.0.2.1:80', LOOPBACK])
     assert.deepEqual(after(['Notes@2=localhost:80'], ['127.0.0.1', '::1']), ['Notes@2=localhost:80'])
   })
 
-  it('Z16: they are replaced if the operator later configures listeners for the port', () => {
+  it('they are replaced if the operator later configures listeners for the port', () => {
     assert.deepEqual(after([LOOPBACK], ['0.0.0.0'], ['Notes@3=127.0.0.1:80']), ['Notes@3=127.0.0.1:80'])
     assert.deepEqual(after([LOOPBACK], ['0.0.0.0'], []), ['Notes@2=0.0.0.0:80'])
   })
 
-  it('Z16: an address counts as reached only if the service responds there', async () => {
+  it('an address counts as reached only if the service responds there', async () => {
     const statuses = [404, 503]
     const server = createServer((_, response) => response.writeHead(statuses.shift()!).end()).listen(0, '127.0.0.1')
     await once(server, 'listening')

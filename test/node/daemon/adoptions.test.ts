@@ -95,7 +95,7 @@ describe('Z3: how a peer answers adoption requests', () => {
   })
 })
 
-describe('Z10: a trial start while the service is running', () => {
+describe('a trial start while the service is running', () => {
   let data: string
   beforeEach(() => {
     data = mkdtempSync(join(tmpdir(), 'upstart-trial-'))

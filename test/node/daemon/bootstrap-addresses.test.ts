@@ -4,7 +4,7 @@ import { Bootstrap, type BootstrapInit, Dials } from '../../../node/daemon/joini
 const [OLD, NEW] = ['/dns4/old/tcp/1/p2p/moved', '/ip4/127.0.0.1/tcp/2/p2p/moved']
 
 describe('the bootstrap address of a peer that has moved', () => {
-  it('J8: is not given as the cause of an outage, and is forgotten when the configuration changes', async () => {
+  it('is not given as the cause of an outage, and is forgotten when the configuration changes', async () => {
     const dials = new Dials('self', () => undefined)
     const view = new Map([['moved', { addresses: [NEW] }]])
     const core = { id: 'self', view, annexOf: () => ({}), neighbours: { size: 0, isConnected: () => false } }

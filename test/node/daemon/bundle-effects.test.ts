@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { Uploads } from '../../../node/daemon/bundle-effects.ts'
 
-describe('outgoing pieces (SPEC B7)', () => {
+describe('outgoing pieces', () => {
   const begin = (bytesPerSecond: number | null) => {
     const sent: string[] = []
     const uploads = new Uploads({

@@ -1,4 +1,4 @@
-/** Counts the bundle data that real peers transfer (SPEC U11, D8). */
+/** Counts the bundle data that real peers transfer (SPEC D8). */
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { readdirSync, statSync } from 'node:fs'
@@ -38,7 +38,7 @@ describe('bundles between real peers', function () {
   const has = (name: string, { sha256, pieces }: { sha256: string; pieces: string[] }) =>
     until(`${name} has all pieces`, () => piecesOf(name, sha256).length === pieces.length, 60_000)
 
-  it('U11: only the changed files of a version are transferred, even from the operator', async () => {
+  it('only the changed files of a version are transferred, even from the operator', async () => {
     const source = await fleet.embed('source')
     await fleet.embed('other')
     const files = ballast(8 * MIB)

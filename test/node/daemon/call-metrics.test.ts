@@ -7,7 +7,7 @@ import { type FailureStatus, isFailureStatus } from '../../../src/http-method.ts
 import type { Event } from '../../../src/overlay/protocol/events.ts'
 import { FIXTURES, LiveFleet, until } from '../../harness/fleet.ts'
 
-describe('call metrics (SPEC S24, S25)', () => {
+describe('call metrics', () => {
   const measuring = () => {
     const told: Event[] = []
     const clock = { now: 0 }
@@ -18,7 +18,7 @@ describe('call metrics (SPEC S24, S25)', () => {
     return { told, clock, measures, calls }
   }
 
-  it('S24: faults of the object count; refusals, faults of callers and cancelled calls do not', () => {
+  it('faults of the object count; refusals, faults of callers and cancelled calls do not', () => {
     const { told, measures, calls } = measuring()
     for (const name of ['ApplicationError', 'OutcomeUnknown', 'Unavailable', 'DeadlineExceeded'] as const)
       calls(10, new CallError(name, ''))
@@ -37,7 +37,7 @@ describe('call metrics (SPEC S24, S25)', () => {
     assert.equal(told.length, 1, 'of the next attempt nothing is known')
   })
 
-  it('S24: calls that a replica refuses while it catches up do not count', () => {
+  it('calls that a replica refuses while it catches up do not count', () => {
     const { told, clock, measures, calls } = measuring()
     const unavailable = new CallError('Unavailable', 'A is overloaded')
     calls(1, new CallError('NotCommitted', 'it does not vote yet'))
@@ -60,7 +60,7 @@ describe('call metrics (SPEC S24, S25)', () => {
     ])
   })
 
-  it('S24: 5xx responses are failures, unless the author names other statuses', () => {
+  it('5xx responses are failures, unless the author names other statuses', () => {
     const failures = (named?: FailureStatus[]) => [200, 404, 429, 500, 503].filter((one) => isFailureStatus(one, named))
     assert.deepEqual(failures(), [500, 503])
     assert.deepEqual(failures(['5xx', 429]), [429, 500, 503])
@@ -68,7 +68,7 @@ describe('call metrics (SPEC S24, S25)', () => {
     assert.deepEqual(failures([]), [])
   })
 
-  it('S25: the load is reported after ten seconds, and when it crosses a watched threshold', () => {
+  it('the load is reported after ten seconds, and when it crosses a watched threshold', () => {
     const { told, measures, calls } = measuring()
     const seconds = (count: number, perSecond: number) => {
       for (let second = 0; second < count; second++) {
@@ -101,11 +101,11 @@ describe('call metrics (SPEC S24, S25)', () => {
   })
 })
 
-describe('failed calls in the record of a real peer (SPEC S24)', function () {
+describe('failed calls in the record of a real peer', function () {
   this.timeout(90_000)
   const fleet = LiveFleet.ofEachTest()
 
-  it('S24: a neighbour receives the failure rates before and after an upgrade @long', async () => {
+  it('a neighbour receives the failure rates before and after an upgrade @long', async () => {
     const [busy, other] = [await fleet.embed('busy', null), await fleet.embed('other', null)]
     const client = await fleet.client()
     await client.injectUpgrade(await fleet.pack('', await fleet.variant('v1', 'v1', [])))

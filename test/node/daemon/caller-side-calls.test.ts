@@ -128,7 +128,7 @@ describe('calls whose SOs run at the caller (SPEC G)', () => {
   const call = async (version: number, method: string, ...args: Value[]) =>
     (await guests.call(peer, message(version, method, ...args))).value
 
-  it('G1, G5, G10: a future SO runs here; the delegate call names the simulated version, and has the id of the call', async () => {
+  it('G5: a future SO runs here; the delegate call names the simulated version, and has the id of the call', async () => {
     const callee = new Played(1, 1)
     make(callee)
     assert.equal(await call(2, 'getColor', 7), 'blue')
@@ -138,7 +138,7 @@ describe('calls whose SOs run at the caller (SPEC G)', () => {
     assert.deepEqual(guests.counts(), [{ object: 'Sets', class: 'ColorSet', version: 2, delegate: 1, count: 1 }])
   })
 
-  it('G6: the served versions of a callee are stored, and the next call uses the SO at once', async () => {
+  it('the served versions of a callee are stored, and the next call uses the SO at once', async () => {
     const callee = new Played(1, 1)
     make(callee)
     for (let count = 0; count < 3; count++) await call(2, 'contains', 7)
@@ -160,7 +160,7 @@ describe('calls whose SOs run at the caller (SPEC G)', () => {
     assert.equal(guests.counts()[0]!.count, 1)
   })
 
-  it('G1: a past SO that the callee no longer hosts runs here, across a subtype that has no code', async () => {
+  it('a past SO that the callee no longer hosts runs here, across a subtype that has no code', async () => {
     const callee = new Played(3, 3)
     callee.answer = ({ method }) => (method === 'all' ? [[1, 'red']] : null)
     make(callee)
@@ -279,7 +279,7 @@ describe('calls whose SOs run at the caller (SPEC G)', () => {
     assert.equal(started.length, 2)
   })
 
-  it('G8: idle processes end, and one that failed to start is not restarted at once', async () => {
+  it('idle processes end, and one that failed to start is not restarted at once', async () => {
     const callee = new Played(1, 1)
     make(callee, { idleMs: 20 })
     await call(2, 'contains', 1)
@@ -298,7 +298,7 @@ describe('calls whose SOs run at the caller (SPEC G)', () => {
     assert.equal(starts, 1)
   })
 
-  it('G8: at most four processes run; the one that has been idle longest makes room for a new one', async () => {
+  it('at most four processes run; the one that has been idle longest makes room for a new one', async () => {
     const callee = new Played(1, 1)
     let object = 0
     const busy = Promise.withResolvers<void>()

@@ -60,7 +60,7 @@ class TwoPeers {
   }
 }
 
-describe('4xx responses of a canary (SPEC S24)', () => {
+describe('4xx responses of a canary', () => {
   const versionAfter = (before: Parameters<TwoPeers['serve']>[1], after: typeof before, process = {}): TwoPeers => {
     const fleet = new TwoPeers()
     fleet.serve(2, before)
@@ -70,7 +70,7 @@ describe('4xx responses of a canary (SPEC S24)', () => {
     return fleet
   }
 
-  it('S24: a jump from almost none to mostly 4xx halts the roll-out, however many health checks succeed', () => {
+  it('a jump from almost none to mostly 4xx halts the roll-out, however many health checks succeed', () => {
     const fleet = versionAfter(
       [
         [19, 201],
@@ -93,7 +93,7 @@ describe('4xx responses of a canary (SPEC S24)', () => {
     assert.equal(fleet.follower.version, 1, 'a restart of the canary does not lift the halt')
   })
 
-  it('S24: 4xx responses that were common before, are a minority, or cannot be compared do not halt it', () => {
+  it('4xx responses that were common before, are a minority, or cannot be compared do not halt it', () => {
     assert.equal(
       versionAfter(
         [
@@ -117,11 +117,11 @@ describe('4xx responses of a canary (SPEC S24)', () => {
     assert.equal(versionAfter([], [[20, 404]]).follower.version, 2)
   })
 
-  it('S24: an author who lists the failure statuses has the last word', () => {
+  it('an author who lists the failure statuses has the last word', () => {
     assert.equal(versionAfter([[20, 200]], [[20, 401]], { failureStatuses: ['5xx'] }).follower.version, 2)
   })
 
-  it('S24: a wave of 4xx responses long after the roll-out is not a failure', () => {
+  it('a wave of 4xx responses long after the roll-out is not a failure', () => {
     const fleet = versionAfter([[20, 200]], [[20, 200]])
     fleet.serve(15 * MINUTE_WINDOWS, [[1, 200]])
     fleet.serve(4, [[100, 404]])
@@ -129,9 +129,9 @@ describe('4xx responses of a canary (SPEC S24)', () => {
   })
 })
 
-describe('health checks of a canary (SPEC S54)', () => {
+describe('health checks of a canary', () => {
   for (const healthPath of [undefined, '/healthz'])
-    it(`S54: requests for ${healthPath ?? 'the default path'} do not count towards the minimum, and the reason says so`, () => {
+    it(`requests for ${healthPath ?? 'the default path'} do not count towards the minimum, and the reason says so`, () => {
       const fleet = new TwoPeers()
       fleet.upgrade({ minimumCalls: 50 })
       fleet.process = healthPath === undefined ? {} : { healthPath }

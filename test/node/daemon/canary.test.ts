@@ -38,7 +38,7 @@ export default defineUpgrade({
   return folder
 }
 
-describe('canaries (SPEC S7 to S9; real peers)', function () {
+describe('canaries (SPEC S7, S8; real peers)', function () {
   this.timeout(120_000)
   const fleet = LiveFleet.ofEachTest()
 

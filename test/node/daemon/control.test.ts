@@ -1,4 +1,4 @@
-/** Operators can hold, explain and retire through any of several real peers (SPEC C15, R7, T7). */
+/** Operators can hold, explain and retire through any of several real peers (SPEC T7). */
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { createClient, type RunningPeer } from '../../../node/index.ts'
@@ -72,7 +72,7 @@ describe('controlling a running rollout (real peers)', function () {
     assert.equal((await upstart(first, 'retire', '1', '--out', join(fleet.directory, 'retire'))).code, 0)
   })
 
-  it('R7: other peers learn that one peer was called at the old version', async () => {
+  it('other peers learn that one peer was called at the old version', async () => {
     const client = await fleet.client()
     const [first] = fleet.peers
     await client.call({

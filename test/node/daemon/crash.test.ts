@@ -46,7 +46,7 @@ describe('a daemon that dies (real processes)', function () {
     assert.equal(await call(1, 'contains', 7), true)
   })
 
-  it('D26: SIGTERM stops the daemon cleanly, and it serves the same data after a restart', async () => {
+  it('SIGTERM stops the daemon cleanly, and it serves the same data after a restart', async () => {
     assert.equal(await gone(daemon, 'SIGTERM'), 0)
     await restart()
     await until('it serves again', async () => allAt(await client.status(), 'IntSet', 1, 1))

@@ -7,7 +7,7 @@ import { allAt, LiveFleet, until } from '../../harness/fleet.ts'
 const CODE = fileURLToPath(new URL('../../fixtures/host/schedule.ts', import.meta.url))
 const MOODS = ['go', 'wait', 'throw', 'loop', 'rubbish'] as const
 
-describe('custom schedules (SPEC S60 to S62; real peers)', function () {
+describe('custom schedules (real peers)', function () {
   this.timeout(120_000)
   const fleet = LiveFleet.ofEachTest()
 
@@ -58,7 +58,7 @@ describe('custom schedules (SPEC S60 to S62; real peers)', function () {
     assert.equal(await client.call({ ...insert, class: 'ColorSet', version: 2, method: 'getColor' }), 'blue')
   })
 
-  it('S60: packing refuses a module that is missing or exports no function', async () => {
+  it('packing refuses a module that is missing or exports no function', async () => {
     const source = await fleet.variant('v1', 'v1', [
       ['immediately }', 'custom }'],
       ['immediately()', "custom('./schedule.ts')"]

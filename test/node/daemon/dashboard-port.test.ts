@@ -1,4 +1,4 @@
-/** SPEC W1: a daemon does not depend on the address of its dashboard. */
+/** A daemon does not depend on the address of its dashboard. */
 import assert from 'node:assert/strict'
 import { pino } from 'pino'
 import { DashboardPort } from '../../../node/daemon/dashboard-port.ts'
@@ -6,7 +6,7 @@ import { DashboardPort } from '../../../node/daemon/dashboard-port.ts'
 describe('the port of the dashboard', () => {
   const portAt = (host: string) => new DashboardPort({ host, port: 0 }, {} as never, pino({ enabled: false }))
 
-  it('W1: if the host lacks the address, a daemon reports a problem and an embedded peer refuses to start', async () => {
+  it('if the host lacks the address, a daemon reports a problem and an embedded peer refuses to start', async () => {
     const port = portAt('203.0.113.77')
     await assert.rejects(port.open(false), { name: 'Usage' })
     await port.open(true)
@@ -14,7 +14,7 @@ describe('the port of the dashboard', () => {
     await port.close()
   })
 
-  it('W1: an address that the host has is accepted', async () => {
+  it('an address that the host has is accepted', async () => {
     const port = portAt('127.0.0.1')
     await port.open(true)
     assert.deepEqual([port.url?.startsWith('http://127.0.0.1:'), port.problems('--http', 'x')], [true, []])

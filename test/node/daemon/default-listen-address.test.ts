@@ -10,7 +10,7 @@ const LOOPBACK = ['/ip4/127.0.0.1/tcp/0']
 const NEAR = ['/ip4/127.0.0.1/tcp/4001/p2p/first']
 const FAR = ['/ip4/127.0.0.1/tcp/4001/p2p/first', '/ip4/192.0.2.1/tcp/4001/p2p/other']
 
-describe('where a peer listens (SPEC N25)', () => {
+describe('where a peer listens', () => {
   const of = (given: Partial<ListeningInit>) =>
     Listening.of({
       peer: 'itself',
@@ -23,7 +23,7 @@ describe('where a peer listens (SPEC N25)', () => {
       ...given
     })
 
-  it('N25: in a private fleet, on its outgoing address and a stable port, even when the address changes', async function () {
+  it('in a private fleet, on its outgoing address and a stable port, even when the address changes', async function () {
     const network = await HostNetwork.create()
     if (network === undefined) return this.skip() // lacks: the right to make network namespaces, or nftables
     try {
@@ -44,7 +44,7 @@ describe('where a peer listens (SPEC N25)', () => {
     }
   }).timeout(60_000)
 
-  it('N25: on the configured address, or on loopback if the fleet is open or entirely local', async () => {
+  it('on the configured address, or on loopback if the fleet is open or entirely local', async () => {
     const listen = ['/ip4/192.0.2.7/tcp/1']
     const cases = [
       of({ listen, isPrivate: true, bootstrap: FAR }),
@@ -58,7 +58,7 @@ describe('where a peer listens (SPEC N25)', () => {
     )
   })
 
-  it('N25: an unreachable peer suggests a --listen address', async () => {
+  it('an unreachable peer suggests a --listen address', async () => {
     const far = [{ addresses: ['/ip4/192.0.2.1/tcp/4001'] }]
     const problems = async (given: Partial<ListeningInit>, known = far) =>
       (await of(given))

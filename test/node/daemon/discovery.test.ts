@@ -4,23 +4,23 @@ import { serviceTagOf } from '../../../node/network/discovery.ts'
 import { LiveFleet, until } from '../../harness/fleet.ts'
 import { TwoSides } from '../../harness/two-sides.ts'
 
-describe('discovery on the local network (SPEC N17)', () => {
+describe('discovery on the local network', () => {
   const mdnsOf = async (...args: string[]) => {
     const request = await readConfiguration(['--data', 'd', '--root', 'r', ...args])
     return 'configuration' in request ? request.configuration.mdns : undefined
   }
 
-  it('N17: discovery can be turned on or off; by default, the listen addresses decide', async () => {
+  it('discovery can be turned on or off; by default, the listen addresses decide', async () => {
     assert.deepEqual(await Promise.all([mdnsOf('--mdns'), mdnsOf('--no-mdns'), mdnsOf()]), [true, false, null])
   })
 
-  it('N17: the queried service name is specific to the fleet', () => {
+  it('the queried service name is specific to the fleet', () => {
     const [one, other] = ['ab', 'cd'].map((text) => serviceTagOf(text.repeat(32)))
     assert.notEqual(one, other)
     assert.match(one!, /^_[a-z0-9]{1,15}\._udp\.local$/)
   })
 
-  it('N17: peers find the peers of their own fleet only @long', async function () {
+  it('peers find the peers of their own fleet only @long', async function () {
     const network = await TwoSides.create()
     if (network === undefined) return this.skip() // lacks: the right to make network namespaces
     const fleets = await Promise.all([LiveFleet.create(), LiveFleet.create(100)])

@@ -37,11 +37,11 @@ class Pair {
   }
 }
 
-describe('an older copy of a data directory (SPEC D46)', () => {
+describe('an older copy of a data directory', () => {
   const begin = (): Pair => new Pair().start('a').start('b').run()
 
   for (const isClockBack of [false, true])
-    it(`D46: a snapshot of a running peer is reported once, ${isClockBack ? 'with' : 'without'} its clock`, () => {
+    it(`a snapshot of a running peer is reported once, ${isClockBack ? 'with' : 'without'} its clock`, () => {
       const pair = begin()
       const [copy, then] = [pair.disks['a']!, pair.now]
       pair.run().disks['a'] = copy
@@ -49,7 +49,7 @@ describe('an older copy of a data directory (SPEC D46)', () => {
       assert.deepEqual(pair.start('a').start('b').run().start('a').run().reports, [copy.own.mark])
     })
 
-  it('D46: a snapshot is reported if its clock is corrected right after the start', () => {
+  it('a snapshot is reported if its clock is corrected right after the start', () => {
     const pair = begin()
     const [copy, then, present] = [pair.disks['a'], pair.now, pair.run().now]
     pair.disks['a'] = copy
@@ -58,7 +58,7 @@ describe('an older copy of a data directory (SPEC D46)', () => {
     assert.equal(pair.run().reports.length, 1)
   })
 
-  it('D46: restarts, a clock that is set back and an announced restore report nothing', () => {
+  it('restarts, a clock that is set back and an announced restore report nothing', () => {
     const pair = begin()
     const [copy, idle] = [pair.disks['a'], pair.disks['b']!.own]
     pair.start('a').run().disks['a'] = copy
@@ -67,7 +67,7 @@ describe('an older copy of a data directory (SPEC D46)', () => {
     assert.deepEqual(pair.disks['b']!.own, idle)
   })
 
-  it('D46: a later record of the same process is reported, unless a clone is running', () => {
+  it('a later record of the same process is reported, unless a clone is running', () => {
     for (const duplicates of [undefined, []]) {
       const pair = begin().start('a', 0, duplicates).run()
       pair.running['a']!.onContested(true)

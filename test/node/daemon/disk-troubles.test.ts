@@ -26,12 +26,12 @@ manager.recv(4096)
 sys.exit(peer.wait())
 `
 
-describe("troubles with a peer's disk (SPEC D41, D42, J4, J21)", function () {
+describe("troubles with a peer's disk", function () {
   this.timeout(180_000)
   const fleet = LiveFleet.ofEachTest()
   const at = (...names: string[]): string => join(fleet.directory, ...names)
 
-  it('J4: a disk without inodes or a read-only disk is named, and is not also called fine or full', async function () {
+  it('a disk without inodes or a read-only disk is named, and is not also called fine or full', async function () {
     const disk = smallDisk(4096, 100)
     if (disk === undefined) return this.skip() // lacks: the right to mount
     const { directory } = disk
@@ -59,7 +59,7 @@ describe("troubles with a peer's disk (SPEC D41, D42, J4, J21)", function () {
     }
   })
 
-  it('J4: a data file that belongs to root is named, and the suggested command repairs it', async function () {
+  it('a data file that belongs to root is named, and the suggested command repairs it', async function () {
     if (process.getuid?.() !== 0) return this.skip() // lacks: root
     mkdirSync(at('data/objects'), { recursive: true, mode: 0o700 })
     for (const name of ['data', 'data/objects']) chownSync(at(name), NOBODY, NOBODY)
@@ -72,7 +72,7 @@ describe("troubles with a peer's disk (SPEC D41, D42, J4, J21)", function () {
     assert.deepEqual(ownerFindings(at('data')), [])
   })
 
-  it('D42: a ticket or the mark of the unit forbids a fresh start, but not one with a key or a restored copy', () => {
+  it('a ticket or the mark of the unit forbids a fresh start, but not one with a key or a restored copy', () => {
     const check = (data: string) => refuseMissingDisk({ data: at(data), ticket: at('ticket') }, at('peer.yaml'))
     for (const path of ['keyed/peer.key', 'restoring/restored']) mkdirSync(at(path), { recursive: true })
     for (const evidence of ['ticket', 'peer.yaml.started']) {
@@ -84,7 +84,7 @@ describe("troubles with a peer's disk (SPEC D41, D42, J4, J21)", function () {
     }
   })
 
-  it('D42, J21: a peer without its disk creates nothing, and makes systemd close its listeners @long', function () {
+  it('a peer without its disk creates nothing, and makes systemd close its listeners @long', function () {
     if (['python3', 'systemd-notify'].some((one) => spawnSync(one, ['--version']).status !== 0)) return this.skip() // lacks: libsystemd, or Python to stand for systemd
     writeFileSync(at('ticket'), '')
     const peer = [
@@ -105,7 +105,7 @@ describe("troubles with a peer's disk (SPEC D41, D42, J4, J21)", function () {
     assert.deepEqual([status, stdout, existsSync(at('disk'))], [1, 'FDSTOREREMOVE=1\nFDNAME=127.0.0.1%3A80\n', false])
   })
 
-  it('D41: a peer whose file system has become read-only tells its neighbour why it exits @long', async function () {
+  it('a peer whose file system has become read-only tells its neighbour why it exits @long', async function () {
     const run = (script: string) => spawnSync('sh', ['-ec', script], { cwd: fleet.directory }).status
     if (
       run(

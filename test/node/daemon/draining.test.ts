@@ -11,7 +11,7 @@ const FIXTURES = fileURLToPath(new URL('../../fixtures/fleet/', import.meta.url)
 const ROOT = fileURLToPath(new URL('../../../', import.meta.url))
 const MIB = 1024 * 1024
 
-describe('calls while their object stops, transforms and starts (SPEC D23, D29, H7, V12; real peers)', function () {
+describe('calls while their object stops, transforms and starts (real peers)', function () {
   this.timeout(60_000)
   let fleet: LiveFleet
   let client: Client
@@ -73,7 +73,7 @@ describe('calls while their object stops, transforms and starts (SPEC D23, D29, 
     return folder
   }
 
-  it('D29: a call that exceeds the drain limit is aborted without effect, and queued calls run once afterwards @long', async () => {
+  it('a call that exceeds the drain limit is aborted without effect, and queued calls run once afterwards @long', async () => {
     await begin(300, 'in processes')
     await open('transform')
     await open('start')
@@ -89,7 +89,7 @@ describe('calls while their object stops, transforms and starts (SPEC D23, D29, 
     assert.equal(((await call('calls')) as string[]).length, 3)
   })
 
-  it('D29: a call that finishes within the limit is answered, and its effect survives the upgrade', async () => {
+  it('a call that finishes within the limit is answered, and its effect survives the upgrade', async () => {
     await begin(20_000)
     await open('transform')
     await open('start')
@@ -104,7 +104,7 @@ describe('calls while their object stops, transforms and starts (SPEC D23, D29, 
     assert.equal(object().cutCalls, 0)
   })
 
-  it('D23: calls that arrive during the transform or health check wait, and the new version answers them at their own version', async () => {
+  it('calls that arrive during the transform or health check wait, and the new version answers them at their own version', async () => {
     await begin(1_000)
     await upgrade()
     await inPhase('transforming')
@@ -119,7 +119,7 @@ describe('calls while their object stops, transforms and starts (SPEC D23, D29, 
     assert.equal(await call('get', 'x'), 7)
   })
 
-  it('D23: a waiting call that is cancelled or times out fails promptly with the right error and leaves nothing behind', async () => {
+  it('a waiting call that is cancelled or times out fails promptly with the right error and leaves nothing behind', async () => {
     await begin(1_000)
     await upgrade()
     await inPhase('transforming')
@@ -147,7 +147,7 @@ describe('calls while their object stops, transforms and starts (SPEC D23, D29, 
     assert.deepEqual(await call('calls'), [], 'what was given up was not executed')
   })
 
-  it('D29: a cancelled call at an unknown future version frees its place in the queue', async () => {
+  it('a cancelled call at an unknown future version frees its place in the queue', async () => {
     await begin(1_000)
     const controller = new AbortController()
     const unknown = { ...request('get', ['x'], { signal: controller.signal }), class: 'Slowest', version: 9 }
@@ -159,7 +159,7 @@ describe('calls while their object stops, transforms and starts (SPEC D23, D29, 
     assert.equal(await client.call(request('get', ['x'], { timeoutMs: 3_000 })), undefined)
   })
 
-  it('D29: under load, with deadlines and cancellations, every call ends once and reports its outcome correctly', async () => {
+  it('under load, with deadlines and cancellations, every call ends once and reports its outcome correctly', async () => {
     await begin(200, 'in processes')
     await open('start')
     const ended = new Map<string, unknown>()

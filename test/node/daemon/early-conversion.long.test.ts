@@ -1,4 +1,4 @@
-/** SPEC H15, L3, L6: real peers that convert a state while its object serves. */
+/** SPEC H15, L3: real peers that convert a state while its object serves. */
 import assert from 'node:assert/strict'
 import { mkdirSync, readdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'

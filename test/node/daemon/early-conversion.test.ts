@@ -23,7 +23,7 @@ const link = {
 const ROWS = 8_000
 const HELD_MS = 60_000
 
-describe('conversion while the object serves (SPEC H15, L6)', function () {
+describe('conversion while the object serves (SPEC H15)', function () {
   this.timeout(60_000)
   const compiledDirectory = mkdtempSync(join(tmpdir(), 'upstart-compiled-'))
   let place: Place

@@ -28,7 +28,7 @@ describe('the daemon as process 1', function () {
 
   const moments = { 'while it starts': 'peer.key', 'when it serves': null }
   for (const [when, file] of Object.entries(moments))
-    it(`D26: SIGTERM stops it ${when}`, async () => {
+    it(`SIGTERM stops it ${when}`, async () => {
       const data = join(directory, String(file))
       const args = [...NAMESPACE, PROGRAM, '--data', data, '--root', join(directory, 'root.json')]
       const namespace = spawn('unshare', args, { stdio: ['ignore', 'pipe', 'ignore'] })

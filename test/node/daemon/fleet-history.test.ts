@@ -20,7 +20,7 @@ const QUICKLY = { gapMs: 0, sustainedMs: 0, firstRetryMs: 1, longestRetryMs: 5 }
 const SECRET = 'T0KEN'
 const USERS_DATA = 'ann@example.org'
 
-describe('the history of problems, and notifications (SPEC C80, C81)', () => {
+describe('the history of problems, and notifications (SPEC C81)', () => {
   let data: string
   let history: FleetHistory
   let status: Status
@@ -71,7 +71,7 @@ describe('the history of problems, and notifications (SPEC C80, C81)', () => {
     assert.doesNotMatch(logged.join(), new RegExp(SECRET))
   })
 
-  it('C80: an outage of another peer begins and ends once, however it flaps, and across a restart of this peer', () => {
+  it('an outage of another peer begins and ends once, however it flaps, and across a restart of this peer', () => {
     for (const missed of [true, false, true, false, false, true]) {
       other().missed = missed
       poll()
@@ -89,7 +89,7 @@ describe('the history of problems, and notifications (SPEC C80, C81)', () => {
     assert.deepEqual([history.events[1]!.lastedMs, history.events[1]!.peer], [110_000, other().peer])
   })
 
-  it('C80: a fault is not called resolved when its peer goes down or leaves', () => {
+  it('a fault is not called resolved when its peer goes down or leaves', () => {
     other().objects.IntSet = { ...other().objects.IntSet!, crashes: 3 }
     poll()
     other().missed = true
@@ -103,7 +103,7 @@ describe('the history of problems, and notifications (SPEC C80, C81)', () => {
     )
   })
 
-  it('C80: each published crash is recorded once, also across a restart', () => {
+  it('each published crash is recorded once, also across a restart', () => {
     for (const restarts of [1, 1, 2]) {
       other().health = { IntSet: { version: 1, restarts } }
       poll()
@@ -117,7 +117,7 @@ describe('the history of problems, and notifications (SPEC C80, C81)', () => {
     assert.deepEqual(recorded(), ['crash crashed', 'crash crashed'])
   })
 
-  it('C80: a restarted peer does not end an outage merely because it has no record of the other peer', () => {
+  it('a restarted peer does not end an outage merely because it has no record of the other peer', () => {
     other().missed = true
     poll(2)
     const others = status.peers.splice(1)
@@ -131,7 +131,7 @@ describe('the history of problems, and notifications (SPEC C80, C81)', () => {
   })
 
   for (const who of ['this peer', 'the affected peer'])
-    it(`C80: after a restart of ${who}, a problem ends only if there was time to find it again`, () => {
+    it(`after a restart of ${who}, a problem ends only if there was time to find it again`, () => {
       for (const incarnation of [101, 102]) {
         other().faults = [fault('bootstrap', 'poor')]
         poll(2)
@@ -146,7 +146,7 @@ describe('the history of problems, and notifications (SPEC C80, C81)', () => {
       assert.deepEqual(ofFault(), ['bootstrap began', 'bootstrap ended'])
     })
 
-  it('C80: the causes of crashes and alarms are named, but only in constant words', () => {
+  it('the causes of crashes and alarms are named, but only in constant words', () => {
     for (const [at, cause] of (['hang', 'out-of-memory'] as const).entries()) {
       other().health = { IntSet: { version: 1, restarts: at + 1, cause } }
       poll()
@@ -160,7 +160,7 @@ describe('the history of problems, and notifications (SPEC C80, C81)', () => {
     for (const [at, text] of expected.entries()) assert.match(history.events[at]!.text, text)
   })
 
-  it('C80: turns, reboots, updates and restarts of peers are recorded once, also across a restart', () => {
+  it('turns, reboots, updates and restarts of peers are recorded once, also across a restart', () => {
     const since = Date.parse(status.at) / 1000
     const update = { purpose: 'maintenance', since: since + 10, note: 'host update' }
     for (const change of [
@@ -180,7 +180,7 @@ describe('the history of problems, and notifications (SPEC C80, C81)', () => {
     assert.match(history.events[0]!.text, /takes its turn for maintenance \(host update\)$/)
   })
 
-  it('C80: a roll-out ends when the last peer serves the version, or when it is aborted', () => {
+  it('a roll-out ends when the last peer serves the version, or when it is aborted', () => {
     const inject = (version: number): void => {
       status.log.push({ ...status.log[0]!, version, hash: `${version}`.repeat(64) })
       for (const peer of status.peers) peer.head = { version, hash: `${version}`.repeat(64) }
@@ -210,7 +210,7 @@ describe('the history of problems, and notifications (SPEC C80, C81)', () => {
     )
   })
 
-  it('C80: the history is bounded, and one noisy subject does not displace the others', () => {
+  it('the history is bounded, and one noisy subject does not displace the others', () => {
     other().faults = [fault('clock', 'bad')]
     poll()
     const stored = JSON.parse(readFileSync(join(data, 'history.json'), 'utf8'))
@@ -229,7 +229,7 @@ describe('the history of problems, and notifications (SPEC C80, C81)', () => {
     )
   })
 
-  it('C80: a damaged file starts a new history, and a failed write is made up for', () => {
+  it('a damaged file starts a new history, and a failed write is made up for', () => {
     for (const damaged of ['{"format":1,"eve', '{"format":1,"events":[null]}']) {
       writeFileSync(join(data, 'history.json'), damaged)
       start()

@@ -6,8 +6,8 @@ import { FlowWatches } from '../../../node/daemon/reports/traffic-flow.ts'
 import type { AnnexFields } from '../../../src/overlay/protocol/annex.ts'
 import type { Turn } from '../../../src/overlay/protocol/turn.ts'
 
-describe('what a peer publishes for the history (SPEC C80)', () => {
-  it('C80: an exit is blamed on memory only after a recent kill by the kernel, or at the limit', () => {
+describe('what a peer publishes for the history', () => {
+  it('an exit is blamed on memory only after a recent kill by the kernel, or at the limit', () => {
     let kills = 3
     const evidence = new CrashEvidence(() => kills)
     assert.deepEqual([evidence.causeOf({}), evidence.causeOf({ crash: 'out-of-memory' })], [undefined, 'memory-limit'])
@@ -19,7 +19,7 @@ describe('what a peer publishes for the history (SPEC C80)', () => {
     }
   })
 
-  it("C80: each turn is published once, across restarts, and without a hook's output", () => {
+  it("each turn is published once, across restarts, and without a hook's output", () => {
     const snapshot = new Map<string, unknown>()
     let fields = (): AnnexFields => ({})
     const turns: Turn[] = [
@@ -48,7 +48,7 @@ describe('what a peer publishes for the history (SPEC C80)', () => {
     ])
   })
 
-  it('C82: traffic that has stopped stays stopped across a restart, until a client comes', () => {
+  it('traffic that has stopped stays stopped across a restart, until a client comes', () => {
     let [watches, now] = [new FlowWatches(), 0]
     const poll = (requests: number) => {
       now += 10_000

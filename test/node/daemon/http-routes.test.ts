@@ -1,4 +1,4 @@
-/** SPEC Y8, J1: how an HTTP listener responds while its version is not served, and how listeners follow the configuration file. */
+/** SPEC Y8: how an HTTP listener responds while its version is not served, and how listeners follow the configuration file. */
 import assert from 'node:assert/strict'
 import { cp, readFile, writeFile } from 'node:fs/promises'
 import { connect } from 'node:net'
@@ -44,7 +44,7 @@ describe('HTTP listeners', function () {
     assert.match(await ask('nine'), refused)
   })
 
-  it('J1 listeners open and close as the configuration file changes @long', async () => {
+  it('listeners open and close as the configuration file changes @long', async () => {
     const file = join(fleet.directory, 'peer.yaml')
     const configure = async (name: string) => await writeFile(file, `proxy: ['${listener(name, 1)}']\n`)
     await configure('first')

@@ -8,7 +8,7 @@ import { ownDirectory } from '../../../node/store/data-directory.ts'
 import { startHere } from '../../harness/embedded-peers.ts'
 import { LiveFleet, until } from '../../harness/fleet.ts'
 
-describe('how a peer joins its fleet (SPEC J10, J11, W7)', function () {
+describe('how a peer joins its fleet (SPEC W7)', function () {
   this.timeout(60_000)
   let fleet: LiveFleet
   const started: RunningPeer[] = []
@@ -37,13 +37,13 @@ describe('how a peer joins its fleet (SPEC J10, J11, W7)', function () {
     await fleet.close()
   })
 
-  it('J10: the first peer is ready, even if a shared configuration lists its own address', async () => {
+  it('the first peer is ready, even if a shared configuration lists its own address', async () => {
     const first = await begin('first', [`/ip4/127.0.0.1/tcp/9/p2p/${await idOf('first')}`])
     assert.deepEqual(await readiness(first), { status: 200, text: 'ready\n' })
     assert.deepEqual(first.status().problems, [])
   })
 
-  it('J10: a peer whose bootstrap addresses all fail reports each cause, becomes ready when it joins, and stays ready', async () => {
+  it('a peer whose bootstrap addresses all fail reports each cause, becomes ready when it joins, and stays ready', async () => {
     const bootstrap = [
       `/ip4/127.0.0.1/tcp/9/p2p/${await idOf('later')}`,
       `/dns4/nowhere.invalid/tcp/1/p2p/${await idOf('later')}`
@@ -74,7 +74,7 @@ describe('how a peer joins its fleet (SPEC J10, J11, W7)', function () {
     await peer.close()
   })
 
-  it('J10: a peer joins through a reinstalled host with a new key, and reports the outdated id', async () => {
+  it('a peer joins through a reinstalled host with a new key, and reports the outdated id', async () => {
     const old = await begin('host', [])
     const [address] = old.addresses()
     const port = listened(old)
@@ -90,7 +90,7 @@ describe('how a peer joins its fleet (SPEC J10, J11, W7)', function () {
     assert.equal(problem!.fix, `change it to ${port}/p2p/${renewed.id}`)
   })
 
-  it('J11: a peer that does not join within its time limit exits and reports why', async () => {
+  it('a peer that does not join within its time limit exits and reports why', async () => {
     const bootstrap = [`/ip4/127.0.0.1/tcp/9/p2p/${await idOf('nobody')}`]
     const data = join(fleet.directory, 'impatient')
     await assert.rejects(createPeer({ data, root: fleet.keys.rootBytes, bootstrap, joinTimeoutMs: 1_000 }), {

@@ -62,7 +62,7 @@ describe('late and returning peers (SPEC L1, L8, R6; real peers)', function () {
     assert.deepEqual([at(late).lowest, at(late).highest], [1, 4])
   })
 
-  it('a peer without state makes its calls wait, and writes nothing to the state of another peer (N12)', async () => {
+  it('a peer without state makes its calls wait, and writes nothing to the state of another peer', async () => {
     const first = await fleet.embed('first', null)
     client = await fleet.client()
     await inject('v1')

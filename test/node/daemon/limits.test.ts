@@ -9,7 +9,7 @@ describe('resource limits for hosted code (real peer)', function () {
   this.timeout(60_000)
   const fleet = LiveFleet.ofSuite()
 
-  it('H12: an object in a busy loop is limited to --cpu-limit, and still answers @long', async () => {
+  it('an object in a busy loop is limited to --cpu-limit, and still answers @long', async () => {
     const daemon = await fleet.spawn('p0', 'g0', [], { flags: ['--cpu-limit', '0.1'] })
     const client = await fleet.client()
     await client.injectUpgrade(await fleet.pack('', join(FIXTURES, 'busy1')))

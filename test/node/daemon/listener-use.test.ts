@@ -8,7 +8,7 @@ const CONFIGURED = { proxy: [OLD], gateway: [NEW] }
 describe('the use of listeners', () => {
   const inUse = (use: ListenerUse, now: number) => use.poll(CONFIGURED, [], now).filter((one) => one.inUse)
 
-  it('R8: a listener is in use for a day after its last client, also across a restart', () => {
+  it('a listener is in use for a day after its last client, also across a restart', () => {
     const use = new ListenerUse({})
     assert.deepEqual(use.poll(CONFIGURED, [{ flag: 'gateway', text: NEW }], 100 * HOUR_MS), [
       { flag: 'gateway', class: 'Cart', version: 2, address: 'unix:/run/cart', inUse: true },

@@ -4,11 +4,11 @@ import { createClient } from '../../../node/index.ts'
 import { LiveFleet, until } from '../../harness/fleet.ts'
 import { runUpstart } from '../cli/run-upstart.ts'
 
-describe('locks taken by programs on a peer’s host (SPEC S26, N19; real peers)', function () {
+describe('locks taken by programs on a peer’s host (real peers)', function () {
   this.timeout(90_000)
   const fleet = LiveFleet.ofEachTest()
 
-  it('S26: a lock blocks the upgrade of its peer until it is released, and other hosts cannot take one', async () => {
+  it('a lock blocks the upgrade of its peer until it is released, and other hosts cannot take one', async () => {
     const [held, free] = [await fleet.embed('held', null), await fleet.embed('free', null)]
     const client = await fleet.client()
     const object = (peer: typeof held) => peer.status().objects['IntSet']

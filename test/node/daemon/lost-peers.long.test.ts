@@ -8,7 +8,7 @@ const PEERS = 20
 describe('a host that is down in a fleet without groups', () => {
   const fleet = LiveFleet.ofSuite()
 
-  it('C52: every peer reports it, even those that were never connected to it', async () => {
+  it('every peer reports it, even those that were never connected to it', async () => {
     for (let at = 0; at < PEERS; at++) await fleet.embed(`p${at}`, null, { reportIntervalMs: 2_000 })
     const everyPeer = (holds: (peer: (typeof fleet.peers)[number]) => boolean) => async () =>
       fleet.peers.every(holds) || (await delay(1_000, false))

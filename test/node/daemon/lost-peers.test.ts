@@ -52,7 +52,7 @@ describe('peers that their neighbours have lost', () => {
     for (const id of IDS) start(id)
   })
 
-  it('C52: a dead peer is unreachable at a peer that never dials it, until it starts again', () => {
+  it('a dead peer is unreachable at a peer that never dials it, until it starts again', () => {
     loseVictim()
     run('near', 'far')
     assert.equal(isMissed(), true)
@@ -64,13 +64,13 @@ describe('peers that their neighbours have lost', () => {
     assert.deepEqual([isMissed(), annexes['near']!.lost], [false, undefined])
   })
 
-  it('C52: a peer that only lost one connection refutes the claim', () => {
+  it('a peer that only lost one connection refutes the claim', () => {
     loseVictim()
     run(...IDS)
     assert.deepEqual([isMissed(), annexes['near']!.lost, annexes['victim']!.alive], [false, undefined, 1])
   })
 
-  it('C52: nothing is claimed about a replaced neighbour, or about an earlier release that could not refute it', () => {
+  it('nothing is claimed about a replaced neighbour, or about an earlier release that could not refute it', () => {
     loseVictim(true)
     run('near')
     assert.equal(annexes['near']!.lost, undefined)

@@ -10,7 +10,7 @@ import { LiveFleet, until } from '../../harness/fleet.ts'
 import { inProcess } from '../cli/in-process.ts'
 import { SqlitePeer } from '../sqlite/sqlite-peer.ts'
 
-describe('lost state (SPEC D43 to D46; real peers)', function () {
+describe('lost state (SPEC D44; real peers)', function () {
   this.timeout(400_000)
   const fleet = LiveFleet.ofSuite()
   let peer: SqlitePeer
@@ -50,7 +50,7 @@ describe('lost state (SPEC D43 to D46; real peers)', function () {
     await fleet.embed('p1', null, { reportIntervalMs: 500, classes: ['Other'] })
   })
 
-  it('D43, D45: VACUUM raises nothing in either journal mode, although the file shrinks', async () => {
+  it('VACUUM raises nothing in either journal mode, although the file shrinks', async () => {
     await peer.fill(8)
     await peer.call('run', 'DELETE FROM item WHERE id > 200; PRAGMA wal_checkpoint(TRUNCATE)')
     assert.equal((await backUp()).code, 0)
@@ -69,7 +69,7 @@ describe('lost state (SPEC D43 to D46; real peers)', function () {
     )
   })
 
-  it('D43, D44: backups, maintenance and an upgrade wait for a rescue, which loses no write', async () => {
+  it('D44: backups, maintenance and an upgrade wait for a rescue, which loses no write', async () => {
     const next = await peer.packNext()
     await deleteAndWrite()
     const upgraded = peer.upgrade(next)
@@ -110,7 +110,7 @@ describe('lost state (SPEC D43 to D46; real peers)', function () {
     await untilWhole()
   })
 
-  it('D44, D45: data that is given up makes every backup incomplete, until the operator accepts that', async () => {
+  it('D44: data that is given up makes every backup incomplete, until the operator accepts that', async () => {
     await deleteAndWrite()
     assert.equal(await rescue('--discard'), 'discarded')
     peer.written = 0
@@ -124,7 +124,7 @@ describe('lost state (SPEC D43 to D46; real peers)', function () {
     await untilShown()
   })
 
-  it('D45: a backup that lacks a database is incomplete', async () => {
+  it('a backup that lacks a database is incomplete', async () => {
     const other = `${find('*/files/object')}/other`
     await peer.call('run', `VACUUM INTO '${other}'`)
     assert.equal((await backUp()).code, 0)
@@ -135,7 +135,7 @@ describe('lost state (SPEC D43 to D46; real peers)', function () {
     await untilShown()
   })
 
-  it('D46: a peer that returns to a snapshot of the same run reports a restore', async () => {
+  it('a peer that returns to a snapshot of the same run reports a restore', async () => {
     const copy = join(fleet.directory, 'snapshot')
     peer.daemon.process.kill('SIGSTOP')
     cpSync(peer.data, copy, { recursive: true, filter: (path) => !/\/p0\/(host|compiled|ballast)$/.test(path) })

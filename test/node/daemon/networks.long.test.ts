@@ -1,5 +1,5 @@
 /**
- * Fleets that span several hosts (SPEC N22, N23, N25). In each test, three members find each other and install version 1 of
+ * Fleets that span several hosts. In each test, three members find each other and install version 1 of
  * `examples/kv`. The first test also upgrades to version 2 under writes, one member at a time.
  */
 

@@ -9,7 +9,7 @@ import type { Notification } from '../../../node/daemon/history/notifier.ts'
 import type { History } from '../../../node/operator/history.ts'
 import { LiveFleet, until } from '../../harness/fleet.ts'
 
-describe('what real peers announce and remember (SPEC C80, C81, W7)', function () {
+describe('what real peers announce and remember (SPEC C81, W7)', function () {
   this.timeout(240_000)
   const fleet = LiveFleet.ofSuite()
   const received: Notification[] = []

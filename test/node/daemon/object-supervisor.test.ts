@@ -183,7 +183,7 @@ const prove: HostCommand = { command: 'prove', object: OBJECT, attempt: 2, versi
 const serve: HostCommand = { command: 'serve', object: OBJECT, attempt: 2, version: 2 }
 const call = { version: 1, method: 'm', args: Encoded.of([]), callId: 'c', held: false, timeoutMs: 1000 }
 
-describe('the object supervisor (SPEC D22, D23)', () => {
+describe('the object supervisor', () => {
   let directory: string
   let stage: Stage
   beforeEach(async () => {
@@ -323,7 +323,7 @@ describe('the object supervisor (SPEC D22, D23)', () => {
     await assert.rejects(stage.hosting.call(OBJECT, { ...call, timeoutMs: 20 }), { name: 'Unavailable' })
   })
 
-  it('D23: a call does not wait long for an object that another member of the group serves', async () => {
+  it('a call does not wait long for an object that another member of the group serves', async () => {
     stage.others = true
     await stage.run(start, drain)
     await assert.rejects(stage.hosting.call(OBJECT, { ...call, timeoutMs: 60_000 }), {
@@ -338,7 +338,7 @@ describe('the object supervisor (SPEC D22, D23)', () => {
     await Promise.all([stage.hosting.close(100), assert.rejects(waiting, { name: 'Unavailable' })])
   })
 
-  it('D23: a draining object that calls itself does not wait at the gate', async () => {
+  it('a draining object that calls itself does not wait at the gate', async () => {
     await stage.run(start, drain)
     const waiting = stage.hosting.call(OBJECT, { ...call, timeoutMs: 60_000 }, 'another')
     await assert.rejects(stage.hosting.call(OBJECT, { ...call, timeoutMs: 60_000 }, OBJECT), { name: 'Unavailable' })
@@ -347,7 +347,7 @@ describe('the object supervisor (SPEC D22, D23)', () => {
     assert.equal(await stage.hosting.call(OBJECT, call, OBJECT), NULL)
   })
 
-  it('D23: calls that had not started when their object was stopped are answered by its successor', async () => {
+  it('calls that had not started when their object was stopped are answered by its successor', async () => {
     await stage.run(start, warm)
     stage.processes[0]!.busy = true
     const waiting = stage.hosting.call(OBJECT, { ...call, timeoutMs: 60_000 })
@@ -355,7 +355,7 @@ describe('the object supervisor (SPEC D22, D23)', () => {
     assert.equal(await waiting, NULL)
   })
 
-  it('D23: a call that was cancelled before it reached the gate does not wait there', async () => {
+  it('a call that was cancelled before it reached the gate does not wait there', async () => {
     await stage.run(start, drain)
     const waiting = stage.hosting.call(OBJECT, { ...call, timeoutMs: 60_000, signal: AbortSignal.abort() })
     await assert.rejects(waiting, { name: 'Cancelled' })
@@ -367,7 +367,7 @@ describe('the object supervisor (SPEC D22, D23)', () => {
     assert.deepEqual((await readdir(join(directory, OBJECT))).sort(), ['2', '7'])
   })
 
-  it('L12: a lack of space is detected before the old object stops, and is not blamed on the version', async () => {
+  it('a lack of space is detected before the old object stops, and is not blamed on the version', async () => {
     const scarce = new Stage(directory, { reserveBytes: Number.MAX_SAFE_INTEGER })
     await mkdir(join(directory, OBJECT, '1'), { recursive: true })
     const [, told] = await scarce.run(start, warm)
@@ -377,7 +377,7 @@ describe('the object supervisor (SPEC D22, D23)', () => {
     await scarce.hosting.close(100)
   })
 
-  it('L13: an object that fails its probe three times in a row is killed, and the core is told', async () => {
+  it('an object that fails its probe three times in a row is killed, and the core is told', async () => {
     const watched = new Stage(directory, { healthMs: 1 })
     await watched.run(start)
     watched.processes[0]!.healthy = false
@@ -388,7 +388,7 @@ describe('the object supervisor (SPEC D22, D23)', () => {
     await watched.hosting.close(100)
   })
 
-  it('L13, L20: a probe that the host could not run does not count against the object', async () => {
+  it('L20: a probe that the host could not run does not count against the object', async () => {
     const watched = new Stage(directory, { healthMs: 1 })
     await watched.run(start)
     const [process] = watched.processes

@@ -1,4 +1,4 @@
-/** SPEC D33: a restarting peer starts its objects before it loads its network. */
+/** A restarting peer starts its objects before it loads its network. */
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -29,7 +29,7 @@ describe('a peer that restarts with an object', function () {
     await fleet.processes.stop(daemon, 'SIGTERM')
   })
 
-  it('D33: loads its listeners before libp2p, and still announces its addresses', async () => {
+  it('loads its listeners before libp2p, and still announces its addresses', async () => {
     const file = join(fleet.directory, 'loaded')
     await fleet.processes.restart(daemon, { LOADED: file, NODE_OPTIONS: `--import=${COUNTING}` })
     const client = await fleet.client(daemon.addresses)
@@ -45,7 +45,7 @@ describe('a peer that restarts with an object', function () {
     )
   })
 
-  it('D33: reuses its compiled code, and replaces that code if it is damaged', async () => {
+  it('reuses its compiled code, and replaces that code if it is damaged', async () => {
     const environment = { NODE_COMPILE_CACHE: join(fleet.directory, 'own-cache') }
     const compiledAfterStart = async (): Promise<[file: string, bytes: Buffer]> => {
       await fleet.processes.restart(daemon, environment)
@@ -64,7 +64,7 @@ describe('a peer that restarts with an object', function () {
     assert.ok(!(await compiledAfterStart())[1].equals(damaged))
   })
 
-  it('D33: exits without starting the object if its port is taken', async () => {
+  it('exits without starting the object if its port is taken', async () => {
     const before = countStarts()
     await using taken = createServer().listen(Number(daemon.addresses[0]!.split('/')[4]), '127.0.0.1')
     await once(taken, 'listening')
@@ -74,7 +74,7 @@ describe('a peer that restarts with an object', function () {
     assert.equal(countStarts(), before)
   })
 
-  it('D26: shuts down cleanly if it gets SIGTERM before its network is open', async () => {
+  it('shuts down cleanly if it gets SIGTERM before its network is open', async () => {
     const [command, ...args] = daemon.process.spawnargs
     const child = spawn(command!, args, { stdio: ['ignore', 'ignore', 'pipe'] })
     createInterface({ input: child.stderr }).on('line', (line) => {

@@ -1,4 +1,4 @@
-/** SPEC R7: the last call at a version that is too old for the census (real peers). */
+/** The last call at a version that is too old for the census (real peers). */
 import assert from 'node:assert/strict'
 import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -12,7 +12,7 @@ describe('calls at old versions', function () {
   this.timeout(180_000)
   const fleet = LiveFleet.ofEachTest()
 
-  it('R7 another peer knows exactly which versions were called, even after the host restarts', async () => {
+  it('another peer knows exactly which versions were called, even after the host restarts', async () => {
     const other = await fleet.embed('other', null, { classes: [] })
     const host = await fleet.embed('host', null)
     const client = await fleet.client()

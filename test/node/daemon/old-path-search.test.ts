@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { findOldPath, type OldPathSearch } from '../../../node/daemon/adoption/old-path-search.ts'
 import { Place } from '../host/fixture.ts'
 
-describe("X15: the search for the old data path in a server's settings", () => {
+describe("the search for the old data path in a server's settings", () => {
   let place: Place
   const at = (name: string): string => join(place.directory, name)
   beforeEach(() => {

@@ -7,7 +7,7 @@ const renewed = { peer: 'ci', number: 2, expires: 90 * DAY_MS }
 const isValid = () => true
 
 describe('the tickets of operators that a peer has seen', () => {
-  it('A22: once one peer has seen a renewal, all peers stop announcing the old ticket', () => {
+  it('once one peer has seen a renewal, all peers stop announcing the old ticket', () => {
     const [a, b] = [new OperatorTickets([old]), new OperatorTickets([renewed])]
     assert.deepEqual([a.update([], isValid, 0), b.update([], isValid, 0)], [[old], []])
     assert.deepEqual(b.update([old], isValid, 0), [renewed])
@@ -17,7 +17,7 @@ describe('the tickets of operators that a peer has seen', () => {
     assert.deepEqual(a.update([], isValid, 85 * DAY_MS), [renewed])
   })
 
-  it('A22: an invalid ticket is forgotten, and an announcement alone is not passed on', () => {
+  it('an invalid ticket is forgotten, and an announcement alone is not passed on', () => {
     const tickets = new OperatorTickets([old])
     assert.deepEqual(
       tickets.update([], () => false, 0),

@@ -13,7 +13,7 @@ import type { AnnexFields } from '../../../src/overlay/protocol/annex.ts'
 
 const HOUR_MS = 3_600_000
 
-describe("a peer's own annex (SPEC O31)", () => {
+describe("a peer's own annex", () => {
   let now: number
   let stored: Map<string, unknown>
   let told: AnnexFields[]
@@ -82,7 +82,7 @@ describe("a peer's own annex (SPEC O31)", () => {
     start()
   })
 
-  it('C80: an exit with a new cause is published at once, although the count has not reached its next step', () => {
+  it('an exit with a new cause is published at once, although the count has not reached its next step', () => {
     die(3, { cause: 'hang' })
     die(1, { cause: 'memory-limit' })
     assert.deepEqual([last()!['Cart']!.restarts, last()!['Cart']!.cause], [4, 'memory-limit'])
@@ -142,7 +142,7 @@ describe("a peer's own annex (SPEC O31)", () => {
     assert.equal(faults().length, 2)
   })
 
-  it('C51: a peer with more faults than its annex holds sends the worst, and says that some are missing', () => {
+  it('a peer with more faults than its annex holds sends the worst, and says that some are missing', () => {
     annex.publishChanges()
     assert.equal(told.at(-1)!.reportsAll, true)
     const setting = { kind: 'setting', severity: 'poor', facts: {} } as const

@@ -42,7 +42,7 @@ describe("SOs that run on the caller's peer (SPEC G; real peers)", function () {
   const call = (version: number, method: string, ...args: Value[]) => caller.call(request(version, method, ...args))
   const hosted = () => caller.status().guests.reduce((sum, { count }) => sum + count, 0)
 
-  it('G1, G10: a peer at v2 uses its own future SOs to call a peer that is stuck at v1', async () => {
+  it('a peer at v2 uses its own future SOs to call a peer that is stuck at v1', async () => {
     await call(1, 'insert', 1)
     assert.deepEqual(await call(2, 'all'), [[1, 'blue']])
     await call(2, 'insertColor', 2, 'blue')
@@ -66,7 +66,7 @@ describe("SOs that run on the caller's peer (SPEC G; real peers)", function () {
     assert.equal(hosted(), counted)
   })
 
-  it('G1: SOs stack when a peer at version 1 is called at version 3', async () => {
+  it('SOs stack when a peer at version 1 is called at version 3', async () => {
     const v3 = await fleet.pack('', join(FIXTURES, 'direct3'))
     const second = join(fleet.directory, 'callee', 'bundles', `${v3.envelope.content.bundle.sha256}.pieces`)
     await writeFile(second, '')
@@ -88,7 +88,7 @@ describe("SOs that run on the caller's peer (SPEC G; real peers)", function () {
     })
   })
 
-  it('G9: a client outside the fleet hosts nothing', async () => {
+  it('a client outside the fleet hosts nothing', async () => {
     const client = await fleet.client(callee.addresses())
     const request = { class: 'ColorSet', version: 2, method: 'contains', args: [1], to: { peer: callee.id } }
     await assertUnavailable(() => client.call({ ...request, timeoutMs: 1_500 }))
@@ -120,7 +120,7 @@ describe("SOs that run on the caller's peer (SPEC G; real peers)", function () {
     assert.equal(hosted(), counted)
   })
 
-  it("G1, G2, R6: a retired past SO runs on the caller's peer if the retirement allows that", async () => {
+  it("G2, R6: a retired past SO runs on the caller's peer if the retirement allows that", async () => {
     await enable()
     const object = () => callee.status().objects['IntSet']!
     const { version } = caller.status().objects['IntSet']!
@@ -150,7 +150,7 @@ describe('SOs that run on the peer of a caller with an older version (SPEC G; re
   this.timeout(60_000)
   const fleet = LiveFleet.ofSuite()
 
-  it('G1: code at version 1 calls a peer at version 2 whose past SO was retired; calls that it may not simulate fail with Retired', async () => {
+  it('code at version 1 calls a peer at version 2 whose past SO was retired; calls that it may not simulate fail with Retired', async () => {
     const ahead = await fleet.embed('ahead', 'g0')
     const client = await fleet.client()
     await client.injectUpgrade(await fleet.pack('', join(FIXTURES, 'asking1')))
@@ -181,7 +181,7 @@ describe('SOs that run on the peer of a caller with an older version (SPEC G; re
     assert.deepEqual(behind.status().guests, [{ ...simulated, count: 3 }])
     assert.equal(behind.status().objects['IntSet']!.version, 1)
 
-    // G11: from now on, the simulation objects run in the process of the calling object.
+    // From now on, the simulation objects run in the process of the calling object.
     const processes = () => hostedProcesses(join(fleet.directory, 'behind')).filter(({ role }) => role === 'other')
     let count = 3
     await until('they need no process of their own', async () => {

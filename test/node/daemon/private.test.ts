@@ -56,7 +56,7 @@ describe('a private fleet (real libp2p)', function () {
     }
   })
 
-  it("A9: a peer with no ticket or another peer's ticket does not start, and the error says what to do", async () => {
+  it("a peer with no ticket or another peer's ticket does not start, and the error says what to do", async () => {
     await assert.rejects(fleet.embed('p9'), { name: 'NotAdmitted', message: /upstart admit 12D3Koo\w+/ })
     const missing = fleet.embed('p9', 'g0', { ticket: join(fleet.directory, 'later.ticket') })
     await assert.rejects(missing, /later\.ticket: .*upstart admit 12D3Koo\w+/)
@@ -72,7 +72,7 @@ describe('a private fleet (real libp2p)', function () {
     assert.equal(signed.signatures.length, 1)
   })
 
-  it('S26: a job on the host takes a lock without a ticket', async () => {
+  it('a job on the host takes a lock without a ticket', async () => {
     const [data, root] = [join(fleet.directory, 'p0'), join(fleet.directory, 'root.json')]
     const where = ['--data', data, '--root', root, '--peer', peers[0]!.addresses()[0]!]
     const connect = (bytes: Uint8Array, addresses: readonly string[]) => createClient({ root: bytes, peers: addresses })
@@ -126,7 +126,7 @@ describe('a private fleet (real libp2p)', function () {
     )
   })
 
-  it('A4, A6: no peer reveals anything to a stranger that speaks the overlay protocol, but its valid statement is accepted', async () => {
+  it('A4: no peer reveals anything to a stranger that speaks the overlay protocol, but its valid statement is accepted', async () => {
     const { id } = peers[0]!
     const { network, heard, broadcasts } = stranger!
     network.send(id, { kind: 'neighbour', what: 'ask', urgent: true })

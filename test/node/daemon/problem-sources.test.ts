@@ -7,7 +7,7 @@ import { ClusterMember } from '../../src/overlay/rollout/cluster-member.ts'
 const NOW = Date.UTC(2030, 0)
 const DAY_MS = 24 * 3_600_000
 
-describe('a neighbour that ignores this peer (SPEC C52)', () => {
+describe('a neighbour that ignores this peer', () => {
   const ASK = { kind: 'neighbour', what: 'ask' } as Message
   function watch(startedAt: number, ...messages: Message[]) {
     let isNeighbour = false

@@ -5,7 +5,7 @@ import { startupErrorOf, tolerateStreamRejections } from '../../../node/daemon/p
 import { Refusal } from '../../../src/errors.ts'
 
 describe('daemon: unhandled rejections', () => {
-  it('N6 an unhandled end of a stream is logged, and any other unhandled rejection stops the process', () => {
+  it('an unhandled end of a stream is logged, and any other unhandled rejection stops the process', () => {
     const rejections = new EventEmitter()
     const told: string[] = []
     tolerateStreamRejections(rejections, (event) => told.push(event))
@@ -16,7 +16,7 @@ describe('daemon: unhandled rejections', () => {
 })
 
 describe('daemon: startup errors', () => {
-  it('C1: the advice for a read-only file system is to remount it, not to change permissions', () => {
+  it('the advice for a read-only file system is to remount it, not to change permissions', () => {
     const failure = (code: string) => Object.assign(new Error(`${code}: no, open 'd/owner'`), { code })
     const { text } = startupErrorOf(failure('EROFS'), 'host')
     assert.match(text, /^upstart-peer: EROFS: no, open 'd\/owner'; remount the file system read-write\. [^\n]*\n$/)
@@ -24,7 +24,7 @@ describe('daemon: startup errors', () => {
     assert.match(startupErrorOf(failure('EACCES'), 'host').text, /^upstart-peer: EACCES: no, .*chown -R\)\n$/)
   })
 
-  it('J13: only a configuration error makes a failed start permanent', () => {
+  it('only a configuration error makes a failed start permanent', () => {
     const wrong = new Refusal('Usage', 'wrong')
     assert.equal(startupErrorOf(wrong, 'configuration').code, 2)
     assert.equal(startupErrorOf(wrong, 'host').code, 1)

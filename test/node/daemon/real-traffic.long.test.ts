@@ -1,4 +1,4 @@
-/** SPEC S23, S45, S52, J3: HTTP traffic decides the result of a canary of this release, in a fleet with a peer of each build of 0.1.0. */
+/** SPEC S45, S52, J3: HTTP traffic decides the result of a canary of this release, in a fleet with a peer of each build of 0.1.0. */
 import assert from 'node:assert/strict'
 import { mkdir, writeFile } from 'node:fs/promises'
 import { get } from 'node:http'
@@ -68,7 +68,7 @@ describe('real traffic in a fleet with peers of release 0.1.0 (real processes)',
     await until('the canary serves', () => own().objects.Cart?.serving === true)
   })
 
-  it('S24: only the statuses that the author names are failures', async () => {
+  it('only the statuses that the author names are failures', async () => {
     await request(100)
     await request(50, '/busy')
     await until('the calls are counted', () => own().traffic!.Cart!.served === 150, 30_000, own)
@@ -91,7 +91,7 @@ describe('real traffic in a fleet with peers of release 0.1.0 (real processes)',
     assert.deepEqual(canary.status().halts, [])
   })
 
-  it('S23: the guard of every earlier release halts for the failures that the canary counts', async () => {
+  it('the guard of every earlier release halts for the failures that the canary counts', async () => {
     await request(150)
     await until('the halt shows', () => canary.status().halts!.length > 0, 30_000, own)
     const [{ cause, blamesVersion, waiting }] = canary.status().halts as [any]

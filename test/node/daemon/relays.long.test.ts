@@ -1,4 +1,4 @@
-/** Members that cannot reach each other directly, and a member that relays between them (SPEC N24, O30). */
+/** Members that cannot reach each other directly, and a member that relays between them (SPEC N24). */
 
 import assert from 'node:assert/strict'
 import { once } from 'node:events'

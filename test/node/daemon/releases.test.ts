@@ -385,7 +385,7 @@ for (const name of later) {
       assert.equal(await run(`call ColorSet getColor 2 --at 2 ${at}`), 'red')
     })
 
-    it('Q33: a history that its check saved can be replayed', async () => {
+    it('a history that its check saved can be replayed', async () => {
       const kept = readdirSync(release.file('sets/flawed/.upstart-check')).filter((one) => one.endsWith('.json'))
       const id = kept[0]!.replace('.json', '')
       const args = ['check', 'sets/flawed', '--parent', 'sets1.upgrade', '--replay', id]
@@ -394,7 +394,7 @@ for (const name of later) {
       assert.match(out, /getColor/)
     })
 
-    it('Q27: classes run in memory as before', async () => {
+    it('classes run in memory as before', async () => {
       const hooks = exportSources()
       try {
         const memory = (await import(join(release.programs, 'memory.ts'))) as typeof Memory

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { LiveFleet, until } from '../../harness/fleet.ts'
 
-describe('a future SO that its upgrade starts on a condition (SPEC L21; real peers)', function () {
+describe('a future SO that its upgrade starts on a condition (real peers)', function () {
   this.timeout(60_000)
   const fleet = LiveFleet.ofEachTest()
 

@@ -1,4 +1,4 @@
-/** Counts the bytes that real peers transfer for a bundle at five upload speeds (SPEC O7, B7). */
+/** Counts the bytes that real peers transfer for a bundle at five upload speeds (SPEC O7). */
 import assert from 'node:assert/strict'
 import { immediateSchedule } from '../../../sim/scenario.ts'
 import { LiveFleet, until } from '../../harness/fleet.ts'

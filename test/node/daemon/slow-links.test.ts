@@ -1,4 +1,4 @@
-/** Counts the bytes that real peers with an upload limit transfer for a bundle (SPEC O7, B7). */
+/** Counts the bytes that real peers with an upload limit transfer for a bundle (SPEC O7). */
 import assert from 'node:assert/strict'
 import type { RunningPeer } from '../../../node/index.ts'
 import { immediateSchedule } from '../../../sim/scenario.ts'

@@ -1,4 +1,4 @@
-/** SPEC H17: a snapshot of an object that keeps serving. */
+/** A snapshot of an object that keeps serving. */
 import assert from 'node:assert/strict'
 import { mkdtempSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -39,7 +39,7 @@ describe('a snapshot of a serving object @long', () => {
   })
   after(() => removeDirectory(compiledDirectory))
 
-  it('H17: has the writes before its instant and none after it, and the object keeps serving', async () => {
+  it('has the writes before its instant and none after it, and the object keeps serving', async () => {
     const call = caller(init.process)
     await call(1, 'set', 1)
     await call(1, 'writeFile', 'before')
@@ -56,7 +56,7 @@ describe('a snapshot of a serving object @long', () => {
     assert.deepEqual([await copy(1, 'get'), await copy(1, 'readFile')], [1, 'before'])
   })
 
-  it('H17: is taken again if the object did not stay paused', async () => {
+  it('is taken again if the object did not stay paused', async () => {
     await caller(init.process)(1, 'set', 1)
     const pids = await init.process.pids!()
     let instants = 0
@@ -67,7 +67,7 @@ describe('a snapshot of a serving object @long', () => {
     assert.deepEqual([instants, await caller(await serve(2))(1, 'get')], [2, 1])
   })
 
-  it('H17: is taken again if the processes were not seen to stop', async () => {
+  it('is taken again if the processes were not seen to stop', async () => {
     let isMissed = false
     const pids = (): Promise<number[]> => {
       if (isMissed) return init.process.pids!()
@@ -80,7 +80,7 @@ describe('a snapshot of a serving object @long', () => {
     assert.equal(instants, 1)
   })
 
-  it('H17: is taken with a longer pause if a short pause is never enough', async () => {
+  it('is taken with a longer pause if a short pause is never enough', async () => {
     const onInstant = (): void => {
       // The first tries accept a pause of one second, and the third try accepts two.
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1_001)
@@ -89,7 +89,7 @@ describe('a snapshot of a serving object @long', () => {
     assert.ok(pauseMs > 1_000)
   }).timeout(300_000)
 
-  it('H17: is refused without a pause if the pause would be too long', async () => {
+  it('is refused without a pause if the pause would be too long', async () => {
     const refused = takeSnapshot({ ...init, atMostMs: 0, onInstant: () => assert.fail('the object was paused') })
     await assert.rejects(refused, { name: 'Usage' })
   })

@@ -27,7 +27,7 @@ describe('the modules that are loaded at startup', () => {
     LOADED: join(fleet.directory, name),
     NODE_OPTIONS: `--import=${COUNTING}`
   })
-  /** SPEC D33: an unbundled library would load dozens of modules and slow the start accordingly. */
+  /** An unbundled library would load dozens of modules and slow the start accordingly. */
   async function assertFew(name: string, most: number): Promise<string[]> {
     const loaded = JSON.parse(await readFile(join(fleet.directory, name), 'utf8')) as string[]
     const alone = loaded.filter((url) => /\/node_modules\/(?!\.libraries\/)/.test(url))
@@ -36,7 +36,7 @@ describe('the modules that are loaded at startup', () => {
     return loaded
   }
 
-  it('D33: the daemon and a command that queries it load their libraries from a few files', async () => {
+  it('the daemon and a command that queries it load their libraries from a few files', async () => {
     const daemon = await fleet.spawn('p0', 'g0', [], { environment: counting('daemon') })
     const root = join(fleet.directory, 'root.json')
     const env = { ...process.env, ...counting('status') }
@@ -50,7 +50,7 @@ describe('the modules that are loaded at startup', () => {
     await assertFew('status', 215)
   })
 
-  it('D28: the command line starts for a user without a home directory', async () => {
+  it('the command line starts for a user without a home directory', async () => {
     const homeless = `import os from 'node:os'
       import { syncBuiltinESMExports } from 'node:module'
       os.homedir = () => { throw new Error('no home') }
@@ -61,7 +61,7 @@ describe('the modules that are loaded at startup', () => {
     assert.match(stdout, /^\d/)
   })
 
-  it('D33: a hosted process (each upgrade starts three) loads no schemas or schedules', async () => {
+  it('a hosted process (each upgrade starts three) loads no schemas or schedules', async () => {
     const args = ['1000000', '1000000', join(fleet.directory, 'compiled'), fleet.directory]
     const child = spawn(process.execPath, [HOSTED, ...args], {
       env: { ...process.env, ...counting('hosted') },

@@ -7,7 +7,7 @@ import { pino } from 'pino'
 import { StateLoss } from '../../../node/daemon/rescue/state-loss.ts'
 import { scanOpenState } from '../../../node/host/deleted-files.ts'
 
-describe('deleted files of a state (SPEC D43, D44)', () => {
+describe('deleted files of a state (SPEC D44)', () => {
   let data = ''
   let descriptors: number[] = []
   const at = (path = ''): string => join(data, 'state', path)
@@ -38,7 +38,7 @@ describe('deleted files of a state (SPEC D43, D44)', () => {
     fs.rmSync(data, { recursive: true })
   })
 
-  it('D43: what programs delete on purpose is ignored, until a write shows that it is in use', async () => {
+  it('what programs delete on purpose is ignored, until a write shows that it is in use', async () => {
     for (const path of ['anonymous', 'tmp/upload', 'etilqs_4f2a', 'app.db-journal', 'app.pid', 'log.aof'])
       openAndDelete(path)
     openAndDelete('dropped', '')
@@ -54,7 +54,7 @@ describe('deleted files of a state (SPEC D43, D44)', () => {
     assert.equal(fs.readdirSync(at('pg_wal')).length, 2)
   })
 
-  it('D43: a name with "temp" or "journal" hides nothing, and neither does a series if the file is still written', async () => {
+  it('a name with "temp" or "journal" hides nothing, and neither does a series if the file is still written', async () => {
     for (const path of ['temp_readings.db', 'event-journal', 'shard-1']) fs.writeSync(openAndDelete(path), 'more')
     fs.writeFileSync(at('shard-2'), 'other')
     const loss = create()
@@ -69,7 +69,7 @@ describe('deleted files of a state (SPEC D43, D44)', () => {
     ])
   })
 
-  it('D43: a database that a prepared copy has replaced does not come back, and neither does its WAL', async () => {
+  it('a database that a prepared copy has replaced does not come back, and neither does its WAL', async () => {
     fs.writeFileSync(join(data, 'new'), 'new')
     // File times advance only with the ticks of the kernel.
     await delay(20)

@@ -17,7 +17,7 @@ with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
 const has = (program: string): boolean => spawnSync(program, ['--version']).status === 0
 
 describe('a peer under systemd', () => {
-  it('J5: it reports readiness, and then notifies the watchdog regularly', async function () {
+  it('it reports readiness, and then notifies the watchdog regularly', async function () {
     if (!has('systemd-notify') || !has('python3')) return this.skip() // lacks: systemd-notify, or Python to stand for systemd
     const fleet = await LiveFleet.create()
     const socket = join(fleet.directory, 'notify')

@@ -1,4 +1,4 @@
-/** SPEC H3, H16, N3, Q28: the store returns a value as it was written, and the store in memory agrees with it. */
+/** SPEC H3, H16, N3: the store returns a value as it was written, and the store in memory agrees with it. */
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { mkdtempSync, rmSync } from 'node:fs'
@@ -76,7 +76,7 @@ describe('values in the store', () => {
     }
   })
 
-  it('H16, Q28: a value that is not found comes back equal, and both stores treat every value alike', () => {
+  it('H16: a value that is not found comes back equal, and both stores treat every value alike', () => {
     const [real, inMemory] = stores('values')
     fc.assert(
       fc.property(anyValue, (value) => {
@@ -90,7 +90,7 @@ describe('values in the store', () => {
     )
   })
 
-  it('H3, Q28: both stores find the same keys in the same order', () => {
+  it('H3: both stores find the same keys in the same order', () => {
     const unit = fc.constantFrom('a', '\0', '\ufeff', '\ufffd', '\uffff', '😀', '😁', '\ud83d')
     const key = fc.string({ unit, maxLength: 3 })
     let runs = 0
@@ -108,7 +108,7 @@ describe('values in the store', () => {
     )
   })
 
-  it('Q28: both stores refuse too many objects and too many bytes', () => {
+  it('both stores refuse too many objects and too many bytes', () => {
     for (const store of stores('limits')) {
       assert.deepEqual(readBack(store, new Array(500_000).fill([])), { refused: 'Malformed' })
       assert.deepEqual(readBack(store, '€'.repeat(3_000_000)), { refused: 'PayloadTooLarge' })

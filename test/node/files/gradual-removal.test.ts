@@ -30,7 +30,7 @@ describe('the gradual removal of a tree', () => {
   })
   afterEach(() => rmSync(directory, { recursive: true }))
 
-  it('H17: removes the names first, and then shortens a large file in steps', async () => {
+  it('removes the names first, and then shortens a large file in steps', async () => {
     using watched = new HeldFile(large)
     const sizes: number[] = []
     const isUrgent = (): boolean => {
@@ -44,7 +44,7 @@ describe('the gradual removal of a tree', () => {
     assert.equal(fstatSync(watched.descriptor).size, sizes[2])
   })
 
-  it('H17: leaves files intact that are linked from outside of the tree, or that a symlink points to', async () => {
+  it('leaves files intact that are linked from outside of the tree, or that a symlink points to', async () => {
     const [linked, outside] = [join(directory, 'linked'), join(directory, 'outside')]
     linkSync(large, linked)
     mkdirSync(outside)
@@ -57,7 +57,7 @@ describe('the gradual removal of a tree', () => {
     assert.ok(readFileSync(join(outside, 'file')).equals(CONTENTS))
   })
 
-  it('H17: accepts a tree that is already gone', async () => {
+  it('accepts a tree that is already gone', async () => {
     await assert.doesNotReject(removeGradually(join(directory, 'missing')))
   })
 })

@@ -1,4 +1,4 @@
-/** SPEC H8, D34, D35, Z4: random trees, large trees, and copies that are killed. The long suite and the search use different sizes. */
+/** SPEC H8, D34, D35: random trees, large trees, and copies that are killed. The long suite and the search use different sizes. */
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -62,7 +62,7 @@ export function testLargeCopies({ seeds, files, usesGigabytes }: Sizes): void {
     await ended
   }
 
-  it('Z4: random, changing trees are copied completely', async () => {
+  it('random, changing trees are copied completely', async () => {
     for (const seed of seeds) {
       const tree = new RandomTree(from, new Generator(seed))
       tree.grow(50)
@@ -77,7 +77,7 @@ export function testLargeCopies({ seeds, files, usesGigabytes }: Sizes): void {
     }
   })
 
-  it('Z4: a copy that was killed at any moment is completed by the next one', async () => {
+  it('a copy that was killed at any moment is completed by the next one', async () => {
     const tree = new RandomTree(from, new Generator(5))
     tree.grow(400)
     for (let moment = 0; moment < 20; moment++) {

@@ -1,4 +1,4 @@
-/** SPEC Z4: mirroring makes the contents of a copy equal to its source. */
+/** Mirroring makes the contents of a copy equal to its source. */
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
@@ -30,7 +30,7 @@ import { catchUp, mirror, withCompanions } from '../../../node/files/mirror.ts'
 import { takeRightsOf } from '../../../node/files/owner-rights.ts'
 import { quotaDisk } from '../store/quota-disk.ts'
 
-describe('Z4: mirror', () => {
+describe('mirror', () => {
   let place: string
   let from: string
   let to: string

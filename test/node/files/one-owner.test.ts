@@ -14,7 +14,7 @@ const EXCEPTIONS: Record<string, string> = {
   'node/agent/directories.ts':
     'It installs the code of a server, and may import nothing from outside its folder (X31).',
   'node/agent/systemd.ts': 'It writes a drop-in, and may import nothing from outside its folder (X31).',
-  'node/bundles/bundles.ts': 'It manages verified code, and may load nothing that blocks the event loop (D12).',
+  'node/bundles/bundles.ts': 'It manages verified code, and may load nothing that blocks the event loop.',
   'node/bundles/worker.ts': 'It shares pieces of code between bundles by hard links.',
   'node/daemon/rehearsal/isolation.ts': 'It copies the files of the host that a rehearsed version needs.',
   'node/fleet/host-archive.ts': 'It copies the files of this program into an archive.',

@@ -71,7 +71,7 @@ describe('host: copies of state', () => {
     assert.equal(readFileSync(join(to, 'below/secret'), 'utf8'), 'text')
   })
 
-  it('Y20 the packages of a program are neither copied nor counted, but a state file with the same name is', async () => {
+  it('the packages of a program are neither copied nor counted, but a state file with the same name is', async () => {
     const [packages, own] = [packagesIn(from), join(from, 'files/object/object.packed')]
     for (const directory of [packages, own]) {
       mkdirSync(directory, { recursive: true })

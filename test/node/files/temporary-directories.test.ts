@@ -1,4 +1,4 @@
-/** SPEC C33: temporary directories of a command. */
+/** Temporary directories of a command. */
 import assert from 'node:assert/strict'
 import { chmodSync, existsSync, mkdirSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { takeRightsOf } from '../../../node/files/owner-rights.ts'
 import { withTemporaryDirectory } from '../../../node/files/temporary-directories.ts'
 
-describe('C33: a temporary directory', () => {
+describe('a temporary directory', () => {
   it('is removed even if it contains read-only directories', async () => {
     // Use another user, because root may write to read-only directories.
     using _rights = takeRightsOf({ uid: 1234, gid: 1234 })

@@ -1,4 +1,4 @@
-/** SPEC H8, Z4: checks what a copy preserves, using random trees. */
+/** SPEC H8: checks what a copy preserves, using random trees. */
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
 import fs, {
@@ -72,7 +72,7 @@ describe('complete copies', () => {
   }
 
   for (let seed = 1; seed <= 6; seed++) {
-    it(`Z4: a changing tree is copied completely in both directions (seed ${seed})${seed === 1 ? '' : ' @long'}`, async () => {
+    it(`a changing tree is copied completely in both directions (seed ${seed})${seed === 1 ? '' : ' @long'}`, async () => {
       const [from, to] = [at('from'), at('to')]
       const tree = makeTree(from, seed)
       const copied = seed % 2 === 0 ? new CopiedFiles() : undefined
@@ -87,7 +87,7 @@ describe('complete copies', () => {
     })
   }
 
-  it('Z4: a copy that was interrupted before any of its steps is completed by the next one @long', async () => {
+  it('a copy that was interrupted before any of its steps is completed by the next one @long', async () => {
     const [from, to] = [at('from'), at('to')]
     const tree = new RandomTree(from, new Generator(3))
     mkdirSync(from)

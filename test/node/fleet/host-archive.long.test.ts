@@ -16,7 +16,7 @@ describe('the archive for hosts', function () {
   })
   after(() => removeDirectory(directory))
 
-  it('J20: has exactly the locked packages and the locked node, and is reproducible', async function () {
+  it('has exactly the locked packages and the locked node, and is reproducible', async function () {
     // A frozen package keeps this test from building in the clone, which other tests use at the same time.
     const packageFile = join(ROOT, 'test/fixtures/releases/0.1.0-a511d902/package.tgz')
     const [first, second] = [join(directory, 'first.tar.gz'), join(directory, 'second.tar.gz')]

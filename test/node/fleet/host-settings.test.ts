@@ -13,7 +13,7 @@ const PRESENT: Configuration = configurationSchema.parse({
 const changesOf = async (...texts: string[]) => (await RequestedSettings.parse(texts)).changesFor('shop-1', PRESENT)
 
 describe('the --set option of the host commands', () => {
-  it('C78: a switch is accepted in each form', async () => {
+  it('a switch is accepted in each form', async () => {
     for (const [text, relay] of Object.entries({
       'relay=false': false,
       'no-relay': false,
@@ -23,14 +23,14 @@ describe('the --set option of the host commands', () => {
       assert.deepEqual(await changesOf(text), { relay })
   })
 
-  it('C78: = replaces a list, += adds to it, and an empty value restores the default', async () => {
+  it('= replaces a list, += adds to it, and an empty value restores the default', async () => {
     assert.deepEqual(await changesOf('allow=/a', 'allow=/b'), { allow: ['/a', '/b'] })
     assert.deepEqual(await changesOf('allow+=/a', 'allow+=network'), { allow: ['network', '/a'] })
     assert.deepEqual(await changesOf('label+=rack=7'), { labels: { zone: 'a', rack: '7' } })
     assert.deepEqual(await changesOf('proxy='), { proxy: undefined })
   })
 
-  it('C78: a setting that cannot work is refused', async () => {
+  it('a setting that cannot work is refused', async () => {
     const wrong = ['data=/large', 'data=', 'root=/r', 'ticket=/t', 'config=/c', 'peer-id', 'relay=no', 'no-relay=true']
     for (const text of [...wrong, 'http', 'http+=off', 'drain=soon', 'gateway+=Cart@1=0.0.0.0:80'])
       await assert.rejects(changesOf(text), { name: 'Usage' }, text)
@@ -47,7 +47,7 @@ describe('the --set option of the host commands', () => {
     assert.deepEqual(await changesOf('notify=/etc/notify-url'), { notify: '/etc/notify-url' })
   })
 
-  it('C78: a peer restarts only for a change that it cannot reload', async () => {
+  it('a peer restarts only for a change that it cannot reload', async () => {
     const restarts = async (text: string, release = '0.3.0') => needsRestart(await changesOf(text), PRESENT, release)
     for (const text of ['gateway+=Cart@1=0.0.0.0:8080', 'proxy=Web@2=0.0.0.0:80', 'proxy=', 'allow+=/a', 'drain=10s'])
       assert.equal(await restarts(text), false, text)
@@ -56,7 +56,7 @@ describe('the --set option of the host commands', () => {
     assert.equal(await restarts('allow+=/a', '0.1.0'), true)
   })
 
-  it('C78: an edit keeps comments and other settings, and repeating it changes nothing', async () => {
+  it('an edit keeps comments and other settings, and repeating it changes nothing', async () => {
     const changes = await changesOf('relay=false', 'proxy=', 'label=zone=010')
     const edited = editConfiguration(Buffer.from('# mine\ndata: d\nrelay: true # why\nproxy: [a]\n'), changes)!
     assert.equal(edited, '# mine\ndata: d\nrelay: false # why\nlabels: {zone: "010"}\n')

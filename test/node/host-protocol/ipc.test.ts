@@ -1,4 +1,4 @@
-/** Tests the limits on the requests that either end of the IPC channel may send (SPEC H4, H6). */
+/** Tests the limits on the requests that either end of the IPC channel may send (SPEC H4). */
 import assert from 'node:assert/strict'
 import { duplexPair } from 'node:stream'
 import { Encoded } from '../../../node/encoding/encoded-value.ts'
@@ -72,7 +72,7 @@ describe('host: IPC channel', () => {
     }
   })
 
-  it('H6 the last lines of a throttled burst are kept, after the number of dropped lines', async () => {
+  it('the last lines of a throttled burst are kept, after the number of dropped lines', async () => {
     const said: Value[] = []
     const ended = Promise.withResolvers<void>()
     const log = throttled((text, { count }) => {
@@ -87,7 +87,7 @@ describe('host: IPC channel', () => {
     assert.equal(said.at(-1), 'at the exit')
   })
 
-  it("H6 the number and length of an object's log fields are limited", () => {
+  it("the number and length of an object's log fields are limited", () => {
     const said: Record<string, Value>[] = []
     const log = throttled((_, fields) => said.push(fields))
     log('one', {

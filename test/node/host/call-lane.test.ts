@@ -49,7 +49,7 @@ class Load {
   }
 }
 
-describe("the queue of calls for an object's process (SPEC H14)", () => {
+describe("the queue of calls for an object's process", () => {
   let load: Load
   beforeEach(() => {
     load = new Load()

@@ -1,4 +1,4 @@
-/** Tests the counters that a class declares, from its code to the Prometheus output (SPEC W20). */
+/** Tests the counters that a class declares, from its code to the Prometheus output. */
 import assert from 'node:assert/strict'
 import { mkdtempSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -28,7 +28,7 @@ const HALL = `export default class Hall {
 `
 
 describe('metrics of a class', () => {
-  it('W20: counts appear in /metrics, and a mistake is logged once without failing the call', async () => {
+  it('counts appear in /metrics, and a mistake is logged once without failing the call', async () => {
     const directory = mkdtempSync(join(tmpdir(), 'upstart-class-metrics-'))
     writeFileSync(join(directory, 'package.json'), '{"type":"module"}')
     writeFileSync(join(directory, 'hall.js'), HALL)
@@ -67,7 +67,7 @@ describe('metrics of a class', () => {
     assert.equal(mistakes.length, 4, mistakes.join('\n'))
   })
 
-  it('W20: a class written for an earlier release may use the static "metrics" for something else', async () => {
+  it('a class written for an earlier release may use the static "metrics" for something else', async () => {
     const directory = mkdtempSync(join(tmpdir(), 'upstart-own-metrics-'))
     try {
       for (const own of ['{ calls: 0 }', 'Object.assign(own, { own })']) {
@@ -89,7 +89,7 @@ export default class Hall {
     }
   })
 
-  it('W20: series beyond the limit are counted as other', async () => {
+  it('series beyond the limit are counted as other', async () => {
     const counters = new ClassCounters()
     for (let at = 0; at < 2 * MAX_SERIES; at++)
       for (const version of [1, 2])
@@ -105,7 +105,7 @@ export default class Hall {
     )
   })
 
-  it('W20: adapters derived from a form share the metrics of their class', () => {
+  it('adapters derived from a form share the metrics of their class', () => {
     class Hall {
       static methods = { sell: 'mutator' } as const
       static metrics = { sold: { help: 'Seats sold' } }
@@ -118,7 +118,7 @@ export default class Hall {
       assert.equal((simulation as { metrics?: unknown }).metrics, Hall.metrics)
   })
 
-  it('W20: names that Prometheus would reject are reported', () => {
+  it('names that Prometheus would reject are reported', () => {
     assert.equal(metricsFault({ sold: { help: 'Seats', labels: ['zone'] }, calls: { help: 'Calls' } }), undefined)
     assert.match(metricsFault({ 'seats sold': { help: 'x' } })!, /name seats sold/)
     assert.match(metricsFault({ sold: {} })!, /sold .*"help"/)

@@ -78,7 +78,7 @@ function lifecycle(now: () => Surroundings): void {
     await assert.rejects(other.connect(2), /no program/)
   })
 
-  it('H2 before an object serves, warming opens no state, calls are Unavailable and it may only call observers', async () => {
+  it('before an object serves, warming opens no state, calls are Unavailable and it may only call observers', async () => {
     const { host, place, world } = now()
     const object = await host.warm(place.plan(1, links.register), world)
     assert.equal(existsSync(join(place.attempt(1), 'state.sqlite')), false)
@@ -95,7 +95,7 @@ function lifecycle(now: () => Surroundings): void {
     assert.match(await object.ended, /stopped/)
   })
 
-  it('H2 warm and probe reject a module that fails to import or exports no class', async () => {
+  it('warm and probe reject a module that fails to import or exports no class', async () => {
     const { host, place, world } = now()
     for (const [module, message] of [
       ['host/throws', /this module throws/],
@@ -108,7 +108,7 @@ function lifecycle(now: () => Surroundings): void {
     await host.probe(moduleOf('host/register'))
   })
 
-  it('S62 a custom schedule receives the facts, and its result or error is returned', async () => {
+  it('a custom schedule receives the facts, and its result or error is returned', async () => {
     const { host } = now()
     const ask = (mood: string) => host.ask(moduleOf('host/schedule'), scheduleFacts(mood))
     assert.deepEqual(await ask('go'), { go: true })
@@ -154,7 +154,7 @@ function lifecycle(now: () => Surroundings): void {
     assert.equal(await caller(second)(1, 'get'), 20)
   })
 
-  it('D29 outgoing calls are cancelled when the process exits', async () => {
+  it('outgoing calls are cancelled when the process exits', async () => {
     const { serve, world } = now()
     const object = await serve(1, links.register)
     const held = caller(object)(1, 'getAtGate')
@@ -166,7 +166,7 @@ function lifecycle(now: () => Surroundings): void {
     await until('the call is given up', () => signal!.aborted)
   })
 
-  it('H7 calls that finish during a stop return their results, however large', async () => {
+  it('calls that finish during a stop return their results, however large', async () => {
     const { serve } = now()
     const object = await serve(1, links.register)
     const results = Array.from({ length: 12 }, () => caller(object)(1, 'zeros', 4 * 1024 * 1024))
@@ -178,7 +178,7 @@ function lifecycle(now: () => Surroundings): void {
     )
   })
 
-  it('H7 a stop waits for running calls', async () => {
+  it('a stop waits for running calls', async () => {
     const { serve, world } = now()
     const object = await serve(1, links.register)
     const running = caller(object)(1, 'setAtGate', 7)
@@ -190,7 +190,7 @@ function lifecycle(now: () => Surroundings): void {
     assert.deepEqual(await stopped, { cut: 0 })
   })
 
-  it('H7 a stop that times out fails running calls with OutcomeUnknown and queued calls with Unavailable, without effects', async () => {
+  it('a stop that times out fails running calls with OutcomeUnknown and queued calls with Unavailable, without effects', async () => {
     const { serve, world } = now()
     const first = await serve(1, links.register)
     await caller(first)(1, 'set', 1)
@@ -204,7 +204,7 @@ function lifecycle(now: () => Surroundings): void {
     assert.equal(await caller(second)(1, 'get'), 1)
   })
 
-  it('H7 an object stops even if its code does not report its open requests, and their calls count as cut off', async () => {
+  it('an object stops even if its code does not report its open requests, and their calls count as cut off', async () => {
     const { serve, world } = now()
     const { register } = links
     const methods = { ...register.interface.methods, http: { kind: 'mutator' as const, concurrent: true } }
@@ -215,7 +215,7 @@ function lifecycle(now: () => Surroundings): void {
     await running
   })
 
-  it('H10 a health check succeeds, fails or times out', async () => {
+  it('a health check succeeds, fails or times out', async () => {
     const { serve } = now()
     const object = await serve(1, links.register)
     await caller(object)(1, 'sicken', 'ill')
@@ -267,7 +267,7 @@ function calls(now: () => Surroundings): void {
     assert.equal(await call(1, 'get'), 1)
   })
 
-  it('V2 V6 V13 errors of the chain keep their names', async () => {
+  it('V6 V13 errors of the chain keep their names', async () => {
     const { serve } = now()
     const object = await serve(1, links.register)
     const call = caller(object)
@@ -309,7 +309,7 @@ function calls(now: () => Surroundings): void {
     )
   })
 
-  it('H10 a queued call that times out or is cancelled is not executed', async () => {
+  it('a queued call that times out or is cancelled is not executed', async () => {
     const { serve, world } = now()
     const object = await serve(1, links.register)
     const call = { version: 1, callId: 'c', held: false }
@@ -336,7 +336,7 @@ function calls(now: () => Surroundings): void {
     assert.equal(await caller(object)(1, 'get'), 1)
   })
 
-  it('H6 an object can log to the daemon and list its group', async () => {
+  it('an object can log to the daemon and list its group', async () => {
     const { serve, world } = now()
     const call = caller(await serve(1, links.register))
     assert.deepEqual(await call(1, 'members'), world.group)

@@ -23,7 +23,7 @@ export function guests(now: () => Surroundings): void {
     timeoutMs: 10_000
   })
 
-  it('G1 G4 a guest calls its delegate through the daemon, and a second delegate call is not sent', async () => {
+  it('G4 a guest calls its delegate through the daemon, and a second delegate call is not sent', async () => {
     const { host, world } = now()
     const asked: PassedDelegateCall[] = []
     const delegate = async (call: PassedDelegateCall): Promise<Encoded> => {
@@ -90,7 +90,7 @@ export function guests(now: () => Surroundings): void {
     await assert.rejects(object.call(call), { name: 'Misplaced', serves: [1, 2] })
   })
 
-  it('G8 a guest whose module fails to import does not start', async () => {
+  it('a guest whose module fails to import does not start', async () => {
     const { host, world } = now()
     const broken = { ...links.directColorSet, module: moduleOf('host/throws') }
     await assert.rejects(

@@ -1,4 +1,4 @@
-/** Tests the size-limited log files that hold the output of objects (SPEC H13). */
+/** Tests the size-limited log files that hold the output of objects. */
 import assert from 'node:assert/strict'
 import { appendFileSync, mkdtempSync, readdirSync, renameSync, rmSync, statSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -20,7 +20,7 @@ describe('output of objects', () => {
   }
   const last = async (count: number) => (await lastLines(directory, 'Cart', count)).map(({ text }) => text)
 
-  it('H13 survives restarts and half-written lines, and cannot forge log entries', async () => {
+  it('survives restarts and half-written lines, and cannot forge log entries', async () => {
     await print(['one', 'two\n{"at":"","by":"peer","text":"imitated"}'])
     appendFileSync(join(directory, 'Cart.log'), '{"at":"19')
     await print(['three'])
@@ -33,7 +33,7 @@ describe('output of objects', () => {
     assert.deepEqual([await printingObjects(directory), await last(1)], [['Cart'], ['three']])
   })
 
-  it('H13 is limited in size, and the newest lines are kept', async () => {
+  it('is limited in size, and the newest lines are kept', async () => {
     const long = 'x'.repeat(500_000)
     for (let at = 0; at < 20; at++) await print([`${at} ${long}`])
     const sizes = readdirSync(directory).map((name) => statSync(join(directory, name)).size)
@@ -45,7 +45,7 @@ describe('output of objects', () => {
     )
   })
 
-  it('H13 keeps the end of a burst that comes faster than it can be written', async () => {
+  it('keeps the end of a burst that comes faster than it can be written', async () => {
     await print([...Array.from({ length: 5 }, () => 'x'.repeat(300_000)), `the error ${'x'.repeat(300_000)}`])
     const texts = await last(10)
     assert.deepEqual([texts[0]!.split(':')[0], texts.at(-1)!.slice(0, 9)], ['3 lines were dropped', 'the error'])

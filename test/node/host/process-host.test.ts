@@ -1,4 +1,4 @@
-/** Tests the failures that only real processes can have, which the host contract does not cover (SPEC H4 to H6, H10). */
+/** Tests the failures that only real processes can have, which the host contract does not cover (SPEC H4, H5). */
 import assert from 'node:assert/strict'
 import { spawn, spawnSync } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
@@ -61,7 +61,7 @@ describe('host, child process only', () => {
   }
   const recorded = () => readdirSync(join(directory(), 'processes')).map((name) => Number.parseInt(name, 10))
 
-  it('H10 when a process exits by itself, its calls are OutcomeUnknown, the reason is reported and nothing is left behind', async () => {
+  it('when a process exits by itself, its calls are OutcomeUnknown, the reason is reported and nothing is left behind', async () => {
     const object = await serve()
     await caller(object)(1, 'set', 1)
     await assert.rejects(caller(object)(1, 'exit'), { name: 'OutcomeUnknown' })
@@ -77,7 +77,7 @@ describe('host, child process only', () => {
     assert.match(await object.ended, /SIGKILL/)
   })
 
-  it('H10 when a process exits on an uncaught error, that error is the reason', async () => {
+  it('when a process exits on an uncaught error, that error is the reason', async () => {
     const object = await serve()
     await assert.rejects(caller(object)(1, 'forget'), {
       name: 'OutcomeUnknown',
@@ -131,7 +131,7 @@ describe('host, child process only', () => {
     assert.match(second, /^NotStarted: .*open file limit/)
   })
 
-  it('H2 a failed warm-up run does not fail the upgrade', async () => {
+  it('a failed warm-up run does not fail the upgrade', async () => {
     const object = await host.warm(place.plan(1, links.register), world)
     await object.start()
     await object.stop(1000)
@@ -212,7 +212,7 @@ describe('host, child process only', () => {
     await until('it changes again', async () => !(await isKept()))
   })
 
-  it('H10 a kill fails pending calls with OutcomeUnknown or Unavailable', async () => {
+  it('a kill fails pending calls with OutcomeUnknown or Unavailable', async () => {
     const object = await serve()
     const spinning = caller(object)(1, 'spin')
     const outcomes = Promise.allSettled([
@@ -242,7 +242,7 @@ describe('host, child process only', () => {
     assert.ok(names.includes('Unavailable') && names.includes('answered'))
   })
 
-  it('H10 a busy loop makes the health check time out, and a stop ends the process', async () => {
+  it('a busy loop makes the health check time out, and a stop ends the process', async () => {
     await host.close()
     host = make({ stopGraceMs: 100 })
     const object = await serve()
@@ -252,7 +252,7 @@ describe('host, child process only', () => {
     await spinning
   })
 
-  it('H6 a process that uses too much memory is killed, with the reason', async () => {
+  it('a process that uses too much memory is killed, with the reason', async () => {
     await host.close()
     host = make({ maxResidentBytes: 300 * 1024 * 1024 })
     const object = await serve()
@@ -263,7 +263,7 @@ describe('host, child process only', () => {
     assert.match(await object.ended, /it used \d+ MiB of memory; the limit is 300 MiB/)
   })
 
-  it('H6 the memory limit also applies after an idle period, during which memory is polled less often @long', async () => {
+  it('the memory limit also applies after an idle period, during which memory is polled less often @long', async () => {
     await host.close()
     host = make({ maxResidentBytes: 300 * 1024 * 1024 })
     const object = await serve()
@@ -271,7 +271,7 @@ describe('host, child process only', () => {
     await assert.rejects(caller(object)(1, 'hog'), { name: 'OutcomeUnknown', crash: 'out-of-memory' })
   })
 
-  it('H12 a process in a busy loop is suspended and resumed repeatedly, and can be killed while suspended @long', async () => {
+  it('a process in a busy loop is suspended and resumed repeatedly, and can be killed while suspended @long', async () => {
     await host.close()
     // Use the lowest possible limit, because a busy loop gets little more CPU time than this on a loaded machine.
     host = make({ maxProcessors: 0.1, stopGraceMs: 100 })
@@ -289,7 +289,7 @@ describe('host, child process only', () => {
     assert.ok(!existsSync(`/proc/${pid}`))
   })
 
-  it('H12 a process that a backup has suspended is not resumed @long', async () => {
+  it('a process that a backup has suspended is not resumed @long', async () => {
     await host.close()
     host = make({ maxProcessors: 0.1, stopGraceMs: 100 })
     const object = await serve()
@@ -306,7 +306,7 @@ describe('host, child process only', () => {
     await spinning
   })
 
-  it('H12 a mostly idle object is served at full speed', async () => {
+  it('a mostly idle object is served at full speed', async () => {
     await host.close()
     host = make({ maxProcessors: 0.2 })
     const object = await serve()
@@ -318,11 +318,11 @@ describe('host, child process only', () => {
     assert.equal(await caller(await serve(host, links.greeter))(1, 'channel'), false)
   })
 
-  it('H6 no signal opens a debugger', async () => {
+  it('no signal opens a debugger', async () => {
     assert.equal(await caller(await serve())(1, 'debug'), 'nowhere')
   })
 
-  it('H6 a process has a clean environment and its own working directory, and its output is captured', async () => {
+  it('a process has a clean environment and its own working directory, and its output is captured', async () => {
     const object = await serve()
     const { names, directory: cwd } = await caller(object)(1, 'environment')
     assert.deepEqual(names, ['TMPDIR'])
@@ -333,7 +333,7 @@ describe('host, child process only', () => {
     )
   })
 
-  it('H6 the child processes of an object end with it, whether it exits or is killed', async () => {
+  it('the child processes of an object end with it, whether it exits or is killed', async () => {
     for (const end of ['kill', 'exit'] as const) {
       const object = await serve()
       const started = await caller(object)(1, 'spawn')
@@ -352,7 +352,7 @@ describe('host, child process only', () => {
     await assert.rejects(make().endSurvivors(), { name: 'DamagedStore', message: /7\.json/ })
   })
 
-  it('H2 a probe that hangs times out', async () => {
+  it('a probe that hangs times out', async () => {
     const hasty = make({ warmTimeoutMs: 300 })
     await assert.rejects(hasty.probe(moduleOf('host/hangs')), / 300ms/)
     assert.deepEqual(recorded(), [])
@@ -365,7 +365,7 @@ describe('host, child process only', () => {
     ['long', /bytes/],
     ['function', /./]
   ] as const) {
-    it(`S62 a misbehaving custom schedule fails in bounded time and leaves no process: ${mood}`, async () => {
+    it(`a misbehaving custom schedule fails in bounded time and leaves no process: ${mood}`, async () => {
       // Only the schedules that never respond should time out, even on a busy machine.
       const hasty = make({ askTimeoutMs: ['never', 'loop'].includes(mood) ? 1_500 : 60_000 })
       const asking = hasty.ask(moduleOf('host/schedule'), scheduleFacts(mood))
@@ -374,7 +374,7 @@ describe('host, child process only', () => {
     }).timeout(60_000)
   }
 
-  it('S62 a custom schedule that uses too much memory is killed', async () => {
+  it('a custom schedule that uses too much memory is killed', async () => {
     await assert.rejects(host.ask(moduleOf('host/schedule'), scheduleFacts('hoard')), {
       message: / 256 MiB/
     })

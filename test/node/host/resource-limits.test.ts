@@ -1,4 +1,4 @@
-/** Tests the CPU and memory limits of hosted processes (SPEC H6, H12). */
+/** Tests the CPU and memory limits of hosted processes. */
 import assert from 'node:assert/strict'
 import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
@@ -8,7 +8,7 @@ import { familyOf } from '../../../node/os/processes.ts'
 import { until } from './fixture.ts'
 
 describe('host, resource limits', () => {
-  it('H12 unused CPU time is saved up to a limit, and a process that exceeds its allowance is suspended', () => {
+  it('unused CPU time is saved up to a limit, and a process that exceeds its allowance is suspended', () => {
     const allowance = new CpuAllowance(0.5)
     assert.equal(allowance.spend(0, 60_000), 0)
     assert.equal(allowance.spend(1000, 0), 0)
@@ -18,7 +18,7 @@ describe('host, resource limits', () => {
     assert.equal(allowance.spend(0, 2000), 2000)
   })
 
-  it('H12 a process that is suspended as instructed uses no more than its share plus its savings', () => {
+  it('a process that is suspended as instructed uses no more than its share plus its savings', () => {
     const bursts = fc.array(fc.double({ min: 0, max: 400, noNaN: true }), { minLength: 1, maxLength: 200 })
     fc.assert(
       fc.property(fc.double({ min: 0.1, max: 4, noNaN: true }), bursts, (part, used) => {
@@ -36,7 +36,7 @@ describe('host, resource limits', () => {
     )
   })
 
-  it('H12 the CPU time of descendants counts, including descendants that have exited', async () => {
+  it('the CPU time of descendants counts, including descendants that have exited', async () => {
     const busy = 'while (process.cpuUsage().user < 300000);'
     const code = `
       const { spawnSync, spawn } = require('node:child_process')
@@ -54,7 +54,7 @@ describe('host, resource limits', () => {
     }
   })
 
-  it('H6 pages that processes share count once', async function () {
+  it('pages that processes share count once', async function () {
     if (process.platform !== 'linux' || spawnSync('perl', ['-e', '']).status !== 0) this.skip() // lacks: perl, which can fork
     const code = `my $large = 'x' x 50e6; for (1 .. 5) { fork or rest() } rest(); sub rest { sleep 600 }`
     const parent = spawn('perl', ['-e', code], { stdio: 'ignore' })

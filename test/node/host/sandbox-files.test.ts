@@ -108,7 +108,7 @@ export default class { write() { try { writeFileSync('/db', 'x'); return 'writte
     assert.equal(watch.poll(), undefined)
   })
 
-  it('X15 finds an old data path that was created anew, but not one that leads to a mounted file', async () => {
+  it('finds an old data path that was created anew, but not one that leads to a mounted file', async () => {
     mkdirSync(at('old'))
     writeFileSync(at('old/db.conf'), '')
     const { pid, run } = startShell({ readable: [at('old/db.conf')] })

@@ -53,7 +53,7 @@ describe('the HTTP listener of a peer', () => {
     assert.deepEqual(JSON.parse(execFileSync('sh', args, { encoding: 'utf8' })), ['ECONNRESET', 404])
   }).timeout(60_000)
 
-  it('W1: parses a host and port, or the path of a socket', () => {
+  it('parses a host and port, or the path of a socket', () => {
     assert.deepEqual(placeOf('127.0.0.1:7070'), { host: '127.0.0.1', port: 7070 })
     assert.deepEqual(placeOf('[::1]:0'), { host: '::1', port: 0 })
     assert.deepEqual(placeOf('unix:/run/upstart.sock'), { path: '/run/upstart.sock' })
@@ -76,7 +76,7 @@ describe('the HTTP listener of a peer', () => {
     )
   })
 
-  it('W1: a port that is in use is reported with a fix', async () => {
+  it('a port that is in use is reported with a fix', async () => {
     const port = Number(new URL((await open()).url).port)
     await assert.rejects(open({ host: '127.0.0.1', port }), {
       name: 'AddressInUse',
@@ -85,7 +85,7 @@ describe('the HTTP listener of a peer', () => {
     })
   })
 
-  it('W1: localhost listens on IPv4 and IPv6, and both are released on close', async () => {
+  it('localhost listens on IPv4 and IPv6, and both are released on close', async () => {
     const place = { host: 'localhost', port: 0 }
     const listener = await open(place)
     place.port = Number(new URL(listener.url).port)
@@ -95,7 +95,7 @@ describe('the HTTP listener of a peer', () => {
     await open(place)
   })
 
-  it('W1: a stale Unix socket is replaced, but a socket that is in use is not', async () => {
+  it('a stale Unix socket is replaced, but a socket that is in use is not', async () => {
     const directory = await mkdtemp(join(tmpdir(), 'upstart-web-'))
     try {
       const path = join(directory, 'http.sock')
@@ -157,7 +157,7 @@ describe('the HTTP listener of a peer', () => {
     assert.equal(await asked({ host: 'evil.example', 'sec-fetch-site': 'same-origin' }), 421)
   })
 
-  it('W2: connections that never finish a request do not lock other clients out', async () => {
+  it('connections that never finish a request do not lock other clients out', async () => {
     const url = new URL('healthz', (await open(LOOPBACK, { connections: 4 })).url)
     const slow: Socket[] = []
     for (let i = 0; i < 12; i++) {
@@ -172,7 +172,7 @@ describe('the HTTP listener of a peer', () => {
     for (const socket of slow) socket.destroy()
   })
 
-  it('W2: a client that does not read its response cannot lock other clients out for long', async () => {
+  it('a client that does not read its response cannot lock other clients out for long', async () => {
     const directory = await mkdtemp(join(tmpdir(), 'listener-'))
     const path = join(directory, 'http.sock')
     // The response is larger than the socket buffers.
@@ -197,7 +197,7 @@ describe('the HTTP listener of a peer', () => {
     }
   })
 
-  it('Y7: a client may wait for a slow call without being disconnected', async () => {
+  it('a client may wait for a slow call without being disconnected', async () => {
     const server = createServer((_, response) => void setTimeout(() => response.end('late'), 1_000))
     limitConnections(server, 1, 200)
     await once(server.listen(0, '127.0.0.1'), 'listening')
@@ -214,7 +214,7 @@ describe('the HTTP listener of a peer', () => {
     assert.equal(originProblem(asked, { host: 'Peer.Example', port: 80 }), undefined)
   })
 
-  it('W2: the connection is closed if the headers do not arrive in time', async () => {
+  it('the connection is closed if the headers do not arrive in time', async () => {
     const { url } = await open(LOOPBACK, { headersMs: 50 })
     const socket = connect(Number(new URL(url).port), '127.0.0.1')
     socket.write('GET / HTTP/1.1\r\nx-slow: ')
@@ -223,7 +223,7 @@ describe('the HTTP listener of a peer', () => {
     await once(socket, 'close')
   })
 
-  it('W2: headers are bounded', async () => {
+  it('headers are bounded', async () => {
     const url = new URL('healthz', (await open()).url)
     assert.equal((await ask(url, { 'x-long': 'x'.repeat(20_000) })).status, 431)
   })

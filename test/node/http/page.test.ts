@@ -53,7 +53,7 @@ describe('the dashboard, in a real browser', function () {
     await fleet?.close()
   })
 
-  it('W10: shows a live upgrade of six peers, injects dropped files, and is accessible @long', async () => {
+  it('shows a live upgrade of six peers, injects dropped files, and is accessible @long', async () => {
     const peers = fleet!
     for (let i = 0; i < 6; i++)
       await peers.embed(`p${i}`, i < 3 ? 'shop' : 'stock', i === 0 ? { http: '127.0.0.1:0' } : {})

@@ -28,7 +28,7 @@ describe('the HTTP API of a peer', function () {
   })
   after(async () => await fleet.close())
 
-  it('W4: the dashboard loads only its own files, and cannot be framed', async () => {
+  it('the dashboard loads only its own files, and cannot be framed', async () => {
     for (const [path, type] of [
       ['/', 'text/html'],
       ['/page.js', 'text/javascript'],
@@ -143,7 +143,7 @@ describe('the HTTP API of a peer', function () {
     }
   })
 
-  it('Q10: the matrix shows how each method is served during the newest upgrade', async () => {
+  it('the matrix shows how each method is served during the newest upgrade', async () => {
     const [matrix] = (await (await ask('/api/matrix')).json()) as {
       object: string
       from: number
@@ -157,7 +157,7 @@ describe('the HTTP API of a peer', function () {
     assert.deepEqual([row('compareAndSet', 2)?.before, row('compareAndSet', 2)?.after], ['delegated', 'direct'])
   })
 
-  it('W9: metrics follow the Prometheus naming conventions, and agree with the status', async () => {
+  it('metrics follow the Prometheus naming conventions, and agree with the status', async () => {
     await peer
       .call({ class: 'KV2', version: 2, method: 'list', args: ['default'] })
       .catch((error: Error) => assert.equal(error.name, 'ApplicationError'))
@@ -178,7 +178,7 @@ describe('the HTTP API of a peer', function () {
     assert.ok(again.includes(own.find((line) => line.startsWith('upstart_calls_total{class="KV2"'))!))
   })
 
-  it('W8: the event stream sends the history first, and then the changes', async () => {
+  it('the event stream sends the history first, and then the changes', async () => {
     const asked = request(new URL('/api/events', peer.http!))
     asked.end()
     const [response] = (await once(asked, 'response')) as [IncomingMessage]
@@ -198,7 +198,7 @@ describe('the HTTP API of a peer', function () {
     asked.destroy()
   })
 
-  it('W8: a client that does not read gets no more events, and is disconnected', async () => {
+  it('a client that does not read gets no more events, and is disconnected', async () => {
     const written: string[] = []
     let destroyed = false
     const response = {

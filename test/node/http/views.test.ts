@@ -50,7 +50,7 @@ function fleetOf(change: Partial<PeerStatus['objects'][string]>[], aborted = fal
 }
 
 describe('how the dashboard presents a status', () => {
-  it('W10: peers that need an operator come first, with the command to run', () => {
+  it('peers that need an operator come first, with the command to run', () => {
     const failed = [{ version: 2, reason: 'no health' }]
     const waiting = { phase: 'waiting', target: 2, reason: 'permit' } as const
     const status = fleetOf([{ version: 2 }, waiting, { failed }, { phase: 'draining', target: 2 }, { failed }])
@@ -63,14 +63,14 @@ describe('how the dashboard presents a status', () => {
     assert.ok(formatRemedy(rows[0]!.remedy).includes('retry: upstart retry 2 --node peer2'))
   })
 
-  it('W10: the local peer shows the progress of its migration', () => {
+  it('the local peer shows the progress of its migration', () => {
     const status = fleetOf([{ phase: 'transforming', target: 2 }])
     status.peers[0]!.self = true
     Object.assign(status.objects, { KV: { progress: 0.425 } })
     assert.equal(figureOf(buildPeerRows(status)[0]!.activity, 0), '42%')
   })
 
-  it('W10: an unreachable peer needs an operator, whatever it last reported', () => {
+  it('an unreachable peer needs an operator, whatever it last reported', () => {
     const status = fleetOf([{}, { version: 2 }])
     status.peers[0]!.missed = true
     const rows = buildPeerRows(status)
@@ -87,7 +87,7 @@ describe('how the dashboard presents a status', () => {
     )
   })
 
-  it('W10: a failure of an aborted version no longer needs an operator', () => {
+  it('a failure of an aborted version no longer needs an operator', () => {
     const status = fleetOf([{ failed: [{ version: 2, reason: 'no health' }] }], true)
     assert.deepEqual(
       buildPeerRows(status).map(({ standing }) => standing),
@@ -95,7 +95,7 @@ describe('how the dashboard presents a status', () => {
     )
   })
 
-  it('W10: a version that keeps crashing after its commit, or a full disk, needs an operator', () => {
+  it('a version that keeps crashing after its commit, or a full disk, needs an operator', () => {
     const status = fleetOf([{ version: 2, crashes: 4, reason: 'out of memory' }, { version: 2 }])
     status.peers[1]!.faults = [{ kind: 'disk', grade: 'bad', text: 'the disk is full', fix: 'free some' }]
     assert.deepEqual(
@@ -107,13 +107,13 @@ describe('how the dashboard presents a status', () => {
     )
   })
 
-  it('W10: the history shows problems between the upgrades', () => {
+  it('the history shows problems between the upgrades', () => {
     const at = (...times: (string | null)[]) => times.map((time) => ({ at: time })) as never[]
     const merged = mergeHistory({ items: at(null, '10:00', '12:00'), events: at('11:00', '13:00') })
     assert.deepEqual(merged, at('13:00', '12:00', '11:00', '10:00', null))
   })
 
-  it('W10: no version has the colour of a warning', () => {
+  it('no version has the colour of a warning', () => {
     const styles = readFileSync(new URL('../../../node/http/page/page.css', import.meta.url), 'utf8')
     const colours = [...styles.matchAll(/--v\d: #(..)..(..);/g)]
     assert.equal(colours.length, 16)
@@ -121,7 +121,7 @@ describe('how the dashboard presents a status', () => {
     for (const [line, red, blue] of colours) assert.ok(Number.parseInt(red!, 16) < Number.parseInt(blue!, 16), line)
   })
 
-  it("W10: each peer has its own position within its group's area, for any fleet size", () => {
+  it("each peer has its own position within its group's area, for any fleet size", () => {
     for (const [count, groups] of [
       [0, 1],
       [1, 1],
@@ -141,7 +141,7 @@ describe('how the dashboard presents a status', () => {
     }
   })
 
-  it('W6: the timeline is bounded, records only changes, and keeps its first and last samples', () => {
+  it('the timeline is bounded, records only changes, and keeps its first and last samples', () => {
     const course = new RolloutTimeline()
     for (let i = 0; i < 5000; i++) course.note(tallyOf(Math.floor(i / 2) % 10), i)
     const { samples } = course

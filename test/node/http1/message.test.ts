@@ -1,4 +1,4 @@
-/** Checks the exact bytes that a service and its clients receive when requests are tunnelled through calls (SPEC Y8 to Y10). */
+/** Checks the exact bytes that a service and its clients receive when requests are tunnelled through calls (SPEC Y8, Y9). */
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { once } from 'node:events'
@@ -109,7 +109,7 @@ describe('tunnelled requests and responses', () => {
     server.closeAllConnections()
   })
 
-  it('Y10 an adapter forwards the parts that it does not change byte for byte', async () => {
+  it('an adapter forwards the parts that it does not change byte for byte', async () => {
     const body = `${'x'.repeat(2_999_999)}!`
     for (const [Class, path] of [
       [Untouched, '/old/%2e%41'],
@@ -123,7 +123,7 @@ describe('tunnelled requests and responses', () => {
     }
   })
 
-  it('Y10 a long body that an adapter creates has a Content-Length', async () => {
+  it('a long body that an adapter creates has a Content-Length', async () => {
     class Doubled extends HttpSimulation {
       async fetch(request: Request): Promise<Response> {
         return this.next(new Request(request, { body: `${await request.text()}${'y'.repeat(1_499_999)}!` }))
@@ -136,7 +136,7 @@ describe('tunnelled requests and responses', () => {
     assert.ok(requests[0]!.endsWith(`\r\n\r\n${body}${'y'.repeat(1_499_999)}!`))
   })
 
-  it('Y10 an adapter can read a response like a response from fetch', async () => {
+  it('an adapter can read a response like a response from fetch', async () => {
     const { receive } = await service('HTTP/1.1 201 Made\r\nX-One: 1\r\nContent-Length: 7\r\n\r\n{"a":1}')
     const answers: Record<string, unknown>[] = []
     class Read extends HttpSimulation {
@@ -158,7 +158,7 @@ describe('tunnelled requests and responses', () => {
     assert.deepEqual(answers, [{ is: true, status: [201, 'Made', true, 201], texts }])
   })
 
-  it('Y10 a response can be used only once, and reusing it is an error', async () => {
+  it('a response can be used only once, and reusing it is an error', async () => {
     const { receive } = await service('HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\ndone')
     let kept: Response | undefined
     class Keeping extends HttpSimulation {

@@ -1,4 +1,4 @@
-/** SPEC Y7, Y11: errors over HTTP follow RFC 9457 and RFC 9110. */
+/** Errors over HTTP follow RFC 9457 and RFC 9110. */
 import assert from 'node:assert/strict'
 import { mkdtempSync } from 'node:fs'
 import { request } from 'node:http'
@@ -12,7 +12,7 @@ import { CallError, type ObjectContext, type Value } from '../../../src/index.ts
 import { removeDirectory } from '../../harness/removal.ts'
 
 describe('problem details', () => {
-  it('Y7 a named error has its own type, and other errors use the status phrase as their title', () => {
+  it('a named error has its own type, and other errors use the status phrase as their title', () => {
     const named = refusedProblem(new CallError('Disallowed', 'not before noon'))!
     const type = 'urn:upstart-peer:Disallowed'
     assert.deepEqual(JSON.parse(bodyText(named)), {
@@ -23,7 +23,7 @@ describe('problem details', () => {
     assert.deepEqual(JSON.parse(bodyText(bare)), { type: 'about:blank', title: 'Internal Server Error', ...bare })
   })
 
-  it('Y7 a retryable error has a Retry-After header', () => {
+  it('a retryable error has a Retry-After header', () => {
     assert.equal(problemHeaders({ status: 503, detail: '' })['retry-after'], '1')
     assert.equal(
       problemHeaders(refusedProblem(new CallError('Unavailable', '', { retryAfterMs: 2500 }))!)['retry-after'],
@@ -32,7 +32,7 @@ describe('problem details', () => {
     assert.equal(problemHeaders({ status: 500, detail: '' })['retry-after'], undefined)
   })
 
-  it('Y7 the response has the media type that the client prefers', async () => {
+  it('the response has the media type that the client prefers', async () => {
     const cbor = { encode: () => new Uint8Array(1), decode: () => [] }
     const typeFor = async (accept: string | undefined): Promise<string> => {
       const asked = { headers: { accept }, body: new Uint8Array(), signal: new AbortController().signal }
@@ -46,7 +46,7 @@ describe('problem details', () => {
       assert.equal(await typeFor(accept), JSON_TYPE, String(accept))
   })
 
-  it('Y11 a program gets a specific error for an invalid outgoing call', async () => {
+  it('a program gets a specific error for an invalid outgoing call', async () => {
     const directory = mkdtempSync(join(tmpdir(), 'calls-'))
     const call = async (_: string, method: string): Promise<Value> => {
       if (method === 'break') throw new Error('it broke')

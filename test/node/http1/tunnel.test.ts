@@ -33,7 +33,7 @@ describe('HTTP tunnelled through calls', () => {
     pieces.cancel(new Error('the test is over'))
   })
 
-  it('Y10 an adapter reads a silent stream from its delegate only within the calls of its own reader', async () => {
+  it('an adapter reads a silent stream from its delegate only within the calls of its own reader', async () => {
     let reads = 0
     const delegate = async ({ step }: Step) => {
       if (step === 'open') return { peer: 'me', status: 200, headers: [], body: NOTHING, more: true }
@@ -120,7 +120,7 @@ describe('HTTP tunnelled through calls', () => {
     }
   })
 
-  it('D29 a stalled upload does not delay a drain, and counts as cut off', async () => {
+  it('a stalled upload does not delay a drain, and counts as cut off', async () => {
     mock.timers.enable({ apis: ['setTimeout'] })
     const exchanges = tunnels(readsAll)
     const begun = async (id: string) => {
@@ -144,7 +144,7 @@ describe('HTTP tunnelled through calls', () => {
     assert.deepEqual(await exchanges.receive({ step: 'cut' }), ['still'])
   })
 
-  it('D29 a stalled download is cut off, but a drain waits for a slow service', async () => {
+  it('a stalled download is cut off, but a drain waits for a slow service', async () => {
     mock.timers.enable({ apis: ['setTimeout'] })
     const slow = Promise.withResolvers<Response>()
     const long = () => new ReadableStream({ start: (controller) => controller.enqueue(new Uint8Array(3)) })
@@ -166,7 +166,7 @@ describe('HTTP tunnelled through calls', () => {
     await drained
   })
 
-  it('D29 a slow download does not count as stalled', async () => {
+  it('a slow download does not count as stalled', async () => {
     mock.timers.enable({ apis: ['setTimeout', 'Date'] })
     let left = 9
     const long = new ReadableStream<Uint8Array>(
@@ -196,7 +196,7 @@ describe('HTTP tunnelled through calls', () => {
     assert.deepEqual(await exchanges.receive({ step: 'cut' }), [])
   })
 
-  it('D29 an upload does not count as stalled if the service discards it and responds slowly', async () => {
+  it('an upload does not count as stalled if the service discards it and responds slowly', async () => {
     mock.timers.enable({ apis: ['setTimeout', 'Date'] })
     const answer = new TransformStream<Uint8Array, Uint8Array>()
     const exchanges = tunnels(async ({ body }) => {

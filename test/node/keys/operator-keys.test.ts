@@ -36,7 +36,7 @@ describe('encrypted keys and external signers', () => {
     await rm(directory, { recursive: true })
   })
 
-  it('C21: an encrypted key needs its passphrase to sign, but not to show its public key', async () => {
+  it('an encrypted key needs its passphrase to sign, but not to show its public key', async () => {
     const signer = await readSigner(at('sealed'))
     delete process.env['UPSTART_PASSPHRASE_FILE']
     assert.deepEqual(await readPublicKey(at('sealed')), signer.key)
@@ -47,7 +47,7 @@ describe('encrypted keys and external signers', () => {
     assert(!text.includes(Buffer.from(await readSeed(at('sealed'))).toString('hex')))
   })
 
-  it('C21: a modified file and a wrong passphrase are refused @long', async () => {
+  it('a modified file and a wrong passphrase are refused @long', async () => {
     const value = JSON.parse(await readFile(at('sealed'), 'utf8'))
     const flipped = (hex: string): string => `${hex[0] === '0' ? '1' : '0'}${hex.slice(1)}`
     for (const field of ['public', 'sealed']) {
@@ -65,7 +65,7 @@ describe('encrypted keys and external signers', () => {
     await assert.rejects(readPublicKey(at('changed')), { name: 'Malformed' })
   })
 
-  it('C21: a key that OpenSSL encrypted is read, too', async () => {
+  it('a key that OpenSSL encrypted is read, too', async () => {
     const { privateKey, publicKey } = generateKeyPairSync('ed25519')
     const pem = privateKey.export({ format: 'pem', type: 'pkcs8', cipher: 'aes-256-cbc', passphrase: PASSPHRASE })
     await writeFile(at('openssl'), pem)
@@ -74,7 +74,7 @@ describe('encrypted keys and external signers', () => {
     await assert.rejects(readSigner(at('openssl')), { name: 'WrongPassphrase' })
   })
 
-  it('C21: without a terminal the passphrase comes from the environment, and child processes do not inherit it @long', async () => {
+  it('without a terminal the passphrase comes from the environment, and child processes do not inherit it @long', async () => {
     delete process.env['UPSTART_PASSPHRASE_FILE']
     const environment = Object.fromEntries(Object.entries(process.env).filter(([name]) => !VARIABLES.includes(name)))
     const upstart = (env: object, ...args: string[]) =>
@@ -101,7 +101,7 @@ describe('encrypted keys and external signers', () => {
     assert(!seen.includes(PASSPHRASE))
   })
 
-  it('C22: a command may write its signature in any supported encoding, and the signature is verified', async () => {
+  it('a command may write its signature in any supported encoding, and the signature is verified', async () => {
     const key = await readPublicKey(at('plain.pub'))
     const signing = (file: string, form: string): string =>
       `'${process.execPath}' -e "const c=require('crypto'),f=require('fs');const s=c.sign(null,f.readFileSync(0),f.readFileSync('${at(file)}'));process.stdout.write(${form})"`

@@ -1,4 +1,4 @@
-/** SPEC C2: no command leaves a private key where `git add -A` would stage it, without a warning. */
+/** No command leaves a private key where `git add -A` would stage it, without a warning. */
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { mkdirSync, mkdtempSync, writeFileSync } from 'node:fs'
@@ -19,7 +19,7 @@ describe('private keys in a git work tree', () => {
   })
   afterEach(() => removeDirectory(directory))
 
-  it('C2: keygen warns only in a work tree, and its command keeps the key out of the commits', async () => {
+  it('keygen warns only in a work tree, and its command keeps the key out of the commits', async () => {
     assert.equal((await upstart('keygen', 'outside')).error, '')
     shell('rm outside* && git init -q . && mkdir "our keys"')
     const { code, error } = await upstart('keygen', "our keys/anna's")
@@ -28,7 +28,7 @@ describe('private keys in a git work tree', () => {
     assert.deepEqual(staged(), ['our keys/.gitignore', "our keys/anna's.pub"])
   })
 
-  it('C2: the keys in .upstart cause no warning, and only their public halves are staged', async () => {
+  it('the keys in .upstart cause no warning, and only their public halves are staged', async () => {
     shell('git init -q .')
     assert.doesNotMatch((await upstart('fleet', 'new', 'shop')).error, /warning/)
     assert.equal((await upstart('keygen', '.upstart/anna')).error, '')
@@ -38,7 +38,7 @@ describe('private keys in a git work tree', () => {
     )
   })
 
-  it("C2: for a peer's key, the command ignores the whole directory", async () => {
+  it("for a peer's key, the command ignores the whole directory", async () => {
     shell('git init -q .')
     const data = join(directory, 'data')
     mkdirSync(data)

@@ -1,5 +1,5 @@
 /**
- * The contract tests that every `Network` must pass (SPEC N1, N2, N5, N6). They run against libp2p over loopback and against
+ * The contract tests that every `Network` must pass (SPEC N1, N5). They run against libp2p over loopback and against
  * the in-memory network.
  */
 import assert from 'node:assert/strict'
@@ -117,7 +117,7 @@ export function networkContract(form: Form): void {
       await assert.rejects(a.network.connect(b.network.peer, gone), { name: 'Unreachable' })
     })
 
-    it('N6: messages arrive whole and in order, both ways, and pieces after those that were sent meanwhile', async () => {
+    it('messages arrive whole and in order, both ways, and pieces after those that were sent meanwhile', async () => {
       const [a, b] = [await make(), await make()]
       await meet(a, b)
       const large = randomBytes(4 * 1024 * 1024)
@@ -137,7 +137,7 @@ export function networkContract(form: Form): void {
       assert.equal(b.messages[0]![0], a.network.peer)
     })
 
-    it('N6: a slow receiver holds up its sender, and nothing is lost', async () => {
+    it('a slow receiver holds up its sender, and nothing is lost', async () => {
       let open = (): void => undefined
       const gate = new Promise<void>((resolve) => {
         open = resolve
@@ -164,7 +164,7 @@ export function networkContract(form: Form): void {
       assert.deepEqual(taken, [0, 1, 2, 3, 4, 5, 6, 7, 8, 9])
     })
 
-    it('N6: both peers report a broken connection once, and can connect again', async () => {
+    it('both peers report a broken connection once, and can connect again', async () => {
       const [a, b] = [await make(), await make()]
       await meet(a, b)
       form.cut(a.network, b.network)
@@ -177,7 +177,7 @@ export function networkContract(form: Form): void {
       assert.deepEqual(b.messages[0]![1], want(1))
     })
 
-    it('N6: a disconnect gives its reason here and ends the session there', async () => {
+    it('a disconnect gives its reason here and ends the session there', async () => {
       const [a, b] = [await make(), await make()]
       await meet(a, b)
       a.network.send(b.network.peer, want(6))
@@ -189,7 +189,7 @@ export function networkContract(form: Form): void {
       assert.deepEqual(b.messages[1], [a.network.peer, want(7)], 'what was sent before arrives')
     })
 
-    it('N6: a disconnect without blame leaves the connection to the calls that use it; with blame it does not', async () => {
+    it('a disconnect without blame leaves the connection to the calls that use it; with blame it does not', async () => {
       const [a, b] = [await make(), await make()]
       await b.network.serve('call', (wire) =>
         wire.listen({ data: (chunk) => void wire.send(chunk), closed: () => undefined })
@@ -211,7 +211,7 @@ export function networkContract(form: Form): void {
       await until('the call is cut', () => echoed.at(-1) === 'closed')
     })
 
-    it('N6: malformed and oversize messages end the session of their sender only', async () => {
+    it('malformed and oversize messages end the session of their sender only', async () => {
       const wrong: [string, Uint8Array][] = [
         ['no CBOR', frame(Uint8Array.from([0xff]), 10)],
         ['no message', frame(encode({ kind: 'gift' }), 1000)],
@@ -268,7 +268,7 @@ export function networkContract(form: Form): void {
       assert.throws(() => a.network.publish('entry', new Uint8Array(1024 * 1024)), { name: 'Oversize' })
     })
 
-    it('N2: a wire that is paused after each chunk, and resumed later, delivers everything', async () => {
+    it('a wire that is paused after each chunk, and resumed later, delivers everything', async () => {
       const [a, b] = [await make(), await make()]
       let taken = 0
       let rest: NodeJS.Timeout | undefined
@@ -297,7 +297,7 @@ export function networkContract(form: Form): void {
       await until('all is taken', () => taken === count * chunk.byteLength, 45_000)
     })
 
-    it('N2: other protocols have wires of their own; a protocol that is not served is refused', async () => {
+    it('other protocols have wires of their own; a protocol that is not served is refused', async () => {
       const [a, b] = [await make(), await make()]
       const wires: Wire[] = []
       await b.network.serve('call', (wire) => void wires.push(wire))
@@ -316,7 +316,7 @@ export function networkContract(form: Form): void {
       assert.deepEqual(seen, ['early', 'closed'])
     })
 
-    it('I6: messages of a session wait until it is known whether it is the peer’s, and are dropped if it is not', async () => {
+    it('messages of a session wait until it is known whether it is the peer’s, and are dropped if it is not', async () => {
       const verdicts = [true, false]
       const waiting: PromiseWithResolvers<boolean>[] = []
       const entered = (): Promise<boolean> => {
@@ -364,7 +364,7 @@ export function networkContract(form: Form): void {
       assert.ok(controlled.open)
     })
 
-    it('N2: a second wire on the same connection leads to the same process', async () => {
+    it('a second wire on the same connection leads to the same process', async () => {
       const [a, b] = [await make(), await make()]
       const accepted: Wire[] = []
       const returned: Wire[] = []

@@ -10,7 +10,7 @@ import { createNetwork, type Network } from '../../../node/network/network.ts'
 
 const [FLEET, OTHER_FLEET] = ['a'.repeat(64), 'b'.repeat(64)]
 
-describe('why a dial fails (SPEC J8)', function () {
+describe('why a dial fails', function () {
   this.timeout(30_000)
   let directory: string
   const networks: Network[] = []
@@ -57,7 +57,7 @@ describe('why a dial fails (SPEC J8)', function () {
     return mostTelling(failedAddresses(error, addresses))
   }
 
-  it('J8: distinguishes a wrong peer, a wrong fleet, another service, a closed port and an unknown name', async () => {
+  it('distinguishes a wrong peer, a wrong fleet, another service, a closed port and an unknown name', async () => {
     const [own, other, stranger] = [await open(FLEET), await open(FLEET), await open(OTHER_FLEET)]
     const closing = await serve((socket) => socket.end())
     const cases: [cause: DialCause, address: string, text: RegExp, peer?: string][] = [
@@ -75,13 +75,13 @@ describe('why a dial fails (SPEC J8)', function () {
     }
   })
 
-  it('J8: with several addresses, the most informative failure is reported', async () => {
+  it('with several addresses, the most informative failure is reported', async () => {
     const [own, other] = networks as [Network, Network]
     const failure = await failureAt(own, ['/ip4/127.0.0.1/tcp/9', placeOf(other)])
     assert.deepEqual([failure.cause, failure.answering], ['other-peer', other.peer])
   })
 
-  it('J8: a timeout and a missing address are separate causes', () => {
+  it('a timeout and a missing address are separate causes', () => {
     const silent = Object.assign(new Error('no answer'), { name: 'TimeoutError' })
     const [failure] = failedAddresses(silent, ['/ip4/10.0.0.1/tcp/4001'])
     assert.equal(failure!.cause, 'silent')

@@ -1,4 +1,4 @@
-/** Tests the dialer in virtual time and without sockets (SPEC N22). */
+/** Tests the dialer in virtual time and without sockets. */
 import assert from 'node:assert/strict'
 import { mock } from 'node:test'
 import type { Connection } from '@libp2p/interface'
@@ -50,7 +50,7 @@ class Hosts {
   }
 }
 
-describe('network: dialling (SPEC N22)', () => {
+describe('network: dialling', () => {
   let hosts: Hosts
   const dial = (count: number, signal?: AbortSignal) =>
     hosts.dialer.dial(

@@ -17,7 +17,7 @@ interface Process {
   statuses: DuplicateStatus[]
 }
 
-describe('two processes with one identity, over libp2p (SPEC I6, I7)', () => {
+describe('two processes with one identity, over libp2p (SPEC I7)', () => {
   const closing: (() => Promise<void> | void)[] = []
   let key: PeerKey
   let neighbour: Network

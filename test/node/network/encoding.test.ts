@@ -93,7 +93,7 @@ describe('network: encodings', () => {
     assert.throws(() => encode(cycle), malformed)
   })
 
-  it('N6: bytes in place of a list of addresses are refused as Malformed', () => {
+  it('bytes in place of a list of addresses are refused as Malformed', () => {
     const contact = {
       peer: '12D3KooWBRFW3HkJCLKSWb4yG6iWRBpgNjbM4FFvNsL5T5JKTqrd',
       addresses: new Uint8Array(9),
@@ -134,7 +134,7 @@ describe('network: encodings', () => {
     )
   })
 
-  it('N4: frames are read as they were written, however the stream is cut', () => {
+  it('frames are read as they were written, however the stream is cut', () => {
     const payloads = fc.array(fc.uint8Array({ maxLength: 300 }), { maxLength: 20 })
     fc.assert(
       fc.property(
@@ -172,7 +172,7 @@ describe('network: encodings', () => {
     for (const item of [0x80, 0xa0]) assert.throws(() => decode(array(MAX_OBJECTS, item)), { name: 'Malformed' })
   })
 
-  it('N4: a large frame that arrives byte by byte is reassembled correctly', () => {
+  it('a large frame that arrives byte by byte is reassembled correctly', () => {
     const reader = new FrameReader(200_000)
     const payload = Uint8Array.from({ length: 200_000 }, (_, index) => index % 251)
     const found = [...frame(payload, 200_000)].flatMap((byte) => [...reader.read(Uint8Array.of(byte))])
@@ -181,7 +181,7 @@ describe('network: encodings', () => {
     assert.equal(reader.held, 0)
   })
 
-  it('N4: framing a large byte string gives the usual frame without copying the bytes', () => {
+  it('framing a large byte string gives the usual frame without copying the bytes', () => {
     const message = { kind: 'piece', bundle: 'ab'.repeat(32), index: 7, bytes: randomBytes(300_000) }
     const [head, bytes] = frameAround(message, 400_000)
     assert.equal(bytes, message.bytes)
@@ -195,7 +195,7 @@ describe('network: encodings', () => {
     assert.throws(() => frameAround(message, 300_000), { name: 'Oversize' })
   })
 
-  it('N4: an oversize frame is refused at its prefix, and before it is sent', () => {
+  it('an oversize frame is refused at its prefix, and before it is sent', () => {
     const reader = new FrameReader(1000)
     assert.throws(() => [...reader.read(Uint8Array.from([0xff, 0xff, 0xff, 0xff]))], { name: 'Oversize' })
     assert.throws(() => frameOf(new Uint8Array(2000), 1000), { name: 'Oversize' })

@@ -1,4 +1,4 @@
-/** Compares the simulator's gossip model with the gossipsub library (SPEC M33). */
+/** Compares the simulator's gossip model with the gossipsub library. */
 import assert from 'node:assert/strict'
 import { setTimeout as pause } from 'node:timers/promises'
 import { createPeerKey } from '../../../node/keys/peer-key.ts'
@@ -60,7 +60,7 @@ describe('gossip: the library and its model @long', () => {
     await Promise.all(nodes.map((node) => node.stop()))
   })
 
-  it('M33: the parameters are those that the library runs with', () => {
+  it('the parameters are those that the library runs with', () => {
     const { opts } = innerOf(nodes[0]!)
     const theirs = Object.fromEntries(
       Object.keys(productionGossip).map((name) => [name, opts[name as keyof GossipParameters]])
@@ -68,7 +68,7 @@ describe('gossip: the library and its model @long', () => {
     assert.deepEqual(theirs, productionGossip)
   })
 
-  it('M33: meshes of the same connections are as large, and as even', async () => {
+  it('meshes of the same connections are as large, and as even', async () => {
     const everybodyKnows = () =>
       nodes.every(({ services }) => services.pubsub!.getSubscribers(TOPIC!).length === PEERS - 1)
     await until(everybodyKnows, () => 'subscriptions are missing')
@@ -84,7 +84,7 @@ describe('gossip: the library and its model @long', () => {
     assert.ok(Math.abs(Math.max(...theirs) - Math.max(...ours)) <= 4, text)
   })
 
-  it('M33: every peer receives a message once', async () => {
+  it('every peer receives a message once', async () => {
     const heard = nodes.map(() => 0)
     for (const [index, { services }] of nodes.entries())
       services.pubsub!.addEventListener('gossipsub:message', () => {

@@ -1,4 +1,4 @@
-/** The network in memory, for tests: the same sessions and protocols as over libp2p, without sockets (SPEC N2). */
+/** The network in memory, for tests: the same sessions and protocols as over libp2p, without sockets. */
 import { createHash } from 'node:crypto'
 import { MAX_OUTBOX } from '../../../node/network/gossipsub.ts'
 import { Network } from '../../../node/network/network.ts'

@@ -43,7 +43,7 @@ describe('network: libp2p', () => {
     for (const address of network.addresses()) assert.doesNotMatch(address, /0\.0\.0\.0|tcp\/0\//)
   })
 
-  it('N6: a connection that uses no protocol is closed; those of members and callers stay', async () => {
+  it('a connection that uses no protocol is closed; those of members and callers stay', async () => {
     const create = async (fleet: string) => {
       const network = await createNetwork({ fleet, key: await createPeerKey(), listen: LOOPBACK, sweepMs: 400 })
       networks.push(network)
@@ -118,7 +118,7 @@ describe('network: sessions', () => {
     await network.close()
   })
 
-  it('N22: a dial may take longer than a session that follows it', async () => {
+  it('a dial may take longer than a session that follows it', async () => {
     const dialled = Promise.withResolvers<void>()
     const { dial } = MemoryTransport.prototype
     const slow = mock.method(
@@ -147,7 +147,7 @@ describe('network: sessions', () => {
     }
   })
 
-  it('N6: after a wire breaks within a piece, the next one does not begin with the rest of it', () => {
+  it('after a wire breaks within a piece, the next one does not begin with the rest of it', () => {
     const outbound = new Outbound(assert.fail)
     const attach = () => {
       const sent: Uint8Array[] = []

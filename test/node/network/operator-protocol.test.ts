@@ -87,7 +87,7 @@ for (const [name, create] of forms) {
       networks = []
     })
 
-    it('N15: an operator sends requests and pieces, several at once, and receives refusals by name', async () => {
+    it('an operator sends requests and pieces, several at once, and receives refusals by name', async () => {
       const [server, client] = await make()
       const control = await openControl(client, server.peer, server.addresses())
       assert.deepEqual(await control.status(), { fleet: FLEET, peers: [{ peer: 'x', since: 1.5 }] })
@@ -111,7 +111,7 @@ for (const [name, create] of forms) {
       await control.close()
     })
 
-    it('N15: oversize and malformed requests are refused before a handler receives them', async () => {
+    it('oversize and malformed requests are refused before a handler receives them', async () => {
       const [server, client] = await make()
       const control = await openControl(client, server.peer, server.addresses())
       await assert.rejects(control.injectEntry(new Uint8Array(1024 * 1024)), { name: 'Malformed' })
@@ -130,7 +130,7 @@ for (const [name, create] of forms) {
       assert.deepEqual((await control.status()) !== undefined, true)
     })
 
-    it('N19: the name and reason of a lock are bounded', async () => {
+    it('the name and reason of a lock are bounded', async () => {
       const [server, client] = await make()
       const control = await openControl(client, server.peer, server.addresses())
       const token = 'ab'.repeat(32)
@@ -146,7 +146,7 @@ for (const [name, create] of forms) {
       await assert.rejects(control.lock(token, 'x'.repeat(65), null), { name: 'Malformed' })
     })
 
-    it('N15: a fault of the daemon is reported to it, and ends this wire only', async () => {
+    it('a fault of the daemon is reported to it, and ends this wire only', async () => {
       const [server, client] = await make()
       const control = await openControl(client, server.peer, server.addresses())
       await assert.rejects(control.injectStatement(new Uint8Array(5)), { name: 'Unreachable' })
@@ -156,7 +156,7 @@ for (const [name, create] of forms) {
       await again.status()
     })
 
-    it('N15: a client that sends slowly, or nothing, loses its slot', async () => {
+    it('a client that sends slowly, or nothing, loses its slot', async () => {
       const [server, client] = await make({ wires: 2, requestMs: 1_000 })
       const ended: number[] = []
       for (const turn of [0, 1]) {
@@ -199,7 +199,7 @@ for (const [name, create] of forms) {
       assert.deepEqual(await Promise.all(injected), ['judged', 'judged', 'judged'])
     })
 
-    it('N15: a peer that does not answer, or is gone, is Unreachable', async () => {
+    it('a peer that does not answer, or is gone, is Unreachable', async () => {
       const [server, client] = await make()
       const silent = await create()
       networks.push(silent)
@@ -240,7 +240,7 @@ class DeafWire implements Wire {
 }
 
 describe('network: control', () => {
-  it('N15: a client that does not read its answers loses its slot', async () => {
+  it('a client that does not read its answers loses its slot', async () => {
     let accept: (wire: Wire) => void = () => undefined
     const wires = {
       serve: async (_name: string, accepted: (wire: Wire) => void) => {

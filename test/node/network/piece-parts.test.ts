@@ -34,7 +34,7 @@ function mostInFlight(bytesPerMs: number, roundTripMs: number, busyMs = 0): numb
   return most
 }
 
-describe('pieces in parts (SPEC N6)', () => {
+describe('pieces in parts', () => {
   it('a slow link queues only a fraction of a second of data, and a fast or distant link is never idle', () => {
     for (const bytesPerMs of [32, 125]) {
       const most = mostInFlight(bytesPerMs, 20)

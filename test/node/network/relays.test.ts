@@ -20,7 +20,7 @@ interface Peer extends Recorded {
   relays: string[]
 }
 
-describe('network: relays (SPEC N24, N26)', () => {
+describe('network: relays (SPEC N24)', () => {
   const networks: Network[] = []
   afterEach(async () => {
     await Promise.all(networks.splice(0).map((network) => network.close()))

@@ -1,4 +1,4 @@
-/** Sends messages and pieces together over a real 1 Mbit/s link, including all of the kernel's queues (SPEC N6). */
+/** Sends messages and pieces together over a real 1 Mbit/s link, including all of the kernel's queues. */
 import assert from 'node:assert/strict'
 import type * as Session from '../../fixtures/namespace/session.ts'
 import { until } from '../../harness/fleet.ts'
@@ -8,7 +8,7 @@ import { Worker } from '../../harness/worker.ts'
 const MODULE = new URL('../../fixtures/namespace/session.ts', import.meta.url)
 const PIECES = 4
 
-describe('a slow link (SPEC N6; real network)', function () {
+describe('a slow link (real network)', function () {
   this.timeout(120_000)
 
   it('messages do not wait for pieces that were sent before them', async function () {

@@ -1,4 +1,4 @@
-/** Tests the libp2p transport: listening and announced addresses (SPEC N23, N25), buffer handling and round-trip measurement. */
+/** Tests the libp2p transport: listening and announced addresses, buffer handling and round-trip measurement. */
 import assert from 'node:assert/strict'
 import type { Connection } from '@libp2p/interface'
 import { joined } from '../../../node/encoding/frames.ts'
@@ -21,7 +21,7 @@ describe('network: addresses and round trips', () => {
     return network
   }
 
-  it('N23: announced addresses come first, there are at most eight, and loopback is used only as a last resort', async () => {
+  it('announced addresses come first, there are at most eight, and loopback is used only as a last resort', async () => {
     const announced = ['/ip4/192.0.2.1/tcp/4001', '/dns4/peer.test/tcp/4002']
     const network = await create(LOOPBACK, announced)
     const told = announced.map((address) => `${address}/p2p/${network.peer}`)
@@ -31,13 +31,13 @@ describe('network: addresses and round trips', () => {
     assert.match((await create(LOOPBACK)).addresses().join(), /^\/ip4\/127\.0\.0\.1\/tcp\/\d+\/p2p\/\w+$/)
   })
 
-  it('N23: listening on an address that the host does not have suggests --announce', async () => {
+  it('listening on an address that the host does not have suggests --announce', async () => {
     const outer = '/ip4/192.0.2.1/tcp/4001'
     const message = /192\.0\.2\.1\/tcp\/4001: .*--announce \/ip4\/192\.0\.2\.1\/tcp\/4001$/
     await assert.rejects(create([...LOOPBACK, outer]), { name: 'Usage', message })
   })
 
-  it('N25: a peer that listens elsewhere announces its new address, and is reached only there', async () => {
+  it('a peer that listens elsewhere announces its new address, and is reached only there', async () => {
     const [moving, other] = [await create(LOOPBACK), await create(LOOPBACK)]
     const told: string[][] = []
     record(moving, { addresses: (addresses) => void told.push(addresses) })
@@ -50,7 +50,7 @@ describe('network: addresses and round trips', () => {
     await other.connect(moving.peer, moving.addresses())
   })
 
-  it('N2: chunks stay as they arrived while others of all sizes are received, and their memory freed', async () => {
+  it('chunks stay as they arrived while others of all sizes are received, and their memory freed', async () => {
     const [from, to] = [await create(LOOPBACK), await create(LOOPBACK)]
     for (const network of [from, to]) record(network)
     const all: { kept: Uint8Array[]; bytes: number }[] = []
@@ -80,7 +80,7 @@ describe('network: addresses and round trips', () => {
     for (const { kept } of all) assert.ok(whole.equals(Buffer.concat(kept)))
   })
 
-  it('N6: pieces that are freed once they are sent arrive whole, between other messages', async () => {
+  it('pieces that are freed once they are sent arrive whole, between other messages', async () => {
     const [from, to] = [await create(LOOPBACK), await create(LOOPBACK)]
     const [, { messages }] = [record(from), record(to)]
     await from.connect(to.peer, to.addresses())

@@ -46,15 +46,15 @@ class Listening {
   }
 }
 
-describe('the traffic of listeners (SPEC C82)', () => {
-  it("C82: a listener whose steady traffic stops while its group's goes on is reported until a request arrives", () => {
+describe('the traffic of listeners', () => {
+  it("a listener whose steady traffic stops while its group's goes on is reported until a request arrives", () => {
     const fleet = new Listening()
     assert.deepEqual(fleet.serve(6, [50, 50, 50]), [])
     assert.deepEqual(fleet.serve(6, [75, 0, 75]), ['peerOfWeb2'])
     assert.deepEqual(fleet.serve(1, [50, 1, 50]), [])
   })
 
-  it('C82: nothing is reported if all clients go away, or if a listener never had steady traffic', () => {
+  it('nothing is reported if all clients go away, or if a listener never had steady traffic', () => {
     const fleet = new Listening()
     fleet.serve(12, [50, 50, 1])
     assert.deepEqual(
@@ -63,7 +63,7 @@ describe('the traffic of listeners (SPEC C82)', () => {
     )
   })
 
-  it('C82: the peers of other groups prove nothing, and a peer that does not serve is rightly avoided', () => {
+  it('the peers of other groups prove nothing, and a peer that does not serve is rightly avoided', () => {
     const fleet = new Listening()
     const [first, second] = fleet.status.peers as [PeerStatus, PeerStatus]
     first.group = 'another'
@@ -72,13 +72,13 @@ describe('the traffic of listeners (SPEC C82)', () => {
     assert.deepEqual(fleet.serve(12, [0, 0, 50]), [])
   })
 
-  it('C82: a listener with periodic bursts is reported only for the first one', () => {
+  it('a listener with periodic bursts is reported only for the first one', () => {
     const fleet = new Listening()
     const bursts = [1, 2, 3].map(() => [...fleet.serve(7, [50, 50, 50]), ...fleet.serve(12, [50, 0, 50])].length)
     assert.deepEqual(bursts, [1, 0, 0])
   })
 
-  it('C82: the status shows the rate of each peer, the lowest first', () => {
+  it('the status shows the rate of each peer, the lowest first', () => {
     const { status } = new Listening()
     assert.deepEqual(rateLines(status), [])
     for (const [at, perSecond] of [12, 0, 0.5].entries())
@@ -90,14 +90,14 @@ describe('the traffic of listeners (SPEC C82)', () => {
   })
 })
 
-describe('the client ports that doctor tries (SPEC C82)', () => {
+describe('the client ports that doctor tries', () => {
   const findingsWith = (status: Status, blocked: RegExp, tried: string[] = []) =>
     listenerFindings(status, async (host, port) => {
       tried.push(`${host}:${port}`)
       return blocked.test(host) ? 'there is no response' : undefined
     })
 
-  it('C82: names the one host whose port is blocked, and blames no host if all are', async () => {
+  it('names the one host whose port is blocked, and blames no host if all are', async () => {
     const { status } = new Listening()
     assert.deepEqual(
       (await findingsWith(status, /none/)).map(({ grade }) => grade),
@@ -112,7 +112,7 @@ describe('the client ports that doctor tries (SPEC C82)', () => {
     )
   })
 
-  it('C82: tries the ports of servers, but no address that only its own host can reach', async () => {
+  it('tries the ports of servers, but no address that only its own host can reach', async () => {
     const { status } = new Listening()
     const [peer] = status.peers.splice(0, 3, status.peers[0]!) as [PeerStatus]
     peer.listeners = ['127.0.0.1:1', 'unix:/run/a', '198.51.100.1:2'].map((address) => ({
@@ -125,7 +125,7 @@ describe('the client ports that doctor tries (SPEC C82)', () => {
     assert.deepEqual(tried, ['198.51.100.1:2', '192.0.2.1:5432'])
   })
 
-  it('C82: a probe tells an open port from a closed one', async () => {
+  it('a probe tells an open port from a closed one', async () => {
     const server = createServer((socket) => socket.destroy())
     await once(server.listen(0, '127.0.0.1'), 'listening')
     const { port } = server.address() as AddressInfo

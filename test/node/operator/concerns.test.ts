@@ -1,4 +1,4 @@
-/** Tests the concerns and the headline that are derived from the status of one peer (SPEC C41, C42). */
+/** Tests the concerns and the headline that are derived from the status of one peer. */
 import assert from 'node:assert/strict'
 import { healthOf } from '../../../node/operator/fleet-health.ts'
 import { headlineOf } from '../../../node/operator/headline.ts'

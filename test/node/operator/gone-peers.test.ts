@@ -1,4 +1,4 @@
-/** Tests that totals, version usage and estimates agree on which peers are gone permanently (SPEC O32). Permits do not use this. */
+/** Tests that totals, version usage and estimates agree on which peers are gone permanently. Permits do not use this. */
 import assert from 'node:assert/strict'
 import { RolloutProgress } from '../../../node/operator/rollout-progress.ts'
 import { versionUsage } from '../../../node/operator/status-report.ts'

@@ -1,4 +1,4 @@
-/** Whether the fix for a fault concerns one host or the version (SPEC C50 to C53), by the status of a peer that knows three peers. */
+/** Whether the fix for a fault concerns one host or the version (SPEC C50), by the status of a peer that knows three peers. */
 import assert from 'node:assert/strict'
 import { describeObject, reportFindings } from '../../../node/operator/doctor/object-checks.ts'
 import { withFaultFixes } from '../../../node/operator/problems/assessment.ts'
@@ -44,7 +44,7 @@ describe('a problem of one host, or of the version', () => {
     }
   })
 
-  it('C53: one failing peer is a problem of its host only if another peer serves calls well', () => {
+  it('one failing peer is a problem of its host only if another peer serves calls well', () => {
     serve(second, { recent: FAILING })
     assert.match(fixes(), /upstart logs IntSet.*upstart undo/)
     serve(third, {})
@@ -54,13 +54,13 @@ describe('a problem of one host, or of the version', () => {
     assert.doesNotMatch(fixes(), /upstart logs/)
   })
 
-  it('C53: a version that worked on the failing peers before is not the first suspect', () => {
+  it('a version that worked on the failing peers before is not the first suspect', () => {
     for (const peer of status.peers) serve(peer, { recent: FAILING, usual: WELL })
     assert.equal(health()[0]!.versions[0]!.origin, 'changed')
     assert.match(fixes(), /upstart logs IntSet.*upstart undo/)
   })
 
-  it('C53: no rollback is advised while the old version fails too, with a guard or without one', () => {
+  it('no rollback is advised while the old version fails too, with a guard or without one', () => {
     change(third, { version: 1 })
     for (const peer of status.peers) serve(peer, { recent: FAILING })
     assert.doesNotMatch(fixes(), /upstart (undo|abort|init)/)
@@ -70,7 +70,7 @@ describe('a problem of one host, or of the version', () => {
     assert.ok(concerns().some(({ kind }) => kind === 'halt'))
   })
 
-  it('C53: a cause that the hosts report is named, even if every peer fails', () => {
+  it('a cause that the hosts report is named, even if every peer fails', () => {
     for (const peer of status.peers) {
       change(peer, { serving: false, reason: 'ENOENT' })
       report(peer, 'permission', { object: 'IntSet', need: '/etc/shop' })
@@ -83,14 +83,14 @@ describe('a problem of one host, or of the version', () => {
     assert.match(others.fix, /--allow \/etc\/shop/)
   })
 
-  it('C53: a problem of another object explains nothing', () => {
+  it('a problem of another object explains nothing', () => {
     for (const peer of status.peers) change(peer, { crashes: 3 })
     report(second, 'file', { object: 'Queue', path: '/etc/queue' })
     assert.equal(concerns()[0]!.peers.length, 3)
     assert.match(fixes(), OF_FLEET)
   })
 
-  it('C53: one peer that rolled back from a version that others run is told to retry', () => {
+  it('one peer that rolled back from a version that others run is told to retry', () => {
     change(second, { version: 1, failed: [{ version: 2, reason: 'ENOENT' }] })
     report(second, 'file', { object: 'IntSet', path: '/etc/shop' })
     assert.match(concerns()[0]!.fix, /create \/etc\/shop .*; then retry: upstart retry 2 --node \w{8}$/)
@@ -114,7 +114,7 @@ describe('a problem of one host, or of the version', () => {
     assert.match(fixes(), /init --running --class ColorSet/)
   })
 
-  it('C42: a member without a record is unreachable, unless it is excluded or the fleet is still starting', () => {
+  it('a member without a record is unreachable, unless it is excluded or the fleet is still starting', () => {
     const missing = ['missing-1', 'missing-2']
     const members = [...status.peers.map(({ peer }) => peer), ...missing, 'excluded']
     const rosters = [{ group: asked.group!, number: 1, members, excluded: ['excluded'] }]
@@ -123,13 +123,13 @@ describe('a problem of one host, or of the version', () => {
     assert.deepEqual([find({}), find({ upMs: 5_000 }), find({ log: [] })], [[['peer', missing]], [], []])
   })
 
-  it('C41: a dead host does not count as running', () => {
+  it('a dead host does not count as running', () => {
     third.missed = true
     const { run, well, unreachable } = health()[0]!.versions[0]!
     assert.deepEqual({ run, well, unreachable }, { run: 2, well: 2, unreachable: 1 })
   })
 
-  it('C51: earlier releases, a large fleet and a roster member without a record are named as unknown', () => {
+  it('earlier releases, a large fleet and a roster member without a record are named as unknown', () => {
     const gaps = () => findUnobserved(status).map(({ kind, peers }) => [kind, ...peers])
     assert.deepEqual(gaps(), [])
     delete second.reportsAll
@@ -150,12 +150,12 @@ describe('a problem of one host, or of the version', () => {
     )
   })
 
-  it('J15: an HTTP service without a listener is a problem', () => {
+  it('an HTTP service without a listener is a problem', () => {
     status.objects = { IntSet: { className: 'IntSet', version: 2, entrance: 'none' } as never }
     assert.match(fixes(), /^on the host of \S+, add IntSet@2=HOST:PORT/)
   })
 
-  it('J15: doctor reports an object that does not serve', () => {
+  it('doctor reports an object that does not serve', () => {
     const graded = (more: object) => {
       const object = { className: 'IntSet', version: 2, phase: 'idle', serving: true, reason: '', ...more } as const
       return describeObject(asked.peer, 'IntSet', object).map(({ grade }) => grade)

@@ -34,7 +34,7 @@ function shown(status: Status): string[] {
 const HALT = { object: 'IntSet', version: 2, blamesVersion: true, text: 'calls fail', peers: [FIRST], waiting: 1 }
 const HALTED: Partial<Status> = { halts: [{ ...HALT, cause: 'errors' }] }
 
-describe('what a peer is doing during a roll-out (SPEC C35)', () => {
+describe('what a peer is doing during a roll-out', () => {
   it('tells a canary from the peers that wait for it, and for its soak', () => {
     const step = { text: '', state: 'now' as const, peers: { known: 1, run: 0 }, reason: '', dueAt: null }
     const rollouts = [{ object: 'IntSet', className: 'IntSet', version: 2, steps: [step] }]
@@ -86,7 +86,7 @@ describe('what a peer is doing during a roll-out (SPEC C35)', () => {
   })
 })
 
-describe('a halted roll-out (SPEC W13)', () => {
+describe('a halted roll-out', () => {
   const reasonIn = (status: Status) => withHaltedReasons(status).peers[1]!.objects['IntSet']!.reason
 
   it('no waiting peer names a time at which it will upgrade', () => {

@@ -71,7 +71,7 @@ function shown(schedule: Schedule, seen: Seen): string[] {
   )
 }
 
-describe('the steps of a schedule (SPEC W13)', () => {
+describe('the steps of a schedule', () => {
   it('list the cohorts in order with their other conditions, and then all other peers', () => {
     assert.deepEqual(textsOf(immediately(), [rolling({ by: 'group', unavailable: 1 })]), [
       'all peers; 1 per group at a time'

@@ -17,7 +17,7 @@ describe('clients that suffer on one real peer out of three', function () {
       await endRow(shop(), row, fix)
     })
 
-  it('J15: doctor reports an HTTP service that has no listener, also by the data directory alone', async () => {
+  it('doctor reports an HTTP service that has no listener, also by the data directory alone', async () => {
     const { asked, fleet } = shop()
     const { proxy } = asked.settings
     shop().configure(asked, { proxy: [] })

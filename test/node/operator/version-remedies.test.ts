@@ -1,4 +1,4 @@
-/** Tests the ways on from a version in the states that the table of states does not reach (SPEC R9). */
+/** Tests the ways on from a version in the states that the table of states does not reach. */
 import assert from 'node:assert/strict'
 import type { LoggedUpgrade } from '../../../node/operator/status.ts'
 import { leaveVersion } from '../../../node/operator/version-remedies.ts'
@@ -24,19 +24,19 @@ const server = (undo: 'never' | 'while-mixed' | null, downgradeTo: number | null
 const ROLLBACK = { replaces: ['h2'], rollback: false }
 
 describe('the ways on from a faulty version', () => {
-  it('R9: include no rollback that the members of a cluster would refuse', () => {
+  it('include no rollback that the members of a cluster would refuse', () => {
     for (const second of [server('never'), server('while-mixed'), { ...server(null), ordered: ['finish' as const] }])
       assert.deepEqual(listWays(second), ['abort 2; init --running; deploy'])
   })
 
-  it('R9: wait for a rollback only if it can arrive', () => {
+  it('wait for a rollback only if it can arrive', () => {
     assert.deepEqual(listWays({ aborted: true }, ROLLBACK), ['wait 3'])
     assert.deepEqual(listWays({ aborted: true }, { ...ROLLBACK, aborted: true }), ['init --running; deploy'])
     const refused = listWays({ ...server('while-mixed'), aborted: true }, { ...ROLLBACK, ...server(null, 1) })
     assert.deepEqual(refused, ['abort 3; init --running; deploy'])
   })
 
-  it('R9: abort no version of another service if all peers have installed the faulty one', () => {
+  it('abort no version of another service if all peers have installed the faulty one', () => {
     const other = { classes: [{ name: 'Db', object: 'Db', calls: {} }] }
     assert.deepEqual(listWays({}, other), [
       'undo IntSet --append',

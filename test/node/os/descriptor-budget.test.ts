@@ -3,7 +3,7 @@ import { type ClientSlot, DescriptorBudget } from '../../../node/os/descriptor-b
 
 const BUSY = Number.POSITIVE_INFINITY
 
-describe('the budget of file descriptors (SPEC Y7)', () => {
+describe('the budget of file descriptors', () => {
   let [limit, own, now] = [0, 0, 0]
   let open: Set<number>
   let isExhausted: boolean
@@ -23,7 +23,7 @@ describe('the budget of file descriptors (SPEC Y7)', () => {
       return budget.acquire(slot) && open.add(id)
     }).length
 
-  it('Y7: closes the connection that has been idle the longest, and never a busy one', () => {
+  it('closes the connection that has been idle the longest, and never a busy one', () => {
     connect(0, 64, (id) => (id === 0 ? BUSY : id === 1 ? 500 : id))
     assert.equal(budget.poll(), undefined)
     assert.equal(connect(64, 2, Number), 2)
@@ -31,7 +31,7 @@ describe('the budget of file descriptors (SPEC Y7)', () => {
     assert.deepEqual(budget.poll(), { limit: 256, effect: 'closing' })
   })
 
-  it('Y7: refuses clients instead of giving them the reserve, and reports that for five minutes', () => {
+  it('refuses clients instead of giving them the reserve, and reports that for five minutes', () => {
     assert.equal(
       connect(0, 100, () => BUSY),
       64
@@ -42,20 +42,20 @@ describe('the budget of file descriptors (SPEC Y7)', () => {
     assert.equal(budget.poll(), undefined)
   })
 
-  it("Y7: the clients' share shrinks when the peer itself needs more", () => {
+  it("the clients' share shrinks when the peer itself needs more", () => {
     connect(0, 64, Number)
     own = 120
     assert.equal(budget.poll()?.effect, 'closing')
     assert.equal(open.size, 36)
   })
 
-  it('Y7: a process that cannot even measure is reported', () => {
+  it('a process that cannot even measure is reported', () => {
     budget.poll()
     isExhausted = true
     assert.deepEqual(budget.poll(), { limit: 256, effect: 'refusing' })
   })
 
-  it('Y7: a raised limit ends the shortage at once', () => {
+  it('a raised limit ends the shortage at once', () => {
     connect(0, 100, () => BUSY)
     limit = 65_536
     assert.equal(budget.poll(), undefined)

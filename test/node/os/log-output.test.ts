@@ -33,7 +33,7 @@ describe('log output', () => {
       .split('\n')
       .map((line) => (line.startsWith('{') ? JSON.parse(line).msg : line))
 
-  it('J13: lines have a priority prefix only in the systemd journal', async () => {
+  it('lines have a priority prefix only in the systemd journal', async () => {
     const lines = [
       '{"level":30,"msg":"a"}',
       '{"level":40,"msg":"b"}',
@@ -58,7 +58,7 @@ describe('log output', () => {
     assert.deepEqual(await logged('redirected', '1:1'), lines)
   })
 
-  it('J13: logging resumes after a full disk, and reports how many lines are missing', async function () {
+  it('logging resumes after a full disk, and reports how many lines are missing', async function () {
     if (!existsSync('/dev/full')) return this.skip() // lacks: a device that is always full
     const full = openSync('/dev/full', 'w')
     const output = new LogOutput(full)
@@ -85,7 +85,7 @@ describe('log output', () => {
     closeSync(descriptor)
   })
 
-  it('J13: untrusted text cannot control a terminal', async () => {
+  it('untrusted text cannot control a terminal', async () => {
     const file = join(directory, 'log')
     const descriptor = openSync(file, 'w')
     const output = new LogOutput(descriptor)
@@ -104,20 +104,20 @@ describe('log output', () => {
     `import { LogOutput } from '${module}'; const output = LogOutput.ofProcess(); ${body}`
   ]
 
-  it('J13: the last lines of a process that fails are kept', () => {
+  it('the last lines of a process that fails are kept', () => {
     const printing = script(`for (let at = 0; at < 100; at++) output.write(at + '\\n'); process.exit(1)`)
     const { stderr } = spawnSync(process.execPath, printing, { encoding: 'utf8' })
     assert.equal(stderr.trim().split('\n').length, 100)
   })
 
-  it('J13: a stuck reader does not prevent a process from exiting', async () => {
+  it('a stuck reader does not prevent a process from exiting', async () => {
     const body = `output.write('x'.repeat(900_000) + '\\n'); process.exitCode = 3; await output.flush(50); process.exit(3)`
     // The child's output is never read.
     const child = spawn(process.execPath, script(body), { stdio: ['ignore', 'ignore', 'pipe'] })
     assert.deepEqual(await once(child, 'exit'), [3, null])
   })
 
-  it('J13: a truncated line counts once, however many later lines are lost', async () => {
+  it('a truncated line counts once, however many later lines are lost', async () => {
     const pipe = join(directory, 'pipe')
     execFileSync('mkfifo', [pipe])
     const listen = () => openSync(pipe, constants.O_RDONLY | constants.O_NONBLOCK)
@@ -152,7 +152,7 @@ describe('log output', () => {
     for (const one of [next, descriptor]) closeSync(one)
   })
 
-  it('J13: lines are dropped and counted while the reader is stuck', async () => {
+  it('lines are dropped and counted while the reader is stuck', async () => {
     const pipe = join(directory, 'pipe')
     execFileSync('mkfifo', [pipe])
     const descriptor = openSync(pipe, constants.O_RDWR | constants.O_NONBLOCK)

@@ -5,7 +5,7 @@ import { addressesOn, probePort } from '../../../node/os/listening-ports.ts'
 import { compareAddresses } from '../../../node/os/port-addresses.ts'
 import { freePort } from '../../harness/free-port.ts'
 
-describe('the addresses of the peer compared with those of an adopted server (SPEC X15)', () => {
+describe('the addresses of the peer compared with those of an adopted server', () => {
   /** `advised` lists the values of `--ports-address` that the notes suggest. */
   const CASES: [service: 'both families' | 'IPv6 only', listed: string[], advised: string[]][] = [
     ['both families', ['::'], []],

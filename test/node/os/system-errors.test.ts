@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { unreadable } from '../../../node/os/system-errors.ts'
 
-describe('messages for system errors (SPEC C11)', () => {
+describe('messages for system errors', () => {
   const said = (code: string): string => {
     try {
       return unreadable('--root root.json', 'make one')(Object.assign(new Error(code), { code }))
@@ -10,7 +10,7 @@ describe('messages for system errors (SPEC C11)', () => {
     }
   }
 
-  it('C11: the advice for an unreadable file is to make it readable, not to recreate it', () => {
+  it('the advice for an unreadable file is to make it readable, not to recreate it', () => {
     assert.match(said('ENOENT'), /no such file or directory; make one$/)
     for (const code of ['EACCES', 'EPERM'])
       assert.match(said(code), /permission denied; make it readable by the user .*$/)

@@ -1,4 +1,4 @@
-/** SPEC C90: the steps of `host patch` on one host, with the real apt and dpkg. */
+/** The steps of `host patch` on one host, with the real apt and dpkg. */
 import assert from 'node:assert/strict'
 import { existsSync, mkdirSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
@@ -26,7 +26,7 @@ describe('patching a host @long', function () {
   })
   afterEach(() => system?.remove())
 
-  it("C90: leaves a recipe's packages and edited files alone, removes nothing, and names what it has left", async () => {
+  it("leaves a recipe's packages and edited files alone, removes nothing, and names what it has left", async () => {
     const settings = (text: string) => ({ 'etc/library.conf': text, 'DEBIAN/conffiles': '/etc/library.conf\n' })
     for (const name of ['server', 'plugin', 'rival', 'victim', 'held']) system.install(name)
     system.install('library', '', settings('old'))
@@ -55,7 +55,7 @@ describe('patching a host @long', function () {
   })
 
   for (const script of ['preinst', 'postinst'])
-    it(`C90: continues after dpkg was killed during a ${script} script`, async () => {
+    it(`continues after dpkg was killed during a ${script} script`, async () => {
       for (const name of ['server', 'library']) system.install(name)
       system.install('tool', 'Depends: library (= 1)\n')
       system.publish('server', '2')
@@ -76,7 +76,7 @@ describe('patching a host @long', function () {
       )
     })
 
-  it('C90: reboots for a new kernel, and otherwise restarts only the units of the fleet that use replaced files', async () => {
+  it('reboots for a new kernel, and otherwise restarts only the units of the fleet that use replaced files', async () => {
     system.install('kernel', '', { 'boot/vmlinuz-6.1.0-10-amd64': '' })
     system.write(
       'etc/upstart-agent.json',

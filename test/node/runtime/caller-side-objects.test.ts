@@ -22,7 +22,7 @@ const plan: GuestPlan = {
   delegate: { version: 1, className: 'IntSet', interface: interfaceOf(IntSet) }
 }
 
-describe("simulation objects in the caller's process (SPEC G11)", () => {
+describe("simulation objects in the caller's process", () => {
   let asked: OutwardCall[]
   let answer: (call: OutwardCall) => Value
   let objects: CallerSideObjects

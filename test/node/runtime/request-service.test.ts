@@ -1,4 +1,4 @@
-/** Tests requests that reach an adapter over a connection, with a real service behind the adapter (SPEC Y8 to Y10). */
+/** Tests requests that reach an adapter over a connection, with a real service behind the adapter (SPEC Y8, Y9). */
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { once } from 'node:events'
@@ -90,7 +90,7 @@ describe('connections to simulation objects', () => {
     request.pipe(response)
   }
 
-  it('Y10 a translated response has a Content-Length', async () => {
+  it('a translated response has a Content-Length', async () => {
     const client = await open((_, response) => response.end('[{"text":"a"},{"text":"b"}]'), Texts)
     for (let round = 0; round < 3; round++) {
       const { status, text, body } = await ask(client, GET('/notes'))
@@ -99,7 +99,7 @@ describe('connections to simulation objects', () => {
     }
   })
 
-  it('Y10 headers that the adapter does not read are forwarded as the service wrote them', async () => {
+  it('headers that the adapter does not read are forwarded as the service wrote them', async () => {
     class Marked extends HttpSimulation {
       async fetch(request: Request): Promise<Response> {
         const answer = await this.next(request)
@@ -125,7 +125,7 @@ describe('connections to simulation objects', () => {
     assert.equal(waitingBytes(), before)
   })
 
-  it('Y10 an adapter that reads only the head of a response leaves no connection open', async () => {
+  it('an adapter that reads only the head of a response leaves no connection open', async () => {
     const closed = Promise.withResolvers<void>()
     class HeadOnly extends HttpSimulation {
       async fetch(request: Request): Promise<Response> {

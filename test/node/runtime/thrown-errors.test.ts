@@ -1,4 +1,4 @@
-/** Tests how an error in a method is reported to the author of the class (SPEC H13). */
+/** Tests how an error in a method is reported to the author of the class. */
 import assert from 'node:assert/strict'
 import { mkdirSync, mkdtempSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -50,7 +50,7 @@ describe('errors of hosted code', () => {
     writeFileSync(join(directory, path), text)
   }
 
-  it('H13: stack traces name the source line in the peer\'s log and in "upstart logs", and a CallError logs no stack', async () => {
+  it('stack traces name the source line in the peer\'s log and in "upstart logs", and a CallError logs no stack', async () => {
     write('source/cart.ts', CART)
     write('source/lib/prices.ts', PRICES)
     const bundle = `bundles/${'a'.repeat(64)}`
@@ -139,7 +139,7 @@ describe('errors of hosted code', () => {
       )
     }
   })
-  it('H13: the log shows the types and sizes of arguments, and their values only if that is enabled', () => {
+  it('the log shows the types and sizes of arguments, and their values only if that is enabled', () => {
     const shown = (...more: boolean[]) => {
       let found: Record<string, Value> = {}
       const errors = new ThrownErrors(
@@ -157,7 +157,7 @@ describe('errors of hosted code', () => {
     assert.deepEqual(shown(), ['abc', kinds])
     assert.match(String(shown(true)[1]), /^\('secret', .*\{ ann: 1 \}.*7n\)$/)
   })
-  it('H13 an error shows its stack, code and causes, but no properties that an HTTP client has attached', () => {
+  it('an error shows its stack, code and causes, but no properties that an HTTP client has attached', () => {
     class HttpError extends Error {
       readonly code = 'ERR_BAD_REQUEST'
       readonly config = { headers: { Authorization: 'Bearer secret' } }
@@ -176,11 +176,11 @@ describe('errors of hosted code', () => {
   })
 })
 
-describe('a stack whose paths contain spaces (SPEC H13)', () => {
+describe('a stack whose paths contain spaces', () => {
   const file = `/srv/my peer (old)/${'a'.repeat(64)}/cart.ts`
   const url = `file://${encodeURI(file)}`
 
-  it('H13 names the whole file, and shows it relative to its bundle', () => {
+  it('names the whole file, and shows it relative to its bundle', () => {
     for (const frame of [file, url].flatMap((one) => [`${one}:3:7`, `async ${one}:3:7`, `Cart.put (${one}:3:7)`])) {
       const error = Object.assign(new Error('no'), { stack: `Error: no\n    at ${frame}` })
       assert.deepEqual(positionOf(error, []), { file, line: 3, text: '' })

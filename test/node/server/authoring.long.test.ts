@@ -22,7 +22,7 @@ describe('the commands of authors, for servers (SPEC X; real peers)', function (
   const at = (path: string) => join(fleet.directory, path)
   const definitionOf = (version: number): Promise<any> => readDefinition(at(`v${version}/upgrade.ts`))
 
-  it('X14: init --server takes the command and the stop from the unit, and the ports from the process', async () => {
+  it('init --server takes the command and the stop from the unit, and the ports from the process', async () => {
     mkdirSync(at('stored'))
     writeFileSync(at('toy.conf'), `dir ${at('stored')}`)
     const start = `ExecStart=/usr/bin/toyd ${at('toy.conf')} --dir ${at('stored')}`
@@ -54,14 +54,14 @@ describe('the commands of authors, for servers (SPEC X; real peers)', function (
     assert.equal(readFileSync(at('1.upgrade')).includes('s3cret'), false)
   })
 
-  it('X14: the stop settings of a running unit become those of the recipe', () => {
+  it('the stop settings of a running unit become those of the recipe', () => {
     const read = (signal?: string, timeout?: string) => readStop({ signal, timeout, type: 'notify', hasCommand: false })
     assert.deepEqual(read('2', '1min 30s'), { stop: { signal: 'SIGINT', within: '90s' }, notes: [] })
     for (const endless of ['0', 'infinity', '2w']) assert.equal(read('15', endless).stop.within, '1d')
     assert.deepEqual([read('9').stop.signal, read('9').notes.length], ['SIGTERM', 1])
   })
 
-  it('X14: the next version starts from the code that two rollbacks have brought back', async () => {
+  it('the next version starts from the code that two rollbacks have brought back', async () => {
     await cluster.start(1, { finish: 'true', leader: 'false' })
     for (const version of [2, 4]) {
       await toy.ship(version)

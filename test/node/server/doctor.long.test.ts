@@ -22,7 +22,7 @@ describe('what ready and doctor say of servers (SPEC X; real peers)', function (
     return until(`doctor finds ${pattern}`, isFound, 120_000, all)
   }
 
-  it('X18: they follow a server through its start, a fault, a taken port and a crash of the peer', async () => {
+  it('they follow a server through its start, a fault, a taken port and a crash of the peer', async () => {
     await host.start()
     assert.equal(await ready('1s'), 0, 'a peer without servers')
     assert.equal(existsSync(host.at('p0/servers.json')), false)
@@ -57,7 +57,7 @@ describe('what ready and doctor say of servers (SPEC X; real peers)', function (
     await host.untilWritten(2, port)
   })
 
-  it('X18: doctor names a missing --allow network, on the host and by the status', async function () {
+  it('doctor names a missing --allow network, on the host and by the status', async function () {
     if (!existsSync('/usr/bin/bwrap')) return this.skip() // lacks: bubblewrap
     await host.start('--sandbox', 'bwrap')
     await host.inject(1)
@@ -68,7 +68,7 @@ describe('what ready and doctor say of servers (SPEC X; real peers)', function (
     assert.equal(await ready('1s'), 0, 'it is no member yet')
   })
 
-  it('X18: doctor names a kept state until it is deleted, also while no peer runs', async () => {
+  it('doctor names a kept state until it is deleted, also while no peer runs', async () => {
     const kept = host.at('p0/kept/Notes/version-2-attempt-3')
     mkdirSync(kept, { recursive: true })
     const [found, ...others] = await findings()

@@ -57,7 +57,7 @@ describe('the first day with a server', function () {
     assert.deepEqual(found, [modes, modes])
   }
 
-  it('C63: deploy refuses a placeholder', async () => {
+  it('deploy refuses a placeholder', async () => {
     write(1, 'true', { ready: PLACEHOLDER_HOOK })
     assert.equal((await deploy()).error.name, 'CheckFailed')
     assert.equal((await run('deploy db --dry-run')).error.name, 'CheckFailed')
@@ -65,7 +65,7 @@ describe('the first day with a server', function () {
     await assertDone(deploy(), 'a')
   })
 
-  it('C63: a dry run needs no key, and leaves the fleet and the directory as they are', async () => {
+  it('a dry run needs no key, and leaves the fleet and the directory as they are', async () => {
     write(2, probeAs('bob'))
     const { kind, members, rehearsal, rollback } = await plan()
     const [{ peers, changes, restarts, triedHooks }] = members

@@ -15,7 +15,7 @@ describe('servers come in and go out (SPEC X; real peers)', function () {
   const ADOPT = ['adopt', 'Journal', '--data', 'p0']
   const MIGRATION = `transform: { command: ['sh', '-c', 'cp -a "$UPSTART_OLD_STATE"/. "$UPSTART_NEW_STATE"'] },`
 
-  it('X15: adoption only checks, does not wait for ready, and --undo returns every write', async () => {
+  it('adoption only checks, does not wait for ready, and --undo returns every write', async () => {
     await host.start('--adopt', 'Journal')
     const flags = await host.startOld()
     writeFileSync(host.at('unready'), '')
@@ -53,7 +53,7 @@ describe('servers come in and go out (SPEC X; real peers)', function () {
     host.checkWhole(host.files())
   })
 
-  it('X15: a server that exits after its commit keeps the data, and what it wrote goes back with --undo', async () => {
+  it('a server that exits after its commit keeps the data, and what it wrote goes back with --undo', async () => {
     await host.start('--adopt', 'Journal')
     const flags = await host.startOld('127.0.0.2')
     await host.inject(1, { command: 'echo seen >> data/lines; echo bad flag; exit 1' })
@@ -66,7 +66,7 @@ describe('servers come in and go out (SPEC X; real peers)', function () {
     assert.ok(host.lines(host.at('old')).includes('seen'))
   })
 
-  it('X17: after an upgrade in place and a migration, the export runs alone and returns with its writes', async () => {
+  it('after an upgrade in place and a migration, the export runs alone and returns with its writes', async () => {
     await host.start('--adopt', 'Journal')
     const flags = await host.startOld()
     await host.inject(1)
@@ -118,7 +118,7 @@ describe('servers come in and go out (SPEC X; real peers)', function () {
     assert.equal(existsSync(join(host.files(), 'only-in-3')), false)
   })
 
-  it('X17: the export has the files of the committed version, although the peer stopped before it installed them', async () => {
+  it('the export has the files of the committed version, although the peer stopped before it installed them', async () => {
     await host.start()
     await host.inject(1)
     await host.runs(1)
@@ -135,7 +135,7 @@ describe('servers come in and go out (SPEC X; real peers)', function () {
     assert.match(readFileSync(host.at('out/Journal/node_modules/release/index.js'), 'utf8'), /= 2/)
   })
 
-  it('X15, X17: after a rollback the data can be exported, and can go back to the old service', async () => {
+  it('after a rollback the data can be exported, and can go back to the old service', async () => {
     await host.start('--adopt', 'Journal')
     const flags = await host.startOld()
     await host.inject(1)
@@ -158,7 +158,7 @@ describe('servers come in and go out (SPEC X; real peers)', function () {
     host.checkWhole(host.at('old'))
   })
 
-  it('X15: only the memory limit of servers applies, and the service is compared with it before it stops', async () => {
+  it('only the memory limit of servers applies, and the service is compared with it before it stops', async () => {
     await host.start('--adopt', 'Journal', '--server-memory-limit', '32')
     const flags = await host.startOld()
     await host.inject(1)
@@ -172,7 +172,7 @@ describe('servers come in and go out (SPEC X; real peers)', function () {
     assert.deepEqual(host.lines(host.files(), 'events'), ['start 1', 'stop 1', 'start 1'])
   })
 
-  it('X16: backups during upgrades in place are each one instant, and each restores to a server that runs', async () => {
+  it('backups during upgrades in place are each one instant, and each restores to a server that runs', async () => {
     await host.start()
     await host.inject(1)
     await host.runs(1)

@@ -21,7 +21,7 @@ describe('what pack makes of servers (SPEC X; real peers)', function () {
     writeFileSync(join(fleet.directory, path), contents, { mode })
   }
 
-  it('X13: files that object, migration and rollback share are packed once, and arrive unchanged', async () => {
+  it('files that object, migration and rollback share are packed once, and arrive unchanged', async () => {
     await cluster.start(1)
     const [old, next, common] = [randomBytes(2 * MIB), randomBytes(2 * MIB + 1), randomBytes(2 * MIB)]
     const long = `lib/${'deep/'.repeat(30)}common`
@@ -51,7 +51,7 @@ describe('what pack makes of servers (SPEC X; real peers)', function () {
     )
   })
 
-  it('X11, X13: a service becomes a server and a service again, and its author is told what that means', async () => {
+  it('a service becomes a server and a service again, and its author is told what that means', async () => {
     await fleet.embed('p0', 'g0', { hosted: 'in processes' })
     await fleet.rosters(await fleet.client(), 1)
     const service = (version: number) => {
@@ -86,7 +86,7 @@ describe('what pack makes of servers (SPEC X; real peers)', function () {
     assert.equal(cluster.journal('start 4').length, 2)
   })
 
-  it('X11: a rollback that is written by hand gets the same marks, and undo: never packs none', async () => {
+  it('a rollback that is written by hand gets the same marks, and undo: never packs none', async () => {
     const rollbackIn = async (version: number) => {
       const file = await openUpgradeFile(join(fleet.directory, `${version}.upgrade`))
       const init = { upgrade: file.envelope, bundle: file.bundle(), expiresMs: 0, signers: async () => [] }
@@ -114,7 +114,7 @@ describe('what pack makes of servers (SPEC X; real peers)', function () {
     ])
   })
 
-  it('X13: commands that peers could not run are refused', async () => {
+  it('commands that peers could not run are refused', async () => {
     const refusal = async (recipe: object) => {
       cluster.write(1, recipe)
       return await toy.refused(toy.packLine(1))

@@ -10,7 +10,7 @@ describe('the rehearsal of a server (SPEC X; real peers)', function () {
   const toy = new ToyOperator(fleet)
   const { cluster } = toy
 
-  it('X14: runs the migration, the check and the migration back on a copy, and never the server', async () => {
+  it('runs the migration, the check and the migration back on a copy, and never the server', async () => {
     await cluster.start(1)
     const data = join(fleet.directory, 'p0/objects/Toy/1')
     const rehearse = async () => {

@@ -25,7 +25,7 @@ describe('the rollback and the finish of servers (SPEC X; real peers)', function
       return record.version === version && record.serving
     })
 
-  it('X11: undo works in place, for a member that never upgraded too, and again after the corrected version', async () => {
+  it('undo works in place, for a member that never upgraded too, and again after the corrected version', async () => {
     await cluster.start(2)
     const { ino } = statSync(dataOf('p1'))
     await hold(cluster.ids[1]!)
@@ -44,7 +44,7 @@ describe('the rollback and the finish of servers (SPEC X; real peers)', function
     assert.equal(statSync(dataOf('p1')).ino, ino)
   })
 
-  it('X11: a correcting version inherits the migration back', async () => {
+  it('a correcting version inherits the migration back', async () => {
     await cluster.start(1)
     const sed = (script: string) =>
       `{ command: ['sh', '-c', 'sed ${script} $UPSTART_OLD_STATE/data > $UPSTART_NEW_STATE/data'] }`
@@ -57,7 +57,7 @@ describe('the rollback and the finish of servers (SPEC X; real peers)', function
     assert.equal(readFileSync(dataOf('p0'), 'utf8'), '1\n2\n3\n1\n')
   })
 
-  it('X12: finish needs all members, waits for them, and ends the rollback', async () => {
+  it('finish needs all members, waits for them, and ends the rollback', async () => {
     await cluster.start(2)
     const finish = `finish ${toy.operator}`
     assert.match(await toy.refused(finish), /Usage: version 1 .*"finish" hook/)
@@ -83,7 +83,7 @@ describe('the rollback and the finish of servers (SPEC X; real peers)', function
     assert.match(await toy.refused(`finish 2 ${toy.operator}`), /version 2 .*version 3/)
   })
 
-  it('X12: undo refuses what the author has ruled out, and a rollback does not wait for finish', async () => {
+  it('undo refuses what the author has ruled out, and a rollback does not wait for finish', async () => {
     await cluster.start(1, { finish: 'true' })
     await toy.ship(2)
     await cluster.allRun(2)

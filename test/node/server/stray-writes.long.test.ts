@@ -10,7 +10,7 @@ import { JournalHost } from './journal-host.ts'
 const { bwrap } = await trySandbox()
 const SANDBOX = ['--sandbox', 'bwrap', '--allow', 'network']
 
-describe('servers that write outside of their directory (SPEC H9, X15; real peers)', function () {
+describe('servers that write outside of their directory (SPEC H9; real peers)', function () {
   this.timeout(400_000)
   afterEach(() => host.endOld())
   const fleet = LiveFleet.ofEachTest()
@@ -50,7 +50,7 @@ describe('servers that write outside of their directory (SPEC H9, X15; real peer
     assert.ok(existsSync(join(/\/proc\/\S+/.exec(fix)![0], 'var/lib/journal/lines')), fix)
   })
 
-  it('X15: adopt refuses a server that names its old data path, or that creates it anew', async function () {
+  it('adopt refuses a server that names its old data path, or that creates it anew', async function () {
     if (bwrap === null) return this.skip() // lacks: bubblewrap
     await host.start('--adopt', 'Journal', ...SANDBOX)
     const adopt = ['adopt', 'Journal', '--data', 'p0']

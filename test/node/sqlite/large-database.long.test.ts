@@ -1,4 +1,4 @@
-/** SPEC H17: a real peer upgrades and backs up a program with a large database while a client writes to it. */
+/** A real peer upgrades and backs up a program with a large database while a client writes to it. */
 import assert from 'node:assert/strict'
 import { globSync } from 'node:fs'
 import { join } from 'node:path'
@@ -11,7 +11,7 @@ import { SqlitePeer } from './sqlite-peer.ts'
 describe('a program with a large SQLite database', () => {
   const fleet = LiveFleet.ofEachTest()
 
-  it('H17: is not compared in full in WAL mode, and gets advice with a rollback journal', async function () {
+  it('is not compared in full in WAL mode, and gets advice with a rollback journal', async function () {
     if (fileCalls() === undefined) this.skip() // lacks: Linux with koffi or FFI
     const peer = await SqlitePeer.start(fleet)
     const comparisons = (): string[] => peer.daemon.stderr.filter((line) => line.includes('compared in full'))

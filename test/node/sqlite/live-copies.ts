@@ -1,4 +1,4 @@
-/** SPEC H17: copies a database while a random writer uses it, and kills both the writer and the copier. */
+/** Copies a database while a random writer uses it, and kills both the writer and the copier. */
 import assert from 'node:assert/strict'
 import { type ChildProcess, fork } from 'node:child_process'
 import { once } from 'node:events'
@@ -150,7 +150,7 @@ export function testLiveCopies(seeds: readonly number[], instants: number): void
     // Every eighth seed has only checkpoints, the next has all hazards, and each of the rest has one of the others.
     const others = [[], OTHERS, ...OTHERS.map((one) => [one])][seed % 8]!
     const hazards = [...CHECKPOINTS.filter(() => seed % 8 < 2 || random.chance(0.5)), ...others]
-    it(`H17: every copy is intact and has every acknowledged row (seed ${seed}: ${hazards.join(', ')})`, async () => {
+    it(`every copy is intact and has every acknowledged row (seed ${seed}: ${hazards.join(', ')})`, async () => {
       await using scenario = new Scenario(seed, hazards)
       const [copierKilledAt, writerKilledAt] = [random.below(instants), random.below(instants)]
       for (let instant = 0; instant < instants; instant++) {

@@ -1,4 +1,4 @@
-/** SPEC H17: which changes of a database are tracked, why the others are not, and that the service is not disturbed. */
+/** Which changes of a database are tracked, why the others are not, and that the service is not disturbed. */
 import assert from 'node:assert/strict'
 import { type ChildProcess, fork } from 'node:child_process'
 import { once } from 'node:events'
@@ -100,7 +100,7 @@ describe('the changes of a SQLite database', () => {
     removeDirectory(directory)
   })
 
-  it('H17: only the pages in the WAL are compared, and automatic checkpoints keep the WAL short', async () => {
+  it('only the pages in the WAL are compared, and automatic checkpoints keep the WAL short', async () => {
     await watch()
     await ask({ exec: 'PRAGMA wal_autocheckpoint = 5; PRAGMA journal_size_limit = 0' })
     for (let id = 1; id <= 30; id++) await polled({ exec: update(id) })
@@ -108,7 +108,7 @@ describe('the changes of a SQLite database', () => {
     assert.ok(statSync(`${file()}-wal`).size < 10 * 4096)
   })
 
-  it('H17: a page that is checkpointed after a pass is reported again', async () => {
+  it('a page that is checkpointed after a pass is reported again', async () => {
     await watch()
     await polled({ exec: update(1) })
     assert.equal(updateCopy(), 1)
@@ -118,7 +118,7 @@ describe('the changes of a SQLite database', () => {
   })
 
   for (const mode of ['FULL', 'RESTART', 'TRUNCATE'])
-    it(`H17: a ${mode} checkpoint completes during the copy, and no page is missed`, async () => {
+    it(`a ${mode} checkpoint completes during the copy, and no page is missed`, async () => {
       await watch()
       for (let id = 1; id <= 3; id++) {
         await ask({ exec: update(id) })
@@ -127,7 +127,7 @@ describe('the changes of a SQLite database', () => {
       assert.equal(updateCopy(), 3)
     })
 
-  it('H17: the lock outlasts other descriptors of the files, and is released at the end', async () => {
+  it('the lock outlasts other descriptors of the files, and is released at the end', async () => {
     await watch()
     await polled({ exec: update(1) })
     for (const name of readdirSync(at('live'))) readFileSync(at(`live/${name}`))
@@ -137,7 +137,7 @@ describe('the changes of a SQLite database', () => {
     assert.equal((await ask({ get: 'PRAGMA wal_checkpoint(TRUNCATE)' }))?.['busy'], 0)
   })
 
-  it('H17: a service that stops still checkpoints and deletes its WAL', async () => {
+  it('a service that stops still checkpoints and deletes its WAL', async () => {
     await watch()
     await ask({ exec: `${update(1)} ${update(100)}` })
     await polled({ exec: 'PRAGMA wal_checkpoint(TRUNCATE)' })
@@ -148,14 +148,14 @@ describe('the changes of a SQLite database', () => {
     assert.equal(updateCopy(), 4)
   })
 
-  it('H17: a database that shrinks and grows again is copied exactly', async () => {
+  it('a database that shrinks and grows again is copied exactly', async () => {
     await watch()
     await polled({ exec: 'DELETE FROM item WHERE id > 20; VACUUM; PRAGMA wal_checkpoint(TRUNCATE)' })
     await polled({ exec: 'INSERT INTO item SELECT id + 20, body FROM item; PRAGMA wal_checkpoint(TRUNCATE)' })
     assert.equal(typeof updateCopy(), 'number')
   })
 
-  it('H17: a WAL that grows too large ends the tracking, which resumes after a reset', async () => {
+  it('a WAL that grows too large ends the tracking, which resumes after a reset', async () => {
     await watch()
     await polled({ exec: 'VACUUM' })
     assert.equal((await ask({ get: 'PRAGMA wal_checkpoint(TRUNCATE)' }))?.['busy'], 0)
@@ -168,7 +168,7 @@ describe('the changes of a SQLite database', () => {
     ['blocked', ''],
     ['allowed', update(1)]
   ])
-    it(`H17: an exclusive connection that resets the WAL while checkpoints are ${when} is noticed`, async () => {
+    it(`an exclusive connection that resets the WAL while checkpoints are ${when} is noticed`, async () => {
       await watch()
       await polled({ exec: `${before} SELECT 1` })
       const exclusive = `PRAGMA locking_mode = EXCLUSIVE; ${update(2)} PRAGMA wal_checkpoint(TRUNCATE);`
@@ -176,7 +176,7 @@ describe('the changes of a SQLite database', () => {
       assert.match(String(updateCopy()), /exclusive lock/)
     })
 
-  it('H17: a database that is locked exclusively is left alone, and the reason names the pragma', async () => {
+  it('a database that is locked exclusively is left alone, and the reason names the pragma', async () => {
     await ask('close')
     await watch()
     for (let id = 1; id <= 6; id++) {
@@ -188,14 +188,14 @@ describe('the changes of a SQLite database', () => {
     assert.match(String(updateCopy()), /locking_mode = EXCLUSIVE/)
   })
 
-  it('H17: the service can change the journal mode', async () => {
+  it('the service can change the journal mode', async () => {
     await watch()
     assert.equal((await polled({ get: 'PRAGMA journal_mode = MEMORY' }))?.['journal_mode'], 'memory')
     await polled({ exec: update(1) })
     assert.match(String(updateCopy()), /journal mode/)
   })
 
-  it('H17: the service can close the database and rename another file over it', async () => {
+  it('the service can close the database and rename another file over it', async () => {
     await watch()
     await polled({ exec: `VACUUM INTO '${at('other.db')}'; ${update(1)}` })
     await polled('close')
@@ -205,7 +205,7 @@ describe('the changes of a SQLite database', () => {
   })
 
   for (const isClosed of [true, false])
-    it(`H17: overwriting the ${isClosed ? 'closed' : 'open'} file is noticed`, async () => {
+    it(`overwriting the ${isClosed ? 'closed' : 'open'} file is noticed`, async () => {
       await watch()
       const other = readFileSync(file()).fill(7, 50_000, 60_000)
       await polled(isClosed ? 'close' : { exec: update(1) })
@@ -214,14 +214,14 @@ describe('the changes of a SQLite database', () => {
       assert.match(String(updateCopy()), /without its WAL/)
     })
 
-  it('H17: a connection that comes and goes between two polls is noticed', async () => {
+  it('a connection that comes and goes between two polls is noticed', async () => {
     await watch()
     await ask('close')
     await connectOnce(update(1))
     assert.match(String(updateCopy()), /reopened/)
   })
 
-  it('H17: a database that is opened for each request is kept open, and a migration gets it checkpointed', async () => {
+  it('a database that is opened for each request is kept open, and a migration gets it checkpointed', async () => {
     await ask('close')
     await watch()
     for (let id = 1; id <= 4; id++) await connectOnce(update(id))
@@ -242,7 +242,7 @@ describe('the changes of a SQLite database', () => {
     assert.deepEqual(readdirSync(at('live')), ['app.db'])
   })
 
-  it('H17: the copier compares a database in full if its copy was modified, and says why', async () => {
+  it('the copier compares a database in full if its copy was modified, and says why', async () => {
     await using tracker = new DatabaseTracker({ leastBytes: 1 })
     const pass = async (): Promise<string> => {
       const { compared } = await mirror([{ from: at('live'), to: at('copy') }], { tracker })
@@ -259,7 +259,7 @@ describe('the changes of a SQLite database', () => {
     assert.match(await pass(), /rollback journal.*PRAGMA journal_mode = WAL/)
   })
 
-  it('H17: large databases with a rollback journal are found by their header', async () => {
+  it('large databases with a rollback journal are found by their header', async () => {
     await ask({ exec: `VACUUM INTO '${at('live/archive')}'` })
     writeFileSync(at('live/other.db'), Buffer.alloc(1_000_000))
     new ObjectState(at('live')).close()

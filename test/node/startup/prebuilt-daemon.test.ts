@@ -18,7 +18,7 @@ describe('the prebuilt daemon of a checkout', () => {
     'is deleted': (source) => rmSync(source)
   }
   for (const [what, change] of Object.entries(changes))
-    it(`D33: is not used after a source file ${what}`, () => {
+    it(`is not used after a source file ${what}`, () => {
       const source = join(root, 'source.ts')
       writeFileSync(source, 'text')
       const text = `//${JSON.stringify({ id: 'code', sources: { 'source.ts': stampOf(source) } })}\n`

@@ -21,14 +21,14 @@ function isDense(file: string): boolean {
   return deflateSync(first).length >= first.length && !first.equals(last)
 }
 
-describe('the space reserved for a full disk (SPEC D14)', () => {
+describe('the space reserved for a full disk', () => {
   let directory: string
   beforeEach(() => {
     directory = mkdtempSync(join(tmpdir(), 'ballast-'))
   })
   afterEach(() => rmSync(directory, { recursive: true }))
 
-  it('D14: the reserve is allocated once and freed once', () => {
+  it('the reserve is allocated once and freed once', () => {
     const ballast = new DiskReserve(directory)
     ballast.restore()
     assert.equal(statSync(join(directory, 'ballast')).size, 4 * 1024 * 1024)
@@ -36,7 +36,7 @@ describe('the space reserved for a full disk (SPEC D14)', () => {
     assert.equal(existsSync(join(directory, 'ballast')), false)
   })
 
-  it('D14: the reserve takes up its space even on a compressing file system', () => {
+  it('the reserve takes up its space even on a compressing file system', () => {
     new DiskReserve(directory).restore()
     assert.ok(isDense(join(directory, 'ballast')))
   })
@@ -47,7 +47,7 @@ describe('the space reserved for a full disk (SPEC D14)', () => {
     ['has holes', (file: string) => [4096, FULL_BYTES].map((size) => truncateSync(file, size))],
     ['an earlier release filled with one byte', (file: string) => writeFileSync(file, Buffer.alloc(FULL_BYTES, 0x42))]
   ] as const)
-    it(`D14: a reserve that ${what} is allocated again`, () => {
+    it(`a reserve that ${what} is allocated again`, () => {
       const file = join(directory, 'ballast')
       new DiskReserve(directory).restore()
       const whole = readFileSync(file)
@@ -59,7 +59,7 @@ describe('the space reserved for a full disk (SPEC D14)', () => {
       assert.ok(isDense(file))
     })
 
-  it('D14: if the disk fills up while the reserve is allocated, the preceding commit still succeeds', function () {
+  it('if the disk fills up while the reserve is allocated, the preceding commit still succeeds', function () {
     if (!existsSync('/dev/full')) this.skip() // lacks: a device that is always full
     const ballast = new DiskReserve(directory)
     // Every write to this device fails with ENOSPC.

@@ -51,7 +51,7 @@ describe('files on a disk that becomes full', function () {
     }
   })
 
-  it('H13: the next log line counts the output of an object that was lost', async () => {
+  it('the next log line counts the output of an object that was lost', async () => {
     const log = new OutputLog(disk.directory)
     const print = async (text: string): Promise<void> => {
       log.write('Cart', { at: new Date(0).toISOString(), by: 'Cart@1', text })
@@ -77,7 +77,7 @@ describe('files on a disk that becomes full', function () {
     assert.deepEqual(readJson(file), { step: 'copying' })
   })
 
-  it('D14: if no further file can be created, the preceding commit still succeeds', () => {
+  it('if no further file can be created, the preceding commit still succeeds', () => {
     const few = smallDisk(64, 1)!
     try {
       writeFileSync(join(few.directory, 'store'), '')

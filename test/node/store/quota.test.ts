@@ -7,7 +7,7 @@ import { ObjectState } from '../../../node/sqlite/object-state.ts'
 import { openStore, type Store } from '../../../node/store/store.ts'
 import { type QuotaDisk, quotaDisk } from './quota-disk.ts'
 
-describe('an exceeded quota on a compressing file system (SPEC D5, D14; btrfs)', function () {
+describe('an exceeded quota on a compressing file system (SPEC D5; btrfs)', function () {
   this.timeout(60_000)
   let disk: QuotaDisk | undefined
   let data: string

@@ -255,7 +255,7 @@ describe('the store on disk', () => {
     assert.ok(!existsSync(file))
   })
 
-  it('D6: makes the directory private, and refuses a path that others can access or that is not a directory', () => {
+  it('makes the directory private, and refuses a path that others can access or that is not a directory', () => {
     const fresh = join(directory, 'fresh')
     openStore(fresh).close()
     assert.equal(statSync(fresh).mode & 0o777, 0o700)

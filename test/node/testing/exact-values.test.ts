@@ -1,4 +1,4 @@
-/** SPEC H16, Q27: `upstart-peer/testing` keeps and refuses the same values as a peer with a new bundle. */
+/** SPEC H16: `upstart-peer/testing` keeps and refuses the same values as a peer with a new bundle. */
 import assert from 'node:assert/strict'
 import { mutator, observer, Replicated } from '../../../node/library/replicated/index.ts'
 import { createTestGroup, runTransform } from '../../../node/testing/index.ts'

@@ -1,4 +1,4 @@
-/** SPEC Q27: the testing API, used as an author's test would use it. */
+/** The testing API, used as an author's test would use it. */
 import assert from 'node:assert/strict'
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -58,7 +58,7 @@ describe('upstart-peer/testing', () => {
   let group: TestGroup | undefined
   afterEach(() => group?.close())
 
-  it('Q27: callers of both versions are served before and after a peer upgrades', async () => {
+  it('callers of both versions are served before and after a peer upgrades', async () => {
     group = await createTestGroup({ classes: { IntSet: { object: IntSet, upgrades: [COLORS] } } })
     const [peer] = group.peers
     const old = peer!.object<IntSet>('IntSet', 1)
@@ -74,7 +74,7 @@ describe('upstart-peer/testing', () => {
     await assert.rejects(peer!.object('IntSet', 1).colour(), { name: 'NoSuchMethod' })
   })
 
-  it('Q27: members of a group call the reachable members, and a restart keeps the state but not the fields', async () => {
+  it('members of a group call the reachable members, and a restart keeps the state but not the fields', async () => {
     group = await createTestGroup({ classes: { Notice: { object: Notice, state: { text: 'old' } } }, peers: 3 })
     const [first, second, third] = group.peers
     assert.deepEqual(first!.stored('Notice'), { text: 'old' })
@@ -91,7 +91,7 @@ describe('upstart-peer/testing', () => {
     assert.deepEqual([await notice.seen(), await notice.read()], [0, 'new'])
   })
 
-  it('Q27: a call that could block, a result that cannot be sent, and an unknown class fail as they would on a peer', async () => {
+  it('a call that could block, a result that cannot be sent, and an unknown class fail as they would on a peer', async () => {
     group = await createTestGroup({ classes: { Notice: { object: Notice } } })
     const [peer] = group.peers
     const notice = peer!.object<Notice>('Notice')
@@ -104,7 +104,7 @@ describe('upstart-peer/testing', () => {
     )
   })
 
-  it('Q27: an object keeps its files across an upgrade, and closing the group removes them', async () => {
+  it('an object keeps its files across an upgrade, and closing the group removes them', async () => {
     let directory = ''
     class Later extends Notice {
       override read(): string {
@@ -123,7 +123,7 @@ describe('upstart-peer/testing', () => {
     assert.equal(existsSync(directory), false)
   })
 
-  it('Q27: a migration runs on the given state of the object and of the future adapter', async () => {
+  it('a migration runs on the given state of the object and of the future adapter', async () => {
     const state = { old: { 'x/1': 1, 'x/2': 2 }, future: { 'color/2': 'red' } }
     const found = await runTransform(({ old, future, new: next, past }) => {
       for (const [key] of old.state.entries())
@@ -135,7 +135,7 @@ describe('upstart-peer/testing', () => {
     assert.deepEqual(await alone, { new: {}, past: {} })
   })
 
-  it('Q27: the function of a schedule sees the time that the test specifies', () => {
+  it('the function of a schedule sees the time that the test specifies', () => {
     const context = scheduleContext({ now: 5, self: { labels: { zone: 'a' } } })
     assert.deepEqual([context.now, context.self.labels, context.self.version], [5, { zone: 'a' }, 1])
   })

@@ -1,4 +1,4 @@
-/** The recipe of a server under its own unit, and what `host add --manage` and `init --manage` derive from a host (SPEC X30, X37). */
+/** The recipe of a server under its own unit, and what `host add --manage` and `init --manage` derive from a host (SPEC X30). */
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
@@ -62,13 +62,13 @@ describe('the units of a host', () => {
   })
   const grants = JSON.stringify({ [UNIT]: { packages: ['redis-server'] } })
 
-  it("X37: a new entry lists the server's own packages, and an existing entry is only extended", () => {
+  it("a new entry lists the server's own packages, and an existing entry is only extended", () => {
     assert.deepEqual(planGrant(UNIT, 'db', facts(), {}), { packages: ['redis-server', 'redis-tools'] })
     const extended = planGrant(UNIT, 'db', facts({ grants }), { package: ['libjemalloc2'], hookUser: 'probe' })
     assert.deepEqual(extended, { packages: ['libjemalloc2', 'redis-server'], hookUser: 'probe' })
   })
 
-  it('X37: refuses a missing unit, an alias, a damaged list, and hooks that would run as root', () => {
+  it('refuses a missing unit, an alias, a damaged list, and hooks that would run as root', () => {
     const wrong = [
       { loadState: 'not-found' },
       { id: 'other.service' },
@@ -80,7 +80,7 @@ describe('the units of a host', () => {
       assert.throws(() => planGrant(UNIT, 'db', facts(changes), {}), { code: /^(Usage|HostFailed)$/ })
   })
 
-  it('X37: asks for --hook-user if the account is dynamic, or can become root', () => {
+  it('asks for --hook-user if the account is dynamic, or can become root', () => {
     const plan = (accountIds: number[], more: object) =>
       planGrant(
         UNIT,
@@ -95,14 +95,14 @@ describe('the units of a host', () => {
     assert.ok(plan([101, 102], { isDynamic: true }), 'systemd uses an account that already exists')
   })
 
-  it('X37: accepts only the names of service units, and never the peer itself', () => {
+  it('accepts only the names of service units, and never the peer itself', () => {
     assert.deepEqual(parseManaged({ manage: ['redis-server', UNIT] }), [UNIT])
     for (const name of ['--all', 'a.socket', 'a@.service', 'a b', 'upstart-peer', 'upstart-agent@1.service'])
       assert.throws(() => parseManaged({ manage: [name] }), { code: 'Usage' }, name)
     assert.throws(() => parseManaged({ hookUser: 'postgres' }), { code: 'Usage' })
   })
 
-  it('X37: the first version names the versions that all hosts have', () => {
+  it('the first version names the versions that all hosts have', () => {
     const hosts = ['db-1', 'db-2'].map((name) => ({ name, facts: facts({ grants }) }))
     const { sources } = describeManaged(UNIT, hosts, classNameOf(UNIT), 1)
     assert.match(
@@ -132,31 +132,31 @@ describe('the units of a host', () => {
     ['zookeeper.service', { ports: [2181, 3888] }, /srvr/]
   ]
   for (const [unit, found, part] of fitting)
-    it(`X37: the first version of ${unit} has the hooks of its tested recipe`, () => {
+    it(`the first version of ${unit} has the hooks of its tested recipe`, () => {
       const { source, server } = generate(unit, found)
       assert.deepEqual(server, { unit, ...findRecipe(unit, found.libraries)!.hooks })
       assert.match(source, part)
     })
 
-  it('X37: no recipe fits Redis Sentinel, or MariaDB without Galera', () => {
+  it('no recipe fits Redis Sentinel, or MariaDB without Galera', () => {
     for (const unit of ['redis-sentinel.service', 'mariadb.service']) {
       assert.match(generate(unit, { ports: [1234] }).server.ready.at(-1), /127\.0\.0\.1\/1234/)
       assert.equal(generate(unit, { ports: [] }).server.ready, PLACEHOLDER_HOOK)
     }
   })
 
-  it('X37: hooks that could reach another instance on some host are only suggested', () => {
+  it('hooks that could reach another instance on some host are only suggested', () => {
     const { source, server } = generate(UNIT, {}, { ports: [6380] })
     assert.deepEqual(server, { unit: UNIT, ready: PLACEHOLDER_HOOK })
     assert.match(source, /\/\/ ready: 'redis-cli/)
   })
 
-  it("X37: names the server's packages that root's list lacks", () => {
+  it("names the server's packages that root's list lacks", () => {
     const { notes } = describeManaged(UNIT, [{ name: 'db', facts: facts({ grants }) }], 'Redis', 1)
     assert.match(notes.join(), /--manage redis-server\.service --package redis-tools"/)
   })
 
-  it('X37: a Redis replica without its primary is ready only if the link broke recently', () => {
+  it('a Redis replica without its primary is ready only if the link broke recently', () => {
     const isReady = (seconds: number): boolean => {
       const input = `loading:0\r\nrole:slave\r\nmaster_link_status:down\r\nmaster_link_down_since_seconds:${seconds}\r\n`
       const script = `redis-cli() { cat; }; ${findRecipe(UNIT)!.hooks.ready}`
@@ -165,7 +165,7 @@ describe('the units of a host', () => {
     assert.deepEqual([-1, 0, 99, 100, 1_700_000_000].filter(isReady), [0, 99])
   })
 
-  it('X37: the manual and the NATS example show the tested hooks', () => {
+  it('the manual and the NATS example show the tested hooks', () => {
     for (const page of ['README.md', 'docs/tasks/servers.md']) {
       const text = readFileSync(new URL(`../../../${page}`, import.meta.url), 'utf8')
       for (const [name, hook] of Object.entries(findRecipe(UNIT)!.hooks))
@@ -174,7 +174,7 @@ describe('the units of a host', () => {
     assert.deepEqual(nats, { unit: nats.unit, ...findRecipe(nats.unit)!.hooks })
   })
 
-  it('X37: the first version is limited to labelled hosts if some hosts do not manage the unit', () => {
+  it('the first version is limited to labelled hosts if some hosts do not manage the unit', () => {
     const hosts = [
       { name: 'db', facts: facts({ grants }) },
       { name: 'web', facts: facts() }

@@ -1,4 +1,4 @@
-/** Which packages belong to a unit's recipe, and which versions `init --latest` chooses (SPEC X37). The records are abridged from Debian 12. */
+/** Which packages belong to a unit's recipe, and which versions `init --latest` chooses. The records are abridged from Debian 12. */
 import assert from 'node:assert/strict'
 import { chooseLatest, updatePackages } from '../../../node/cli/authoring/init-latest.ts'
 import { findOwnPackages, parseCandidates } from '../../../node/fleet/unit-packages.ts'
@@ -32,7 +32,7 @@ describe('the packages of a server', () => {
       relations: PACKAGES.map(([, line]) => line)
     }).join(' ')
 
-  it('X37: include a plugin only if the server has loaded it', () => {
+  it('include a plugin only if the server has loaded it', () => {
     assert.equal(
       find('mariadb-server', 'mariadb-server-core', 'galera-4'),
       'galera-4 mariadb-server mariadb-server-core'
@@ -41,7 +41,7 @@ describe('the packages of a server', () => {
     assert.equal(find('postgresql-common', 'postgresql-15', 'postgresql-15-cron'), 'postgresql-15 postgresql-15-cron')
   })
 
-  it('X37: include neither general libraries nor a language runtime', () => {
+  it('include neither general libraries nor a language runtime', () => {
     assert.equal(find('haproxy', 'haproxy'), 'haproxy')
     assert.equal(find('zookeeperd', JAVA, JAVA), 'zookeeper zookeeperd')
     assert.equal(find('broker', JAVA, JAVA), 'broker')
@@ -57,22 +57,22 @@ describe('init --latest', () => {
   }
   const choose = (...hosts: ReturnType<typeof host>[]) => chooseLatest('db.service', { 'redis-tools': OLD }, hosts)
 
-  it("X37: chooses apt's candidate, which a pin may hold back", () => {
+  it("chooses apt's candidate, which a pin may hold back", () => {
     assert.deepEqual(choose(host('a', NEW), host('b', NEW)).packages, { 'redis-tools': NEW })
     assert.deepEqual(choose(host('a', OLD)).packages, { 'redis-tools': OLD })
   })
 
-  it('X37: refuses if the hosts offer different versions, or none', () => {
+  it('refuses if the hosts offer different versions, or none', () => {
     assert.throws(() => choose(host('a', NEW), host('b', OLD)), { code: 'HostFailed', message: /u10 on a, .*u7 on b/ })
     assert.throws(() => choose(host('a', '(none)')), { code: 'HostFailed' })
   })
 
-  it('X37: says that nothing is newer only if every host has refreshed its lists', () => {
+  it('says that nothing is newer only if every host has refreshed its lists', () => {
     assert.match(choose(host('a', OLD)).notes.join(), /no newer packages/)
     assert.match(choose(host('a', OLD), host('b', OLD, 'E: Failed')).notes.join(), /^b could not refresh.*E: Failed$/)
   })
 
-  it('X37: refuses a version without packages', async () => {
+  it('refuses a version without packages', async () => {
     await assert.rejects(updatePackages([], undefined), { code: 'Usage' })
   })
 })

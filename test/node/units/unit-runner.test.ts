@@ -1,4 +1,4 @@
-/** A server under its own unit, from the peer's `ServerProcess` down to a model of systemd and apt (SPEC X34 to X36). */
+/** A server under its own unit, from the peer's `ServerProcess` down to a model of systemd and apt (SPEC X34, X35). */
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
 import { mkdirSync, readFileSync, readlinkSync, rmSync, writeFileSync } from 'node:fs'
@@ -449,7 +449,7 @@ describe('a server under its own unit', function () {
     assert.ok(said.some((line) => line.includes('no journal')))
   })
 
-  it('X36: another installed version is reported, and a restart does not undo it', async () => {
+  it('another installed version is reported, and a restart does not undo it', async () => {
     const process = await takeOver()
     host.installed.set('db', { version: '2', status: 'installed' })
     await until(() => problems().includes('unit-drift'))
@@ -459,7 +459,7 @@ describe('a server under its own unit', function () {
     assert.deepEqual(host.events, ['stop', 'start 2'])
   })
 
-  it('X36: a server needs no restart only if it was started after its packages were installed', async () => {
+  it('a server needs no restart only if it was started after its packages were installed', async () => {
     const reasons = () => unit.findRestartReasons({ packages: { db: '2' }, directory: null, command: null })
     assert.deepEqual(await reasons(), ['db is 1 instead of 2'])
     host.unpack('db', '2')
@@ -472,7 +472,7 @@ describe('a server under its own unit', function () {
     assert.match((await reasons()).join(), /does not tell/)
   })
 
-  it('X36: running packages that cannot be downloaded are reported before any upgrade, until they are back', async () => {
+  it('running packages that cannot be downloaded are reported before any upgrade, until they are back', async () => {
     host.listed = ['2']
     await takeOver()
     await until(() => problems().includes('unit-no-rollback'))
@@ -492,7 +492,7 @@ describe('a server under its own unit', function () {
     await until(() => problems().length === 0)
   })
 
-  it('X36: an upgrade whose previous packages are gone goes ahead, and reports that it has no rollback', async () => {
+  it('an upgrade whose previous packages are gone goes ahead, and reports that it has no rollback', async () => {
     host.listed = ['2']
     await serve(await commit(await takeOver()))
     assert.deepEqual(problems(), ['unit-no-rollback'])

@@ -54,7 +54,7 @@ describe('sim/cli/command-line', () => {
   })
   after(() => rm(folder, { recursive: true }))
 
-  it('M32: a run without an upgrade reports that version 1 was installed before the run', async () => {
+  it('a run without an upgrade reports that version 1 was installed before the run', async () => {
     const { out } = await say(['--peers', '3', '--set', 'upgrades=[]'])
     assert.match(out, /3 peers; finished after .*; 3 upgraded before the run\n/)
   })
@@ -322,7 +322,7 @@ describe('sim/cli/command-line', () => {
     )
   })
 
-  it('M70: results of earlier releases can be merged, and their missing measures are omitted', async () => {
+  it('results of earlier releases can be merged, and their missing measures are omitted', async () => {
     const { lines } = await say(['--peers', '2', '--json', '--set', 'upgrades.0.at=5s'])
     const { served, refused, longestOutageMs, outageAtMs, ...availability } = lines[0].availability
     const { mostDown, load, lines: traffic, versions, changed, ...earlier } = lines[0]

@@ -1,4 +1,4 @@
-/** Compares the measured downtime of services and peers with calculated values (SPEC M70). */
+/** Compares the measured downtime of services and peers with calculated values. */
 import assert from 'node:assert/strict'
 import { Downtime } from '../../../sim/fleet/downtime.ts'
 import { perform } from '../../../sim/runs/outcome.ts'
@@ -27,7 +27,7 @@ async function play(text: Record<string, unknown>) {
 }
 
 describe('sim/fleet/downtime', () => {
-  it('M70: if all peers are down for 5 of 60 minutes, the service is down for a twelfth of the time', () => {
+  it('if all peers are down for 5 of 60 minutes, the service is down for a twelfth of the time', () => {
     const { downtime, at } = fleet(9, 3)
     at(20)
     for (let node = 0; node < 9; node++) downtime.onStopped(node)
@@ -40,7 +40,7 @@ describe('sim/fleet/downtime', () => {
     assert.deepEqual(downtime.mostDown(), { peers: 9, lost: 0, atMs, ofGroup: { members: 3, group: 'G0', atMs } })
   })
 
-  it('M70: one member down in each group is not an outage, and one of three groups down is a third of the service', () => {
+  it('one member down in each group is not an outage, and one of three groups down is a third of the service', () => {
     const { at } = fleet(9, 3)
     for (const node of [0, 3, 6]) at(10).onStopped(node, OBJECT)
     for (const node of [0, 3, 6]) at(16).onServing(node, OBJECT)
@@ -50,7 +50,7 @@ describe('sim/fleet/downtime', () => {
     assert.deepEqual([time, peerTime, longestOutageMs], [0.833333, 0.8, 30 * MINUTE])
   })
 
-  it('M70: the smaller side of a partition counts as down, and so does a lost peer until it is excluded', () => {
+  it('the smaller side of a partition counts as down, and so does a lost peer until it is excluded', () => {
     const { downtime, at } = fleet(5, 0)
     at(10).onPartition(Int32Array.of(1, 0, 0, 1, 0))
     assert.deepEqual([downtime.down, downtime.serves(0), downtime.isReachable(3)], [2, false, false])
@@ -64,7 +64,7 @@ describe('sim/fleet/downtime', () => {
     assert.deepEqual([time, peerTime], [1, 0.892857])
   })
 
-  it('M70: a peer does not count as down outside its online hours, or while it starts afterwards', async () => {
+  it('a peer does not count as down outside its online hours, or while it starts afterwards', async () => {
     const online = [{ from: '08:00', to: '09:00', spread: '0s' }]
     const fields = { peers: 3, start: 'formed', writes: 0.1, 'calls.perSecond': 0.1, online, 'upgrades.0.at': '1m' }
     const outcome = await play({ ...fields, faults: [{ at: '90m', what: 'stop' }] })
@@ -74,7 +74,7 @@ describe('sim/fleet/downtime', () => {
     assert.ok(calls > 350 && calls < 370, `${calls} in an hour, at a tenth a second`)
   })
 
-  it('M27, M70: if all peers are down for 5 of 60 minutes, external calls fail for that time minus their deadline', async () => {
+  it('if all peers are down for 5 of 60 minutes, external calls fail for that time minus their deadline', async () => {
     const fields = { peers: 6, start: 'formed', writes: 0.1, 'calls.perSecond': 1, 'upgrades.0.at': '1m' }
     const faults = [
       { at: '20m', what: 'crash', share: '100%', down: '5m' },

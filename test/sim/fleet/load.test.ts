@@ -1,4 +1,4 @@
-/** Compares the load of peers over the day with calculated values (SPEC M71). */
+/** Compares the load of peers over the day with calculated values. */
 import assert from 'node:assert/strict'
 import { Downtime } from '../../../sim/fleet/downtime.ts'
 import { Load } from '../../../sim/fleet/load.ts'
@@ -21,7 +21,7 @@ function group(calls: Partial<CallOptions>, more: Partial<Scenario> = {}) {
 }
 
 describe('sim/fleet/load', () => {
-  it('M71: the load is interpolated linearly between two times of day, also across midnight', () => {
+  it('the load is interpolated linearly between two times of day, also across midnight', () => {
     const { load } = group({
       overDay: [
         [6 * HOUR, 1],
@@ -34,7 +34,7 @@ describe('sim/fleet/load', () => {
     assert.deepEqual([9, 12, 17, 22, 26, 30, 33, 36].map(at), [180, 270, 135, 0, 45, 90, 180, 270])
   })
 
-  it('M71: a peer that is down adds load to the others, which reject calls above their capacity', () => {
+  it('a peer that is down adds load to the others, which reject calls above their capacity', () => {
     const { load, downtime, at } = group({ capacity: 40 })
     assert.equal(load.of(0), 30)
     at(MINUTE)
@@ -53,7 +53,7 @@ describe('sim/fleet/load', () => {
     assert.deepEqual(load.end(), { highest: 45, atMs: MINUTE, ofCapacity: 1.125, aboveMs: 2 * MINUTE })
   })
 
-  it('M71: peers share the calls of their service in proportion to their capacities', () => {
+  it('peers share the calls of their service in proportion to their capacities', () => {
     const row = {
       name: null,
       group: null,
@@ -80,7 +80,7 @@ describe('sim/fleet/load', () => {
     assert.equal(load.end().ofCapacity, 0.818)
   })
 
-  it('M71: a run rejects the part of a triangular daily load that exceeds the capacity', async () => {
+  it('a run rejects the part of a triangular daily load that exceeds the capacity', async () => {
     const calls = { perSecond: 100, capacity: 50, overDay: { '08:00': 1, '08:10': 2, '08:20': 1 } }
     const fields = { peers: 3, start: 'formed', writes: 0.1, calls, faults: [{ at: '20m', what: 'stop' }] }
     const overrides = Object.entries(fields).map(([path, value]) => ({ option: path, path, value }))

@@ -1,4 +1,4 @@
-/** Tests when a run is abandoned, and what it reports (SPEC M72). */
+/** Tests when a run is abandoned, and what it reports. */
 import assert from 'node:assert/strict'
 import { patienceMs } from '../../../sim/fleet/patience.ts'
 import { type Outcome, perform } from '../../../sim/runs/outcome.ts'
@@ -31,13 +31,13 @@ async function play(fields: Record<string, unknown>): Promise<Outcome> {
 }
 
 describe('sim/fleet/patience', () => {
-  it('M72: a run waits for three members that migrate in turn for half an hour each', async () => {
+  it('a run waits for three members that migrate in turn for half an hour each', async () => {
     const { converged, upgraded, endedAtMs } = await play({ 'upgrades.0.transform': '30m' })
     assert.deepEqual([converged, upgraded.peers], [true, 3])
     assert.ok(endedAtMs > 91 * MINUTE && endedAtMs < 92 * MINUTE, `${endedAtMs}`)
   })
 
-  it('M72: a run that reaches its time limit reports the time since the last progress, and the flag that extends it', async () => {
+  it('a run that reaches its time limit reports the time since the last progress, and the flag that extends it', async () => {
     const outcome = await play({ 'upgrades.0.transform': '30m', duration: '40m' })
     assert.deepEqual([outcome.converged, outcome.gaveUp?.because, outcome.stuck.peers], [false, 'duration', 2])
     const [line, ...more] = formatSummary(outcome).split('\n')
@@ -49,7 +49,7 @@ describe('sim/fleet/patience', () => {
     assert.doesNotMatch(more.join('\n'), /VIOLATION|STUCK/)
   })
 
-  it('M72, M71: a run in which a peer waits for a low load is eventually abandoned, with the load as the reason', async () => {
+  it('a run in which a peer waits for a low load is eventually abandoned, with the load as the reason', async () => {
     const schedule = { quiet: { loadBelow: 5, for: '1m' } }
     const calls = { perSecond: 30, overDay: { '08:00': 1 } }
     const fields = { 'upgrades.0.schedule': schedule, 'calls.perSecond': undefined, calls }
@@ -63,7 +63,7 @@ describe('sim/fleet/patience', () => {
     assert.ok(later.endedAtMs > 31 * MINUTE && later.endedAtMs < 40 * MINUTE, `${later.endedAtMs}`)
   })
 
-  it('M72: the time until a run is abandoned follows from the longest wait in the scenario', async () => {
+  it('the time until a run is abandoned follows from the longest wait in the scenario', async () => {
     const of = async (fields: Record<string, unknown>) => {
       const { document, enclosed } = await read(fields)
       return patienceMs(compile(document, enclosed, 1))

@@ -69,7 +69,7 @@ describe('sim/fleet/simulator', () => {
   })
 
   it('M17: an idle fleet of 30 backs off to about one message per peer per minute @long', () => {
-    // There are no calls, because an object publishes its call counts a few times as they grow (S24).
+    // There are no calls, because an object publishes its call counts a few times as they grow.
     const result = run(
       scenario({
         seed: 2,
@@ -110,7 +110,7 @@ describe('sim/fleet/simulator', () => {
     assert.equal(result.converged, true)
   })
 
-  it('O10, O11, M21: a fleet larger than its views stays connected through churn and a long partition, and forgets departed peers @long', () => {
+  it('M21: a fleet larger than its views stays connected through churn and a long partition, and forgets departed peers @long', () => {
     const [peers, hourMs] = [100, 3_600_000]
     const seed = 11
     const random = new Generator(seed, 9)
@@ -160,7 +160,7 @@ describe('sim/fleet/simulator', () => {
     assert.ok(result.endedAtMs > 60_000)
   })
 
-  it('M24: each initial peer knows another initial peer, and does not wait for late peers', () => {
+  it('each initial peer knows another initial peer, and does not wait for late peers', () => {
     const late = { lateShare: 0.6, lateMs: 600_000, bootstrap: 1, start: 'empty', startMs: 0 } as const
     const simulator = new Simulator(scenario({ seed: 2, peers: 40, groupSize: 0, writesPerSecond: 0, ...late }), {})
     simulator.advance(300_000)
@@ -172,7 +172,7 @@ describe('sim/fleet/simulator', () => {
     )
   })
 
-  it('M26: a permanently lost peer does not count as waiting', () => {
+  it('a permanently lost peer does not count as waiting', () => {
     const calm = scenario({ seed: 7, peers: 6, start: 'formed', groupSize: 0 })
     const actions = calm.actions.map((one) =>
       one.what === 'upgrade' && one.atMs > 0

@@ -28,7 +28,7 @@ function counter(simulator: Simulator) {
   }
 }
 
-describe('the work of a peer in a fleet larger than its view (SPEC O4, O5, O10, O21)', () => {
+describe('the work of a peer in a fleet larger than its view (SPEC O4, O5, O21)', () => {
   it('a one-hour roll-out and several idle hours need few wake-ups and messages @long', () => {
     const plan = scenario({
       seed: 1,

@@ -41,7 +41,7 @@ function factsOf({ machines, world }: Simulator) {
 }
 
 describe('sim/fleet/warm-start', () => {
-  it('M32: the graph of a formed fleet is connected, and all peers have the same number of neighbours', () => {
+  it('the graph of a formed fleet is connected, and all peers have the same number of neighbours', () => {
     for (const [count, degree] of [
       [1000, 8],
       [30, 8],
@@ -63,7 +63,7 @@ describe('sim/fleet/warm-start', () => {
     }
   })
 
-  it('M32: after a few events, every peer serves version 1, has its neighbours, and knows that the fleet is large', () => {
+  it('after a few events, every peer serves version 1, has its neighbours, and knows that the fleet is large', () => {
     const simulator = new Simulator(formed(200), {})
     simulator.advance(1000)
     assert.ok(simulator.kernel.events < 200 * 40, `${simulator.kernel.events / 200} events a peer`)
@@ -75,7 +75,7 @@ describe('sim/fleet/warm-start', () => {
     assert.deepEqual(simulator.machines[0]!.record?.objects['Thingv1']?.version, 1)
   })
 
-  it('M32: where the graph has too few connections, peers dial others when the run begins', () => {
+  it('where the graph has too few connections, peers dial others when the run begins', () => {
     const simulator = new Simulator(formed(101), {})
     const lacking = () => simulator.machines.filter(({ peer }) => [...(peer?.neighbours?.all() ?? [])].length < 8)
     simulator.advance(0)
@@ -84,7 +84,7 @@ describe('sim/fleet/warm-start', () => {
     assert.equal(lacking().length, 0)
   })
 
-  it('M32: a formed fleet upgrades, stays connected and becomes idle like any other fleet', () => {
+  it('a formed fleet upgrades, stays connected and becomes idle like any other fleet', () => {
     const { violations, converged, overlay, upgraded } = new Simulator({ ...formed(60), idleMs: 180_000 }, {}).run()
     assert.deepEqual(violations, [])
     assert.equal(converged, true)
@@ -92,7 +92,7 @@ describe('sim/fleet/warm-start', () => {
     assert.deepEqual([overlay.components, overlay.oneSided], [1, 0])
   })
 
-  it('M32, M18: groups start with their rosters, and late peers can join', () => {
+  it('M18: groups start with their rosters, and late peers can join', () => {
     const calm = scenario({ seed: 2, peers: 21, start: 'formed', lateShare: 0.3, lateMs: 30_000 })
     const { violations, converged, groupDownMax } = new Simulator(calm, {}).run()
     assert.deepEqual([violations, converged, groupDownMax], [[], true, 1])
@@ -122,7 +122,7 @@ describe('sim/fleet/warm-start', () => {
     assert.equal(lacking.size, 0)
   })
 
-  it('M32: peers that start in the idle state match peers that went through every step @long', () => {
+  it('peers that start in the idle state match peers that went through every step @long', () => {
     const times = {
       fromMinute: 0,
       toMinute: 720,
@@ -168,7 +168,7 @@ describe('sim/fleet/warm-start', () => {
     }
   })
 
-  it('M1, M32: equal scenarios give equal traces', () => {
+  it('M1: equal scenarios give equal traces', () => {
     const traces = [1, 2].map(() => new Simulator(formed(40), {}).run().trace)
     assert.equal(traces[0], traces[1])
   })

@@ -3,7 +3,7 @@ import fc from 'fast-check'
 import { EventKind, Kernel } from '../../../sim/kernel/event-queue.ts'
 
 describe('sim/kernel/event-queue', () => {
-  it('M3: events are ordered by time, and then by the order in which they were scheduled', () => {
+  it('events are ordered by time, and then by the order in which they were scheduled', () => {
     fc.assert(
       fc.property(fc.array(fc.nat(50), { maxLength: 3000 }), (times) => {
         const kernel = new Kernel()
@@ -19,7 +19,7 @@ describe('sim/kernel/event-queue', () => {
     )
   })
 
-  it('M3: interleaved scheduling and dispatching keeps the order, and slots are reused', () => {
+  it('interleaved scheduling and dispatching keeps the order, and slots are reused', () => {
     const kernel = new Kernel()
     let last = 0
     for (let index = 0; index < 5000; index++) {
@@ -34,7 +34,7 @@ describe('sim/kernel/event-queue', () => {
     assert.equal(kernel.pending, 5000 - 1667)
   })
 
-  it('M3: a cancelled event is never dispatched, and all other events stay in order, even days later @long', () => {
+  it('a cancelled event is never dispatched, and all other events stay in order, even days later @long', () => {
     const near = fc.double({ min: 0, max: 20, noNaN: true })
     const far = fc.double({ min: 0, max: 40 * 3_600_000, noNaN: true })
     fc.assert(
@@ -65,7 +65,7 @@ describe('sim/kernel/event-queue', () => {
     )
   })
 
-  it('M3: an event scheduled in the past happens now, and time stops at the bound', () => {
+  it('an event scheduled in the past happens now, and time stops at the bound', () => {
     const kernel = new Kernel()
     assert.equal(kernel.next(10), false)
     kernel.at(3, EventKind.wake, 1)

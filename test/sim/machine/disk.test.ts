@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { Disk } from '../../../sim/machine/disk.ts'
 
 describe('sim/machine/disk', () => {
-  it('M9: a disk and its copy stay independent while a bundle is being stored', () => {
+  it('a disk and its copy stay independent while a bundle is being stored', () => {
     const disk = new Disk()
     disk.storePiece('bundle', 0, 12)
     disk.storePiece('bundle', 9, 12)

@@ -89,7 +89,7 @@ describe('sim/machine/machine', () => {
     )
   })
 
-  it('M62: a power cut leaves the second write durable and the first message unsent', () => {
+  it('a power cut leaves the second write durable and the first message unsent', () => {
     const runs = Array.from({ length: 60 }, (_, seed) => playLocks({ seed, powerCuts: 0.3 }))
     const sentWithAllDurable = runs
       .filter(({ disks }) => disks[1] === 'lock 1,lock 2,lock 3')
@@ -128,7 +128,7 @@ describe('sim/machine/machine', () => {
     )
   })
 
-  it('M9: a new process gets the durable snapshot and a new seed, and no events of the previous process', () => {
+  it('a new process gets the durable snapshot and a new seed, and no events of the previous process', () => {
     const { scripts } = play(
       (event, now, node) => {
         if (event.type === 'boot' && node === 0) return [put('a', { list: [1] }), { type: 'wake', at: now + 5000 }]
@@ -146,7 +146,7 @@ describe('sim/machine/machine', () => {
     )
   })
 
-  it('M9, O12: a machine that loses power when its peer has just left the fleet does not start it again', () => {
+  it('O12: a machine that loses power when its peer has just left the fleet does not start it again', () => {
     const left: Effect = {
       type: 'persist',
       put: [
@@ -162,7 +162,7 @@ describe('sim/machine/machine', () => {
     assert.equal(simulator.machines[0]!.departed, true)
   })
 
-  it('M9: an operation of the old process does not complete on a disk that was restored from a backup', () => {
+  it('an operation of the old process does not complete on a disk that was restored from a backup', () => {
     const bundles: number[] = []
     play(
       (event, now, node) => {
@@ -182,7 +182,7 @@ describe('sim/machine/machine', () => {
     assert.deepEqual(bundles, [0, 0])
   })
 
-  it('M9: persisted values are copied, so later changes by the peer do not reach the disk', () => {
+  it('persisted values are copied, so later changes by the peer do not reach the disk', () => {
     const value = { list: [1] }
     let restored: unknown
     play(

@@ -22,7 +22,7 @@ const RECORD: PeerRecord = {
 }
 
 describe('sim/machine/simulated-signatures', () => {
-  it('M4: entries and statements satisfy the production schemas', () => {
+  it('entries and statements satisfy the production schemas', () => {
     const world = new SigningWorld(1, true)
     for (const version of [1, 2]) {
       const entry = world.makeEntry(REQUEST)
@@ -44,7 +44,7 @@ describe('sim/machine/simulated-signatures', () => {
     assert.deepEqual(recordSchema.parse(RECORD), RECORD)
   })
 
-  it('M45: a rival replaces the entry that it competes with, even if later entries follow that entry', () => {
+  it('a rival replaces the entry that it competes with, even if later entries follow that entry', () => {
     const world = new SigningWorld(1, true)
     const [first, lost] = [world.makeEntry(REQUEST), world.makeEntry(REQUEST)]
     const rival = world.makeRival(REQUEST)
@@ -54,7 +54,7 @@ describe('sim/machine/simulated-signatures', () => {
     assert.equal(world.makeEntry(REQUEST).parent, rival.hash)
   })
 
-  it('M4: signed bytes open only as their own kind, and all other bytes are rejected', () => {
+  it('signed bytes open only as their own kind, and all other bytes are rejected', () => {
     const world = new SigningWorld(1, true)
     const authority = world.authorityOf(() => undefined)
     const entry = world.makeEntry(REQUEST)
@@ -68,7 +68,7 @@ describe('sim/machine/simulated-signatures', () => {
     assert.throws(() => authority.trust.openEntry(other.bytes), refused)
   })
 
-  it('M4: a record that is changed after it was signed is read as it was signed', () => {
+  it('a record that is changed after it was signed is read as it was signed', () => {
     const world = new SigningWorld(1, true)
     const sealed: PeerRecord[] = []
     const authority = world.authorityOf(({ record }) => sealed.push(record))
@@ -79,7 +79,7 @@ describe('sim/machine/simulated-signatures', () => {
     assert.equal(sealed[0]?.counter, 1)
   })
 
-  it('M4: hashes are spread evenly over their range', () => {
+  it('hashes are spread evenly over their range', () => {
     const hashes = Array.from({ length: 1000 }, (_, index) => hash53(`name ${index}`))
     assert.equal(new Set(hashes).size, 1000)
     const mean = hashes.reduce((sum, hash) => sum + hash / 2 ** 53, 0) / 1000

@@ -26,7 +26,7 @@ function played(options: Partial<ProcessorOptions>, plan: (kernel: Kernel, proce
 const want: Message = { kind: 'want', bundle: '0'.repeat(64), index: 0 }
 
 describe('sim/network/cpu-contention', () => {
-  it('M60: events wait for a busy CPU in order of arrival, and do not delay other CPUs', () => {
+  it('events wait for a busy CPU in order of arrival, and do not delay other CPUs', () => {
     const happened = played({ count: 2, stepMs: 10 }, (kernel) => {
       for (const [node, at] of [
         [0, 0],
@@ -47,7 +47,7 @@ describe('sim/network/cpu-contention', () => {
     )
   })
 
-  it('M60: the sockets are read first, then the cores process those messages, and later messages wait for the next round', () => {
+  it('the sockets are read first, then the cores process those messages, and later messages wait for the next round', () => {
     const happened = played({ receiveMs: 1, copyMs: 5, steps: { 'message want': 10 } }, (kernel, processors) => {
       processors.spend(0, 1)
       kernel.at(0.5, EventKind.arrive, 0, 0, want)
@@ -61,7 +61,7 @@ describe('sim/network/cpu-contention', () => {
     ])
   })
 
-  it('M60: work outside an event delays the next event, but a commit does not delay its own effects', () => {
+  it('work outside an event delays the next event, but a commit does not delay its own effects', () => {
     const happened = played({ stepMs: 1, commitMs: 2 }, (kernel, processors) => {
       assert.equal(processors.spend(0, 20), 20)
       kernel.at(5, EventKind.wake, 0)
@@ -73,12 +73,12 @@ describe('sim/network/cpu-contention', () => {
     ])
   })
 
-  it('M60: the CPU time of idle peers is unavailable for other work', () => {
+  it('the CPU time of idle peers is unavailable for other work', () => {
     const happened = played({ stepMs: 10, restMs: 100 }, (kernel) => kernel.at(0, EventKind.wake, 0))
     assert.deepEqual(happened, [[0, EventKind.wake, 20]])
   })
 
-  it('M1, M60: a fleet on two CPUs is deterministic, and slower than a fleet with one CPU per peer', () => {
+  it('M1: a fleet on two CPUs is deterministic, and slower than a fleet with one CPU per peer', () => {
     const base = { seed: 3, peers: 8, groupSize: 0, durationMs: 120_000 }
     const costs = { ...freeProcessors, stepMs: 0.2, receiveMs: 0.2, receiveKibMs: 0.05, storeKibMs: 0.02 }
     const [shared, again] = [2, 2].map((count) => run(scenario({ ...base, processors: { ...costs, count } })))

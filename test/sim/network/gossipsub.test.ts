@@ -96,7 +96,7 @@ const sizesOf = ({ gossip }: Connected, peers: number) =>
   Array.from({ length: peers }, (_, node) => gossip.mesh.size(node))
 
 describe('sim/network/gossipsub', () => {
-  it('M33: meshes have Dlo to Dhi links, contain only connected peers, and are symmetric', () => {
+  it('meshes have Dlo to Dhi links, contain only connected peers, and are symmetric', () => {
     for (const peers of [5, 12, 60]) {
       const fleet = new Connected(peers)
       fleet.openAll()
@@ -108,7 +108,7 @@ describe('sim/network/gossipsub', () => {
     }
   })
 
-  it('M33: a mesh that lost links is repaired at the next heartbeat, and an idle fleet has no events', () => {
+  it('a mesh that lost links is repaired at the next heartbeat, and an idle fleet has no events', () => {
     const fleet = new Connected(40)
     fleet.openAll()
     fleet.run(5_000)
@@ -121,7 +121,7 @@ describe('sim/network/gossipsub', () => {
     assert.equal(fleet.kernel.pending, 0)
   })
 
-  it('M33: a mesh above Dhi is pruned to D, and pruned links are not grafted again immediately', () => {
+  it('a mesh above Dhi is pruned to D, and pruned links are not grafted again immediately', () => {
     // The new peers have no other connections, so each of them grafts this peer. This peer dialled them, so its mesh may exceed
     // Dhi.
     const fleet = new Connected(30, { D: 4, Dlo: 2, Dhi: 6, Dscore: 2 })
@@ -134,7 +134,7 @@ describe('sim/network/gossipsub', () => {
     assert.deepEqual(fleet.gossip.mesh.of(0), kept)
   })
 
-  it('M6, M33: every connected peer receives a message once, within a few hops, with one copy per mesh link', () => {
+  it('every connected peer receives a message once, within a few hops, with one copy per mesh link', () => {
     const peers = 300
     const fleet = new Connected(peers)
     fleet.openSome(6)
@@ -151,7 +151,7 @@ describe('sim/network/gossipsub', () => {
     assert.equal(fleet.gossip.duplicates, fleet.sent.gossip - (peers - 1))
   })
 
-  it('M33: a long message causes fewer copies, because peers that have it send IDONTWANT', () => {
+  it('a long message causes fewer copies, because peers that have it send IDONTWANT', () => {
     const copies = [100, 1000].map((length) => {
       const fleet = new Connected(300)
       fleet.openSome(6)
@@ -164,7 +164,7 @@ describe('sim/network/gossipsub', () => {
     assert.ok(copies[1]! < 0.9 * copies[0]!, copies.join(' '))
   })
 
-  it('M33: a peer that missed all copies requests the message from the first neighbour that announces it', () => {
+  it('a peer that missed all copies requests the message from the first neighbour that announces it', () => {
     const peers = 40
     const fleet = new Connected(peers)
     fleet.openAll()
@@ -185,7 +185,7 @@ describe('sim/network/gossipsub', () => {
     assert.ok(atMs > 5_000 + 3 * WAY_MS && atMs <= 6_000 + 3 * WAY_MS, `${atMs} ms`)
   })
 
-  it('M33: if a connection breaks with a copy in flight, the neighbours announce the message at their next heartbeat', () => {
+  it('if a connection breaks with a copy in flight, the neighbours announce the message at their next heartbeat', () => {
     const last = 39
     const fleet = new Connected(last + 1)
     // In this order, the last peer's copy arrives after all other copies, and the other peers are relying on it by then.
@@ -200,7 +200,7 @@ describe('sim/network/gossipsub', () => {
     assert.ok(fleet.heardAtMs.get(last)! <= 6_000 + 4 * WAY_MS, `${fleet.heardAtMs.get(last)} ms`)
   })
 
-  it('M33: neighbours announce a message for only ten heartbeats', () => {
+  it('neighbours announce a message for only ten heartbeats', () => {
     for (const [afterMs, hears] of [
       [5_000, true],
       [20_000, false]
@@ -218,7 +218,7 @@ describe('sim/network/gossipsub', () => {
     }
   })
 
-  it('N5, M33: a message that is published without any connection waits for the first connection', () => {
+  it('N5: a message that is published without any connection waits for the first connection', () => {
     const fleet = new Connected(3)
     fleet.gossip.publish(0, 'entry', new Uint8Array(100))
     fleet.run(60_000)
@@ -228,7 +228,7 @@ describe('sim/network/gossipsub', () => {
     assert.deepEqual([...fleet.heardAtMs.keys()], [1])
   })
 
-  it('M33: a restarted process has forgotten a message, and receives it again', () => {
+  it('a restarted process has forgotten a message, and receives it again', () => {
     const fleet = new Connected(30)
     fleet.openAll()
     fleet.run(5_000)

@@ -190,7 +190,7 @@ describe('sim/network/network', () => {
     assert.deepEqual(fleet.network.neighbours(0), [1])
   })
 
-  it('M6: gossip reaches each connected node once, does not cross a partition, and survives some loss', () => {
+  it('gossip reaches each connected node once, does not cross a partition, and survives some loss', () => {
     const fleet = new Fleet(20, { loss: 0 })
     for (let node = 1; node < 20; node++) fleet.connect(node, Math.floor(node / 2))
     fleet.network.partition(Int32Array.from({ length: 20 }, (_, node) => (node === 19 ? 1 : 0)))

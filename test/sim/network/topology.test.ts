@@ -1,4 +1,4 @@
-/** Places of simulated peers (SPEC M24). */
+/** Places of simulated peers. */
 import assert from 'node:assert/strict'
 import type { Places } from '../../../sim/environment.ts'
 import { placeOf } from '../../../sim/network/topology.ts'
@@ -23,7 +23,7 @@ function groupsIn(shares: number[], groupsTogether: boolean): number[][] {
 }
 
 describe('sim/network/topology', () => {
-  it('M24: members of a group are spread over as many regions as their shares allow', () => {
+  it('members of a group are spread over as many regions as their shares allow', () => {
     for (const [shares, fewest] of [
       [[0.6, 0.4], 2],
       [[0.5, 0.3, 0.2], 2],
@@ -39,7 +39,7 @@ describe('sim/network/topology', () => {
     }
   })
 
-  it('M24: the members of a group can be kept in one region', () => {
+  it('the members of a group can be kept in one region', () => {
     assert.ok(groupsIn([0.6, 0.4], true).every((one) => new Set(one).size === 1))
   })
 })

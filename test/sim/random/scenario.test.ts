@@ -17,7 +17,7 @@ describe('sim/random/scenario', () => {
     }
   })
 
-  it('M47: fresh seeds differ from second to second', () => {
+  it('fresh seeds differ from second to second', () => {
     assert.notEqual(freshSeed(1_800_000_000_000), freshSeed(1_800_000_001_000))
     assert.equal(freshSeed(1_800_000_000_000), freshSeed(1_800_000_000_999))
   })

@@ -1,4 +1,4 @@
-/** Conditions that look at other peers, on a simulated fleet of sixty (SPEC S41 to S44). */
+/** Conditions that look at other peers, on a simulated fleet of sixty. */
 import assert from 'node:assert/strict'
 import { run, type Simulator } from '../../../sim/fleet/simulator.ts'
 import { type Action, type Fault, type Scenario, scenario } from '../../../sim/scenario.ts'
@@ -68,10 +68,10 @@ const of = (times: Map<string, Map<number, number>>, object: string): [node: num
 ]
 const regionOf = (node: number): string => ['eu', 'us', 'asia'][node % 3]!
 
-describe('conditions on other peers on a simulated fleet of sixty (SPEC S41 to S44)', function () {
+describe('conditions on other peers on a simulated fleet of sixty', function () {
   this.timeout(120_000)
 
-  it('S41: regions upgrade in turn, each after all peers of the previous region have served for the soak time', () => {
+  it('regions upgrade in turn, each after all peers of the previous region have served for the soak time', () => {
     const order = ['asia', 'eu', 'us']
     const rolled = roll(domains({ by: 'region', order, every: '2m' }))
     assert.equal(rolled.served.get('Thingv1')?.size, PEERS)
@@ -86,7 +86,7 @@ describe('conditions on other peers on a simulated fleet of sixty (SPEC S41 to S
     }
   })
 
-  it('S41: one half of the fleet upgrades before the other, and a failure in the first half stops the second @long', () => {
+  it('one half of the fleet upgrades before the other, and a failure in the first half stops the second @long', () => {
     const halves = domains({ by: 'region', order: [['eu', 'us'], 'asia'] })
     const flip = roll(halves)
     const [first, second] = [true, false].map((isFirst) =>
@@ -101,7 +101,7 @@ describe('conditions on other peers on a simulated fleet of sixty (SPEC S41 to S
     assert.equal(told.length, 20)
   })
 
-  it('S41: peers wait an hour for a domain with a peer that is down and does not know of the upgrade @long', () => {
+  it('peers wait an hour for a domain with a peer that is down and does not know of the upgrade @long', () => {
     const faults: Fault[] = [{ atMs: INJECTED_MS - 5_000, what: 'crash', node: 0, downMs: 100 * MINUTE }]
     const condition = domains({ by: 'region', order: ['eu', 'us', 'asia'] })
     const before = roll(condition, { faults, durationMs: 110 * MINUTE })
@@ -111,7 +111,7 @@ describe('conditions on other peers on a simulated fleet of sixty (SPEC S41 to S
     assert.ok(first >= 60 * MINUTE && first < 63 * MINUTE, `${first}`)
   })
 
-  it('S42, S44: one schedule for both classes upgrades servers before clients @long', () => {
+  it('one schedule for both classes upgrades servers before clients @long', () => {
     const clients = after({ class: 'Serverv1', version: 2, fraction: 0.9 })
     const when = byClass({ Serverv2: gradual({ over: '10m' }) }, clients)
     const rolled = roll(when, { lineages: ['Client', 'Server'] })
@@ -123,7 +123,7 @@ describe('conditions on other peers on a simulated fleet of sixty (SPEC S41 to S
     assert.ok(done < PEERS, 'and does not wait for all')
   })
 
-  it('S43: no peer starts until enough peers are ready, and then all start, even if some are no longer ready @long', () => {
+  it('no peer starts until enough peers are ready, and then all start, even if some are no longer ready @long', () => {
     const faults: Fault[] = []
     for (let node = 0; node < 24; node++)
       faults.push({ atMs: INJECTED_MS - 5_000, what: 'crash', node, downMs: 10 * MINUTE + node * 5_000 })
@@ -136,7 +136,7 @@ describe('conditions on other peers on a simulated fleet of sixty (SPEC S41 to S
     }
   })
 
-  it('S44: random spreads the starts over the period, differs between runs, and survives a restart @long', () => {
+  it('random spreads the starts over the period, differs between runs, and survives a restart @long', () => {
     const faults: Fault[] = Array.from({ length: PEERS }, (_, node) => ({
       atMs: 2 * MINUTE,
       what: 'crash',

@@ -137,7 +137,7 @@ describe('sim/report', () => {
     assert.ok(!hours.includes('>15 min<'))
   })
 
-  it('M26: summaries of reasons ignore names and numbers', () => {
+  it('summaries of reasons ignore names and numbers', () => {
     assert.equal(summarizeReason('step 1 of 2: waits for canaries: 1 of 3 run version 2'), 'waits for canaries')
     assert.equal(
       summarizeReason('P0000012 of group G4 may not be down beside it'),

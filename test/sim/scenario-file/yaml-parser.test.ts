@@ -286,7 +286,7 @@ describe('sim/scenario-file', () => {
     const written =
       '{ sequence: [{ canary: { fraction: 0.05, soak: 1h } }, { waves: [[0.1, 1], { every: 10m }] }, { gradual: { over: 1h } }] }'
     const [, plain] = upgradesOf(scenarioOf(`upgrades: [{ schedule: ${written} }]`))
-    // As in a packed upgrade, waves come with a guard (S50).
+    // As in a packed upgrade, waves come with a guard.
     const careful = guard({ failedAbove: 0 })
     const usual = [rolling({ by: 'group', unavailable: 1 }), careful]
     assert.deepEqual(plain!.schedule, { when: wanted, constraints: usual })
@@ -419,7 +419,7 @@ upgrades: [{ bundle: 1.5MiB, transform: { least: 1s, p50: 2s, p95: 1m, most: 2m 
     assert.ok(Math.abs(web - 1500) < 100, `${web} of 2000 have a label of 3 in 4`)
   })
 
-  it('M60: processors are compiled with their costs, and without them computation takes no time', () => {
+  it('processors are compiled with their costs, and without them computation takes no time', () => {
     const written =
       'processors: { count: 2, receive: 0.5ms, storeKib: 0.01ms, steps: { message piece: 3ms }, host: { warm: 1s } }'
     const { processors } = scenarioOf(written)

@@ -11,7 +11,7 @@ import type { Condition } from '../../../src/schedule/schedule.ts'
 const written = (scenario: Scenario) => formatReplay({ rule: 'M15', commit: 'none', scenario })
 
 describe('sim/swarm/shrink', () => {
-  it('M47: removes everything that the failure does not need, in a bounded number of runs', () => {
+  it('removes everything that the failure does not need, in a bounded number of runs', () => {
     const { scenario } = drawScenario(8)
     const crashed = scenario.faults.find((one) => one.what === 'crash')!
     const last = scenario.actions.findLastIndex((one) => one.what === 'upgrade')
@@ -36,7 +36,7 @@ describe('sim/swarm/shrink', () => {
     assert.equal(few.runs, 3)
   })
 
-  it('M47: keeps a class that a schedule names, and removes a class that no schedule names', () => {
+  it('keeps a class that a schedule names, and removes a class that no schedule names', () => {
     const { scenario } = drawScenario(8)
     const lineagesWith = (when: Condition) => {
       const actions = [{ ...(scenario.actions[0] as UpgradeAction), schedule: { when, constraints: [] } }]
@@ -50,7 +50,7 @@ describe('sim/swarm/shrink', () => {
     assert.deepEqual(lineagesWith(plain), ['Thing'])
   })
 
-  it('M47: a shrunk scenario is still valid @long', () => {
+  it('a shrunk scenario is still valid @long', () => {
     const random = new Generator(47)
     for (let seed = 1; seed <= 10; seed++) {
       const { scenario } = drawScenario(seed)
@@ -62,7 +62,7 @@ describe('sim/swarm/shrink', () => {
     }
   }).timeout(60_000)
 
-  it('M47: a saved scenario replays identically, including its custom schedules', () => {
+  it('a saved scenario replays identically, including its custom schedules', () => {
     const seeds = Array.from({ length: 40 }, (_, index) => drawScenario(index + 1).scenario)
     const coded = seeds.find(({ actions }) => actions.some((one) => 'code' in one && one.code !== undefined))!
     const { scenario } = parseReplay('it', written(coded))

@@ -11,7 +11,7 @@ class WatchedPeer extends LonePeer {
   }
 }
 
-describe('a peer whose key another process uses (SPEC I9, I10)', () => {
+describe('a peer whose key another process uses (SPEC I9)', () => {
   let lone: WatchedPeer
   beforeEach(() => {
     lone = new WatchedPeer()
@@ -20,7 +20,7 @@ describe('a peer whose key another process uses (SPEC I9, I10)', () => {
   /** Another process with the key signs a record, which a neighbour passes on. */
   const other = (incarnation: number): void => lone.hear('peer-a', { incarnation, addresses: ['elsewhere'] })
 
-  it('I10: supersedes a record that it did not sign, and reports the addresses in that record', () => {
+  it('supersedes a record that it did not sign, and reports the addresses in that record', () => {
     const { incarnation } = lone.record!
     other(incarnation + 7)
     assert.ok(lone.record!.incarnation > incarnation + 7)
@@ -28,7 +28,7 @@ describe('a peer whose key another process uses (SPEC I9, I10)', () => {
     assert.deepEqual(told, [{ type: 'contested', addresses: ['elsewhere'] }])
   })
 
-  it('I10: the two processes do not raise their incarnations forever', () => {
+  it('the two processes do not raise their incarnations forever', () => {
     let answered = lone.record!.incarnation
     let answers = 0
     other(answered + 1)

@@ -66,16 +66,16 @@ describe('schedules (SPEC S)', () => {
     ])
   })
 
-  it('S4: a step of a sequence starts once the previous step is met', () => {
+  it('a step of a sequence starts once the previous step is met', () => {
     const condition = sequence(after({ delay: '10s' }), after({ delay: '5s' }))
     assert.deepEqual(run(condition, [0, 10_000, 4_999, 1]), [false, false, false, true])
   })
 
-  it('S4: the timers in `all` run concurrently', () => {
+  it('the timers in `all` run concurrently', () => {
     assert.deepEqual(run(all(after({ delay: '10s' }), after({ delay: '5s' })), [0, 5_000, 5_000]), [false, false, true])
   })
 
-  it('S6: `manual` waits indefinitely for an approval, and the next step starts at the approval', () => {
+  it('`manual` waits indefinitely for an approval, and the next step starts at the approval', () => {
     const condition = sequence(manual(), after({ delay: '5s' }))
     const first = evaluate(condition, {}, 0, FACTS)
     assert.ok(!first.go && first.inMs === undefined && /approval/.test(first.reason.sentence))
@@ -147,7 +147,7 @@ describe('schedules (SPEC S)', () => {
   const verdictAt = (condition: Condition, time: string, facts: Partial<Facts> = {}) =>
     evaluate(condition, {}, 0, { ...FACTS, ...facts, now: Date.parse(time) })
 
-  it('S11: `at` holds from the same time on all peers, `never` never holds, and `where` matches labels', () => {
+  it('`at` holds from the same time on all peers, `never` never holds, and `where` matches labels', () => {
     const time = at('2026-11-23T12:10:00Z')
     const early = verdictAt(time, '2026-11-23T12:00:00Z')
     assert.ok(
@@ -164,7 +164,7 @@ describe('schedules (SPEC S)', () => {
     assert.ok(!evaluate(where({ rack: '7' }), {}, 0, FACTS).go)
   })
 
-  it('S11: `gradual` assigns each node its own time, at an even or a growing rate', () => {
+  it('`gradual` assigns each node its own time, at an even or a growing rate', () => {
     const shares = { even: [0.25, 0.5, 0.75], growing: [0.6776, 0.837, 0.932] }
     for (const shape of ['even', 'growing'] as const) {
       for (const [index, place] of [0.25, 0.5, 0.75].entries()) {
@@ -180,7 +180,7 @@ describe('schedules (SPEC S)', () => {
     assert.equal(salts.size, 2, 'two conditions give a node two moments')
   })
 
-  it('S12: a window opens and closes according to its cron expression and time zone, including daylight saving time', () => {
+  it('a window opens and closes according to its cron expression and time zone, including daylight saving time', () => {
     const night = window({ cron: '0 2 * * *', duration: '2h', timezone: 'Europe/Berlin' })
     const before = verdictAt(night, '2026-11-24T00:30:00Z')
     assert.ok(!before.go && before.inMs === 1_800_000)
@@ -194,7 +194,7 @@ describe('schedules (SPEC S)', () => {
     assert.ok(!verdictAt(night, '2026-07-01T02:30:00Z').go)
   })
 
-  it('S13: `any`, `not`, `deadline` and `byLabel` combine other conditions', () => {
+  it('`any`, `not`, `deadline` and `byLabel` combine other conditions', () => {
     const night = window({ cron: '0 2 * * *', duration: '2h' })
     const closed = verdictAt(not(night), '2026-11-24T02:30:00Z')
     assert.ok(!closed.go && closed.inMs === 5_400_000)

@@ -101,7 +101,7 @@ describe('constraints (SPEC S5, S20 to S22)', () => {
     assert.ok(!judge([guard({ unhealthyAbove: 0.5 })], known({ tried: 3, run: 3, unhealthy: 2 })).go)
   })
 
-  it('S23: a guard halts if the failure rate exceeds both the factor and the difference, by more than chance', () => {
+  it('a guard halts if the failure rate exceeds both the factor and the difference, by more than chance', () => {
     const worse = (calls: number, failed: number, expected: number, before = calls) =>
       judge([guard({ worseThanBaseline: true })], known({ calls: { calls, failed, expected, before } }))
     const verdict = worse(1000, 50, 10)

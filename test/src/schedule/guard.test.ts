@@ -28,28 +28,28 @@ function causeOf(limits: Constraint, upgraded: Seen[], behind: Seen[] = [], more
   return findHalt(limits as Extract<Constraint, { kind: 'guard' }>, [evidence])?.cause
 }
 
-describe('a guard on failed calls (SPEC S23, S53)', () => {
+describe('a guard on failed calls', () => {
   const bad = { recent: calls(300, 90), baseline: calls(3000, 30) }
   const well = { recent: calls(3000, 30) }
   const risen = { recent: calls(300, 80), usual: calls(3000, 30) }
 
-  it('S23: a service that always has some errors is halted only if they increase', () => {
+  it('a service that always has some errors is halted only if they increase', () => {
     assert.equal(causeOf(ERRORS, [{ recent: calls(300, 190), baseline: calls(3000, 1800) }]), undefined)
     assert.equal(causeOf(ERRORS, [{ recent: calls(300, 300), baseline: calls(3000, 1800) }]), 'errors')
   })
 
-  it('S23: two failures after thousands of successful calls are attributed to chance', () => {
+  it('two failures after thousands of successful calls are attributed to chance', () => {
     assert.equal(causeOf(ERRORS, [{ recent: calls(128, 2), baseline: calls(4096, 4) }]), undefined)
   })
 
-  it('S23: ten failures suffice if they are the majority', () => {
+  it('ten failures suffice if they are the majority', () => {
     const baseline = calls(20, 0)
     assert.equal(causeOf(ERRORS, [{ recent: calls(10, 10), baseline }]), 'errors')
     assert.equal(causeOf(ERRORS, [{ recent: calls(9, 9), baseline }]), undefined)
     assert.equal(causeOf(ERRORS, [{ recent: calls(40, 15), baseline }]), undefined)
   })
 
-  it('S23: without a baseline the old version is the reference, and without either the new version is not blamed', () => {
+  it('without a baseline the old version is the reference, and without either the new version is not blamed', () => {
     const failing = [{ recent: calls(50, 50) }]
     assert.equal(causeOf(ERRORS, failing, [well]), 'errors')
     assert.equal(causeOf(ERRORS, failing), 'no-baseline')
@@ -57,7 +57,7 @@ describe('a guard on failed calls (SPEC S23, S53)', () => {
     assert.equal(causeOf(ERRORS, [{ recent: calls(500, 50) }]), undefined)
   })
 
-  it('S53: the version is blamed unless a quarter of the old peers are affected too', () => {
+  it('the version is blamed unless a quarter of the old peers are affected too', () => {
     assert.equal(causeOf(ERRORS, [bad], [well, well]), 'errors')
     assert.equal(causeOf(ERRORS, [bad], [risen, well, well, well]), 'shared-errors')
     assert.equal(causeOf(ERRORS, [bad], [risen, well, well, well, well]), 'errors')
@@ -66,7 +66,7 @@ describe('a guard on failed calls (SPEC S23, S53)', () => {
     assert.deepEqual(causes.filter(blamesVersion), ['errors'])
   })
 
-  it('S23: a repair is not halted on a peer where the replaced version is no healthier', () => {
+  it('a repair is not halted on a peer where the replaced version is no healthier', () => {
     const asked = (isHealthy: boolean, recent?: Figures) =>
       causeOf(ERRORS, [bad], [], { repairs: { isHealthy, recent } })
     assert.equal(asked(true, calls(300, 300)), undefined)
@@ -76,13 +76,13 @@ describe('a guard on failed calls (SPEC S23, S53)', () => {
   })
 })
 
-describe('a guard on latency (SPEC S51)', () => {
+describe('a guard on latency', () => {
   const [slow, fast] = [
     { recent: taking(300), baseline: taking(100) },
     { recent: taking(100), baseline: taking(100) }
   ]
 
-  it('S51: the p99 must exceed both limits, with enough calls before and after the upgrade', () => {
+  it('the p99 must exceed both limits, with enough calls before and after the upgrade', () => {
     assert.equal(causeOf(LATENCY, [slow]), 'latency')
     assert.equal(causeOf(ERRORS, [slow]), undefined)
     assert.equal(causeOf(LATENCY, [{ ...slow, recent: taking(190) }]), undefined)
@@ -91,7 +91,7 @@ describe('a guard on latency (SPEC S51)', () => {
     assert.equal(causeOf(LATENCY, [{ ...slow, baseline: calls(1000, 0) }]), undefined)
   })
 
-  it('S51: half of the peers must be slow, and the version is not blamed if old peers are slow too', () => {
+  it('half of the peers must be slow, and the version is not blamed if old peers are slow too', () => {
     assert.equal(causeOf(LATENCY, [slow, fast]), 'latency')
     assert.equal(causeOf(LATENCY, [slow, fast, fast]), undefined)
     assert.equal(causeOf(LATENCY, [slow], [{ recent: taking(280), usual: taking(100) }]), 'shared-latency')
@@ -108,8 +108,8 @@ describe('a guard on latency (SPEC S51)', () => {
   })
 })
 
-describe('a minimum number of calls (SPEC S54)', () => {
-  it('S54: after the soak, the other peers wait until the canaries have served that many calls in total', () => {
+describe('a minimum number of calls', () => {
+  it('after the soak, the other peers wait until the canaries have served that many calls in total', () => {
     const peer = new Onlooker(canary({ count: 2, soak: '1m', minimumCalls: 100 })).see('runs', 'runs')
     peer.served = 60
     assert.ok(!peer.goes(0), 'the soak is not over')
@@ -119,7 +119,7 @@ describe('a minimum number of calls (SPEC S54)', () => {
     assert.ok(peer.goes(0))
   })
 
-  it('S54: labelled canaries, waves and domains accept the option, and reject invalid numbers', () => {
+  it('labelled canaries, waves and domains accept the option, and reject invalid numbers', () => {
     const written = (minimumCalls: number) => [
       () => canary({ where: { ring: 'early' }, soak: '1m', minimumCalls }),
       () => waves([0.1, 1], { every: '1m', minimumCalls }),

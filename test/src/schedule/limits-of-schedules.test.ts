@@ -15,8 +15,8 @@ import type { Schedule } from '../../../src/schedule/schedule.ts'
 
 const freely = (when: Schedule['when'], constraints: Schedule['constraints'] = []): Schedule => ({ when, constraints })
 
-describe('the blind spots of a schedule (SPEC S48)', () => {
-  it('S48: a schedule without canaries or a guard misses everything, and the default misses faults that outlast its soak', () => {
+describe('the blind spots of a schedule', () => {
+  it('a schedule without canaries or a guard misses everything, and the default misses faults that outlast its soak', () => {
     assert.equal(blindSpots(freely(immediately(), [rolling({ by: 'group', unavailable: 1 })])).length, 5)
     assert.deepEqual(blindSpots(defaultSchedule()), [
       'faults that take longer than 60s to appear, such as a leak',

@@ -22,8 +22,8 @@ class Watch {
 }
 const sentence = (verdict: Verdict): string => (verdict.go ? 'goes' : verdict.reason.sentence)
 
-describe('conditions on the node itself (SPEC S25 to S27)', () => {
-  it('S25: `quiet` accumulates time between evaluations, and starts over when the load rises', () => {
+describe('conditions on the node itself (SPEC S27)', () => {
+  it('`quiet` accumulates time between evaluations, and starts over when the load rises', () => {
     const watch = new Watch(quiet({ loadBelow: 5, for: '10m' }))
     assert.partialDeepStrictEqual(watch.after(0), { go: false, reason: { kind: 'quiet' }, unsure: true })
     assert.equal(
@@ -40,7 +40,7 @@ describe('conditions on the node itself (SPEC S25 to S27)', () => {
     assert.ok(!watch.after(1, false).go)
   })
 
-  it('S25: a restart neither loses nor adds time while the load is measured again', () => {
+  it('a restart neither loses nor adds time while the load is measured again', () => {
     const watch = new Watch(quiet({ loadBelow: 5, for: '10s' }))
     watch.after(0, true)
     watch.after(6_000, true)
@@ -51,12 +51,12 @@ describe('conditions on the node itself (SPEC S25 to S27)', () => {
     assert.ok(watch.after(1, true).go)
   })
 
-  it('S25: an unknown load satisfies neither `quiet` nor its negation', () => {
+  it('an unknown load satisfies neither `quiet` nor its negation', () => {
     assert.ok(!new Watch(not(quiet({ loadBelow: 5, for: 0 }))).after(0).go)
     assert.ok(new Watch(not(quiet({ loadBelow: 5, for: 0 }))).after(0, false).go)
   })
 
-  it('S26: `lock` waits while a lock is held, for at most the timeout in total', () => {
+  it('`lock` waits while a lock is held, for at most the timeout in total', () => {
     const watch = new Watch(lock({ timeout: '10m' }))
     assert.ok(watch.after(0).go)
     watch.facts.locks = [{ name: 'backup', reason: 'nightly backup' }]

@@ -29,10 +29,10 @@ const onlookerOf = (condition: Condition, before: Onlooker, labels = before.labe
   Object.assign(onlooker(condition, labels), { lowest: before.lowest, wasKnown: before.wasKnown })
 const inZone = (zone: string, state: VersionState = 'runs') => ({ labels: { zone }, state })
 
-describe('domains (SPEC S41)', () => {
+describe('domains', () => {
   const ZONES = domains({ by: 'zone', order: ['a', ['b', 'c'], 'd'], every: '1h' })
 
-  it('S41: the first domain upgrades at once, and each later domain after all earlier domains have soaked', () => {
+  it('the first domain upgrades at once, and each later domain after all earlier domains have soaked', () => {
     assert.ok(
       onlooker(ZONES, { zone: 'a' })
         .seeAll([inZone('a', 'failed')])
@@ -49,7 +49,7 @@ describe('domains (SPEC S41)', () => {
     assert.match(last.says(0), /zone=b\|c/)
   })
 
-  it('S41: peers without the label or with an unlisted value upgrade last', () => {
+  it('peers without the label or with an unlisted value upgrade last', () => {
     for (const labels of [{}, { zone: 'z' }, { region: 'a' }] as Record<string, string>[]) {
       const peer = onlooker(ZONES, labels).seeAll([inZone('a'), inZone('b'), inZone('d', 'waits')])
       assert.deepEqual(peer.awaits(0), ['domains', 'peer-other2'])
@@ -58,7 +58,7 @@ describe('domains (SPEC S41)', () => {
     }
   })
 
-  it('S41: informed peers are awaited indefinitely, and uninformed peers for an hour once half of the domain has upgraded', () => {
+  it('informed peers are awaited indefinitely, and uninformed peers for an hour once half of the domain has upgraded', () => {
     const peer = onlooker(domains({ by: 'zone', order: ['a', 'b'] }), { zone: 'b' })
     peer.seeAll([inZone('a'), inZone('a', 'waits')])
     for (let hour = 0; hour < 100; hour++) assert.ok(!peer.goes(HOUR_MS))
@@ -68,7 +68,7 @@ describe('domains (SPEC S41)', () => {
     assert.ok(!peer.goes(HOUR_MS), 'patience with one is none with the other')
   })
 
-  it('S41: the `success` fraction of a domain is enough, and an empty domain is skipped once the view has settled', () => {
+  it('the `success` fraction of a domain is enough, and an empty domain is skipped once the view has settled', () => {
     const most = onlooker(domains({ by: 'zone', order: ['a', 'b'], success: 0.5 }), { zone: 'b' })
     assert.ok(most.seeAll([inZone('a'), inZone('a', 'failed')]).goes(0))
     assert.ok(!most.seeAll([inZone('a'), inZone('a', 'failed'), inZone('a', 'failed')]).goes(0))
@@ -105,7 +105,7 @@ describe('domains (SPEC S41)', () => {
     assert.ok(peer.goes(0))
   })
 
-  it('S41: a peer skips the soak if more than half of its own domain has upgraded', () => {
+  it('a peer skips the soak if more than half of its own domain has upgraded', () => {
     const peer = onlooker(ZONES, { zone: 'd' }).seeAll([inZone('a'), inZone('b'), inZone('d')])
     assert.ok(peer.goes(0))
     assert.ok(!peer.seeAll([inZone('a'), inZone('b'), inZone('d'), inZone('d', 'waits')]).goes(0))
@@ -123,10 +123,10 @@ describe('domains (SPEC S41)', () => {
   })
 })
 
-describe('after a class (SPEC S42)', () => {
+describe('after a class', () => {
   const servers = (...states: VersionState[]) => states.map((state) => ({ class: 'Server', state }))
 
-  it('S42: holds once the given fraction of the hosts of the class run its version', () => {
+  it('holds once the given fraction of the hosts of the class run its version', () => {
     const peer = onlooker(after({ class: 'Server', version: 7, fraction: 0.75 }))
     assert.match(peer.says(0), /^waits for class Server: no peer that hosts it is known$/)
     peer.seeAll(servers('runs', 'runs', 'waits', 'waits'))
@@ -138,7 +138,7 @@ describe('after a class (SPEC S42)', () => {
     assert.match(peer.seeAll(servers('runs', 'runs', 'failed', 'failed')).says(0), /…other2 failed to install it$/)
   })
 
-  it('S42: requires all hosts by default, and stays met as a step of a sequence', () => {
+  it('requires all hosts by default, and stays met as a step of a sequence', () => {
     const peer = onlooker(sequence(after({ class: 'Server', version: 7 }), manual()))
     assert.match(peer.seeAll(servers('runs', 'waits')).says(0), /^step 1 of 2/)
     assert.deepEqual(peer.awaits(0), ['afterClass', 'peer-other1'])
@@ -154,8 +154,8 @@ describe('after a class (SPEC S42)', () => {
   })
 })
 
-describe('signals (SPEC S43)', () => {
-  it('S43: holds once enough peers are ready, and keeps holding afterwards', () => {
+describe('signals', () => {
+  it('holds once enough peers are ready, and keeps holding afterwards', () => {
     const peer = onlooker(signalled({ fraction: 0.75, of: 'neighbours' }))
     peer.signals = { known: 10, ready: 7 }
     assert.equal(peer.says(0), 'waits until 8 of 10 peers are ready (its neighbours and itself): currently 7')
@@ -170,7 +170,7 @@ describe('signals (SPEC S43)', () => {
     assert.ok(peer.goes(0))
   })
 
-  it('S43: the negation does not hold until the view has settled', () => {
+  it('the negation does not hold until the view has settled', () => {
     const peer = onlooker(not(signalled({ fraction: 0.5 })))
     peer.signals = { known: 10, ready: 10 }
     peer.settledMs = 0
@@ -208,8 +208,8 @@ describe('signals (SPEC S43)', () => {
   })
 })
 
-describe('random and by class (SPEC S44)', () => {
-  it('S44: the delay is drawn once and stored', () => {
+describe('random and by class', () => {
+  it('the delay is drawn once and stored', () => {
     const peer = onlooker(random({ within: '1h' }))
     peer.drawn = 0.25
     assert.match(peer.says(0), /^waits until 1970-01-01T00:15:00Z, a time chosen at random within 60m$/)
@@ -220,7 +220,7 @@ describe('random and by class (SPEC S44)', () => {
     assert.throws(() => random({ within: 0 }), { name: 'Malformed' })
   })
 
-  it('S44: each condition stores its own draw, and each upgrade draws again', () => {
+  it('each condition stores its own draw, and each upgrade draws again', () => {
     const two = onlooker({ kind: 'any', of: [random({ within: '1h' }), gradual({ over: '1h' })] })
     two.drawn = 0.5
     assert.ok(two.goes(0), 'gradual places this peer first')
@@ -231,7 +231,7 @@ describe('random and by class (SPEC S44)', () => {
     assert.equal(two.progress['/0/drawn'], HOUR_MS / 10)
   })
 
-  it('S44: each class gets its own condition and timer, under any of its names', () => {
+  it('each class gets its own condition and timer, under any of its names', () => {
     const condition = byClass({ Server: immediately(), Client: after({ delay: '1h' }) }, manual())
     const asked = (...classes: string[]) => {
       const peer = onlooker(condition)

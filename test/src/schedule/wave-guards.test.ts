@@ -1,4 +1,4 @@
-/** Guards that `pack` adds to schedules with waves (SPEC S50). */
+/** Guards that `pack` adds to schedules with waves. */
 import assert from 'node:assert/strict'
 import {
   after,
@@ -25,7 +25,7 @@ const oneAtATime = rolling({ by: 'group', unavailable: 1 })
 const added = (when: Condition, constraints: Constraint[] = [oneAtATime], name = 'Cart') =>
   withWaveGuard({ when, constraints }, [name]).constraints.slice(constraints.length)
 
-describe('schedule/wave-guards (SPEC S50)', () => {
+describe('schedule/wave-guards', () => {
   it('the added guard is as strict as the waves', () => {
     assert.deepEqual(added(growing), [guard({ failedAbove: 0 })])
     assert.deepEqual(added(all(tolerant, sequence(immediately(), growing))), [guard({ failedAbove: 0 })])

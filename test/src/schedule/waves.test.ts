@@ -10,7 +10,7 @@ const HOUR_MS = 3_600_000
 
 const tenth = (soak: '1h' | '0s' = '1h') => new Onlooker(canary({ fraction: 0.1, soak }))
 
-describe('canary schedules (SPEC S7 to S9)', () => {
+describe('canary schedules (SPEC S7, S8)', () => {
   it('S7: a peer whose place is below the fraction upgrades at once, regardless of the others', () => {
     const peer = tenth().see('failed', 'behind')
     peer.lowest.push({ peer: 'peer-self', place: 0.099, state: 'behind', reason: '' })
@@ -190,7 +190,7 @@ describe('canary schedules (SPEC S7 to S9)', () => {
   })
 })
 
-describe('waves (SPEC S40)', () => {
+describe('waves', () => {
   const SHARES = [0.01, 0.1, 0.5, 1]
   const inWave = (place: number, every: '1h' | '0s' = '1h', success = 1): Onlooker => {
     const peer = new Onlooker(waves(SHARES, { every, success }))
@@ -199,7 +199,7 @@ describe('waves (SPEC S40)', () => {
   }
   const at = (place: number, state: VersionState = 'runs') => ({ place, state })
 
-  it('S40: the first wave upgrades at once, and each later wave after the previous wave has soaked', () => {
+  it('the first wave upgrades at once, and each later wave after the previous wave has soaked', () => {
     assert.ok(
       inWave(0.009)
         .seeAll([at(0.001, 'behind')])
@@ -216,7 +216,7 @@ describe('waves (SPEC S40)', () => {
     assert.ok(third.goes(HOUR_MS))
   })
 
-  it('S40: a failure blocks all later waves, but not earlier waves', () => {
+  it('a failure blocks all later waves, but not earlier waves', () => {
     const last = inWave(0.9, '0s')
     for (const place of [0.001, 0.05, 0.4]) {
       last.seeAll([0.001, 0.05, 0.4].map((one) => at(one, one === place ? 'failed' : 'runs')))
@@ -229,7 +229,7 @@ describe('waves (SPEC S40)', () => {
     )
   })
 
-  it('S40: `success` determines how many peers of a wave may fail', () => {
+  it('`success` determines how many peers of a wave may fail', () => {
     const states = (bad: number) =>
       Array.from({ length: 10 }, (_, index) => at(0.02 + index / 200, index < bad ? 'failed' : 'runs'))
     const peer = inWave(0.3, '0s', 0.8)
@@ -242,7 +242,7 @@ describe('waves (SPEC S40)', () => {
     )
   })
 
-  it('S40: the peer with the lowest known place fills an empty first wave, and other empty waves are skipped', () => {
+  it('the peer with the lowest known place fills an empty first wave, and other empty waves are skipped', () => {
     const lowest = inWave(0.7)
     lowest.lowest = [{ peer: 'peer-self', place: 0.7, state: 'behind', reason: '' }]
     assert.ok(lowest.goes(0))
@@ -255,7 +255,7 @@ describe('waves (SPEC S40)', () => {
     assert.ok(peer.goes(HOUR_MS))
   })
 
-  it('S40: the soak continues after a restart without counting any time twice', () => {
+  it('the soak continues after a restart without counting any time twice', () => {
     const peer = inWave(0.05).seeAll([at(0.001)])
     peer.after(0)
     peer.after(HOUR_MS / 2)
@@ -264,7 +264,7 @@ describe('waves (SPEC S40)', () => {
     assert.ok(peer.goes(1))
   })
 
-  it('S40: silent peers delay the next wave by an hour if they are half of a wave, and indefinitely if they are more', () => {
+  it('silent peers delay the next wave by an hour if they are half of a wave, and indefinitely if they are more', () => {
     const peer = inWave(0.3, '0s').seeAll([at(0.001), at(0.05), at(0.06, 'behind')])
     assert.ok(!peer.goes(0) && !peer.goes(PATIENCE_MS - 1) && peer.goes(1))
     peer.seeAll([at(0.001), at(0.05), at(0.06, 'behind'), at(0.07, 'behind')])

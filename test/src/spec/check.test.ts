@@ -58,7 +58,7 @@ describe('the check of a class upgrade (SPEC Q)', function () {
     assert.ok(!report.passes.some((pass) => pass.name.startsWith('stateless')), 'it claims nothing of the kind')
   })
 
-  it('Q6: a table that misses deletions violates sequence, and the shortest history is reported', async () => {
+  it('a table that misses deletions violates sequence, and the shortest history is reported', async () => {
     class Blind extends FutureColorSet {
       static override intercepts = [] as never
     }
@@ -66,7 +66,7 @@ describe('the check of a class upgrade (SPEC Q)', function () {
     assert.equal(found, 'sequence: insertColor(1, red)@2; delete(1)@1; insert(1)@1; getColor(1)@2 = "red"')
   })
 
-  it('Q7: a random history is normalized to the first interchangeable value, so that a violation is not shown twice', async () => {
+  it('a random history is normalized to the first interchangeable value, so that a violation is not shown twice', async () => {
     class Blind extends FutureColorSet {
       static override intercepts = [] as never
     }
@@ -77,12 +77,12 @@ describe('the check of a class upgrade (SPEC Q)', function () {
     }
   })
 
-  it('Q6: a migration that applies the mapping again violates sequence only across the upgrade', async () => {
+  it('a migration that applies the mapping again violates sequence only across the upgrade', async () => {
     const code = sets({ transform: (context) => transform({ ...context, future: null }) })
     assert.equal(first(await run(code)), 'sequence: insertColor(1, red)@2; *upgrade*; getColor(1)@2 = "blue"')
   })
 
-  it('Q6: a restart exposes a table that is kept only in memory', async () => {
+  it('a restart exposes a table that is kept only in memory', async () => {
     class Volatile extends FutureColorSet {
       readonly #colors = new Map<number, string>()
       override async insertColor(x: number, color: string) {
@@ -107,7 +107,7 @@ describe('the check of a class upgrade (SPEC Q)', function () {
     assert.ok(crashed.lines.some((line) => line.step.do === 'restart' || line.step.do === 'upgrade'))
   })
 
-  it('Q6: an undeclared refusal and a false subtype claim both violate disallow', async () => {
+  it('an undeclared refusal and a false subtype claim both violate disallow', async () => {
     assert.equal(first(await run(sets({ past: 'subtype' }))), 'disallow: *upgrade*; insert(1)@1 = NoSuchMethod')
     class Refusing extends FutureColorSet {
       override async getColor(): Promise<never> {
@@ -117,7 +117,7 @@ describe('the check of a class upgrade (SPEC Q)', function () {
     assert.equal(first(await run(sets({ future: Refusing }))), 'disallow: getColor(1)@2 = refused')
   })
 
-  it('Q14: a true subtype claim passes, also on the caller’s node, and a claim with different behaviour fails', async () => {
+  it('a true subtype claim passes, also on the caller’s node, and a claim with different behaviour fails', async () => {
     class Wide extends ColorSet {
       static override methods = { ...ColorSet.methods, insert: 'mutator' } as never
       insert(x: number): void {
@@ -141,7 +141,7 @@ describe('the check of a class upgrade (SPEC Q)', function () {
     assert.equal(first(await judged(Other)), found)
   })
 
-  it('Q8: two concurrent calls expose a concurrent method that makes two delegate calls @long', async () => {
+  it('two concurrent calls expose a concurrent method that makes two delegate calls @long', async () => {
     class Racy extends PastIntSet {
       static override methods = { ...PastIntSet.methods, insert: { kind: 'mutator', concurrent: true } } as never
     }
@@ -149,7 +149,7 @@ describe('the check of a class upgrade (SPEC Q)', function () {
     assert.equal(found, 'sequence: *upgrade*; insert(1)@1 || insertColor(1, red)@2; getColor(1)@2 = "blue"')
   })
 
-  it('Q6: a refusal by the current object violates disallow', async () => {
+  it('a refusal by the current object violates disallow', async () => {
     class Refusing extends ColorSet {
       override getColor(): never {
         throw new CallError('Disallowed', 'not me')
@@ -158,7 +158,7 @@ describe('the check of a class upgrade (SPEC Q)', function () {
     assert.equal(first(await run(sets({ next: Refusing }))), 'disallow: *upgrade*; getColor(1)@2 = Disallowed')
   })
 
-  it('Q8: there are interruption points around delegate calls and after mutators and interceptions, and killed code never resumes', async () => {
+  it('there are interruption points around delegate calls and after mutators and interceptions, and killed code never resumes', async () => {
     const zombies: string[] = []
     class Watched extends FutureColorSet {
       override async insertColor(x: number, color: string) {
@@ -188,7 +188,7 @@ describe('the check of a class upgrade (SPEC Q)', function () {
     assert.equal(await cut(callStep({ side: 'old', method: 'insert', args: [1] })), 4)
   })
 
-  it('Q4: a call that both adapters refuse is reported as droppable, unless a direct design needs the refusal @long', async () => {
+  it('a call that both adapters refuse is reported as droppable, unless a direct design needs the refusal @long', async () => {
     const all = () => true
     const refusing: Specification = {
       ...spec,
@@ -215,7 +215,7 @@ describe('the check of a class upgrade (SPEC Q)', function () {
     for (const method of Object.keys(refusing.disallows.after)) assert.ok(named.includes(`after ${method}`), method)
   })
 
-  it('Q14: stateless methods give the same results on the caller’s node, and a false claim is detected @long', async () => {
+  it('stateless methods give the same results on the caller’s node, and a false claim is detected @long', async () => {
     const claiming = (insert: object) => {
       class Claiming extends PastIntSet {
         static override methods = {
@@ -236,7 +236,7 @@ describe('the check of a class upgrade (SPEC Q)', function () {
     assert.match(false_.passes.find((one) => one.violation !== null)!.violation!.text, /is declared stateless, but/)
   })
 
-  it('Q15: suggests the weakest refusal that helps, or reports that none does', async () => {
+  it('suggests the weakest refusal that helps, or reports that none does', async () => {
     class Blind extends FutureColorSet {
       static override intercepts = [] as never
     }
@@ -251,7 +251,7 @@ describe('the check of a class upgrade (SPEC Q)', function () {
     assert.deepEqual(found, [{ phase: 'after', method: 'insert', args: [null] }])
   })
 
-  it('Q15: suggests sets of values, reports an incomplete search, and suggests interceptions', async () => {
+  it('suggests sets of values, reports an incomplete search, and suggests interceptions', async () => {
     class Blind extends FutureColorSet {
       static override intercepts = [] as never
     }
@@ -293,7 +293,7 @@ describe('the check of a class upgrade (SPEC Q)', function () {
     ])
   })
 
-  it('Q7: random histories contain only served calls, and include long histories in which the state grows', async () => {
+  it('random histories contain only served calls, and include long histories in which the state grows', async () => {
     const setup = {
       spec,
       from: 1,
@@ -311,7 +311,7 @@ describe('the check of a class upgrade (SPEC Q)', function () {
       assert.equal(served + refused > 0, side === (phase === 'before' ? 'old' : 'new'), `${side} ${phase}`)
   })
 
-  it('Q18: effects that contradict the shadow are detected, before and after the upgrade', async () => {
+  it('effects that contradict the shadow are detected, before and after the upgrade', async () => {
     const telling = (Code: any, effects: (so: any, method: string, x: number) => Promise<unknown>) => {
       class Telling extends Code {
         effects(method: string, [x]: [number]) {

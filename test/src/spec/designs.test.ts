@@ -23,7 +23,7 @@ const SLOW_WRONG = [
 const QUICK_RIGHT = ['an editor learns to redo', 'members in any order', 'orders ask another class for prices']
 const isLong = (what: string, isRight: boolean) => (isRight ? !QUICK_RIGHT.includes(what) : SLOW_WRONG.includes(what))
 
-describe('designs of types other than sets (SPEC Q17)', function () {
+describe('designs of types other than sets', function () {
   this.timeout(60_000)
   for (const [what, design] of Object.entries({
     ...lists,

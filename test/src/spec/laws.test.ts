@@ -10,8 +10,8 @@ import type { Specification } from '../../../src/spec/specification.ts'
 
 const laws = (changed: Partial<Specification>) => findBreaches({ ...spec, ...changed }).map((one) => one.law)
 
-describe('the consistency of a specification (SPEC Q1 to Q4)', () => {
-  it('Q1: a missing shadow is a compile error, and is rejected by name at run time', () => {
+describe('the consistency of a specification (SPEC Q2)', () => {
+  it('a missing shadow is a compile error, and is rejected by name at run time', () => {
     const define = () =>
       defineSpec({
         old: IntSet,
@@ -24,7 +24,7 @@ describe('the consistency of a specification (SPEC Q1 to Q4)', () => {
     assert.throws(define, { name: 'Malformed', message: /shadows\.old lacks insertColor/ })
   })
 
-  it('Q1: a method that is the same in both versions needs no shadow', () => {
+  it('a method that is the same in both versions needs no shadow', () => {
     const name = alike('a', 'b')
     const times = (small: number[]) =>
       defineType({
@@ -49,7 +49,7 @@ describe('the consistency of a specification (SPEC Q1 to Q4)', () => {
     methods: ({ mutator, observer }) => ({ add: mutator([], (sum) => (sum + 1) % 4), sum: observer([], (sum) => sum) })
   })
 
-  it('Q1: if the states are equal, every shadow is derived from the models', () => {
+  it('if the states are equal, every shadow is derived from the models', () => {
     const several = defineType({
       initial: 0,
       methods: ({ mutator }) => ({ addSome: mutator([oneOf(1, 2)], (sum, more) => (sum + more) % 4) })
@@ -62,7 +62,7 @@ describe('the consistency of a specification (SPEC Q1 to Q4)', () => {
     })
   })
 
-  it('Q6: if a derived shadow is wrong, the report says what to write', () => {
+  it('if a derived shadow is wrong, the report says what to write', () => {
     const other = (add: (sum: number) => number) =>
       defineSpec({ old: one, new: defineType({ initial: 0, methods: ({ mutator }) => ({ add: mutator([], add) }) }) })
     const breach = findBreaches(other((sum) => (sum + 2) % 4)).find(({ kind }) => kind === 'shadow-breaks-invariant')
@@ -80,9 +80,9 @@ describe('the consistency of a specification (SPEC Q1 to Q4)', () => {
     })
   })
 
-  it('Q3: the specification of the sets example is consistent', () => assert.deepEqual(findBreaches(spec), []))
+  it('the specification of the sets example is consistent', () => assert.deepEqual(findBreaches(spec), []))
 
-  it('Q3: a failing invariant is reported, and so is a mapping that breaks it or contradicts a shadow', () => {
+  it('a failing invariant is reported, and so is a mapping that breaks it or contradicts a shadow', () => {
     assert.ok(laws({ invariant: (set, colors) => set.length >= 2 * Object.keys(colors).length }).includes('invariant'))
     assert.ok(laws({ mapping: () => ({}) }).includes('mapping'))
     const red = (set: number[]) => Object.fromEntries(set.map((x) => [x, 'red']))
@@ -93,7 +93,7 @@ describe('the consistency of a specification (SPEC Q1 to Q4)', () => {
     })
   })
 
-  it('Q3: a shadow is reported if it breaks the invariant or if its type cannot produce the effect', () => {
+  it('a shadow is reported if it breaks the invariant or if its type cannot produce the effect', () => {
     const shadows = (insert: (colors: any, x: number) => any) => ({
       ...spec.shadows,
       new: { ...spec.shadows.new, insert }
@@ -103,7 +103,7 @@ describe('the consistency of a specification (SPEC Q1 to Q4)', () => {
     assert.ok(odd.some((one) => one.kind === 'shadow-is-unreachable'))
   })
 
-  it('Q3: a shadow that breaks the invariant is reported once, without its consequences', () => {
+  it('a shadow that breaks the invariant is reported once, without its consequences', () => {
     const kept = { ...spec.shadows, old: { ...spec.shadows.old, delete: (set: number[]) => set } }
     const found = findBreaches({ ...spec, shadows: kept }).filter((one) => one.law === 'shadow')
     assert.equal(found.length, 1, found.map((one) => one.text).join('\n'))
@@ -111,7 +111,7 @@ describe('the consistency of a specification (SPEC Q1 to Q4)', () => {
     assert.match(found[0]!.text, /^delete\(1\)/)
   })
 
-  it('Q3: a call whose result depends on an undetermined state must be disallowed', () => {
+  it('a call whose result depends on an undetermined state must be disallowed', () => {
     const file = alike('f')
     type Modes = Record<string, number | typeof undetermined>
     const without = (modes: Modes, f: string): Modes => ({ ...modes, [f]: undetermined })
@@ -150,7 +150,7 @@ describe('the consistency of a specification (SPEC Q1 to Q4)', () => {
     assert.match(breach!.text, /get\("f"\).*disallows\.before/)
   })
 
-  it('Q4: a direct adapter cannot know the colours, but an adapter that intercepts deletions can', () => {
+  it('a direct adapter cannot know the colours, but an adapter that intercepts deletions can', () => {
     const direct = findUndecided(spec, { before: [], after: [] })
     assert.deepEqual(direct.map((one) => one.method).sort(), ['getColor', 'transform'])
     // Like violations, the hints mention only the first of several interchangeable values.

@@ -1,4 +1,4 @@
-/** Tests how mistakes in models are reported (SPEC Q29), and that the work for checking any type is bounded (SPEC Q32). */
+/** Tests how mistakes in models are reported, and that the work for checking any type is bounded. */
 import assert from 'node:assert/strict'
 import { constantFrom } from 'fast-check'
 import { check } from '../../../src/spec/check.ts'
@@ -30,7 +30,7 @@ function queue(changed: { push?: (jobs: string[], job: string) => any; shadow?: 
   })
 }
 
-describe('invalid models (SPEC Q29)', () => {
+describe('invalid models', () => {
   const refused = (spec: Specification, message: RegExp) =>
     assert.throws(() => findBreaches(spec), { name: 'Malformed', message })
 
@@ -60,7 +60,7 @@ describe('invalid models (SPEC Q29)', () => {
   })
 })
 
-describe('shadows without known equivalent calls (SPEC Q3)', () => {
+describe('shadows without known equivalent calls', () => {
   const put = (_: number, value: number) => value
   const typeOf = (value: any) =>
     defineType({
@@ -109,7 +109,7 @@ describe('shadows without known equivalent calls (SPEC Q3)', () => {
   })
 })
 
-describe('a type with many arguments (SPEC Q32)', function () {
+describe('a type with many arguments', function () {
   this.timeout(60_000)
 
   it('is checked with roughly the number of calls that the effort allows', async () => {

@@ -1,4 +1,4 @@
-/** SPEC Q24: generated strings that can only be compared for equality. */
+/** Generated strings that can only be compared for equality. */
 import assert from 'node:assert/strict'
 import { keyOf } from '../../../src/spec/deep-equality.ts'
 import {
@@ -15,7 +15,7 @@ import {
 
 const NONE = new Map<string, string>()
 
-describe('generated values (SPEC Q24)', () => {
+describe('generated values', () => {
   it('a generated value gets a name that does not occur in the states', () => {
     const state = { a: '◇1', b: new Map([['◇2', new Set(['◇3'])]]) }
     assert.equal(unusedIn(state), '4')

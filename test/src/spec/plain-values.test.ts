@@ -30,7 +30,7 @@ const outcomeOf = (run: () => unknown): unknown => {
   }
 }
 
-describe('plain values (SPEC Q28)', () => {
+describe('plain values', () => {
   it('a copy equals the result of the wire codec, or both reject the value', () => {
     fc.assert(
       fc.property(value, (one) => {

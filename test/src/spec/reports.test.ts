@@ -59,7 +59,7 @@ const throwing =
 const afterUpgrade = (spec: Specification, old: Get, next: Get, before: readonly Step[] = []) =>
   judge(setupOf({ spec, old: answering(old), next: answering(next), past: 'subtype' }), [...before, UPGRADE, getOld])
 
-describe('remedies (SPEC Q6)', () => {
+describe('remedies', () => {
   const suggestRemedy = async (model: Get, code: Get, stated = {}) => {
     const found = await afterUpgrade(specOf(model, stated), model, code)
     assert.ok(found !== undefined)
@@ -117,7 +117,7 @@ describe('remedies (SPEC Q6)', () => {
   })
 })
 
-describe('error names in a specification without "errors" (SPEC Q6)', () => {
+describe('error names in a specification without "errors"', () => {
   const [named, renamed] = [throwing('NotFound: atlas'), throwing('Unknown: atlas')]
 
   it('are compared if version 1 throws the name that the model expects', async () => {
@@ -147,7 +147,7 @@ describe('error names in a specification without "errors" (SPEC Q6)', () => {
   })
 })
 
-describe('steps of a shrunk history (SPEC Q7)', () => {
+describe('steps of a shrunk history', () => {
   const stepsOf = async (design: Omit<Design, 'wrong' | 'spec'>, steps: readonly Step[]) => {
     const setup = setupOf({ ...design, spec: specOf((last) => last) })
     const { lines } = await shortened(setup, (await judge(setup, steps)) as Violation)
@@ -176,7 +176,7 @@ describe('steps of a shrunk history (SPEC Q7)', () => {
   })
 })
 
-describe('calls whose outcome no observer reveals (SPEC Q32)', () => {
+describe('calls whose outcome no observer reveals', () => {
   it('do not make the work grow exponentially', async () => {
     let evaluations = 0
     const Log = defineType({
@@ -196,7 +196,7 @@ describe('calls whose outcome no observer reveals (SPEC Q32)', () => {
   })
 })
 
-describe('histories of a group (SPEC Q7)', () => {
+describe('histories of a group', () => {
   const setup = { future: false, past: false } as CheckSetup
   const away: Step = { do: 'away', member: 0 }
 

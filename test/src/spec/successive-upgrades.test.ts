@@ -45,7 +45,7 @@ const call = (version: number, method: string, ...args: string[]): TowerStep => 
   args
 })
 
-describe('a chain of five versions (SPEC Q13, V14)', function () {
+describe('a chain of five versions (SPEC V14)', function () {
   this.timeout(60_000)
 
   it('is correct for each pair of adjacent versions @long', async () => {

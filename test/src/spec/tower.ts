@@ -1,5 +1,5 @@
 /**
- * Checks several consecutive upgrades of one class together, after each has been checked on its own (SPEC Q13). Such a stack of
+ * Checks several consecutive upgrades of one class together, after each has been checked on its own. Such a stack of
  * upgrades is called a *tower*.
  *
  * The model has one state per version. A shadow gives a call's effect on the adjacent version. To carry that effect one version

@@ -193,7 +193,7 @@ describe('statements that stop, retry and exclude (SPEC T)', () => {
     }
   })
 
-  it('S9: a peer is excluded anywhere until a newer roster of that group names it again', () => {
+  it('a peer is excluded anywhere until a newer roster of that group names it again', () => {
     const roster = (number: number, members = ['peer00001']) =>
       statement(number, { what: 'roster', group: 'g', number, members })
     const excluded = statement(9, { what: 'exclude', group: 'g', peer: 'peer00001', roster: 1 })

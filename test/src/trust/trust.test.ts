@@ -145,7 +145,7 @@ describe('trust: entries', () => {
     refuses('WrongFleet', () => trust.openEntry(signEntry(testManifest(other.trust.fleet), FAR, [a, b])))
   })
 
-  it('T10: oversize, truncated and foreign bytes are refused', () => {
+  it('oversize, truncated and foreign bytes are refused', () => {
     refuses('Oversize', () => trust.openEntry(new Uint8Array(MAX_ENTRY_BYTES + 1)))
     refuses('Oversize', () => {
       const large = manifestWith((manifest) => {
@@ -168,7 +168,7 @@ describe('trust: entries', () => {
     refuses('Malformed', () => trust.openEntry(Uint8Array.of(0xff, 0xfe)))
   })
 
-  it('T10: unknown fields, paths outside the bundle and names of prototype properties are refused', () => {
+  it('unknown fields, paths outside the bundle and names of prototype properties are refused', () => {
     for (const change of [
       (manifest: any) => {
         manifest.extra = 1
@@ -221,7 +221,7 @@ describe('trust: entries', () => {
     )
   })
 
-  it('T10: a schedule from a later release is recognised as such', () => {
+  it('a schedule from a later release is recognised as such', () => {
     for (const schedule of [
       { when: { kind: 'all', of: [{ kind: 'moonphase' }] }, constraints: [] },
       { when: { kind: 'immediately' }, constraints: [{ kind: 'tides' }] }

@@ -37,7 +37,7 @@ describe('sealed annexes', () => {
     assert.equal(two.openAnnex(sealed(plain)).annex.counter, 4)
   })
 
-  it('O31: a name must be a single word, and health and faults never make an annex too large', () => {
+  it('a name must be a single word, and health and faults never make an annex too large', () => {
     for (const name of ['', '-a', 'a b', 'a\n', 'a\u202eb', 'x'.repeat(65), 7])
       assert.equal(two.openAnnex(sealed({ ...annex, name })).annex.name, undefined)
     assert.equal(two.openAnnex(sealed({ ...annex, name: 'web-1.eu' })).annex.name, 'web-1.eu')
@@ -57,7 +57,7 @@ describe('sealed annexes', () => {
     assert.ok(Object.keys(opened.annex.health ?? {}).length > 0)
   })
 
-  it('O31: reports get only the space that the safety fields leave', () => {
+  it('reports get only the space that the safety fields leave', () => {
     const byObject = <Value>(value: Value) =>
       Object.fromEntries(Array.from({ length: 24 }, (_, at) => [`C${at}`.padEnd(60, 'x'), value]))
     const safety = {
@@ -81,7 +81,7 @@ describe('sealed annexes', () => {
     }
   })
 
-  it('O31: a peer cannot dictate the advice for its own fault', () => {
+  it('a peer cannot dictate the advice for its own fault', () => {
     const fault = { kind: 'disk', grade: 'bad', text: 'the disk is full' }
     const { faults } = two.openAnnex(sealed({ ...annex, faults: [{ ...fault, fix: 'upstart abort 2' }] })).annex
     assert.deepEqual(faults, [fault])

@@ -8,7 +8,7 @@ import { scheduleSchema } from '../../../src/schedule/schedule.ts'
 const malformed = { name: 'Malformed' }
 
 describe('defineUpgrade', () => {
-  it('U1: fills in the defaults', () => {
+  it('fills in the defaults', () => {
     const { classes } = defineUpgrade({
       version: 2,
       description: 'colours',
@@ -35,7 +35,7 @@ describe('defineUpgrade', () => {
     assert.deepEqual(classes[1]!.schedule, { when: { kind: 'immediately' }, constraints: [] })
   })
 
-  it('U1: peers of every release can read the default schedule, and a repair has no canaries', () => {
+  it('peers of every release can read the default schedule, and a repair has no canaries', () => {
     const scheduleOf = (replaces: number[]) =>
       defineUpgrade({ version: 3, description: '', replaces, classes: { A: { object: './a.ts' } } }).classes[0]!
         .schedule
@@ -67,12 +67,12 @@ describe('defineUpgrade', () => {
     assert.deepEqual(scheduleOf([2]), { when: lock, constraints })
   })
 
-  it('U1: every class of version 1 is new', () => {
+  it('every class of version 1 is new', () => {
     const upgrade = defineUpgrade({ version: 1, description: '', classes: { IntSet: { object: './int-set.ts' } } })
     assert.equal(upgrade.classes[0]!.from, null)
   })
 
-  it('U1: rejects invalid definitions', () => {
+  it('rejects invalid definitions', () => {
     const define = (upgrade: any) => () => defineUpgrade({ description: '', ...upgrade })
     const object = './a.ts'
     assert.throws(define({ version: 1, classes: { A: { object, transform: './t.ts' } } }), malformed)
@@ -81,7 +81,7 @@ describe('defineUpgrade', () => {
       define({ version: 2, classes: { A: { object, becomes: 'C' }, B: { object, becomes: 'C' } } }),
       malformed
     )
-    // L21: there is no future simulation object to start.
+    // There is no future simulation object to start.
     assert.throws(define({ version: 2, classes: { A: { object, simulate: immediately() } } }), malformed)
     assert.throws(define({ version: 2, classes: { A: { object, new: true, simulate: immediately() } } }), malformed)
     assert.throws(

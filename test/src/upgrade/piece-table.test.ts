@@ -68,7 +68,7 @@ describe('piece tables', () => {
     assert.equal(bundleSchema.safeParse({ ...table, pieceLength: Math.max(...lengths) - 1 }).success, false)
   })
 
-  it('U11: an insertion, deletion or edit changes only the pieces around it', () => {
+  it('an insertion, deletion or edit changes only the pieces around it', () => {
     const before = randomBytes(60 * MIN_PIECE_BYTES)
     const at = 20 * MIN_PIECE_BYTES + 7
     const [head, tail] = [before.subarray(0, at), before.subarray(at + 1000)]

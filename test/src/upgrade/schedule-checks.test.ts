@@ -124,7 +124,7 @@ describe('schedules from a later release (SPEC S45)', () => {
   })
 })
 
-describe('references to other classes in schedules (SPEC S46)', () => {
+describe('references to other classes in schedules', () => {
   const base = testManifest(trust.fleet).classes[0]!
   const upgrade = (from: string | null, to: string, when: Condition = immediately()) => ({
     ...base,

@@ -36,7 +36,7 @@ class Past extends adapterOf(Old, { forwards: ['put', 'count'], stateless: ['cou
 const declaredBy = (Class: object) => ({ ...readStatics('past.ts', staticsOf(Class)), statics: staticsOf(Class) })
 
 describe('adapters that list what they forward', () => {
-  it('V22: a forwarded method passes on its arguments, result and errors', async () => {
+  it('a forwarded method passes on its arguments, result and errors', async () => {
     await using group = await createTestGroup({
       classes: { Notes: { object: Old, upgrades: [{ object: New, past: Past }] } }
     })
@@ -48,7 +48,7 @@ describe('adapters that list what they forward', () => {
     assert.deepEqual([await notes.get('a'), await notes.count()], ['one', 1])
   })
 
-  it('V22: the adapter declares the methods of its version', () => {
+  it('the adapter declares the methods of its version', () => {
     assert.deepEqual(declaredBy(Past).interface.methods, {
       put: { kind: 'mutator' },
       get: { kind: 'observer' },
@@ -56,13 +56,13 @@ describe('adapters that list what they forward', () => {
     })
   })
 
-  it('V22: a method that is neither forwarded nor implemented is rejected, and so is an unknown name', () => {
+  it('a method that is neither forwarded nor implemented is rejected, and so is an unknown name', () => {
     assert.throws(() => declaredBy(adapterOf(Old, { forwards: ['put', 'count'] })), { name: 'Malformed' })
     // @ts-expect-error The compiler finds it, too.
     assert.throws(() => adapterOf(Old, { forwards: ['putt'] }), { name: 'Malformed' })
   })
 
-  it('V22: pack warns about a forwarded method that the delegate does not support', () => {
+  it('pack warns about a forwarded method that the delegate does not support', () => {
     const warnings = (methods: Record<string, { kind: 'observer' | 'mutator' }>) =>
       forwardingWarnings('past.ts', declaredBy(Past), { methods, calls: {} }).length
     assert.equal(warnings({ put: { kind: 'mutator' }, count: { kind: 'observer' } }), 0)

@@ -53,7 +53,7 @@ const doing = (kind: 'observer' | 'mutator', does: (context: SimulationContext<a
   }
 
 describe("simulation objects on the caller's node (SPEC G3, G4)", () => {
-  it('G1: the same code runs with a remote delegate', async () => {
+  it('the same code runs with a remote delegate', async () => {
     const { call, asked } = lodged([linkOf(DirectColorSet, 2)], ({ args }) => args[0] === 1)
     assert.equal(await call('getColor', 1), 'blue')
     assert.equal(await call('getColor', 2), null)
@@ -136,7 +136,7 @@ describe("simulation objects on the caller's node (SPEC G3, G4)", () => {
     assert.deepEqual([...asked, ...lingerer.asked], [])
   })
 
-  it('G1: simulation objects can be stacked, each with one delegate call, and all called methods must be stateless', async () => {
+  it('simulation objects can be stacked, each with one delegate call, and all called methods must be stateless', async () => {
     const middle = class {
       static methods = { m: { kind: 'observer', stateless: true } as const, plain: 'observer' as const }
       context: SimulationContext<any>
@@ -190,7 +190,7 @@ describe("simulation objects on the caller's node (SPEC G3, G4)", () => {
     await assert.rejects(guest.call({ ...held, method: 'none', held: false }), { name: 'NoSuchMethod' })
   })
 
-  it('G8: the simulation object is constructed but not started', async () => {
+  it('the simulation object is constructed but not started', async () => {
     const started: string[] = []
     const code = class {
       static methods = { m: { kind: 'observer', stateless: true } as const }

@@ -11,14 +11,14 @@ const future = () => [link(IntSet, 1, 'current'), link(FutureColorSet, 2, 'futur
 const past = () => [link(PastIntSet, 1, 'past'), link(ColorSet, 2, 'current')]
 
 describe('chain: dispatch', () => {
-  it('V1 a call at version x goes to link x', async () => {
+  it('a call at version x goes to link x', async () => {
     const { call } = await world(past())
     await call(1, 'insert', 7)
     assert.equal(await call(2, 'getColor', 7), 'blue')
     assert.deepEqual(await call(1, 'all'), [7])
   })
 
-  it('V2 a version that is too new is Unavailable, a version that is too old is Retired, and an unknown method is NoSuchMethod', async () => {
+  it('a version that is too new is Unavailable, a version that is too old is Retired, and an unknown method is NoSuchMethod', async () => {
     const { call } = await world([link(PastIntSet, 3, 'past'), link(ColorSet, 4, 'current')])
     await assert.rejects(call(5, 'all'), (error: any) => error.name === 'Unavailable' && error.retryAfterMs > 0)
     await assert.rejects(call(2, 'all'), (error: any) => error.name === 'Retired' && /PastIntSet@3/.test(error.message))
@@ -27,13 +27,13 @@ describe('chain: dispatch', () => {
     await assert.rejects(call(4, 'context'), { name: 'NoSuchMethod' })
   })
 
-  it('V2 a version between two links is served by the lower link', async () => {
+  it('a version between two links is served by the lower link', async () => {
     const { call } = await world([link(PastIntSet, 3, 'past'), link(ColorSet, 9, 'current')])
     await call(8, 'insert', 1)
     assert.equal(await call(9, 'contains', 1), true)
   })
 
-  it('V1 a subtype link forwards calls, and a method that the next link lacks is rejected', async () => {
+  it('a subtype link forwards calls, and a method that the next link lacks is rejected', async () => {
     const { call } = await world([subtype(IntSet, 1), link(ColorSet, 2, 'current')])
     await call(2, 'insertColor', 1, 'red')
     assert.equal(await call(1, 'contains', 1), true)
@@ -50,7 +50,7 @@ describe('chain: dispatch', () => {
     assert.deepEqual(await call(1, 'all'), [])
   })
 
-  it('V1 rejects a chain without exactly one current link, links in the wrong order, and code that lacks a declared method', async () => {
+  it('rejects a chain without exactly one current link, links in the wrong order, and code that lacks a declared method', async () => {
     await assert.rejects(world([link(FutureColorSet, 2, 'future')]))
     await assert.rejects(world([link(PastIntSet, 3, 'past'), link(ColorSet, 2, 'current')]))
     class Lacking {
@@ -273,7 +273,7 @@ describe('chain: delegates', () => {
     assert.deepEqual(await call(2, 'get'), [5, 2])
   })
 
-  it('V5 observers may call only existing observers of the delegate, and only while they are running', async () => {
+  it('observers may call only existing observers of the delegate, and only while they are running', async () => {
     let background: Promise<unknown> | undefined
     class Odd {
       static methods = { sneak: 'observer', absent: 'observer', leave: 'observer' } as const
@@ -300,7 +300,7 @@ describe('chain: delegates', () => {
     assert.equal(await call(1, 'contains', 1), false)
   })
 
-  it('V1 in a stack, each link knows only the adjacent link in the direction of the current object', async () => {
+  it('in a stack, each link knows only the adjacent link in the direction of the current object', async () => {
     class Outer {
       static methods = { insertColor: 'mutator', getColor: 'observer' } as const
       context: any
@@ -337,7 +337,7 @@ describe('chain: delegates', () => {
 })
 
 describe('chain: lifecycle of future simulation objects', () => {
-  it('V9 `add` runs `initial` once, in the same transaction as its mark, and restarts do not run it again', async () => {
+  it('`add` runs `initial` once, in the same transaction as its mark, and restarts do not run it again', async () => {
     let initials = 0
     class Counting extends FutureColorSet {
       async initial() {
@@ -357,7 +357,7 @@ describe('chain: lifecycle of future simulation objects', () => {
     assert.equal(initials, 1)
   })
 
-  it('V9 a simulation object whose `initial` throws is not added, leaves no state, and can be added again', async () => {
+  it('a simulation object whose `initial` throws is not added, leaves no state, and can be added again', async () => {
     let fails = true
     class Failing extends FutureColorSet {
       async initial() {
@@ -389,7 +389,7 @@ describe('chain: lifecycle of future simulation objects', () => {
     assert.match(String(second.store.crash().space('chain').get('quarantined/2')), /cannot/)
   })
 
-  it('V1 the chain fails to start if the current object does', async () => {
+  it('the chain fails to start if the current object does', async () => {
     class Failing extends IntSet {
       start() {
         throw new Error('cannot')

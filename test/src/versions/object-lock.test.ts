@@ -247,7 +247,7 @@ describe('chain: locking', () => {
     assert.equal(await call(1, 'get'), undefined)
   })
 
-  it('V5 the call id is visible during the call, but not afterwards', async () => {
+  it('the call id is visible during the call, but not afterwards', async () => {
     const { chain } = await register()
     assert.equal(await chain.call({ version: 1, method: 'id', args: [], callId: 'mine', held: false }), 'mine')
     assert.equal(instance.context.callId, undefined)
@@ -313,7 +313,7 @@ describe('chain: group commit', () => {
 })
 
 describe('chain: stopping', () => {
-  it('V12 `drain` lets running calls finish and accepts no new calls', async () => {
+  it('`drain` lets running calls finish and accepts no new calls', async () => {
     const { call, chain } = await world([link(Register, 1, 'current')])
     const slow = call(1, 'slowSet', 1)
     const drained = chain.drain()
@@ -324,7 +324,7 @@ describe('chain: stopping', () => {
     await chain.stop()
   })
 
-  it('V12 `cut` rolls back running calls, rejects waiting calls, and commits finished calls', async () => {
+  it('`cut` rolls back running calls, rejects waiting calls, and commits finished calls', async () => {
     const { call, chain, store } = await world([link(Register, 1, 'current')])
     const ended = call(1, 'set', 1)
     const slow = call(1, 'slowSet', 2)
@@ -345,7 +345,7 @@ describe('chain: stopping', () => {
     assert.equal(store.crash().space('object').get('x'), 1)
   })
 
-  it('V8 V12 a call that finished before `cut` is flushed before it responds', async () => {
+  it('V8 a call that finished before `cut` is flushed before it responds', async () => {
     const flushing = gate()
     class Flushing extends Register {
       flush() {
@@ -372,7 +372,7 @@ describe('chain: stopping', () => {
     assert.equal(store.crash().space('object').get('x'), 1)
   })
 
-  it('V12 `drain` waits for a future simulation object that was just added, including its commit', async () => {
+  it('`drain` waits for a future simulation object that was just added, including its commit', async () => {
     const { chain, store } = await world([link(Register, 1, 'current')])
     class Later extends Register {
       async initial() {
@@ -386,7 +386,7 @@ describe('chain: stopping', () => {
     assert.equal(store.crash().space('so-2').get('x'), 7)
   })
 
-  it('V9 V12 `drain` waits for a simulation object that is starting, and `cut` discards its state', async () => {
+  it('`drain` waits for a simulation object that is starting, and `cut` discards its state', async () => {
     const { chain, store } = await world([link(Register, 1, 'current')])
     const initial = gate()
     class Slow extends Register {
@@ -413,7 +413,7 @@ describe('chain: stopping', () => {
     assert.equal(store.crash().space('chain').get('started/2'), undefined)
   })
 
-  it('V12 `stop` may write, in one transaction', async () => {
+  it('`stop` may write, in one transaction', async () => {
     class Leaving extends Register {
       stop() {
         this.context.state.put('left', true)
@@ -425,7 +425,7 @@ describe('chain: stopping', () => {
     assert.equal(store.crash().space('object').get('left'), true)
   })
 
-  it('V12 a call that is cancelled while it waits is not executed', async () => {
+  it('a call that is cancelled while it waits is not executed', async () => {
     const { call, chain, store } = await world([link(Register, 1, 'current')])
     const slow = call(1, 'slowSet', 1)
     const ticket = { cancelled: false }

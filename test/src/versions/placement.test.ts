@@ -27,15 +27,15 @@ const all = (step: Step, versions: number[]) =>
   lineage(versions.map((version) => ({ version, future: step, past: step })))
 const anywhere = () => true
 
-describe('placement of simulation objects (SPEC G1, G2)', () => {
-  it('G1: a version that the callee serves runs on the callee', () => {
+describe('placement of simulation objects (SPEC G2)', () => {
+  it('a version that the callee serves runs on the callee', () => {
     for (const version of [2, 3])
       assert.deepEqual(place(all('stateless', [1, 2, 3]), { version, method: 'm' }, [2, 3], anywhere), {
         where: 'callee'
       })
   })
 
-  it('G1: versions above the served range use future simulation objects, each from its own entry', () => {
+  it('versions above the served range use future simulation objects, each from its own entry', () => {
     const placed = place(all('stateless', [1, 2, 5]), { version: 5, method: 'm' }, [1, 1], anywhere)
     assert.ok(placed.where === 'caller')
     assert.equal(placed.delegate.className, 'C1')
@@ -48,7 +48,7 @@ describe('placement of simulation objects (SPEC G1, G2)', () => {
     )
   })
 
-  it('G1: versions below the served range use past simulation objects, each from the following entry', () => {
+  it('versions below the served range use past simulation objects, each from the following entry', () => {
     const placed = place(all('stateless', [1, 2, 5]), { version: 1, method: 'm' }, [5, 7], anywhere)
     assert.ok(placed.where === 'caller')
     assert.equal(placed.delegate.className, 'C5')
@@ -91,7 +91,7 @@ describe('placement of simulation objects (SPEC G1, G2)', () => {
     assert.equal(place(versions, { version: 2, method: 'm' }, [3, 3], anywhere).where, 'nowhere')
   })
 
-  it('G1, G2: a call runs on the callee if and only if the version is served, and otherwise on an unbroken run of links or nowhere', () => {
+  it('G2: a call runs on the callee if and only if the version is served, and otherwise on an unbroken run of links or nowhere', () => {
     const step = fc.constantFrom<Step>('none', 'stateless', 'stateful', 'subtype')
     const future = fc.constantFrom<Step>('none', 'stateless', 'stateful')
     const steps = fc.array(fc.record({ gap: fc.integer({ min: 1, max: 3 }), future, past: step }), {

@@ -1,4 +1,4 @@
-/** SPEC Y23: which links handle a call in a chain where later versions restore the code of earlier ones. */
+/** Which links handle a call in a chain where later versions restore the code of earlier ones. */
 import assert from 'node:assert/strict'
 import type { SimulationContext } from '../../../src/versions/author-api.ts'
 import type { LinkInit } from '../../../src/versions/link.ts'
@@ -45,29 +45,29 @@ function linksOf(count: number, sameAs: Record<number, number[]>, codes: Record<
 const wayOf = async (version: number, links: LinkInit[]): Promise<number[]> => (await world(links)).call(version, 'way')
 
 describe('restored and reintroduced versions', () => {
-  it('Y23: callers of earlier versions also bypass a version that was rolled back', async () => {
+  it('callers of earlier versions also bypass a version that was rolled back', async () => {
     const links = linksOf(4, { 4: [2] })
     assert.deepEqual([await wayOf(1, links), await wayOf(2, links), await wayOf(3, links)], [[1, 4], [4], [3, 4]])
   })
 
-  it('Y23: a version that is fixed twice serves the callers of both earlier versions, whichever of them it names', async () => {
+  it('a version that is fixed twice serves the callers of both earlier versions, whichever of them it names', async () => {
     for (const again of [2, 4]) {
       const links = linksOf(6, { 3: [1], 4: [2], 5: [3, 1], 6: [again] })
       assert.deepEqual([await wayOf(1, links), await wayOf(2, links), await wayOf(4, links)], [[5, 6], [6], [6]])
     }
   })
 
-  it('Y23: a link is not bypassed if it has stored something, or if it or a dependent link intercepts calls', async () => {
+  it('a link is not bypassed if it has stored something, or if it or a dependent link intercepts calls', async () => {
     const cases: Record<number, Code>[] = [{ 2: Storing }, { 2: Intercepting }, { 1: Intercepting }]
     for (const codes of cases) assert.deepEqual(await wayOf(2, linksOf(4, { 4: [2] }, codes)), [2, 3, 4])
   })
 
-  it('Y23: callers can use only the methods of their own version', async () => {
+  it('callers can use only the methods of their own version', async () => {
     const { call } = await world(linksOf(4, { 4: [2] }, { 4: Larger }))
     await assert.rejects(call(2, 'more'), { name: 'NoSuchMethod' })
   })
 
-  it('Y23: a caller that simulates an earlier version takes the same shortcut', async () => {
+  it('a caller that simulates an earlier version takes the same shortcut', async () => {
     const { chain } = await world(linksOf(4, { 4: [2] }).slice(1))
     const call = { version: 2, method: 'way', args: [], callId: 'placed', held: false, simulates: 1 }
     assert.deepEqual(await chain.call(call), [4])

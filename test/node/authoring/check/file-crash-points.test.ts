@@ -1,4 +1,4 @@
-/** SPEC Q23: the check can pause or kill code before each file change, and in the middle of a write. */
+/** The check can pause or kill code before each file change, and in the middle of a write. */
 import assert from 'node:assert/strict'
 import { appendFileSync, createWriteStream, mkdirSync, renameSync, unlink, writeFileSync } from 'node:fs'
 import {
@@ -74,7 +74,7 @@ const WAYS: Record<string, { work: Work; states: string[] }> = {
   }
 }
 
-describe('files under check (SPEC Q23)', () => {
+describe('files under check', () => {
   let directory: string
   beforeEach(async () => {
     directory = await mkdtemp(join(tmpdir(), 'life-'))

@@ -1,4 +1,4 @@
-/** SPEC Q7: bugs in a replicated class that only show up in a replica group. */
+/** Bugs in a replicated class that only show up in a replica group. */
 import assert from 'node:assert/strict'
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'

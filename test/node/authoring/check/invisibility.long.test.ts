@@ -1,4 +1,4 @@
-/** SPEC Q39 to Q42: `pack` and `check` test upgrades that have no specification. */
+/** SPEC Q39: `pack` and `check` test upgrades that have no specification. */
 import assert from 'node:assert/strict'
 import { existsSync } from 'node:fs'
 import type { ChainReport } from '../../../../node/authoring/check/chain-check.ts'
@@ -71,7 +71,7 @@ describe('the check without a specification', function () {
   afterEach(() => project.remove())
 
   describe('correct upgrades pass', () => {
-    it('Q40: a form, with ids and times that the class generates', async () => {
+    it('a form, with ids and times that the class generates', async () => {
       await project.release({ code: PARCELS })
       const report = await project.check(GRAMS, '--strict')
       assert.deepEqual([report.ok, report.findings, gaps(report), report.gaps], [true, [], [], []])
@@ -123,7 +123,7 @@ describe('the check without a specification', function () {
       assert.deepEqual([...new Set(exercised.map(({ version }) => version))], [1, 2, 3, 4])
     })
 
-    it('Q41: a class may return its version number, which a rollback changes', async () => {
+    it('a class may return its version number, which a rollback changes', async () => {
       await project.release({
         code: classOf({ version: 'observer' }, 'version(): number { return this.context.version }')
       })
@@ -131,7 +131,7 @@ describe('the check without a specification', function () {
       assert.deepEqual([report.ok, kinds(report)], [true, ['different response']])
     })
 
-    it('Q41: state that is lost on a restart is not reported as a difference', async () => {
+    it('state that is lost on a restart is not reported as a difference', async () => {
       const code = classOf(
         { hit: 'mutator', note: 'mutator', hits: 'observer', noted: 'observer', id: 'observer', put: 'mutator' },
         `count = 0
@@ -152,7 +152,7 @@ describe('the check without a specification', function () {
   })
 
   describe('wrong upgrades', () => {
-    it('Q41: pack refuses a forgotten form by the declared types, and writes no file', async () => {
+    it('pack refuses a forgotten form by the declared types, and writes no file', async () => {
       await project.release({ code: PARCELS })
       await project.write({ code: formed(1, '{}', IN_GRAMS) })
       const { code, error } = await project.run('pack')
@@ -162,14 +162,14 @@ describe('the check without a specification', function () {
       assert.equal((await project.run('pack', '--no-check')).code, 0)
     })
 
-    it('Q41: a forgotten form without types is detected from the stored entries', async () => {
+    it('a forgotten form without types is detected from the stored entries', async () => {
       const untyped = (code: string) => code.replaceAll(/\): \{ city.*?\| null/g, ')')
       await project.release({ code: untyped(PARCELS) })
       const report = await project.check({ code: formed(1, '{}', untyped(IN_GRAMS)) }, '--strict')
       assert.deepEqual([report.ok, kinds(report)], [false, ['different stored']])
     })
 
-    it('Q41: an index that old callers bypass, with and without a migration that builds it', async () => {
+    it('an index that old callers bypass, with and without a migration that builds it', async () => {
       await project.release({ code: PARCELS })
       const code = formed(1, '{}', INDEXED)
       assert.deepEqual(kinds(await project.check({ code })), ['different stored'])
@@ -187,7 +187,7 @@ describe('the check without a specification', function () {
       ['reorders', 'lines.toSorted()', 2],
       ['drops', 'lines.slice(0, 5)', 6]
     ] as const)
-      it(`Q41: a migration that ${fault} entries, with the shortest history`, async () => {
+      it(`a migration that ${fault} entries, with the shortest history`, async () => {
         await project.release({ code: LINES })
         const report = await project.check({
           code: formed(1, '{}'),
@@ -198,7 +198,7 @@ describe('the check without a specification', function () {
         assert.equal(report.findings[0]!.history.filter(({ step }) => step.startsWith('add(')).length, calls)
       })
 
-    it('Q41: a rollback that loses data', async () => {
+    it('a rollback that loses data', async () => {
       await project.release({ code: LINES })
       const files = { 'convert.ts': converting('lines'), 'undo/transform.ts': converting('lines.slice(1)') }
       const report = await project.check(
@@ -228,14 +228,14 @@ describe('the check without a specification', function () {
       assert.deepEqual([retired.ok, retired.findings], [true, []])
     })
 
-    it('Q41: a version that does not start', async () => {
+    it('a version that does not start', async () => {
       await project.release({ code: LINES })
       const report = await project.check({ code: formed(1, '{}', "start() { throw new Error('no table') }") })
       assert.deepEqual([report.ok, kinds(report)], [false, ['broken start']])
     })
   })
 
-  it('Q41: --strict refuses a form that breaks a law on the values that the check stores', async () => {
+  it('--strict refuses a form that breaks a law on the values that the check stores', async () => {
     await project.release({ code: PARCELS })
     const form = GRAMS_FORM.replace('kg * 1000', 'kg * 100').replace(/,\s+examples: .*/, ' } }')
     await project.write({ code: formed(1, form, IN_GRAMS) })
@@ -244,7 +244,7 @@ describe('the check without a specification', function () {
     assert.match(error, /^difference: Store: its form breaks a law .*from\(to\(n\), n\) must be n/m)
   })
 
-  it('Q40: shows the error of a method that rejects every generated call, and uses its examples', async () => {
+  it('shows the error of a method that rejects every generated call, and uses its examples', async () => {
     const code = classOf(
       { book: 'mutator', last: 'observer' },
       `book(day: string): void { if (!/^\\d{4}-/.test(day)) throw new Error('bad date'); this.state.put('day', day) }
@@ -259,7 +259,7 @@ describe('the check without a specification', function () {
     )
   })
 
-  it('Q41: a change in replaced code fails only with --strict, until it is declared', async () => {
+  it('a change in replaced code fails only with --strict, until it is declared', async () => {
     await project.release({ code: LINES })
     const code = LINES.replace('text])', 'text.toLowerCase()])')
     await project.write({ code, fields: "past: 'subtype'" })
@@ -275,7 +275,7 @@ describe('the check without a specification', function () {
     assert.match((await project.run('pack')).error, /^upstart: Malformed: /)
   })
 
-  it('Q41: a conversion that throws on generated input is a warning', async () => {
+  it('a conversion that throws on generated input is a warning', async () => {
     await project.release({ code: PARCELS })
     const picky = GRAMS_FORM.replace(
       '=> ({ ...rest, grams',
@@ -286,7 +286,7 @@ describe('the check without a specification', function () {
     assert.match(report.verdict, /^inconclusive/)
   })
 
-  it('Q42: methods that loop, wait, call out or write outside are named, and the others are compared', async () => {
+  it('methods that loop, wait, call out or write outside are named, and the others are compared', async () => {
     const outside = project.path('outside.txt')
     const methods = {
       spin: 'observer',
@@ -315,7 +315,7 @@ describe('the check without a specification', function () {
     assert.equal(existsSync(outside), false)
   })
 
-  it('Q42: a run that compared nothing says so in its verdict', async () => {
+  it('a run that compared nothing says so in its verdict', async () => {
     await project.release({ code: LINES })
     const report = await project.check({ code: SAME })
     assert.deepEqual([report.ok, report.compared], [true, 0])

@@ -61,7 +61,7 @@ describe('deterministic time and random numbers', () => {
     seen = JSON.parse(stdout)
   })
 
-  it('Q24: time stands still during a call, and advances before the next call', () => {
+  it('time stands still during a call, and advances before the next call', () => {
     const [now] = seen.first
     assert.deepEqual(
       [seen.first, seen.later, seen.next],
@@ -75,7 +75,7 @@ describe('deterministic time and random numbers', () => {
     assert.equal(seen.anew, now, 'the next history begins at the same time')
   })
 
-  it('Q37: timers run when time passes, each at its own time', () => {
+  it('timers run when time passes, each at its own time', () => {
     const ran = [
       ['often', 50_000],
       ['once', 60_000],
@@ -85,18 +85,18 @@ describe('deterministic time and random numbers', () => {
     assert.deepEqual([seen.ran, seen.passed], [ran, 120_000])
   })
 
-  it('Q37: a migration that runs twice sees the time of its history', () => assert.equal(seen.inTransform, 120_000))
+  it('a migration that runs twice sees the time of its history', () => assert.equal(seen.inTransform, 120_000))
 
-  it('Q37: a timer that reschedules itself fires exactly at the start and the end, and rarely in between', () => {
+  it('a timer that reschedules itself fires exactly at the start and the end, and rarely in between', () => {
     const { chained } = seen
     assert.deepEqual([...chained.slice(0, 3), chained.at(-1)], [100, 200, 300, 30 * 86_400_000])
     assert.ok(chained.length < 200, `${chained.length} runs`)
   })
 
-  it('Q7: short timers fire immediately, and the timers of a stopped process never fire', () =>
+  it('short timers fire immediately, and the timers of a stopped process never fire', () =>
     assert.deepEqual(seen.hurried, ['short']))
 
-  it('Q30: a rerun of a migration generates the same ids and dates, and later code gets new values', () => {
+  it('a rerun of a migration generates the same ids and dates, and later code gets new values', () => {
     const { one, same, other, another, isDate } = seen
     assert.deepEqual(one, same)
     assert.equal(new Set([one[3], one[4], other[3], other[4], another[3], another[4]]).size, 6)

@@ -18,7 +18,7 @@ const THINKS_AFTER_A_KILL = `
   for (const until = performance.now() + 2000; performance.now() < until; );
   process.exit(0)`
 
-describe('the watchdog (SPEC Q11)', () => {
+describe('the watchdog', () => {
   it('a slow specification is not reported as a hang, even after a killed call', () => {
     const directory = mkdtempSync(join(tmpdir(), 'watch-'))
     try {

@@ -1,4 +1,4 @@
-/** SPEC V21: bundles include the parts of the context that peers of earlier releases lack. */
+/** Bundles include the parts of the context that peers of earlier releases lack. */
 import assert from 'node:assert/strict'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'

@@ -1,4 +1,4 @@
-/** SPEC U13: which modules are derived from a form, and why the others are not. */
+/** Which modules are derived from a form, and why the others are not. */
 import assert from 'node:assert/strict'
 import { derive } from '../../../../node/authoring/pack/derived.ts'
 import { checkClass } from '../../../../node/authoring/pack/interfaces.ts'

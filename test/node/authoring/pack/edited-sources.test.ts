@@ -1,4 +1,4 @@
-/** SPEC U22: the sources of a released version, and the models next to them. */
+/** The sources of a released version, and the models next to them. */
 import assert from 'node:assert/strict'
 import { mkdir, writeFile } from 'node:fs/promises'
 import { editedSources } from '../../../../node/authoring/pack/edited-sources.ts'
@@ -17,7 +17,7 @@ describe('the sources of a released version', function () {
   })
   after(() => project.remove())
 
-  it('U22: an edit of their code is reported, and an edit of comments is not', async () => {
+  it('an edit of their code is reported, and an edit of comments is not', async () => {
     const { content } = await envelopeOf(project.parents[0]!)
     const next = { ...content, classes: content.classes.map((one) => ({ ...one, from: 'Store' })) }
     await mkdir(project.path('v2'))

@@ -34,7 +34,7 @@ const good = { before, object: NEW, future: so(NEW, ['insert']), past: so(OLD, [
 const malformed = { name: 'Malformed' }
 
 describe('interfaces', () => {
-  it('U10: static methods use the short or the long syntax, and must be implemented', () => {
+  it('static methods use the short or the long syntax, and must be implemented', () => {
     const implemented = ['a', 'b']
     const statics = {
       methods: { a: 'observer', b: { kind: 'mutator', idempotent: true } },
@@ -66,13 +66,13 @@ describe('interfaces', () => {
     }
   })
 
-  it('U10: lists the changes that would break old callers', () => {
+  it('lists the changes that would break old callers', () => {
     assert.deepEqual(broken(OLD, NEW), ['insert is missing'])
     assert.deepEqual(broken(OLD, typeOf({ insert: 'observer', contains: 'observer' })), ['insert became an observer'])
     assert.deepEqual(broken(OLD, typeOf({ insert: 'mutator', contains: 'observer', more: 'mutator' })), [])
   })
 
-  it('U10: an adapter has every method of its version, and intercepts only mutators of its delegate', () => {
+  it('an adapter has every method of its version, and intercepts only mutators of its delegate', () => {
     assert.deepEqual(checkClass(definition, 2, good), [])
     const own = so(typeOf({ insert: 'mutator', contains: 'observer', ofItsOwn: 'mutator' }))
     assert.deepEqual(checkClass(definition, 2, { ...good, past: own }), [])
@@ -108,7 +108,7 @@ describe('interfaces', () => {
     }
   })
 
-  it('U10: a subtype needs no past adapter, a new class breaks nothing, and other omissions get warnings', () => {
+  it('a subtype needs no past adapter, a new class breaks nothing, and other omissions get warnings', () => {
     const wider = typeOf({ insert: 'mutator', contains: 'observer', size: 'observer' })
     assert.deepEqual(checkClass(definition, 2, { before, object: wider, future: so(wider), past: 'subtype' }), [])
     assert.equal(

@@ -1,4 +1,4 @@
-/** What `pack` says about the scripts that commands start (SPEC X13). */
+/** What `pack` says about the scripts that commands start. */
 import assert from 'node:assert/strict'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -23,7 +23,7 @@ describe('the scripts of an upgrade', () => {
     server: { directory: './service', command: ['db'], ready: 'true', ...fields }
   })
 
-  it('X13 a script with Windows line ends is refused if a command starts it', async () => {
+  it('a script with Windows line ends is refused if a command starts it', async () => {
     for (const input of [
       server({ command: ['./run.sh'] }),
       server({ alive: 'MODE=quick ./run.sh | grep ok' }),
@@ -32,7 +32,7 @@ describe('the scripts of an upgrade', () => {
       await assert.rejects(pack(input), { name: 'Usage', message: /service\/run\.sh .*CRLF/ })
   })
 
-  it('X13 another such script, and a missing program of a shell line, cause warnings', async () => {
+  it('another such script, and a missing program of a shell line, cause warnings', async () => {
     const text = (await pack(server({ ready: './typo.sh' }))).warnings.join('\n')
     assert.match(text, /CRLF.*service\/run\.sh/)
     assert.match(text, /"ready" runs \.\/typo\.sh/)

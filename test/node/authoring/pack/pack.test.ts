@@ -77,13 +77,13 @@ describe('pack', function () {
     assert.equal(set.contains(1), true)
   })
 
-  it('S50: waves get a guard', async () => {
+  it('waves get a guard', async () => {
     const waves = "{ kind: 'waves', ends: [100_000, 1_000_000], everyMs: 0, success: 980_000 }"
     const { manifest } = await second({ 'upgrade.ts': ["after({ delay: '1s' })", waves] })
     assert.deepEqual(manifest.classes[0]!.schedule.constraints.at(-1), { kind: 'guard', failedPerMillion: 20_000 })
   })
 
-  it('S46: refuses a schedule that waits for itself, waits for an unknown class, or has two orderings', async () => {
+  it('refuses a schedule that waits for itself, waits for an unknown class, or has two orderings', async () => {
     const waiting = (when: string) => second({ 'upgrade.ts': ["after({ delay: '1s' })", when] })
     await assert.rejects(waiting("after({ class: 'IntSet', version: 2 })"), {
       name: 'Malformed',
@@ -124,7 +124,7 @@ describe('pack', function () {
     assert.equal(text.includes('CallError = class'), true)
   })
 
-  it('U10: refuses an incompatible class without a past adapter, and a false claim to be a subtype', async () => {
+  it('refuses an incompatible class without a past adapter, and a false claim to be a subtype', async () => {
     await assert.rejects(second({ 'upgrade.ts': ["past: './past.ts',", ''] }), {
       name: 'Malformed',
       message: /IntSet → ColorSet: insert .*past: '\.\/past\.ts'/
@@ -147,14 +147,14 @@ describe('pack', function () {
     assert.match(deaf.warnings.join(), /"static intercepts" .*delete.*"intercept"/)
   })
 
-  it('U10: warns about a missing adapter or migration', async () => {
+  it('warns about a missing adapter or migration', async () => {
     const { warnings } = await second({
       'upgrade.ts': ["transform: './transform.ts',\n      future: './v1/future.ts',", '']
     })
     assert.equal(warnings.length, 2)
   })
 
-  it('U10: names the faulty module, whether it fails to build, to import or to validate', async () => {
+  it('names the faulty module, whether it fails to build, to import or to validate', async () => {
     for (const changes of [
       { 'past.ts': ["insert: 'mutator', ", ''] },
       { 'color-set.ts': ['export default', 'throw new Error("boom")\nexport default'] },
@@ -184,7 +184,7 @@ describe('pack', function () {
     for (const [changes, message] of cases) await assert.rejects(second(changes), { name: 'Malformed', message })
   })
 
-  it('U10: refuses an unknown class, a missing or wrong parent, another fleet', async () => {
+  it('refuses an unknown class, a missing or wrong parent, another fleet', async () => {
     await assert.rejects(second({ 'upgrade.ts': ['IntSet: {', 'IntBag: {'] }), { name: 'UnknownClass' })
     await assert.rejects(packed(COLOR_SET), { name: 'StaleParent' })
     await assert.rejects(packed(INT_SET, { parents: [first] }), { name: 'StaleParent' })

@@ -1,4 +1,4 @@
-/** SPEC Y20, U3: how `pack` bundles the files of programs. */
+/** SPEC U3: how `pack` bundles the files of programs. */
 import assert from 'node:assert/strict'
 import { hash } from 'node:crypto'
 import { chmod, cp, mkdir, mkdtemp, rm, symlink, truncate, utimes, writeFile } from 'node:fs/promises'
@@ -44,7 +44,7 @@ describe('files of programs', function () {
   })
   afterEach(async () => await rm(directory, { recursive: true }))
 
-  it('Y20: a directory is packed unchanged, with its names, modes, symlinks and empty directories', async () => {
+  it('a directory is packed unchanged, with its names, modes, symlinks and empty directories', async () => {
     const long = 'long '.repeat(40).trim()
     await write('shop/a b/ü.txt', 'x')
     await write(`shop/${long}`, 'y')
@@ -74,7 +74,7 @@ describe('files of programs', function () {
     ])
   })
 
-  it('Y20: a file that cannot be packed is reported with the cause', async () => {
+  it('a file that cannot be packed is reported with the cause', async () => {
     await write('shop/server.js')
     await symlink('nowhere', join(directory, 'shop/link'))
     assert.match((await archived({ directory: './shop' }))['link']!, /nowhere/, 'a link stays as it is')
@@ -88,7 +88,7 @@ describe('files of programs', function () {
     await assert.rejects(packed({ directory: './shop' }), { name: 'Usage', message: /shop\/.* UTF-8/ })
   })
 
-  it('Y20: identical trees give identical bytes, whatever their timestamps and group permissions', async () => {
+  it('identical trees give identical bytes, whatever their timestamps and group permissions', async () => {
     const file = await write('shop/node_modules/one/index.js', 'x'.repeat(1000))
     await cp(directory, `${directory}-copy`, { recursive: true })
     try {
@@ -101,7 +101,7 @@ describe('files of programs', function () {
     }
   })
 
-  it('Y20, U11: a change in a large tree affects only the pieces around it', async () => {
+  it('a change in a large tree affects only the pieces around it', async () => {
     const lines = (of: number) => Array.from({ length: 100 }, (_, at) => hash('sha512', `${of} ${at}`)).join('\n')
     for (let at = 0; at < 300; at++) await write(`shop/node_modules/p${at}/index.js`, lines(at))
     const pieces = async (): Promise<string[]> =>
@@ -112,7 +112,7 @@ describe('files of programs', function () {
     assert.ok(before.size >= 10 && changed.length <= 2, `${changed.length} of ${before.size}`)
   })
 
-  it('Y20: excluded files are not packed, whether they match by path or by name', async () => {
+  it('excluded files are not packed, whether they match by path or by name', async () => {
     for (const path of ['server.js', 'server.js.map', 'docs/a.md', 'lib/docs/b.md', 'lib/c.map', '.cache/d'])
       await write(`shop/${path}`)
     const found = await archived({ directory: './shop', exclude: ['*.map', 'shop/docs', './shop/.cache/'] })

@@ -1,4 +1,4 @@
-/** SPEC Y20: private keys and secrets files are not bundled unless the author lists them. */
+/** Private keys and secrets files are not bundled unless the author lists them. */
 import assert from 'node:assert/strict'
 import { constants } from 'node:buffer'
 import { createPublicKey, generateKeyPairSync, type KeyObject } from 'node:crypto'

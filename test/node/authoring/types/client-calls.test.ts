@@ -1,4 +1,4 @@
-/** SPEC U21, Y7: what generated clients send, where they send it, and what they conclude from a failure. */
+/** SPEC U21: what generated clients send, where they send it, and what they conclude from a failure. */
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
@@ -157,7 +157,7 @@ Till('${gateway.url}', to=lambda method, args: {'group': 'hall', 'key': args[0]}
     assert.equal(received.length, 0)
   })
 
-  it('Y7: a caller of plain JSON gets stand-ins for a result that JSON cannot represent', async () => {
+  it('a caller of plain JSON gets stand-ins for a result that JSON cannot represent', async () => {
     const result = { at: new Date(0), bytes: Buffer.of(255), odd: Number.NaN, zero: -0, none: undefined, id: 2n ** 64n }
     const own = await gatewayFor('Till@1', async () => result)
     const text = await (await fetch(`${own.url}/call/Till/add`, { method: 'POST', body: '[]' })).text()

@@ -1,4 +1,4 @@
-/** SPEC Q40: arguments are generated from declared types, and responses are compared with them. */
+/** Arguments are generated from declared types, and responses are compared with them. */
 import assert from 'node:assert/strict'
 import { signaturesIn } from '../../../../node/authoring/types/method-types.ts'
 import { Generator } from '../../../../src/prng.ts'
@@ -18,7 +18,7 @@ export type Page<Entry> = { entries: Entry[] } & { next: string | undefined }`,
 const NONE = { examples: [], constants: [] }
 
 describe('the declared types of methods', () => {
-  it('Q40: a response fits its type, or the misfit is named', () => {
+  it('a response fits its type, or the misfit is named', () => {
     const line = { name: 'pot', size: 'small', cents: 1n, more: true }
     const misfits = [
       null,
@@ -32,7 +32,7 @@ describe('the declared types of methods', () => {
     assert.notEqual(misfitOf({ a: [Number.NaN] }, find!.result), undefined)
   })
 
-  it('Q40: generated arguments fit their types, and vary', () => {
+  it('generated arguments fit their types, and vary', () => {
     const lengths = new Set<number>()
     for (let seed = 0; seed < 100; seed++)
       for (const { parameters } of [order!, find!]) {
@@ -43,7 +43,7 @@ describe('the declared types of methods', () => {
     assert.deepEqual([...lengths].sort(), [1, 2, 3, 4])
   })
 
-  it('Q40: an id that a call has returned is used as an argument', () => {
+  it('an id that a call has returned is used as an argument', () => {
     const generated = new GeneratedArguments(new Generator(1), NONE, false)
     generated.learn({ id: 'order-7f3a' })
     assert.ok(Array.from({ length: 10 }, () => generated.next(find!.parameters).args[0]).includes('order-7f3a'))

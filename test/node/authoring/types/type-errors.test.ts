@@ -1,4 +1,4 @@
-/** SPEC U22: type errors, as the author's own compiler finds them. */
+/** Type errors, as the author's own compiler finds them. */
 import assert from 'node:assert/strict'
 import { mkdir, mkdtemp, rm, symlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'

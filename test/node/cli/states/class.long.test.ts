@@ -1,4 +1,4 @@
-/** Tests each state in which the roll-out of a class is stuck (SPEC R9). */
+/** Tests each state in which the roll-out of a class is stuck. */
 import { CLASS } from './services.ts'
 import { describeStates, SINGLES } from './table.ts'
 

@@ -1,4 +1,4 @@
-/** Tests each state in which the roll-out of a program is stuck (SPEC R9). */
+/** Tests each state in which the roll-out of a program is stuck. */
 import { PROGRAM } from './services.ts'
 import { describeStates, SINGLES } from './table.ts'
 

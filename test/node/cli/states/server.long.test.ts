@@ -1,4 +1,4 @@
-/** Tests each state in which the roll-out of a server is stuck (SPEC R9). */
+/** Tests each state in which the roll-out of a server is stuck. */
 import assert from 'node:assert/strict'
 import { existsSync } from 'node:fs'
 import { rollbackOf } from '../../library/forms/packed-versions.ts'
@@ -13,7 +13,7 @@ describe('a rollback that the members of a cluster refuse', function () {
   this.timeout(900_000)
   const fleet = new StuckFleet()
 
-  it('R9: is replaced by a version with the recipe that they run', async () => {
+  it('is replaced by a version with the recipe that they run', async () => {
     await fleet.start('a')
     const first = await fleet.install(SERVER)
     const sources = SERVER.first(2)

@@ -1,4 +1,4 @@
-/** Tests the pairs of states in which the roll-out of a server is stuck (SPEC R9). */
+/** Tests the pairs of states in which the roll-out of a server is stuck. */
 import { SERVER } from './services.ts'
 import { describeStates, PAIRS } from './table.ts'
 

@@ -1,4 +1,4 @@
-/** Tests `undo`, `init` and `deploy` in a fleet whose services each have their own directory (SPEC C37, R9). */
+/** Tests `undo`, `init` and `deploy` in a fleet whose services each have their own directory (SPEC C37). */
 
 import assert from 'node:assert/strict'
 import { removeDirectory } from '../../../harness/removal.ts'
@@ -48,13 +48,13 @@ describe('a fleet with several services', function () {
     for (const service of [SERVER, BALANCER]) await fleet.untilAllRun(service, 5)
   })
 
-  it('R9: one replacement covers a class and a server', async () => {
+  it('one replacement covers a class and a server', async () => {
     await deployBoth(CLASS, 'start')
     await fleet.follow(findOption(await fleet.upstart('status'), ['replace'])!)
     for (const service of [CLASS, BALANCER]) await fleet.untilAllRun(service, 4)
   })
 
-  it('R9: init writes only the classes of a directory, and does not guess between directories', async () => {
+  it('init writes only the classes of a directory, and does not guess between directories', async () => {
     await deployBoth(CLASS)
     await followRefusedUndo(CLASS)
     await fleet.untilAllRun(CLASS, 4)

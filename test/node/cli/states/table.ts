@@ -1,5 +1,5 @@
 /**
- * The table of states in which a roll-out is stuck (SPEC R9). A test brings real peers into one or two of these states, and then
+ * The table of states in which a roll-out is stuck. A test brings real peers into one or two of these states, and then
  * follows only the remedies that `upstart status --json` offers.
  */
 
@@ -201,7 +201,7 @@ class Row {
 }
 
 export function describeStates(service: Service, rows: readonly State[][]): void {
-  describe(`R9: the remedies for ${service.kind}`, function () {
+  describe(`the remedies for ${service.kind}`, function () {
     this.timeout(900_000)
     const fleet = new StuckFleet()
     for (const states of rows.filter((one) => canOccur(service, one)))

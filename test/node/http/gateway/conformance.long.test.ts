@@ -24,7 +24,7 @@ describe('conformance of the proxy between real peers', function () {
   // A body of this length takes several calls.
   describeConformance({ portOf: (path) => mirror.ports[path], streams: 40, invalidStep: 1, longBytes: 1_200_000 })
 
-  it('Y27 a --gateway listener survives damaged streams, too', async () => {
+  it('a --gateway listener survives damaged streams, too', async () => {
     const random = new Generator(1)
     const call =
       'POST /call/Mirror/http HTTP/1.1\r\nHost: localhost\r\nContent-Length: 26\r\n\r\n[{"step":"read","id":"a"}]'

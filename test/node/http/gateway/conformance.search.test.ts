@@ -1,4 +1,4 @@
-/** Sends many new random streams of requests through real peers (SPEC Y26, Y27). */
+/** Sends many new random streams of requests through real peers (SPEC Y26). */
 import { LiveFleet } from '../../../harness/fleet.ts'
 import { searchSeeds } from '../../../search-seeds.ts'
 import { describeConformance } from './conformance.ts'

@@ -89,7 +89,7 @@ describe('conformance of the proxy', function () {
 
   describeConformance({ portOf: (path) => ports.get(path)!, streams: 5, invalidStep: 4, longBytes: 100_000 })
 
-  it('Y27 clients of HTTP/2 and of TLS cause one log line each, which names the protocol and points to servers', async () => {
+  it('clients of HTTP/2 and of TLS cause one log line each, which names the protocol and points to servers', async () => {
     const port = await listen({ by: 'calls', peer: null })
     for (let round = 0; round < 2; round++) {
       await once(connectHttp2(`http://127.0.0.1:${port}`), 'error')

@@ -215,7 +215,7 @@ function describePath(path: Path, init: ConformanceInit): void {
       assert.deepEqual(await statusesOf(portOf(path), [request]), [path === 'passed through' ? 204 : 501], request)
   })
 
-  it('Y27 clients that disconnect at any point leave the others undisturbed', async () => {
+  it('clients that disconnect at any point leave the others undisturbed', async () => {
     await forSeeds(streams, firstSeed, async (random) => {
       const draw = () => drawExchange(random, { stream: 'cut', longBytes, isLast: false }).bytes
       const pieces = split(random, draw() + draw())
@@ -231,7 +231,7 @@ function describePath(path: Path, init: ConformanceInit): void {
 export function describeConformance(init: ConformanceInit): void {
   for (const path of PATHS) describe(path, () => describePath(path, init))
 
-  it('Y27 all paths give the same responses to damaged streams', () =>
+  it('all paths give the same responses to damaged streams', () =>
     forSeeds(2 * init.streams, init.firstSeed ?? 1, async (random) => {
       const draw = () => drawExchange(random, { stream: 'damaged', longBytes: 50, isLast: false }, false).bytes
       const pieces = split(random, damage(random, draw() + draw() + draw()))

@@ -1,4 +1,4 @@
-/** Tests the HTTP gateway for local programs against real peers (SPEC Y7, Y8). */
+/** Tests the HTTP gateway for local programs against real peers (SPEC Y8). */
 import assert from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
@@ -58,7 +58,7 @@ describe('the gateway', function () {
     return await answer
   }
 
-  it('Y7 calls in JSON and in CBOR', async () => {
+  it('calls in JSON and in CBOR', async () => {
     assert.equal(await json(await asked(calls, '/call/Value/set', '[{"a":[1,"ä"]}]')), null)
     assert.deepEqual(await json(await asked(calls, '/call/Value/get', '[]')), { a: [1, 'ä'] })
     const headers = { 'content-type': 'application/cbor', accept: 'application/cbor' }
@@ -67,7 +67,7 @@ describe('the gateway', function () {
     assert.deepEqual(decode(await buffer(answer)), { a: [1, 'ä'] })
   })
 
-  it('Y7 errors have a name and a status', async () => {
+  it('errors have a name and a status', async () => {
     const cases: [path: string, body: string, headers: Record<string, string>, status: number, title: string][] = [
       ['/call/Value/refuse', '[]', {}, 422, 'ApplicationError'],
       ['/call/Value/fly', '[]', {}, 404, 'NoSuchMethod'],
@@ -97,7 +97,7 @@ describe('the gateway', function () {
     assert.equal((await asked(calls, '/call/Value/get')).statusCode, 405)
   })
 
-  it('Y7 its interface is an OpenAPI document', async () => {
+  it('its interface is an OpenAPI document', async () => {
     const { openapi, paths } = (await json(await asked(calls, '/openapi.json'))) as any
     assert.equal(openapi, '3.1.0')
     assert.deepEqual(Object.keys(paths).sort(), [
@@ -146,7 +146,7 @@ describe('the gateway', function () {
     sent.destroy()
   })
 
-  it('Y7 foreign Host and Origin headers are rejected', async () => {
+  it('foreign Host and Origin headers are rejected', async () => {
     const ask = async (headers: Record<string, string>) => {
       const { promise, resolve, reject } = Promise.withResolvers<IncomingMessage>()
       const options = { host: '127.0.0.1', port, path: '/call/Value/get', method: 'POST', headers }
@@ -208,7 +208,7 @@ describe('the gateway', function () {
     server.close()
   }
 
-  it('J1: the later of two concurrent updates wins', async () => {
+  it('the later of two concurrent updates wins', async () => {
     const gateway = await openGateway({ gateway: [], proxy: [] }, nobody, silent)
     try {
       const free = await freePort()
@@ -223,7 +223,7 @@ describe('the gateway', function () {
     }
   })
 
-  it('J1: a new listener that cannot open yet is reported, opens later, and does not block other listeners', async () => {
+  it('a new listener that cannot open yet is reported, opens later, and does not block other listeners', async () => {
     const gateway = await openGateway({ gateway: [], proxy: [] }, nobody, silent)
     const [later, other] = [join(fleet.directory, 'later', 'socket'), join(fleet.directory, 'other')]
     try {

@@ -69,7 +69,7 @@ for (const flag of ['gateway', 'proxy'] as Flag[])
       await sockets.keepOnly([])
     })
 
-    it('J21: a connection that arrives while nobody listens is served after the restart', async () => {
+    it('a connection that arrives while nobody listens is served after the restart', async () => {
       await gateway.close(0)
       assert.deepEqual([...stored], [`127.0.0.1:${port}`])
       const client = await connected()
@@ -78,7 +78,7 @@ for (const flag of ['gateway', 'proxy'] as Flag[])
       assert.match(await text(client), /^HTTP\/1.1 200 /)
     })
 
-    it('J21: the socket stays when another listener takes its address, and is closed when none does', async () => {
+    it('the socket stays when another listener takes its address, and is closed when none does', async () => {
       await gateway.update(listeners(`Cart@2=127.0.0.1:${port}`))
       assert.deepEqual([gateway.closed(), stored.size], [[], 1])
       await gateway.update(listeners())
@@ -86,7 +86,7 @@ for (const flag of ['gateway', 'proxy'] as Flag[])
       await assert.rejects(connected(), { code: 'ECONNREFUSED' })
     })
 
-    it('J21: a drain finishes a running request, and serves a client that has connected but not sent yet', async () => {
+    it('a drain finishes a running request, and serves a client that has connected but not sent yet', async () => {
       const release = Promise.withResolvers<void>()
       answering = release.promise
       const [silent, running] = [await connected(), await connected()]

@@ -17,7 +17,7 @@ const FIXTURE = join(import.meta.dirname, '../../../fixtures/http/short-of-descr
 const REQUEST = 'POST /call/A/get HTTP/1.1\r\nhost: localhost\r\ncontent-length: 2\r\n\r\n[]'
 
 describe('the limits of client listeners', () => {
-  it('Y7: idle connection pools cannot use up the file descriptors of the peer', async () => {
+  it('idle connection pools cannot use up the file descriptors of the peer', async () => {
     const directory = mkdtempSync(join(tmpdir(), 'upstart-limit-'))
     const args = ['-c', 'ulimit -n 160 && exec "$0" "$@"', process.execPath, FIXTURE, directory]
     const peer = spawn('sh', args, { stdio: ['pipe', 'pipe', 'inherit'] })

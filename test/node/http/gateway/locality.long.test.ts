@@ -1,4 +1,4 @@
-/** SPEC N29, N30: which peer serves the calls of a gateway in each kind of outage, and which writes get a warning. */
+/** SPEC N29: which peer serves the calls of a gateway in each kind of outage, and which writes get a warning. */
 import assert from 'node:assert/strict'
 import { existsSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -238,7 +238,7 @@ describe('the gateway of a peer that runs the class', function () {
     await shop.assertWaits(() => pause.end())
   })
 
-  it('N30: a gateway that forwards a write warns, and generated clients print the warning once', async () => {
+  it('a gateway that forwards a write warns, and generated clients print the warning once', async () => {
     const { status, warning } = await shop.call('edge', 'put', ['forwarded'])
     assert.equal(status, 200)
     assert.match(warning!, /^Cart\.put was called without a target/)
@@ -259,7 +259,7 @@ describe('the gateway of a peer that runs the class', function () {
     assert.deepEqual(await runPython(directory, program), printed)
   })
 
-  it('N30: `upstart call` warns about a write without a target, and its remedy works', async () => {
+  it('`upstart call` warns about a write without a target, and its remedy works', async () => {
     const { out, error } = await shop.upstart('call', 'Cart', 'put', 'typed', '--at', '1', '--json')
     assert.match(error, /warning: Cart\.put was called without a target/)
     const { argv } = JSON.parse(out).warning.remedy[0].steps[0].command
@@ -268,7 +268,7 @@ describe('the gateway of a peer that runs the class', function () {
     assert.equal((await shop.upstart('call', 'Cart', 'get', 'typed', '--at', '1')).error, '')
   })
 
-  it('N30: `createClient` warns once about a write without a target, even if it is closed at once', async () => {
+  it('`createClient` warns once about a write without a target, even if it is closed at once', async () => {
     const warned: string[] = []
     const collect = ({ message }: Error) => void warned.push(message)
     process.on('warning', collect)
@@ -287,7 +287,7 @@ describe('the gateway of a peer that runs the class', function () {
     )
   })
 
-  it('N30: the peer logs one warning for the writes of `context.object` without a target', async () => {
+  it('the peer logs one warning for the writes of `context.object` without a target', async () => {
     const logged = () =>
       shop.home.stderr.filter((line) => line.includes('without a target')).map((line) => JSON.parse(line))
     const relay = async (gateway: string, ...args: unknown[]) =>

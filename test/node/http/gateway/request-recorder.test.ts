@@ -1,4 +1,4 @@
-/** Tests how requests are recorded, and how they are replayed against another instance that has its own sessions (SPEC Y24, Q34). */
+/** Tests how requests are recorded, and how they are replayed against another instance that has its own sessions (SPEC Q34). */
 import assert from 'node:assert/strict'
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'

@@ -1,4 +1,4 @@
-/** Tests the gateway with clients that are not aware of it, using a fake peer (SPEC Y7 to Y9). */
+/** Tests the gateway with clients that are not aware of it, using a fake peer (SPEC Y8, Y9). */
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { connect, type Socket } from 'node:net'
@@ -42,7 +42,7 @@ describe('requests of local programs', () => {
   const head = (line: string, length: number): string =>
     `${line} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\ncontent-length: ${length}\r\n\r\n`
 
-  it('Y7 a client that sends oversized arguments before reading gets status 413', async () => {
+  it('a client that sends oversized arguments before reading gets status 413', async () => {
     const client = connect(await listen('gateway', async () => null), '127.0.0.1')
     client.write(head('POST /call/Value/set', MUCH))
     await new Promise<void>((resolve, reject) =>
@@ -62,7 +62,7 @@ describe('requests of local programs', () => {
     client.destroy()
   })
 
-  it('Y7 a request that arrives before the peer stops still gets its response', async () => {
+  it('a request that arrives before the peer stops still gets its response', async () => {
     const { promise: asked, resolve: ask } = Promise.withResolvers<void>()
     const { promise: result, resolve: answer } = Promise.withResolvers<Value>()
     const port = await listen('gateway', () => {
@@ -78,7 +78,7 @@ describe('requests of local programs', () => {
     await closed
   })
 
-  it('Y7 a request that exceeds the shared memory budget gets status 503 with Retry-After', async () => {
+  it('a request that exceeds the shared memory budget gets status 503 with Retry-After', async () => {
     const { promise: result, resolve: answer } = Promise.withResolvers<Value>()
     const { promise: asked, resolve: ask } = Promise.withResolvers<void>()
     const call = ({ method }: CallRequest): Promise<Value> => {

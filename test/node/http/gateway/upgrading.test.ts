@@ -1,4 +1,4 @@
-/** Tests requests that are in progress when their object stops for an upgrade, using real peers (SPEC Y9, D29). */
+/** Tests requests that are in progress when their object stops for an upgrade, using real peers (SPEC Y9). */
 import assert from 'node:assert/strict'
 import { cp, readFile, writeFile } from 'node:fs/promises'
 import { type IncomingMessage, request } from 'node:http'

@@ -1,4 +1,4 @@
-/** SPEC U13: adding a form to a class that was packed by an earlier release. */
+/** Adding a form to a class that was packed by an earlier release. */
 import assert from 'node:assert/strict'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'

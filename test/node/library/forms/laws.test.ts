@@ -29,7 +29,8 @@ describe('laws of forms', () => {
   it('a model that still has the old format is named as a possible cause', () => {
     class Notes {
       static form = nextForm(class {}, { 'text/': { from: (text) => ({ text }), to: ({ text }) => text } })
-      static methods = {}
+      static methods = { get: 'observer' }
+      get() {}
     }
     const stale = { initial: { 'text/a': 'milk' }, methods: {} }
     assert.throws(() => formSpec(Notes, stale, stale), { name: 'CheckFailed', fix: /update the new model/ })

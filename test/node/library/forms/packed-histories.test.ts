@@ -1,4 +1,4 @@
-/** SPEC V15 to V18, U13, U14: packed versions and their rollback, on the runtimes of this release and of an earlier one. */
+/** SPEC V15 to V18, U14: packed versions and their rollback, on the runtimes of this release and of an earlier one. */
 import assert from 'node:assert/strict'
 import { mkdtempSync } from 'node:fs'
 import { tmpdir } from 'node:os'

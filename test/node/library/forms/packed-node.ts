@@ -172,7 +172,7 @@ export class PackedNode {
     this.#isRunning = false
     const ahead = this.#ahead
     if (ahead !== undefined) await this.convertCopy()
-    // A peer discards the copy if a future simulation object has started whose state is not in the transform's plan (SPEC L6).
+    // A peer discards the copy if a future simulation object has started whose state is not in the transform's plan.
     const isConverted = ahead?.to === to && ahead.futures === this.#futures.length && (await this.follow())
     if (isConverted) this.convertedAhead += 1
     const newDirectory = join(

@@ -1,4 +1,4 @@
-/** SPEC U13, U14, V15 to V18: the code that `pack` derives from forms, run with the peers' real storage and runtime. */
+/** SPEC U14, V15 to V18: the code that `pack` derives from forms, run with the peers' real storage and runtime. */
 import assert from 'node:assert/strict'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'

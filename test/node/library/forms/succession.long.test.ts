@@ -1,4 +1,4 @@
-/** SPEC U13, U14: forms combined with rollbacks, corrections and hand-written parts. */
+/** SPEC U14: forms combined with rollbacks, corrections and hand-written parts. */
 import assert from 'node:assert/strict'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -114,7 +114,7 @@ export default defineUpgrade({ version: ${version}, ${again} description: 'shop'
     })
   })
 
-  it('U13 a derived migration fails only if the future adapter has stored something', async () => {
+  it('a derived migration fails only if the future adapter has stored something', async () => {
     const files = await next([first], { 'shop.ts': inCents(100), 'future.ts': STORING }, "future: './future.ts'")
     await withNode(files, async (node) => {
       await node.call(2, 'put', 'order/a', { cents: 100, zone: 'box' })
@@ -174,7 +174,7 @@ export default (context) => {
     })
   })
 
-  it('U13 a subtype with its own migration is rejected while older classes still read the entries', async () => {
+  it('a subtype with its own migration is rejected while older classes still read the entries', async () => {
     const sources = {
       'shop.ts': 'export default class Shop extends MarkedEntries {}',
       'transform.ts': mapping('value')
@@ -183,7 +183,7 @@ export default (context) => {
     await assert.rejects(next(second, sources, "past: 'subtype', transform: './transform.ts'"), refused)
   })
 
-  it('U13 an adapter for an older version must implement all methods of that version', async () => {
+  it('an adapter for an older version must implement all methods of that version', async () => {
     const past = 'export default withOlderAdapters(futureAdapter([]), { 1: class { get() {} } })'
     const sources = { 'shop.ts': 'export default class Shop extends MarkedEntries {}', 'past.ts': past }
     await assert.rejects(next(second, sources, "past: './past.ts'"), { name: 'Malformed', message: /lacks all, put/ })

@@ -1,4 +1,4 @@
-/** SPEC V23. These tests are checked by the compiler. If a line that is marked as an error compiles, the project's type check fails. */
+/** These tests are checked by the compiler. If a line that is marked as an error compiles, the project's type check fails. */
 import assert from 'node:assert/strict'
 import { nextForm } from '../../../../node/library/forms/index.ts'
 import { createTestGroup } from '../../../../node/testing/index.ts'
@@ -110,7 +110,7 @@ export const wrongForms = () => [
 ]
 
 describe('typed state', () => {
-  it('V23: typed classes and forms behave like untyped ones at run time', async () => {
+  it('typed classes and forms behave like untyped ones at run time', async () => {
     await using group = await createTestGroup({ classes: { Till: { object: Till, upgrades: [{ object: Cents }] } } })
     const [peer] = group.peers
     await peer!.object<typeof Till>('Till', 1).sell('A1', 2)

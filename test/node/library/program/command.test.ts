@@ -50,7 +50,7 @@ describe("a user's command", () => {
     assert.match((await run(['./one'])).how, /CRLF/)
   })
 
-  it('Y2 a command can open /dev/stdout and /dev/stderr', async () => {
+  it('a command can open /dev/stdout and /dev/stderr', async () => {
     const { code } = await run('echo one > /dev/stdout && echo two >> /dev/stderr && echo three > /dev/stderr')
     assert.deepEqual([code, lines.sort()], [0, ['stderr three', 'stderr two', 'stdout one']])
   })
@@ -69,7 +69,7 @@ describe("a user's command", () => {
     const serve = (traps: string) => script('server', `#!/bin/sh\n${traps}\necho $$\nwhile :; do sleep 0.02; done\n`)
     const journal = () => readFileSync(join(place.directory, 'journal'), 'utf8')
 
-    it('Y2 a pipe that a detached process still holds is not given to the next command', async () => {
+    it('a pipe that a detached process still holds is not given to the next command', async () => {
       await run(`setsid sh -c 'touch detached; until test -e go; do sleep 0.02; done; echo late; touch done' &
         until test -e detached; do sleep 0.02; done`)
       const next: string[] = []

@@ -1,4 +1,4 @@
-/** SPEC Y10: `nextJson` converts a JSON body, and keeps everything else about the response correct. */
+/** `nextJson` converts a JSON body, and keeps everything else about the response correct. */
 import assert from 'node:assert/strict'
 import { brotliCompressSync, gzipSync } from 'node:zlib'
 import { HttpSimulation } from '../../../../node/library/program/http.ts'

@@ -1,4 +1,4 @@
-/** SPEC Y20, J3: peers of earlier releases can run bundles whose files are included as one archive. */
+/** SPEC J3: peers of earlier releases can run bundles whose files are included as one archive. */
 import assert from 'node:assert/strict'
 import { mkdir, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
@@ -22,7 +22,7 @@ require('node:http').createServer((request, response) => {
 describe('archives on peers of earlier releases (real processes)', function () {
   this.timeout(120_000)
   for (const name of releases)
-    it(`Y20: ${name} unpacks and runs a service, which keeps its data${name === releases.at(-1) ? '' : ' @long'}`, async () => {
+    it(`${name} unpacks and runs a service, which keeps its data${name === releases.at(-1) ? '' : ' @long'}`, async () => {
       const fleet = await LiveFleet.create()
       const release = new FrozenRelease(name, {})
       try {

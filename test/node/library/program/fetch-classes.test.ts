@@ -1,4 +1,4 @@
-/** SPEC Y10: simulation objects get lazily built requests and responses that behave like the built-in classes. */
+/** Simulation objects get lazily built requests and responses that behave like the built-in classes. */
 import assert from 'node:assert/strict'
 import { inspect } from 'node:util'
 import { BytesBody, type HttpRequest, type HttpResponse } from '../../../../node/http1/message.ts'
@@ -83,7 +83,7 @@ describe('requests and responses of simulation objects', () => {
     [JSON.stringify(NOTES), 'application/json'],
     [FORM, FORM_TYPE]
   ] as const) {
-    it(`Y10 a response of type ${type} behaves like a built-in Response`, async () => {
+    it(`a response of type ${type} behaves like a built-in Response`, async () => {
       const headers: [string, string][] = [
         ['content-type', type],
         ['x-two', 'a'],
@@ -101,7 +101,7 @@ describe('requests and responses of simulation objects', () => {
       assert.deepEqual(await seen(() => lazy.pop()!), await seen(platform))
     })
 
-    it(`Y10 a request of type ${type} behaves like a built-in Request`, async () => {
+    it(`a request of type ${type} behaves like a built-in Request`, async () => {
       const headers: [string, string][] = [['Content-Type', type]]
       const content = Buffer.from(body)
       const lazy: Request[] = []
@@ -119,7 +119,7 @@ describe('requests and responses of simulation objects', () => {
     })
   }
 
-  it('Y10 the result of Response.json behaves like a built-in Response', async () => {
+  it('the result of Response.json behaves like a built-in Response', async () => {
     const made = await new Promise<Record<string, unknown>>((resolve, reject) => {
       void serve(async () => {
         await seen(() => Response.json(NOTES)).then(resolve, reject)
@@ -129,7 +129,7 @@ describe('requests and responses of simulation objects', () => {
     assert.deepEqual(made, await seen(() => Response.json(NOTES)))
   })
 
-  it('Y10 the built-in Response.json handles custom statuses, undefined, and calls from outside an adapter', async () => {
+  it('the built-in Response.json handles custom statuses, undefined, and calls from outside an adapter', async () => {
     const kind = (response: Response) => Object.getPrototypeOf(response) === Response.prototype
     const { status, headers } = await serve(() => {
       assert.throws(() => Response.json(undefined), TypeError)
@@ -141,7 +141,7 @@ describe('requests and responses of simulation objects', () => {
     assert.equal(kind(Response.json({})), true)
   })
 
-  it('Y10 subclasses of Response and replacements of Response.json take effect', async () => {
+  it('subclasses of Response and replacements of Response.json take effect', async () => {
     class Marked extends Response {}
     Object.defineProperty(Marked.prototype, 'status', { get: () => 418 })
     assert.equal((await serve(() => new Marked('x'))).status, 418)
@@ -160,7 +160,7 @@ describe('requests and responses of simulation objects', () => {
     assert.equal(calls, 1)
   })
 
-  it('Y10 headers are forwarded as the client sent them, unless the adapter has accessed them', async () => {
+  it('headers are forwarded as the client sent them, unless the adapter has accessed them', async () => {
     const headers: [string, string][] = [
       ['X-Two', 'a'],
       ['X-Two', 'b'],

@@ -1,4 +1,4 @@
-/** SPEC H5, H6, D34: an object runs PostgreSQL and nginx in the background, started as their packages start them. */
+/** SPEC H5, D34: an object runs PostgreSQL and nginx in the background, started as their packages start them. */
 import assert from 'node:assert/strict'
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
@@ -101,7 +101,7 @@ for (const [name, { programs, start, atLeast }] of Object.entries(SERVICES))
         await until('it goes on', () => running().every((pid) => !isStopped(pid)))
       })
 
-      it('H6 all of its processes count towards the resource limits', async () => {
+      it('all of its processes count towards the resource limits', async () => {
         const directory = join(place.directory, 'host')
         const [leader] = await new ProcessRecords(join(directory, 'processes')).running()
         const family = new ProcessFamily(leader!, markOfHost(directory))
@@ -113,7 +113,7 @@ for (const [name, { programs, start, atLeast }] of Object.entries(SERVICES))
         )
       })
 
-      it('H6 all of its processes exit when the object stops', async () => {
+      it('all of its processes exit when the object stops', async () => {
         daemon.stdin!.write('stop')
         await once(daemon.stdout!, 'data')
         assert.deepEqual(running(), [])

@@ -1,4 +1,4 @@
-/** SPEC H5, H6, D34: an object's processes that cannot be identified by their arguments, environment, session or parent. */
+/** SPEC H5, D34: an object's processes that cannot be identified by their arguments, environment, session or parent. */
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -59,7 +59,7 @@ describe('processes that are hard to attribute to an object', function () {
       })
       afterEach(() => host.close())
 
-      it('H6 are terminated when their object stops', async () => {
+      it('are terminated when their object stops', async () => {
         const object = await host.warm(await plan(), new World())
         await object.start()
         await growsOn()

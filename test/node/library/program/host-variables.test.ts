@@ -1,4 +1,4 @@
-/** SPEC Y2: environment variables that a program gets from a file on its host. */
+/** Environment variables that a program gets from a file on its host. */
 import assert from 'node:assert/strict'
 import { mkdir, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'

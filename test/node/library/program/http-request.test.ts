@@ -1,4 +1,4 @@
-/** SPEC Y4, Y8: which requests reuse a connection to a program. */
+/** SPEC Y8: which requests reuse a connection to a program. */
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { createServer } from 'node:http'
@@ -116,7 +116,7 @@ describe('connections to programs', () => {
       for (next = 0; next < answers.length; next++) assert.equal(await ask('GET'), answers[next]![1])
   })
 
-  it('Y4 a program that listens only on the IPv6 loopback address is reached', async () => {
+  it('a program that listens only on the IPv6 loopback address is reached', async () => {
     server = createServer((request, response) => response.end(request.method)).listen(0, '::1')
     await once(server, 'listening')
     const { port } = server.address() as AddressInfo

@@ -1,4 +1,4 @@
-/** SPEC Y20, Y21: packing and running programs with packages, and services that write next to their code. */
+/** SPEC Y21: packing and running programs with packages, and services that write next to their code. */
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { existsSync } from 'node:fs'
@@ -197,7 +197,7 @@ require('node:http').createServer((request, response) => response.end('6', () =>
     assert.equal(await readFile(state(1, 'settings.json'), 'utf8'), 'of the service')
   })
 
-  it('Y20: the archive is unpacked once, with modes and symlinks, and again after an interrupted unpacking', async () => {
+  it('the archive is unpacked once, with modes and symlinks, and again after an interrupted unpacking', async () => {
     const link = await build(service)
     const first = await start(link)
     const [unpacked, complete] = ['files', 'complete'].map((name) => join(`${state(1)}`, `../object.packed/${name}`))
@@ -217,7 +217,7 @@ require('node:http').createServer((request, response) => response.end('6', () =>
     assert.equal(await third.call(1, 'add'), 6)
   })
 
-  it('Y20: any program can have packages, and its own files are copied for each start', async () => {
+  it('any program can have packages, and its own files are copied for each start', async () => {
     await cp(join(source, 'service'), source, { recursive: true })
     await write('count.ts', 'export const step: number = 1')
     const typed = COUNTER.replace(/const (\{.*?\}) = require\((.*?)\)/g, 'import $1 from $2').replace('1)', 'step)')

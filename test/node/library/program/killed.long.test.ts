@@ -1,4 +1,4 @@
-/** SPEC Y3, Y6, L20: when a real peer's programs are killed from outside, no data is lost and the version is not blamed. */
+/** SPEC Y3, L20: when a real peer's programs are killed from outside, no data is lost and the version is not blamed. */
 import assert from 'node:assert/strict'
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'

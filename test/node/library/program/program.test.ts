@@ -53,7 +53,7 @@ describe('programs as objects', function () {
     return object
   }
 
-  it('Y2 the environment contains the paths of the state and the socket, but no variables of the daemon', async () => {
+  it('the environment contains the paths of the state and the socket, but no variables of the daemon', async () => {
     const object = await start()
     const call = caller(object)
     const environment = await call(1, 'environment')
@@ -67,7 +67,7 @@ describe('programs as objects', function () {
     assert.ok(!existsSync(environment.HOME), 'its directory goes with it')
   })
 
-  it('Y2 a command can serve as the health check', async () => {
+  it('a command can serve as the health check', async () => {
     const health = [
       'sh',
       '-c',
@@ -85,7 +85,7 @@ describe('programs as objects', function () {
       await assert.rejects(call(1, 'http', { step }), { name: 'Forbidden' }, `${step} by a caller`)
   })
 
-  it('Y4 the caller receives the error message of the program, regardless of the content type', async () => {
+  it('the caller receives the error message of the program, regardless of the content type', async () => {
     const call = caller(await start())
     for (const [body, told] of [
       ['', /HTTP status 500/],
@@ -96,13 +96,13 @@ describe('programs as objects', function () {
       await assert.rejects(call(1, 'fail', body), { name: 'ApplicationError', message: told })
   })
 
-  it('Y2 a program can listen on a port instead of a socket', async () => {
+  it('a program can listen on a port instead of a socket', async () => {
     const call = caller(await start({ listen: 'port' }))
     await call(1, 'set', 7)
     assert.equal(await call(1, 'get'), 7)
   })
 
-  it('Y22 a program can start before its state is ready', async () => {
+  it('a program can start before its state is ready', async () => {
     const made = await linkOf(place, { command: ['node', './early.ts'], methods: { get: 'observer' }, early: true })
     const link: LinkPlan = { ...made, interface: { methods: { get: { kind: 'observer' } }, calls: {} } }
     const plan = place.plan(1, link)
@@ -124,7 +124,7 @@ describe('programs as objects', function () {
     await assert.rejects(linkOf(place, directory), { name: 'Malformed', message: /"directory".*"early"/ })
   })
 
-  it('Y4 each failure has an error name and a specific message', async () => {
+  it('each failure has an error name and a specific message', async () => {
     const call = caller(await start())
     await assert.rejects(call(1, 'refuse'), { name: 'ApplicationError', message: /not today/ })
     await assert.rejects(call(1, 'odd'), { name: 'ApplicationError', message: /JSON: <html>/ })
@@ -135,7 +135,7 @@ describe('programs as objects', function () {
     await assert.rejects(call(1, 'latin'), { name: 'ApplicationError', message: /POST \/latin .* not valid utf-8/ })
   })
 
-  it('Y11 a program calls other objects in the context of the call that it is serving', async () => {
+  it('a program calls other objects in the context of the call that it is serving', async () => {
     const call = caller(await start({ calls: { Other: 3 } }))
     for (const isNamed of [true, false]) {
       assert.equal(await call(1, 'ask', isNamed), null)
@@ -179,7 +179,7 @@ describe('programs as objects', function () {
     await assert.rejects(host.warm(place.plan(1, link), world), /no-such-program, which is missing/)
   })
 
-  it('Y6 the missing interpreter of a migration is reported before the old version would stop', async () => {
+  it('the missing interpreter of a migration is reported before the old version would stop', async () => {
     const bundle = join(place.directory, 'bundle')
     await mkdir(bundle)
     await writeFile(join(bundle, 'migrate'), '#!/usr/bin/env no-such-language\n')

@@ -1,4 +1,4 @@
-/** SPEC Y23: which code handles a request in a chain where later versions restore the code of earlier ones. */
+/** Which code handles a request in a chain where later versions restore the code of earlier ones. */
 import assert from 'node:assert/strict'
 import { sharedService } from '../../../../node/library/program/shared-service.ts'
 import type { SimulationContext, Value } from '../../../../src/versions/author-api.ts'
@@ -27,11 +27,11 @@ describe('restored and reintroduced versions of a service', () => {
     return await Promise.all(links.map(({ version }) => call(version, 'http', { step: 'answer' })))
   }
 
-  it('Y23: after a rollback, clients of version 1 reach the program without translation', async () => {
+  it('after a rollback, clients of version 1 reach the program without translation', async () => {
     assert.deepEqual(await waysOf([], [], [1]), [[3], [2, 3], [3]])
   })
 
-  it('Y23: after the fix, clients of version 2 need no translation, and other clients are translated once', async () => {
+  it('after the fix, clients of version 2 need no translation, and other clients are translated once', async () => {
     assert.deepEqual(await waysOf([], [], [1], [2]), [[3, 4], [4], [3, 4], [4]])
   })
 })

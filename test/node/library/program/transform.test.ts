@@ -21,7 +21,7 @@ describe('a migration that is a program', () => {
   const around = { from: 1, peer: 'me', group: null, future: null, log: () => undefined, progress: () => undefined }
   const shell = (script: string) => transformOf({ command: ['sh', '-c', script], files: [] }, '')
 
-  it('Y6 a file that the program itself uses for its entries remains part of its state', async () => {
+  it('a file that the program itself uses for its entries remains part of its state', async () => {
     const [old, next, past] = [await link('old'), await link('new'), await link('past')]
     await writeFile(join(old.directory, 'entries.json'), '{"guest":"Ada"}')
     const context: TransformContext = { ...around, to: 2, old, new: next, past, skipped: [] }
@@ -30,7 +30,7 @@ describe('a migration that is a program', () => {
     assert.deepEqual([...next.state.entries()], [])
   })
 
-  it('Y6, R5: the program reads the future state and writes the past state of a skipped version', async () => {
+  it('R5: the program reads the future state and writes the past state of a skipped version', async () => {
     const [old, next, past] = [await link('old'), await link('new'), await link('past')]
     const kept: [string, Value][] = []
     const skipped = { version: 2, future: await link('future-2', [['guest', 'Ada']]), past: await link('past-2', kept) }

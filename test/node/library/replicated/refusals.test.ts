@@ -19,7 +19,7 @@ const errorOf = (call: Promise<unknown>): Promise<Error> =>
   )
 
 describe('a member that catches up after its restart', () => {
-  it('E5, S24: refusing to vote does not count as a failure of the version, but other errors do', async () => {
+  it('E5: refusing to vote does not count as a failure of the version, but other errors do', async () => {
     const group = await createTestGroup({ classes: { Cart: { object: Cart } }, peers: 3 })
     try {
       const [first, ...others] = group.peers

@@ -30,7 +30,7 @@ class Next extends Cart {
 }
 
 describe('replicated classes as simulation objects', () => {
-  it('E15: the timers of a class run only in the current object, before and after an upgrade', async () => {
+  it('the timers of a class run only in the current object, before and after an upgrade', async () => {
     const upgrade = { object: Next, becomes: 'Cart', past: simulationOf(Cart), future: simulationOf(Next) }
     const group = await createTestGroup({ classes: { Cart: { object: Cart, upgrades: [upgrade] } } })
     const [peer] = group.peers

@@ -17,7 +17,7 @@ import { FakeFleet } from '../../cli/fake-fleet.ts'
 const graded = (findings: readonly Finding[], about: string) =>
   findings.filter((one) => one.about === about).map(({ grade }) => grade)
 
-describe('upstart doctor (SPEC J4)', () => {
+describe('upstart doctor', () => {
   describe('a running peer', () => {
     const AT = Date.parse('2030-01-01T12:00:00.000Z')
     let status: Status
@@ -32,7 +32,7 @@ describe('upstart doctor (SPEC J4)', () => {
         release: status.release
       })
 
-    it('J4: reports only the clock that differs from the others', async () => {
+    it('reports only the clock that differs from the others', async () => {
       const minute = 60_000
       assert.deepEqual(graded(await found({}), 'clock'), ['good'])
       assert.deepEqual(graded(await found({}, minute), 'clock'), ['poor'])
@@ -57,7 +57,7 @@ describe('upstart doctor (SPEC J4)', () => {
       ])
     })
 
-    it('J4: grades expiry, neighbours, quota, releases and alarms, and gives a fix for each problem', async () => {
+    it('grades expiry, neighbours, quota, releases and alarms, and gives a fix for each problem', async () => {
       const days = (count: number) => new Date(AT + count * 24 * 3_600_000).toISOString()
       const ticket = (expires: string, isGood = true) => ({ ticket: { number: 1, expires, isGood } })
       const { root } = status
@@ -92,7 +92,7 @@ describe('upstart doctor (SPEC J4)', () => {
       }
     })
 
-    it('J4: reports a group in a fleet without any roster, which the peers themselves do not report', async () => {
+    it('reports a group in a fleet without any roster, which the peers themselves do not report', async () => {
       assert.deepEqual(graded(await found({}), 'groups'), [])
       assert.deepEqual(graded(await found({ rosters: [] }), 'groups'), ['poor'])
     })
@@ -119,7 +119,7 @@ describe('upstart doctor (SPEC J4)', () => {
       assert.equal(findings.filter(({ keys }) => keys?.includes(`unreachable/${other.peer}`)).length, 1)
     })
 
-    it('J4: reports a port that does not accept connections', async () => {
+    it('reports a port that does not accept connections', async () => {
       const server = createServer().listen(0, '127.0.0.1')
       await once(server, 'listening')
       const { port } = server.address() as { port: number }
@@ -130,7 +130,7 @@ describe('upstart doctor (SPEC J4)', () => {
     })
   })
 
-  it('J4: examines a host while the peer runs, after it has exited, and with wrong permissions', async () => {
+  it('examines a host while the peer runs, after it has exited, and with wrong permissions', async () => {
     const fleet = await LiveFleet.create()
     try {
       const named = { flags: ['--name', 'web-2'] }
@@ -140,7 +140,7 @@ describe('upstart doctor (SPEC J4)', () => {
       const client = await fleet.client()
       await until('they are neighbours', async () => (await client.status()).neighbours.length === 1)
       const nameOf = async () => (await client.status()).peers.find(({ peer }) => peer === other.peer)?.name
-      await until('O31: the name of the other one has come', async () => (await nameOf()) === 'web-2')
+      await until('the name of the other one has come', async () => (await nameOf()) === 'web-2')
       const said = async (...args: string[]) => {
         const lines: string[] = []
         const say = (text: string) => void lines.push(text)

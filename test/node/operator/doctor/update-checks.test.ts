@@ -1,4 +1,4 @@
-/** SPEC C91: updates that have not taken effect, and programs that restart servers by themselves. */
+/** Updates that have not taken effect, and programs that restart servers by themselves. */
 import assert from 'node:assert/strict'
 import { existsSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -33,7 +33,7 @@ describe('the need for updates', () => {
   })
   afterEach(() => rmSync(host.root, { recursive: true }))
 
-  it('C91: a newer or replaced kernel of the same flavour needs a reboot, except in a container', () => {
+  it('a newer or replaced kernel of the same flavour needs a reboot, except in a container', () => {
     for (const kernel of ['8-cloud-amd64', '9-cloud-amd64', '11-rt-amd64', '12-cloud-amd64.dpkg-new'])
       write(`boot/vmlinuz-6.1.0-${kernel}`)
     assert.deepEqual(troubles(), [])
@@ -46,7 +46,7 @@ describe('the need for updates', () => {
     assert.match(troubles()[0]!.text, /reboot-required/)
   })
 
-  it('C91: the status names the hosts that need a reboot', () => {
+  it('the status names the hosts that need a reboot', () => {
     const peers = [
       { peer: 'one', name: 'a', rebootNeed: 'of this' },
       { name: 'b' },
@@ -57,7 +57,7 @@ describe('the need for updates', () => {
     ])
   })
 
-  it('C91: replaced libraries and archives are named, but temporary files are not', () => {
+  it('replaced libraries and archives are named, but temporary files are not', () => {
     const mapped = [
       'r-xp /usr/lib/libssl.so.3.dpkg-new',
       'rw-s /dev/zero',
@@ -74,12 +74,12 @@ describe('the need for updates', () => {
     )
   })
 
-  it('C91: what cannot be read is reported as unchecked', () => {
+  it('what cannot be read is reported as unchecked', () => {
     write('etc/upstart-agent.json', ',')
     assert.ok(troubles().some(({ text }) => text.startsWith('replaced libraries could not be checked')))
   })
 
-  it('C91: the printed settings end the warnings about unattended-upgrades', function () {
+  it('the printed settings end the warnings about unattended-upgrades', function () {
     if (!existsSync('/usr/bin/apt-config')) this.skip() // lacks: apt
     write('usr/bin/unattended-upgrade')
     write('apt.conf', `Dir::Etc "${host.root}/etc/apt";\nUnattended-Upgrade::Automatic-Reboot "true";\n`)
@@ -95,7 +95,7 @@ describe('the need for updates', () => {
     assert.deepEqual(troubles(), [])
   })
 
-  it('C91: the printed setting ends the warning about needrestart, and so does its list mode', function () {
+  it('the printed setting ends the warning about needrestart, and so does its list mode', function () {
     if (!existsSync('/usr/bin/perl')) this.skip() // lacks: Perl
     const file = 'etc/needrestart/needrestart.conf'
     write('usr/sbin/needrestart')

@@ -1,4 +1,4 @@
-/** Follows the example of every row in the table of problem kinds into all seven views (SPEC C42). */
+/** Follows the example of every row in the table of problem kinds into all seven views. */
 
 import assert from 'node:assert/strict'
 import { mkdtempSync, writeFileSync } from 'node:fs'
@@ -59,7 +59,7 @@ function statusWith(problem: Problem | undefined): Status {
   return { ...all, headline: headlineOf(all, all.concerns) }
 }
 
-describe('every kind of problem (SPEC C42)', () => {
+describe('every kind of problem', () => {
   const metrics = new Metrics()
   let directory: string
   let pageText: (status: Status) => string

@@ -1,4 +1,4 @@
-/** Problems that are easy to miss or to misname, as the status of a peer that knows three peers shows them (SPEC C42, C50). */
+/** Problems that are easy to miss or to misname, as the status of a peer that knows three peers shows them (SPEC C50). */
 import assert from 'node:assert/strict'
 import { statusText } from '../../../../node/cli/watching/status-text.ts'
 import { Metrics } from '../../../../node/http/metrics.ts'
@@ -30,7 +30,7 @@ describe('problems that are easy to miss', () => {
     }
   })
 
-  it('C41: two faulty hosts are both named, and the one that fails all requests comes first', () => {
+  it('two faulty hosts are both named, and the one that fails all requests comes first', () => {
     second.health = { IntSet: { version: 2, restarts: 5 } }
     third.traffic = { IntSet: { version: 2, served: 900, perSecond: 5, recent: { calls: 500, failed: 500 } } }
     const [concern, ...others] = concerns()
@@ -38,7 +38,7 @@ describe('problems that are easy to miss', () => {
     assert.match(concern!.cause!, /^p3 \S+ 100 % of its calls fail; p2 \S+ its process exited 5 times/)
   })
 
-  it('C41: the fix for a crash names the command that shows all output', () => {
+  it('the fix for a crash names the command that shows all output', () => {
     for (const peer of status.peers) change(peer, { serving: false, reason: 'it exited with code 2: usage' })
     assert.match(concerns()[0]!.fix, /upstart undo.*upstart logs IntSet/)
   })
@@ -56,7 +56,7 @@ describe('problems that are easy to miss', () => {
     assert.match(concerns()[0]!.fix, /^if the hook needs more time, .*"timeouts.ready".*; otherwise, .*upstart undo/)
   })
 
-  it('C52: an unreachable peer is said to be stopped only if its port refuses connections', () => {
+  it('an unreachable peer is said to be stopped only if its port refuses connections', () => {
     const fixFor = (cause?: Unreached['cause']): string => {
       Object.assign(second, { connected: false, missed: true, unreached: cause && { cause, text: 'it failed' } })
       return concerns()[0]!.fix
@@ -84,7 +84,7 @@ describe('problems that are easy to miss', () => {
     }
   })
 
-  it('C51: a peer is said to run an earlier release only if its annex shows that', () => {
+  it('a peer is said to run an earlier release only if its annex shows that', () => {
     delete second.reportsAll
     assert.match(findUnobserved(status)[0]!.text, /an earlier release/)
     second.name = null
@@ -124,7 +124,7 @@ describe('problems that are easy to miss', () => {
     assert.match((await new Metrics().text(status)).text, /^upstart_backup_age_seconds 10800$/m)
   })
 
-  it('C42: a problem keeps its key and its start while others come and go, and starts anew when it returns', () => {
+  it('a problem keeps its key and its start while others come and go, and starts anew when it returns', () => {
     const onsets = new Onsets()
     const lookAt = (hour: number) =>
       assess({ ...status, at: `2030-01-01T${hour}:00:00.000Z` }, [], onsets).fleetProblems.map(

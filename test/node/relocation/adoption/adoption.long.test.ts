@@ -14,7 +14,7 @@ describe('adoption of a running service (SPEC Z; real peers)', function () {
     })
     after(async () => await host.end())
 
-    it('Z4, Z7: adoption and undo lose nothing while a client writes continuously', async () => {
+    it('adoption and undo lose nothing while a client writes continuously', async () => {
       await host.checkRoundTrip()
     })
   })
@@ -52,7 +52,7 @@ describe('adoption of a running service (SPEC Z; real peers)', function () {
       )
     })
 
-    it('Z4: data that vanishes when the service stops is not mistaken for empty data', async () => {
+    it('data that vanishes when the service stops is not mistaken for empty data', async () => {
       const { flags, data } = host.service
       const [stop, start] = [flags.indexOf('--stop') + 1, flags.indexOf('--start') + 1]
       const unmount = `${flags[stop]}; sleep 0.2; mv ${data} ${data}.away; mkdir ${data}`
@@ -60,7 +60,7 @@ describe('adoption of a running service (SPEC Z; real peers)', function () {
       await host.checkRefused(/was empty after the service stopped/, ...flags.with(stop, unmount).with(start, mount))
     })
 
-    it('Z8: a single-instance service is adopted on only one host', async () => {
+    it('a single-instance service is adopted on only one host', async () => {
       const second = await host.fleet.spawn('p1', 'g0', host.fleet.bootstrap, { flags: ['--adopt', 'Notes'] })
       assert.equal((await host.adopt(...host.service.flags))['state'], 'adopted')
       const { error } = await host.adoptAt('p1', ...host.service.flags)
@@ -72,7 +72,7 @@ describe('adoption of a running service (SPEC Z; real peers)', function () {
       await host.fleet.processes.stop(second)
     })
 
-    it('Z4: if the object does not start, the service keeps its data, and the next attempt succeeds', async () => {
+    it('if the object does not start, the service keeps its data, and the next attempt succeeds', async () => {
       // The service lists its notes when it starts, and finds a directory among them.
       const { data } = host.service
       const spoil = `mkdir ${join(data, 'notes', 'zzz')}`

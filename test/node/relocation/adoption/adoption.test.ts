@@ -16,7 +16,7 @@ describe('adoption of a running service (SPEC Z; real peers)', function () {
     })
     after(async () => await host.end())
 
-    it('Z4, Z7: adoption and undo lose nothing while a client writes continuously', async () => {
+    it('adoption and undo lose nothing while a client writes continuously', async () => {
       const [target, link] = [join(host.service.data, 'notes'), join(host.service.data, 'latest')]
       symlinkSync(target, link)
       await host.checkRoundTrip(() =>
@@ -25,7 +25,7 @@ describe('adoption of a running service (SPEC Z; real peers)', function () {
       assert.equal(readlinkSync(link), target)
     })
 
-    it('Z7: requests that arrive while the data is being returned wait, and the service answers them @long', async () => {
+    it('requests that arrive while the data is being returned wait, and the service answers them @long', async () => {
       const { flags, port } = host.service
       assert.equal((await host.adopt(...flags))['state'], 'adopted')
       const { failures } = host.writer
@@ -51,7 +51,7 @@ describe('adoption of a running service (SPEC Z; real peers)', function () {
     })
     after(async () => await host.end())
 
-    it('Z1: calls wait for the data, and their error names the command that supplies it', async () => {
+    it('calls wait for the data, and their error names the command that supplies it', async () => {
       const list = {
         class: 'Notes',
         version: 1,
@@ -67,7 +67,7 @@ describe('adoption of a running service (SPEC Z; real peers)', function () {
       assert.match(problem?.fix ?? '', /^on its host, run: upstart adopt Notes --data /)
     })
 
-    it('Z4: a wrong command line, a dry run, and a pause that would be too long change nothing', async () => {
+    it('a wrong command line, a dry run, and a pause that would be too long change nothing', async () => {
       const { flags } = host.service
       await host.checkRefused(/--from DIR is missing/)
       await host.checkRefused(/--stop COMMAND is missing/, '--from', host.service.data)
@@ -82,7 +82,7 @@ describe('adoption of a running service (SPEC Z; real peers)', function () {
       assert.equal(host.step, 'copying')
     })
 
-    it('Z10: a class that does not start on a copy of the data is refused while the service runs', async () => {
+    it('a class that does not start on a copy of the data is refused while the service runs', async () => {
       // At startup, the service would mistake this empty file for its database.
       const spoiled = join(host.service.data, 'notes.sqlite')
       const { pid } = host.service

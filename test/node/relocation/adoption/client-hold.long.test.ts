@@ -1,4 +1,4 @@
-/** SPEC Z4: with `--hold` the clients of a service wait while its port changes hands. */
+/** With `--hold` the clients of a service wait while its port changes hands. */
 import assert from 'node:assert/strict'
 import { execFile, spawnSync } from 'node:child_process'
 import { join } from 'node:path'
@@ -13,7 +13,7 @@ describe('adopt --hold', function () {
     if (spawnSync('unshare', [...APART, 'nft', 'list', 'tables']).status !== 0) this.skip() // lacks: root, nftables
   })
 
-  it('Z4: no request fails during an adoption or its undo, and a killed command leaves no firewall rule', async () => {
+  it('no request fails during an adoption or its undo, and a killed command leaves no firewall rule', async () => {
     const { stdout } = await run(
       'unshare',
       [...APART, process.execPath, join(import.meta.dirname, 'held-adoption.ts')],
@@ -25,7 +25,7 @@ describe('adopt --hold', function () {
     assert.match(withOpen.notes.join(), /clients kept 1 of their connections open/)
   })
 
-  it('Z4: without permission to hold clients, the error says what is needed', async () => {
+  it('without permission to hold clients, the error says what is needed', async () => {
     const module = join(import.meta.dirname, '../../../../node/relocation/adoption/client-hold.ts')
     const code = `await (await import('${module}')).ClientHold.prepare(3000).catch(({ message }) => console.log(message))`
     const without = ['setpriv', '--bounding-set=-net_admin', process.execPath, '--input-type=module', '-e', code]

@@ -62,7 +62,7 @@ describe('Z6: the journal of an adoption', () => {
     lock.close()
   })
 
-  it('Z7: overlapping sources from an earlier commit are not returned, because one copy is stale', async () => {
+  it('overlapping sources from an earlier commit are not returned, because one copy is stale', async () => {
     const sources = [
       { path: '/srv/notes', name: 'notes' },
       { path: '/srv/notes/db', name: 'db' }

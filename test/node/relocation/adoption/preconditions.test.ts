@@ -1,11 +1,11 @@
-/** SPEC Z10: the checks that `upstart adopt` makes before it stops anything. */
+/** The checks that `upstart adopt` makes before it stops anything. */
 import assert from 'node:assert/strict'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { checkMounts } from '../../../../node/relocation/adoption/preconditions.ts'
 
-describe('Z10: preconditions of an adoption', () => {
+describe('preconditions of an adoption', () => {
   let directory: string
   beforeEach(() => {
     directory = mkdtempSync(join(tmpdir(), 'upstart-mounts-'))

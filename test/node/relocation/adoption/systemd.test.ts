@@ -1,4 +1,4 @@
-/** SPEC Z9: the commands that `--unit` expands to. `scripts/hosts --on services` runs them on a host with systemd. */
+/** The commands that `--unit` expands to. `scripts/hosts --on services` runs them on a host with systemd. */
 import assert from 'node:assert/strict'
 import { buildUnitPlan, type Unit } from '../../../../node/relocation/adoption/systemd.ts'
 
@@ -8,7 +8,7 @@ const unit = (Id: string, more: Partial<Unit> = {}): Unit => ({
   ...more
 })
 
-describe('Z9: the commands for a systemd unit', () => {
+describe('the commands for a systemd unit', () => {
   const service = unit('notes.service', { ActiveState: 'inactive', UnitFileState: 'static' })
   const socket = unit('notes.socket')
 

@@ -5,7 +5,7 @@ import { listUnreadable } from '../../../../node/relocation/export/account-acces
 import { removeDirectory } from '../../../harness/removal.ts'
 
 describe('the files that the account of an exported unit needs', () => {
-  it('Z13: a private file is found, also inside a directory that the account can read', function () {
+  it('a private file is found, also inside a directory that the account can read', function () {
     // Only root can ask on behalf of another account.
     if (process.geteuid?.() !== 0) this.skip() // lacks: root
     const directory = mkdtempSync('/var/tmp/upstart-access-')

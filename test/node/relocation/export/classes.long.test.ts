@@ -1,5 +1,5 @@
 /**
- * SPEC Z14, Z15: exporting classes that are between two versions, have a form, or are replicated, and importing them into
+ * SPEC Z15: exporting classes that are between two versions, have a form, or are replicated, and importing them into
  * another fleet.
  */
 
@@ -87,7 +87,7 @@ describe('upstart leave --export, of classes', function () {
   const importOf = (...more: string[]) =>
     upstart('return', '--data', join(other.directory, 'p'), '--from', at('out'), ...more)
 
-  it('Z14: what a caller of the next version wrote before the upgrade is not lost', async () => {
+  it('what a caller of the next version wrote before the upgrade is not lost', async () => {
     const first = sourceOf(fleet, 1, 'BoxOffice', 'box-office/v1/box-office.ts')
     const second = sourceOf(fleet, 2, 'BoxOffice', 'box-office/v2/box-office.ts', 'manual')
     const peer = await peerOf(fleet, 'BoxOffice', first, second)
@@ -132,7 +132,7 @@ describe('upstart leave --export, of classes', function () {
     assert.equal((await importOf('--same-format')).code, 0)
   })
 
-  it('Z14: every value of a replicated class is in the form of the version that ran', () => {
+  it('every value of a replicated class is in the form of the version that ran', () => {
     const conversions = `{ from: (euros) => euros * 100, to: (cents) => cents / 100, form: { number: 1 } }`
     writeFileSync(at('class.mjs'), `export default { form: { number: 2, key: '2002', older: ${conversions} } }`)
     const state = new ObjectState(at('state'), { bulk: true })
@@ -159,7 +159,7 @@ describe('upstart leave --export, of classes', function () {
     )
   })
 
-  it('Z14, Z15: a replicated class exports its values, and the other class is imported into another fleet', async () => {
+  it('Z15: a replicated class exports its values, and the other class is imported into another fleet', async () => {
     const source = join(ROOT, 'examples/seats/v1')
     const peer = await peerOf(fleet, 'Seats', source)
     await caller(peer, 'Seats', 1)('book', 'A1', 'ann')
@@ -176,7 +176,7 @@ describe('upstart leave --export, of classes', function () {
     assert.equal(await caller(await other.embed('p', null), 'OwnedSeats', 1)('book', 'B1', 'carl'), 'waiting')
   })
 
-  it('Z13: a program that root exports belongs to the account of its peer', async function () {
+  it('a program that root exports belongs to the account of its peer', async function () {
     if (process.geteuid?.() !== 0) this.skip() // lacks: root
     const peer = await fleet.embed('p', null, { hosted: 'in processes' })
     await (await fleet.client()).injectUpgrade(await fleet.pack('python/v1'))
@@ -192,7 +192,7 @@ describe('upstart leave --export, of classes', function () {
     assert.match(readFileSync(at('out/stock-exported.service'), 'utf8'), /^ExecStart=\S+python3 \.\/server\.py$/m)
   })
 
-  it('Z14: bytes, dates and large integers are exported in a JSON representation', () => {
+  it('bytes, dates and large integers are exported in a JSON representation', () => {
     const state = new ObjectState(at('state'), { bulk: true })
     const value = { bytes: Buffer.from('hi'), plain: Uint8Array.of(1), at: new Date(0), large: 2n ** 70n }
     state.space(OWN).put('all', value as unknown as Value)

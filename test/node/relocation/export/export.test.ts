@@ -67,7 +67,7 @@ describe('upstart leave --export, of a service', function () {
     }
   }
 
-  it('Z12, Z13: the running version continues on the same port with all acknowledged writes', async () => {
+  it('Z12: the running version continues on the same port with all acknowledged writes', async () => {
     await shelf.old('POST', 'from release 1')
     written.push('from release 1')
     await shelf.upstart('inject v2.upgrade')

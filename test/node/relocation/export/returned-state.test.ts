@@ -1,4 +1,4 @@
-/** SPEC Z15, X16: what a peer remembers about its export after the data has been copied back. */
+/** SPEC Z15: what a peer remembers about its export after the data has been copied back. */
 import assert from 'node:assert/strict'
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -12,7 +12,7 @@ describe('the marker of an export', () => {
   beforeEach(() => (directory = mkdtempSync(join(tmpdir(), 'upstart-returned-'))))
   afterEach(() => rmSync(directory, { recursive: true }))
 
-  it('X16: still lists the servers after an interrupted copy has been completed', async () => {
+  it('still lists the servers after an interrupted copy has been completed', async () => {
     const [data, from] = [join(directory, 'peer'), join(directory, 'out')]
     const store = openStore(data)
     const stored = { identity: 'p', fleet: 'f', peer: { format: 1, incarnation: 3 }, away: 3 }

@@ -12,7 +12,7 @@ describe('the unit of an exported server', () => {
   })
   afterEach(() => place.remove())
 
-  it("X17 has the recipe's variables, and finds the program on the recipe's PATH", () => {
+  it("has the recipe's variables, and finds the program on the recipe's PATH", () => {
     const { directory } = place
     writeFileSync(join(directory, 'db'), '', { mode: 0o755 })
     const variables = { PATH: `${directory}:/bin`, MODE: '100% $safe' }

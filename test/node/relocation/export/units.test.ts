@@ -1,4 +1,4 @@
-/** SPEC Z13, Z15: an exported unit gives a program the same variables as its peer did, and the return blocks the unit. */
+/** SPEC Z15: an exported unit gives a program the same variables as its peer did, and the return blocks the unit. */
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
@@ -40,7 +40,7 @@ describe('the units of an export', () => {
   })
   afterEach(() => rmSync(directory, { recursive: true }))
 
-  it('Z13: lines with "export" count, and the file does not override the port', async () => {
+  it('lines with "export" count, and the file does not override the port', async () => {
     await once(await startUnit(exportWith('export TOKEN="a b"\nPORT=9\n').path), 'exit')
     assert.equal(readFileSync(join(directory, 'seen'), 'utf8'), 'a b 3000\n')
     assert.equal(exportWith('TOKEN=plain\n').variables, undefined)
@@ -57,7 +57,7 @@ describe('the units of an export', () => {
     for (const unit of [path, earlier]) await assert.rejects(startUnit(unit), /its condition does not hold/)
   })
 
-  it('Z13: a rollback exports the program of the version that it restores', () => {
+  it('a rollback exports the program of the version that it restores', () => {
     write('v1/Notes.object.js', `export default objectOf({ command: ['./notes'], http: true }, import.meta.dirname)`)
     const rollback = write('Notes.as-1.object.js', `import * as module from './v1/Notes.object.js'`)
     const { program, bundle } = programIn(rollback)!

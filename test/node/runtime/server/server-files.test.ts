@@ -289,7 +289,7 @@ describe('the files of a server (SPEC X3)', () => {
     assert.deepEqual(readdirSync(join(root, 'view'), { recursive: true }).sort(), [RECORD, 'init', 'init/new'])
   })
 
-  it('X17 the export of a rollback that is not installed yet follows the same rules', async () => {
+  it('the export of a rollback that is not installed yet follows the same rules', async () => {
     await ship({ 'etc/': '', 'etc/conf': '2', 'init/': '', 'init/marker': '' })
     write('etc/conf', 'own')
     write('init', null)

@@ -32,7 +32,7 @@ const work: Work = {
 const fleet = { peers: 12, processes: 2, bundleBytes: 2 ** 20 }
 
 describe('scripts/validate --real', () => {
-  it("M61: runs are pooled, and a deviation is the simulated percentile's excess relative to the real percentile", () => {
+  it("runs are pooled, and a deviation is the simulated percentile's excess relative to the real percentile", () => {
     assert.equal(quantileOf(times(20, 1), 0.5), 10)
     assert.equal(quantileOf(times(20, 1), 0.95), 19)
     const compared = compare([runOf(100), runOf(100)], [runOf(112)])
@@ -45,7 +45,7 @@ describe('scripts/validate --real', () => {
     assert.ok(compared.every(({ isWithin }) => isWithin))
   })
 
-  it('M61: the bounds are 15 % of the p50 and 30 % of the p95', () => {
+  it('the bounds are 15 % of the p50 and 30 % of the p95', () => {
     const verdicts = (stepMs: number) =>
       compare([runOf(100)], [runOf(stepMs)])
         .slice(0, 2)
@@ -62,12 +62,12 @@ describe('scripts/validate --real', () => {
     assert.match(tableOf(compare([runOf(100)], [runOf(120)])), /informed p50 +500 +600 +\+20\.0 % +± 15 % +OUTSIDE/)
   })
 
-  it('M61: real and simulated times are drawn in one plot', () => {
+  it('real and simulated times are drawn in one plot', () => {
     const svg = renderSvg(plotOf('reality', 'real and simulated', [runOf(100)], [runOf(120)]))
     for (const name of ['informed, real', 'upgraded, simulated']) assert.ok(svg.includes(name), name)
   })
 
-  it('M60, M61: simulated peers pay the measured costs, so more expensive pieces arrive later', () => {
+  it('simulated peers pay the measured costs, so more expensive pieces arrive later', () => {
     const cheap = simulate(scenarioOf(fleet, immediateSchedule, costs, work, 1))
     const dear = simulate(scenarioOf(fleet, immediateSchedule, { ...costs, receiveKibMs: 0.1 }, work, 1))
     assert.deepEqual(
@@ -78,7 +78,7 @@ describe('scripts/validate --real', () => {
     assert.ok(dear.fetched[6]! > cheap.fetched[6]! * 2, `${dear.fetched[6]} ms, ${cheap.fetched[6]} ms`)
   })
 
-  it('M61: a host command costs the middle half of its measured times, and pieces and bundles cost in proportion to their size', () => {
+  it('a host command costs the middle half of its measured times, and pieces and bundles cost in proportion to their size', () => {
     const { processors } = scenarioOf(fleet, immediateSchedule, costs, work, 1)
     assert.deepEqual(processors?.host, { warm: 2, transform: 4 })
     assert.equal(processors?.steps['message have'], 0.1)

@@ -1,9 +1,9 @@
-/** The simulated half of `scripts/hosts --on simulator`, and its verdict (SPEC M77). */
+/** The simulated half of `scripts/hosts --on simulator`, and its verdict. */
 import assert from 'node:assert/strict'
 import { compareTimelines, describeTimelines, type Timeline } from '../../../../scripts/src/calibration/faulty-group.ts'
 import { simulateGroups } from '../../../../scripts/src/calibration/simulated-groups.ts'
 
-describe('a group with a fault for each member (SPEC M77)', function () {
+describe('a group with a fault for each member', function () {
   this.timeout(60_000)
 
   it('simulated groups wait for the late member, retry the killed migration, and wait for the partition to heal', () => {

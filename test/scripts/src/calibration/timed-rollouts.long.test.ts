@@ -5,7 +5,7 @@ import { immediateSchedule } from '../../../../sim/scenario.ts'
 import { STEPS } from '../../../harness/observer.ts'
 
 describe('scripts/validate --real, with real peers', () => {
-  it('D30, M61: every peer of a real fleet is informed, fetches and upgrades, and the cost of its work is measured', async function () {
+  it('every peer of a real fleet is informed, fetches and upgrades, and the cost of its work is measured', async function () {
     this.timeout(120_000)
     const fleet = await TimedRollouts.start({ peers: 4, processes: 2, bundleBytes: 300_000 })
     try {
@@ -27,7 +27,7 @@ describe('scripts/validate --real, with real peers', () => {
     }
   })
 
-  it('M61: individual costs are measured between separate processes', async function () {
+  it('individual costs are measured between separate processes', async function () {
     this.timeout(60_000)
     const costs = await measureCosts(0.02)
     for (const [name, ms] of Object.entries(costs)) assert.ok(Number.isFinite(ms) && ms >= 0, `${name}: ${ms}`)

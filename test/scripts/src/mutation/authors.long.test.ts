@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { authorMutants, namesMethod, reportOf } from '../../../../scripts/src/mutation/authors.ts'
 
-describe('defects that authors make, planted in the examples (SPEC Q17)', function () {
+describe('defects that authors make, planted in the examples', function () {
   this.timeout(300_000)
   for (const mutant of authorMutants)
     it(`${mutant.within}: ${mutant.what}: the report names ${mutant.method}`, async () => {

@@ -3,12 +3,12 @@ import { coreMutants, findBySwarm } from '../../../../scripts/src/mutation/core.
 import { locate } from '../../../../scripts/src/mutation/mutant.ts'
 
 describe('scripts/mutation core: the checkers detect defects', () => {
-  it('M48: every listed defect can still be planted in the core', async () => {
+  it('every listed defect can still be planted in the core', async () => {
     assert.ok(coreMutants.length >= 20)
     for (const mutant of coreMutants) await locate(mutant)
   })
 
-  it('M48: the swarm finds a sample defect by the expected rule', async () => {
+  it('the swarm finds a sample defect by the expected rule', async () => {
     const mutant = coreMutants.find(({ what }) => what === 'effects are sent before they are durable')!
     assert.equal((await findBySwarm(mutant, 1, 20))?.rule, 'M42')
   }).timeout(60_000)

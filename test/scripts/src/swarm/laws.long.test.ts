@@ -1,4 +1,4 @@
-/** Each law of an episode must be able to fail (SPEC M82). Each test plays an episode with sound peers, and then with a planted defect. */
+/** Each law of an episode must be able to fail. Each test plays an episode with sound peers, and then with a planted defect. */
 import assert from 'node:assert/strict'
 import type { DescribedProblem } from '../../../../node/operator/problems/problem.ts'
 import type { Status } from '../../../../node/operator/status.ts'
@@ -49,12 +49,12 @@ describe('scripts/swarm: the laws of an episode', function () {
     event.type === 'turn' && event.request ? { ...event, request: { ...event.request, isForced: true } } : event
   )
 
-  it('M82: law 1 fails if peers skip the rehearsal of a version that loses data', () => {
+  it('law 1 fails if peers skip the rehearsal of a version that loses data', () => {
     const Hasty = withEvents((event) => (event.type === 'rehearsal' ? { ...event, wish: undefined } : event))
     assertFound(episodeOf('class', lossy), Hasty, /^law 1/)
   })
 
-  it('M82: law 1 allows a loss that the operator has accepted', () => {
+  it('law 1 allows a loss that the operator has accepted', () => {
     const { breaches, lines } = play(episodeOf('class', lossy, { what: 'accept' }))
     assert.deepEqual([breaches, lines.filter((line) => line.endsWith('started (version 2)')).length], [[], 3])
   })
@@ -67,7 +67,7 @@ describe('scripts/swarm: the laws of an episode', function () {
     }
   })
 
-  it('M82: law 2 fails if peers force a turn, but not if the operator does', () => {
+  it('law 2 fails if peers force a turn, but not if the operator does', () => {
     assertFound(episodeOf('unit', cron), Forcing, /^law 2: reboot/)
     assert.deepEqual(play(episodeOf('unit', { ...cron, isForced: true })).breaches, [])
   })
@@ -77,7 +77,7 @@ describe('scripts/swarm: the laws of an episode', function () {
     return { ...episode, quirks: { ...episode.quirks, catchUpMs: 15_000, hooks: ['ready', 'alive'] } }
   }
 
-  it('M82: law 2 fails if peers take a failing "alive" hook as proof that a server is down', () => {
+  it('law 2 fails if peers take a failing "alive" hook as proof that a server is down', () => {
     const Credulous = withEvents((event) =>
       event.type === 'readiness' && event.hang !== undefined ? { ...event, ready: false, hasNoProcess: true } : event
     )
@@ -108,14 +108,14 @@ describe('scripts/swarm: the laws of an episode', function () {
       )
     })
 
-  it('M82: law 3 fails if the status hides a stopped unit', () =>
+  it('law 3 fails if the status hides a stopped unit', () =>
     assertFound(
       episodeOf('unit', { what: 'stop-unit', node: 1, downMs: null }),
       withProblems(() => []),
       /^law 3: no problem/
     ))
 
-  it('M82: law 3 fails if a problem outlasts its cause', () => {
+  it('law 3 fails if a problem outlasts its cause', () => {
     const seen: DescribedProblem[] = []
     assertFound(
       killed,
@@ -124,26 +124,26 @@ describe('scripts/swarm: the laws of an episode', function () {
     )
   })
 
-  it('M82: law 4 fails if a remedy lacks the option that helps', () => {
+  it('law 4 fails if a remedy lacks the option that helps', () => {
     const Unhelpful = withProblems((problems) =>
       problems.map((one) => ({ ...one, remedy: one.remedy!.filter(({ action }) => action !== 'remove-peer') }))
     )
     assertFound(episodeOf('server', { what: 'lose', node: 1 }), Unhelpful, /^law 4: .*unreachable/)
   })
 
-  it('M82: law 5 fails if the status throws', () =>
+  it('law 5 fails if the status throws', () =>
     assertFound(
       killed,
       withProblems(() => assert.fail('planted')),
       /^law 5: planted/
     ))
 
-  it('M81: a failure is shrunk to the steps that it needs', () => {
+  it('a failure is shrunk to the steps that it needs', () => {
     const noisy = episodeOf('unit', { what: 'pause' }, { what: 'roster' }, cron, { what: 'restart' })
     const { service, steps } = shrinkEpisode(noisy, (one) => play(one, Forcing).breaches.length > 0, 20)
     assert.deepEqual([service, steps], ['server', [noisy.steps[2]]])
   })
 
-  it('M81: a seed always gives the same events', () =>
+  it('a seed always gives the same events', () =>
     assert.deepEqual(play(drawEpisode(4)).lines, play(drawEpisode(4)).lines))
 })

@@ -1,4 +1,4 @@
-/** The command line of `scripts/swarm` (SPEC M47). */
+/** The command line of `scripts/swarm`. */
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
 import { join } from 'node:path'
@@ -6,7 +6,7 @@ import { join } from 'node:path'
 const MAIN = join(import.meta.dirname, '../../../../scripts/src/swarm/main.ts')
 
 describe('scripts/swarm', () => {
-  it('M47: --replay reports a missing file in one line, without a stack trace', () => {
+  it('--replay reports a missing file in one line, without a stack trace', () => {
     const file = join(import.meta.dirname, 'missing.json')
     const { status, stderr } = spawnSync(process.execPath, [MAIN, '--replay', file], { encoding: 'utf8' })
     assert.ok(stderr.startsWith(`swarm: Usage: ${file}: `), stderr)

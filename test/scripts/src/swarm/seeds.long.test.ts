@@ -35,7 +35,7 @@ describe('scripts/swarm: fixed episodes', function () {
   this.timeout(120_000)
   // These faults were found with hosts that restart for every version. A trial would stop most of their wrong hooks too early.
   for (const seed of SEEDS)
-    it(`M82: the episode of seed ${seed}, with hosts that always restart`, () =>
+    it(`the episode of seed ${seed}, with hosts that always restart`, () =>
       assert.deepEqual(play({ ...drawEpisode(seed), assessing: [] }).breaches, []))
   it('X5: units that systemd restarts at once take their replacement, although each crash cancels the drain', () => {
     const { breaches, lines } = play({
@@ -56,6 +56,6 @@ describe('scripts/swarm: fixed episodes', function () {
     assert.deepEqual([breaches, lines.filter((line) => line.includes('--force'))], [[], []])
   })
   for (const seed of ASSESSED_SEEDS)
-    it(`M82: scripts/swarm --operator --seed ${seed} --seeds 1`, () =>
+    it(`scripts/swarm --operator --seed ${seed} --seeds 1`, () =>
       assert.deepEqual(play(drawEpisode(seed)).breaches, []))
 })

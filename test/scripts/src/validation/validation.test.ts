@@ -21,14 +21,14 @@ import { broadcast, FANOUT, meshOfFour, ofFour } from '../../../../scripts/src/v
 import { REGISTERS } from '../../../../src/overlay/protocol/hyperloglog.ts'
 
 describe('validation: theory', () => {
-  it('M34: Serf’s formula and its inverse: 99.99 % of 10⁴ after 12.3 rounds of fan-out 3, of 10⁶ after 15.4', () => {
+  it('Serf’s formula and its inverse: 99.99 % of 10⁴ after 12.3 rounds of fan-out 3, of 10⁶ after 15.4', () => {
     assert.equal(serfRounds(0.9999, 1e4, 3).toFixed(1), '12.3')
     assert.equal(serfRounds(0.9999, 1e6, 3).toFixed(1), '15.4')
     for (const share of [0.01, 0.5, 0.999])
       assert.ok(Math.abs(serfShare(serfRounds(share, 300, 3), 300, 3) - share) < 1e-9)
   })
 
-  it('M34: bounds of other laws', () => {
+  it('bounds of other laws', () => {
     assert.equal(pushRounds(1024).toFixed(2), '16.93')
     // One part to seven peers doubles its holders in each step, one more than three steps would be too late.
     assert.deepEqual(
@@ -44,7 +44,7 @@ describe('validation: the simulated protocol', function () {
   this.timeout(60_000)
   const PEERS = 200
 
-  it('M34: a broadcast to 200 peers with fan-out 3 follows the formula within the expected deviation @long', () => {
+  it('a broadcast to 200 peers with fan-out 3 follows the formula within the expected deviation @long', () => {
     const { rounds, degree } = broadcast(1, PEERS, meshOfFour, ofFour)
     assert.equal(degree, FANOUT + 1)
     assert.ok(
@@ -61,17 +61,17 @@ describe('validation: the simulated protocol', function () {
     assert.ok(ratio(0.99) >= 0.7 && ratio(0.99) <= 1.3, String(ratio(0.99)))
   })
 
-  it('M34: anti-entropy alone needs several rounds, but fewer than log₂ N + ln N @long', () => {
+  it('anti-entropy alone needs several rounds, but fewer than log₂ N + ln N @long', () => {
     const rounds = exchanged(1, PEERS).at(-1)! / 1000
     assert.ok(rounds < pushRounds(PEERS) && rounds > pushRounds(PEERS) / 4, `${rounds} rounds`)
   })
 
-  it('M34: no bundle spreads faster than the Mundinger bound', () => {
+  it('no bundle spreads faster than the Mundinger bound', () => {
     const [bound, last] = [mundingerTime(50, 8), fetched(1, 50, 8).at(-1)!]
     assert.ok(last >= bound && last <= 5 * bound, `${last} uploads, ${bound} at least`)
   })
 
-  it("M34: the error of a sketch matches its size, and a fleet's census matches a single sketch of the fleet @long", () => {
+  it("the error of a sketch matches its size, and a fleet's census matches a single sketch of the fleet @long", () => {
     const ratio = rmsError(10_000, 60) / sketchError(REGISTERS)
     assert.ok(ratio > 0.75 && ratio < 1.3, String(ratio))
     const { measured, ideal } = fleetError(1, 60)
@@ -97,7 +97,7 @@ describe('validation: the report', () => {
     }
   }
 
-  it('M34: a deviation outside the expected range is marked, and a row without an expectation is not', () => {
+  it('a deviation outside the expected range is marked, and a row without an expectation is not', () => {
     assert.ok(Math.abs(deviationOf(row) - 0.2) < 1e-9)
     assert.ok(!holds(row) && holds({ ...row, measured: 10.5 }))
     const { expected: _, ...told } = row
@@ -105,7 +105,7 @@ describe('validation: the report', () => {
     assert.match(tableOf([law]), /\| all \| 100 \| 10\.0 \| 12\.0 \| \+20 % \| \+0 % to \+10 %: NOT SO \|/)
   })
 
-  it('M34: the page is self-contained, and each plot is a standalone file', () => {
+  it('the page is self-contained, and each plot is a standalone file', () => {
     const files = filesOf([law], 'scripts/validate')
     assert.deepEqual(Object.keys(files).sort(), ['some.svg', 'validation.html'])
     assert.match(files['validation.html']!, /default-src 'none'/)

@@ -64,7 +64,7 @@ describe('retention of bundles (SPEC B)', () => {
     assert.deepEqual(hand.removed, [])
   })
 
-  it('B2, B3, B5: in a large fleet a peer keeps few bundles, removes the others after `keepMs`, and tells its neighbours', () => {
+  it('B2: in a large fleet a peer keeps few bundles, removes the others after `keepMs`, and tells its neighbours', () => {
     const hand = new OldHand()
     hand.meet(200)
     hand.passes(60_000)
@@ -81,7 +81,7 @@ describe('retention of bundles (SPEC B)', () => {
     assert.equal(hand.removed.length, 2)
   })
 
-  it('B3: a piece that is stored when its bundle is no longer needed is removed, too', () => {
+  it('a piece that is stored when its bundle is no longer needed is removed, too', () => {
     const hand = new OldHand()
     hand.meet(200)
     for (const ms of [60_000, 700_000]) hand.passes(ms)
@@ -91,7 +91,7 @@ describe('retention of bundles (SPEC B)', () => {
     assert.equal(hand.holds(1), false)
   })
 
-  it('B8: on a full disk, idle bundles are removed at once, one by one, but needed bundles are never removed', () => {
+  it('on a full disk, idle bundles are removed at once, one by one, but needed bundles are never removed', () => {
     const hand = new OldHand()
     hand.meet(200)
     hand.passes(60_000)
@@ -102,7 +102,7 @@ describe('retention of bundles (SPEC B)', () => {
     assert.deepEqual([hand.removed.sort(), hand.holds(3)], [[hand.bundle(1), hand.bundle(2)].sort(), true])
   })
 
-  it('B8: after the idle bundles, bundles that are kept for other peers are removed, oldest first, and are not fetched again', () => {
+  it('after the idle bundles, bundles that are kept for other peers are removed, oldest first, and are not fetched again', () => {
     const hand = new OldHand()
     hand.meet(2)
     hand.passes(60_000)
@@ -139,7 +139,7 @@ describe('retention of bundles (SPEC B)', () => {
     assert.deepEqual(order, ['unpack', 'clean', 'start'])
   })
 
-  it('B3: after a restart `keepMs` starts again, and idle bundles on the disk are still removed', () => {
+  it('after a restart `keepMs` starts again, and idle bundles on the disk are still removed', () => {
     const hand = new OldHand()
     hand.meet(200)
     hand.passes(60_000)
@@ -154,7 +154,7 @@ describe('retention of bundles (SPEC B)', () => {
     assert.equal(hand.removed.length, 2)
   })
 
-  it('B3: a bundle that is being written when it is due for removal is removed later', () => {
+  it('a bundle that is being written when it is due for removal is removed later', () => {
     const hand = new OldHand()
     hand.meet(200)
     hand.passes(60_000)
@@ -238,7 +238,7 @@ describe('retention of bundles (SPEC B)', () => {
     )
   })
 
-  it('B4: a bundle that no neighbour holds is requested from its keepers, which are dialled', () => {
+  it('a bundle that no neighbour holds is requested from its keepers, which are dialled', () => {
     const peer = new LonePeer()
     peer.past = false
     for (let index = 0; index < 20; index++) peer.hear(`peer-${String(index).padStart(4, '0')}`)

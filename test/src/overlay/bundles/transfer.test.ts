@@ -150,7 +150,7 @@ describe('transfer of pieces (SPEC O7)', () => {
     assert.ok(asked.at(-1)! - asked.at(-2)! > asked[1]! - asked[0]!)
   })
 
-  it('O7, B3: a neighbour whose piece timed out is asked again before it may remove the bundle', () => {
+  it('O7: a neighbour whose piece timed out is asked again before it may remove the bundle', () => {
     const { context, pieces, outbox, ask } = fetching()
     context.neighbours = Array.from({ length: 30 }, (_, index) => `peer${index}`)
     pieces.onHave('peer7', { kind: 'have', bundle: TABLE.sha256, pieces: new Uint8Array([0b111]) })
@@ -164,7 +164,7 @@ describe('transfer of pieces (SPEC O7)', () => {
     assert.ok(asked.filter((at) => at > 2 * DEFAULT_LIMITS.pieceTimeoutMs).length >= 2, `${asked}`)
   })
 
-  it('U11: pieces that another stored bundle contains are copied, and only the others requested', () => {
+  it('pieces that another stored bundle contains are copied, and only the others requested', () => {
     const { pieces, outbox, ask, wants } = fetching()
     pieces.onUploaded(TABLE.sha256)
     outbox.drain()

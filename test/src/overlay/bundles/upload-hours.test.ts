@@ -1,4 +1,4 @@
-/** Tests the upload hours (SPEC B9). The clock of a lone peer starts at midnight. */
+/** Tests the upload hours. The clock of a lone peer starts at midnight. */
 import assert from 'node:assert/strict'
 import type { Effect } from '../../../../src/overlay/protocol/events.ts'
 import type { ObjectRecord } from '../../../../src/overlay/protocol/record.ts'
@@ -56,7 +56,7 @@ function sender(version: number, replaces = false) {
 const announces = (effects: Effect[]): boolean =>
   effects.some((effect) => effect.type === 'send' && effect.message.kind === 'have')
 
-describe('upload hours (SPEC B9)', () => {
+describe('upload hours', () => {
   it('the bundle of an upgrade is sent only during the upload hours', () => {
     const { sends, at } = sender(1)
     at(7)

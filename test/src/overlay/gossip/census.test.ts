@@ -298,7 +298,7 @@ describe('census (SPEC O21 to O24)', () => {
     assert.equal(fleet.sent, 0)
   })
 
-  it('O23: a retry for all peers resets the count of failures at once', () => {
+  it('a retry for all peers resets the count of failures at once', () => {
     const fleet = settled(40)
     for (let peer = 0; peer < 10; peer++) fleet.say(`peer-${peer}`, ['run', 1], ['failed', 2])
     fleet.rounds(8)
@@ -386,7 +386,7 @@ describe('census (SPEC O21 to O24)', () => {
     assert.equal(census.countHosts(OBJECT), 0)
   })
 
-  it('R7: every peer knows the hour of the last call to a version, across epochs and despite a wrong clock', () => {
+  it('every peer knows the hour of the last call to a version, across epochs and despite a wrong clock', () => {
     const fleet = settled(30)
     const entry = fleet.log.at(1)!
     const last = (name: string) => fleet.members.get(name)!.census.lastCall(OBJECT, entry)
@@ -406,7 +406,7 @@ describe('census (SPEC O21 to O24)', () => {
     assert.equal(last('peer-3'), hour, 'an hour far ahead is of a clock that is wrong')
   })
 
-  it('R7: a call at a version without a line counts for the oldest line, also when upgrades remove its line later', () => {
+  it('a call at a version without a line counts for the oldest line, also when upgrades remove its line later', () => {
     const fleet = settled(10, 6)
     const [called, asked] = [fleet.members.get('peer-0')!.census, fleet.members.get('peer-3')!.census]
     const hour = Math.floor(fleet.now / 3_600_000) * 3_600_000

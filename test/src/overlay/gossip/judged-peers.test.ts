@@ -124,7 +124,7 @@ const lowestOf = (entry: number, count: number, among: number): string[] =>
     .sort((a, b) => hash53(`${hashOf(entry)}/${a}`) - hash53(`${hashOf(entry)}/${b}`))
     .slice(0, count)
 
-describe('known canaries (SPEC O9, S9)', () => {
+describe('known canaries (SPEC O9)', () => {
   it('O9: a view of 32 keeps the ten lowest-ranked of a thousand peers, in any order of arrival', () => {
     for (const seed of [1, 2, 3]) {
       const sample = new Sample(32, 10, [immediately(), CANARY])
@@ -264,7 +264,7 @@ describe('known canaries (SPEC O9, S9)', () => {
     assert.ok(sample.judged.takeChanged().includes(nameOf(first!)))
   })
 
-  it('S42: a class version that arrives after the upgrade that waits for it is judged from then on', () => {
+  it('a class version that arrives after the upgrade that waits for it is judged from then on', () => {
     const sample = new Sample(64, 10, [immediately(), after({ class: 'IntSet', version: 3 })])
     for (let index = 0; index < 20; index++) sample.hear(index)
     const judged = () => sample.others(sample.entries[1]!).panel({ by: 'class', class: 'IntSet', version: 3 }).judged
@@ -273,7 +273,7 @@ describe('known canaries (SPEC O9, S9)', () => {
     assert.equal(judged().length, 10)
   })
 
-  it('O9, S44: renaming the class may select another first wave, whose peers are news', () => {
+  it('O9: renaming the class may select another first wave, whose peers are news', () => {
     const when = byClass({ ColorSet: canary({ count: 10, soak: '1h' }) }, CANARY)
     const sample = new Sample(64, 32, [immediately(), when])
     for (let index = 0; index < 20; index++) sample.hear(index)
@@ -319,7 +319,7 @@ describe('known canaries (SPEC O9, S9)', () => {
     })
   })
 
-  it('S9: an excluded peer is not a canary, and the next peer takes its place', () => {
+  it('an excluded peer is not a canary, and the next peer takes its place', () => {
     const sample = new Sample(64, 3, [immediately(), CANARY])
     for (let index = 0; index < 60; index++) sample.hear(index)
     const four = lowestOf(2, 4, 60)
@@ -328,7 +328,7 @@ describe('known canaries (SPEC O9, S9)', () => {
     assert.deepEqual(sample.lowest(), four.slice(1))
   })
 
-  it('S9, O12: a peer that was told to leave is not a canary until its record shows that it has left and returned', () => {
+  it('O12: a peer that was told to leave is not a canary until its record shows that it has left and returned', () => {
     const sample = new Sample(64, 3, [immediately(), CANARY])
     for (let index = 0; index < 60; index++) sample.hear(index)
     const four = lowestOf(2, 4, 60)
@@ -469,7 +469,7 @@ describe('panels of waves, domains and classes (SPEC O9)', () => {
     assert.equal(sample.view.size, 40)
   })
 
-  it('S41: a record shows whether its peer has heard of the upgrade', () => {
+  it('a record shows whether its peer has heard of the upgrade', () => {
     const sample = new Sample(64, 3, [immediately(), CANARY])
     const state = (version: number, counter: number) => {
       sample.hear(7, { reason: 'is busy' }, counter, { head: { version, hash: hashOf(version) } })
@@ -478,7 +478,7 @@ describe('panels of waves, domains and classes (SPEC O9)', () => {
     assert.deepEqual([state(1, 1), state(2, 2), state(3, 3)], ['behind', 'waits', 'waits'])
   })
 
-  it('S43: all members of the newest roster count, even without a record, unless they are excluded', () => {
+  it('all members of the newest roster count, even without a record, unless they are excluded', () => {
     const sample = new Sample(64, 3, [immediately(), immediately()], 'g')
     const known = (): number => sample.others(sample.entries[1]!).countReady('group').known
     sample.hear(0, {}, 1, { group: 'g' })
@@ -493,7 +493,7 @@ describe('panels of waves, domains and classes (SPEC O9)', () => {
     assert.equal(known(), 3)
   })
 
-  it('S43: the peers that are ready for the upgrade are counted', () => {
+  it('the peers that are ready for the upgrade are counted', () => {
     const sample = new Sample(64, 3, [immediately(), immediately()])
     const two = { version: 2, entry: hashOf(2).slice(0, 16), target: 0, phase: 'idle' as const }
     const failed = [{ version: 2, reason: '' }]
@@ -519,11 +519,11 @@ describe('panels of waves, domains and classes (SPEC O9)', () => {
   })
 })
 
-describe('the peers furthest behind (SPEC O25)', () => {
+describe('the peers furthest behind', () => {
   const THREE = [immediately(), immediately(), immediately()]
   const pinnedAt = ({ judged }: Sample) => [...Array(200).keys()].filter((index) => judged.has(nameOf(index)))
 
-  it('O25: the eight peers furthest behind among 200 reach every small view, whichever peer knew them first', () => {
+  it('the eight peers furthest behind among 200 reach every small view, whichever peer knew them first', () => {
     const peers = Array.from({ length: 200 }, () => new Sample(24, 32, THREE))
     const versionOf = (at: number) => (at % 40 === 7 ? 1 : at % 3 === 0 ? 2 : 3)
     for (const [at, sample] of peers.entries()) sample.hear(at, { version: versionOf(at) })
@@ -537,7 +537,7 @@ describe('the peers furthest behind (SPEC O25)', () => {
     assert.equal(new Set(pinned.map((indices) => indices.join())).size, 1, 'all pin the same')
   })
 
-  it('O25: a peer that catches up is replaced by the next, and no peer is pinned once all run the newest version', () => {
+  it('a peer that catches up is replaced by the next, and no peer is pinned once all run the newest version', () => {
     const sample = new Sample(64, 32, THREE)
     for (let index = 0; index < 20; index++) sample.hear(index, { version: 2 })
     for (let left = 20; left > 0; left--) {
@@ -554,7 +554,7 @@ describe('the peers furthest behind (SPEC O25)', () => {
   })
 })
 
-describe('readiness that schedules count (SPEC O5, S43)', () => {
+describe('readiness that schedules count (SPEC O5)', () => {
   it('O5: is news only when an upgrade whose schedule counts it becomes ready', () => {
     const counted = signalled({ fraction: 0.5, of: 'neighbours' })
     const sample = new Sample(64, 32, [immediately(), immediately(), counted])

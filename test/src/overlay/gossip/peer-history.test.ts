@@ -1,8 +1,8 @@
-/** The history of one peer, over restarts (SPEC O26, O20). */
+/** The history of one peer, over restarts. */
 import assert from 'node:assert/strict'
 import { LonePeer, OBJECT } from '../lone-peer.ts'
 
-describe('history of a peer (SPEC O26)', () => {
+describe('history of a peer', () => {
   it('records when entries and statements were received, also across a restart', () => {
     const lone = new LonePeer()
     const at = lone.now
@@ -45,7 +45,7 @@ describe('history of a peer (SPEC O26)', () => {
     assert.equal(lone.peer.history.receivedAt(oldest!.hash), undefined)
   })
 
-  it('O20: the record says since when an object has been waiting, why, and for which statement', () => {
+  it('the record says since when an object has been waiting, why, and for which statement', () => {
     const lone = new LonePeer()
     lone.installed()
     lone.state({ what: 'pause', target: null })

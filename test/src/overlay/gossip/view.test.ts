@@ -30,8 +30,8 @@ function viewOf(...records: PeerRecord[]): View {
   return view
 }
 
-describe('view (SPEC O3, O11)', () => {
-  it('O11: finds the peer that has been silent the longest, except for the peer itself and its group', () => {
+describe('view (SPEC O3)', () => {
+  it('finds the peer that has been silent the longest, except for the peer itself and its group', () => {
     const view = viewOf(record('peer-self'), record('peer-own', 1, 'own'), record('peer-a'), record('peer-b'))
     assert.deepEqual(view.longestSilent(), { peer: 'peer-a', seenAt: 3000 })
     view.markSeen('peer-a', 5000)
@@ -41,7 +41,7 @@ describe('view (SPEC O3, O11)', () => {
     assert.equal(view.longestSilent()?.peer, 'peer-a')
   })
 
-  it('O11: a dropped record is not accepted again, but a newer one is', () => {
+  it('a dropped record is not accepted again, but a newer one is', () => {
     const view = viewOf(record('peer-a', 3), record('peer-b'))
     const before = viewOf(record('peer-b')).digest
     view.drop('peer-a')

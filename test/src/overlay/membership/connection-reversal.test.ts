@@ -6,7 +6,7 @@ import { PeerNetwork } from '../peer-network.ts'
 
 const MINUTE_MS = 60_000
 
-describe('peers that cannot be dialled (SPEC O30)', () => {
+describe('peers that cannot be dialled', () => {
   let fleet: PeerNetwork
   beforeEach(() => {
     fleet = new PeerNetwork()

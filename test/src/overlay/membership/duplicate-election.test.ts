@@ -97,7 +97,7 @@ describe('two processes with one identity (SPEC I)', () => {
     world = new World()
   })
 
-  it('I2, I4, I6: both learn of each other, and the one that was in the fleet longer stays, whichever is asked first', () => {
+  it('I2: both learn of each other, and the one that was in the fleet longer stays, whichever is asked first', () => {
     for (const isOriginalFirst of [true, false]) {
       world = new World()
       const clone = world.start(5_000)
@@ -116,14 +116,14 @@ describe('two processes with one identity (SPEC I)', () => {
     }
   })
 
-  it('I6: two connections to one process are recognised after three responses', () => {
+  it('two connections to one process are recognised after three responses', () => {
     const only = world.start(MINUTE)
     assert.equal(world.inquire(only, only).proof, undefined)
     assert.equal(only.role, 'undecided')
     assert.equal(only.knows, 0)
   })
 
-  it('I6: a restart at any moment is not mistaken for two processes', () => {
+  it('a restart at any moment is not mistaken for two processes', () => {
     for (const restartAfter of [1, 2, 3, 4]) {
       world = new World()
       const before = world.start(MINUTE)
@@ -192,7 +192,7 @@ describe('two processes with one identity (SPEC I)', () => {
     assert.notEqual(next.role, 'stopped')
   })
 
-  it('I4: a process that was isolated for long yields to its replacement', () => {
+  it('a process that was isolated for long yields to its replacement', () => {
     const [isolated, replacement] = [world.start(9 * MINUTE), world.start(6 * MINUTE)]
     isolated.process.onNeighboursChanged(false, 3 * MINUTE)
     isolated.process.onNeighboursChanged(true, 9 * MINUTE)
@@ -207,7 +207,7 @@ describe('two processes with one identity (SPEC I)', () => {
     assert.deepEqual([moving.role, clone.role], ['staying', 'stopped'])
   })
 
-  it('I4: a copy that yielded once does so again, unless it has replaced the original since', () => {
+  it('a copy that yielded once does so again, unless it has replaced the original since', () => {
     const [copy, original] = [world.start(8 * MINUTE, [], true), world.start(1)]
     world.inquire(copy, original)
     assert.deepEqual([copy.role, original.role], ['stopped', 'staying'])
@@ -217,7 +217,7 @@ describe('two processes with one identity (SPEC I)', () => {
     assert.deepEqual([replacement.role, returned.role], ['staying', 'stopped'])
   })
 
-  it('I5: a snapshot that includes the memory of a running process counts as another process', () => {
+  it('a snapshot that includes the memory of a running process counts as another process', () => {
     for (const saidSince of [0, 5]) {
       for (const isOriginalFirst of [true, false]) {
         world = new World()

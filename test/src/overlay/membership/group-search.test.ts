@@ -1,4 +1,4 @@
-/** Tests which peers are asked for the members of the peer's group (SPEC O28). */
+/** Tests which peers are asked for the members of the peer's group. */
 import assert from 'node:assert/strict'
 import type { AddressBook } from '../../../../src/overlay/membership/address-book.ts'
 import { GroupSearch } from '../../../../src/overlay/membership/group-search.ts'
@@ -6,8 +6,8 @@ import type { Effect } from '../../../../src/overlay/protocol/events.ts'
 import { contextOf } from '../context.ts'
 import { LonePeer } from '../lone-peer.ts'
 
-describe("the search for members of the peer's group (SPEC O28)", () => {
-  it('O28: it asks all connected peers, then dials others one by one, and backs off after all of them', () => {
+describe("the search for members of the peer's group", () => {
+  it('it asks all connected peers, then dials others one by one, and backs off after all of them', () => {
     const connected = ['near']
     const context = contextOf('self', {}, { connected, neighbours: ['near'] })
     const candidates = () => ['near', 'far', 'farther']
@@ -42,7 +42,7 @@ describe("the search for members of the peer's group (SPEC O28)", () => {
     assert.deepEqual(turn(70_000, ['lost', 'also']), [72_000, ['ask near']], 'nobody was asked for that one yet')
   })
 
-  it('O28: it searches for a member that moved since an earlier run', () => {
+  it('it searches for a member that moved since an earlier run', () => {
     const bootstrap = [{ peer: 'peer-b', addresses: ['where it was'] }]
     const limits = { view: 4, strangers: 4 }
     const lone = new LonePeer({ group: 'g', bootstrap, limits })
@@ -58,7 +58,7 @@ describe("the search for members of the peer's group (SPEC O28)", () => {
     assert.deepEqual(asked, [false, false, true])
   })
 
-  it('O28: it searches for a member with an outdated record after some minutes, and requests a newer one', () => {
+  it('it searches for a member with an outdated record after some minutes, and requests a newer one', () => {
     const lone = new LonePeer({ group: 'g', limits: { view: 4, strangers: 4 } })
     lone.state({ what: 'roster', group: 'g', number: 1, members: ['peer-a', 'peer-b'] })
     for (const name of ['peer-b', 'peer-c', 'peer-d', 'peer-e', 'peer-f']) lone.hear(name)

@@ -58,8 +58,8 @@ const shuffleOf = (numbers: number[], answer: boolean, ageMs = 0): Shuffle => ({
   answer
 })
 
-describe('shuffles (SPEC O10)', () => {
-  it('O10: a shuffle contains the peer itself, neighbours and passive contacts, within the limits of a message', () => {
+describe('shuffles', () => {
+  it('a shuffle contains the peer itself, neighbours and passive contacts, within the limits of a message', () => {
     const fixture = new Fixture([1, 2, 3, 4, 5, 6].map(name), 20)
     for (let number = 10; number < 30; number++)
       fixture.passive.add({ peer: name(number), addresses: ['/x'], lastSeenAt: 0 })
@@ -74,7 +74,7 @@ describe('shuffles (SPEC O10)', () => {
     assert.ok(message.contacts.slice(4).every(({ ageMs }) => ageMs === Math.round(now)))
   })
 
-  it('O10: a message with too many contacts or too long addresses is invalid', () => {
+  it('a message with too many contacts or too long addresses is invalid', () => {
     const many = shuffleOf(
       [...Array(9)].map((_, index) => index),
       true
@@ -85,7 +85,7 @@ describe('shuffles (SPEC O10)', () => {
     assert.equal(messageSchema.safeParse(long).success, false)
   })
 
-  it('O10: the passive view is bounded, and omits the peer itself, neighbours, silent peers and peers without an address', () => {
+  it('the passive view is bounded, and omits the peer itself, neighbours, silent peers and peers without an address', () => {
     const fixture = new Fixture([name(1)])
     const { contacts } = shuffleOf([0, 1, 2, 3, 4, 5, 6], true)
     fixture.shuffles.onMessage(name(1), { kind: 'shuffle', answer: true, contacts }, 10_000)
@@ -101,7 +101,7 @@ describe('shuffles (SPEC O10)', () => {
     assert.equal(other.passive.size, 0)
   })
 
-  it('O10: contacts are ignored if they arrive too often or respond to no shuffle', () => {
+  it('contacts are ignored if they arrive too often or respond to no shuffle', () => {
     const fixture = new Fixture([name(1)])
     fixture.shuffles.onMessage(name(1), shuffleOf([2], false), 10_000)
     assert.equal(fixture.passive.size, 0)
@@ -113,7 +113,7 @@ describe('shuffles (SPEC O10)', () => {
     assert.equal(fixture.passive.size, 2)
   })
 
-  it('O10: the contacts in a response replace the contacts that were sent', () => {
+  it('the contacts in a response replace the contacts that were sent', () => {
     const fixture = new Fixture([name(1)])
     for (const number of [10, 11, 12, 13]) fixture.passive.add({ peer: name(number), addresses: ['/x'], lastSeenAt: 0 })
     const { to, now } = fixture.begin()
@@ -126,7 +126,7 @@ describe('shuffles (SPEC O10)', () => {
     assert.ok(![...fixture.passive.peers()].includes(name(22)))
   })
 
-  it('O10: the fresher of two contacts stays, from whichever peer it comes', () => {
+  it('the fresher of two contacts stays, from whichever peer it comes', () => {
     const fixture = new Fixture([name(1)])
     const record = { peer: name(2), addresses: [], objects: {}, group: null } as unknown as PeerRecord
     fixture.view.put(
@@ -141,7 +141,7 @@ describe('shuffles (SPEC O10)', () => {
     assert.equal(fixture.view.lastSeenAt(name(2)), 19_000)
   })
 
-  it('O10: a peer that lost a neighbour shuffles soon if it has few contacts, and otherwise within about an hour', () => {
+  it('a peer that lost a neighbour shuffles soon if it has few contacts, and otherwise within about an hour', () => {
     const waits = [1, 2].map((contacts) => {
       const fixture = new Fixture([name(1)])
       for (let number = 10; number < 10 + contacts; number++)
@@ -164,8 +164,8 @@ describe('shuffles (SPEC O10)', () => {
   })
 })
 
-describe('a peer that lacks neighbours (SPEC O10)', () => {
-  it('O10: dials the contacts of a shuffle at once', () => {
+describe('a peer that lacks neighbours', () => {
+  it('dials the contacts of a shuffle at once', () => {
     const peer = new LonePeer()
     peer.step({ type: 'connected', peer: 'peer-n' })
     peer.step({ type: 'message', from: 'peer-n', message: { kind: 'neighbour', what: 'ask', urgent: true } })

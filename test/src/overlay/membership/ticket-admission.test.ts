@@ -72,8 +72,8 @@ class Member extends LonePeer {
   }
 }
 
-describe('admission to a private fleet (SPEC A4 to A9)', () => {
-  it('A9: a peer does not start in a private fleet without a ticket of its own', () => {
+describe('admission to a private fleet (SPEC A4 to A8)', () => {
+  it('a peer does not start in a private fleet without a ticket of its own', () => {
     assert.throws(() => new Member({ peer: 'peer-b' }), { name: 'NotAdmitted' })
     assert.throws(() => new Member({ as: 'operator' }), { name: 'NotAdmitted' })
   })
@@ -172,7 +172,7 @@ describe('admission to a private fleet (SPEC A4 to A9)', () => {
     assert.equal(member.peer.neighbours.has('c'), true)
   })
 
-  it('A9: a new ticket goes to connected peers and into the next record; an invalid one raises an alarm', () => {
+  it('a new ticket goes to connected peers and into the next record; an invalid one raises an alarm', () => {
     const member = new Member()
     member.connectMember('b')
     const renewed = member.world.admit('peer-a', { number: 2 })
@@ -184,7 +184,7 @@ describe('admission to a private fleet (SPEC A4 to A9)', () => {
     assert.equal(member.peer.admission.own?.number, 2)
   })
 
-  it('A9: a ticket raises an alarm a week before its expiry, at its expiry, and when it is revoked', () => {
+  it('a ticket raises an alarm a week before its expiry, at its expiry, and when it is revoked', () => {
     const member = new Member({ expires: Date.UTC(2027, 0, 9) })
     member.passes(1)
     assert.deepEqual(member.alarms, [])

@@ -1,4 +1,4 @@
-/** Tests how the core handles the commands of `upstart adopt`, and restarts between them (SPEC Z1 to Z3, Z7). */
+/** Tests how the core handles the commands of `upstart adopt`, and restarts between them (SPEC Z2, Z3). */
 import assert from 'node:assert/strict'
 import type { AdoptionOrder, Effect } from '../../../../src/overlay/protocol/events.ts'
 import type { PeerInit } from '../../../../src/overlay/protocol/peer-defaults.ts'
@@ -24,7 +24,7 @@ function adopted(init: Partial<PeerInit> = {}): LonePeer {
 }
 
 describe('classes that begin with the data of a service (SPEC Z)', () => {
-  it('Z1: the wait continues without the setting, and an installed class is not adopted', () => {
+  it('the wait continues without the setting, and an installed class is not adopted', () => {
     const peer = new LonePeer({ adopt: [OBJECT] })
     peer.inject()
     assert.deepEqual([peer.commands, object(peer).awaitsData], [[], true])
@@ -51,7 +51,7 @@ describe('classes that begin with the data of a service (SPEC Z)', () => {
     assert.equal(transform?.command === 'transform' && transform.adopted, true)
   })
 
-  it('Z4: the process starts before the data arrives, and is not started again', () => {
+  it('the process starts before the data arrives, and is not started again', () => {
     const peer = waiting()
     peer.inject()
     assert.equal(order(peer, 'prepare'), '')
@@ -92,7 +92,7 @@ describe('classes that begin with the data of a service (SPEC Z)', () => {
     assert.match(order(peer, 'cancel'), /is installed/)
   })
 
-  it('Z7: the data is returned, and a restart in the meantime does not start the object', () => {
+  it('the data is returned, and a restart in the meantime does not start the object', () => {
     const peer = adopted()
     assert.equal(order(peer, 'stop'), '')
     peer.answer('drain')
@@ -110,7 +110,7 @@ describe('classes that begin with the data of a service (SPEC Z)', () => {
     assert(object(peer).awaitsData)
   })
 
-  it('Z7: the object serves again if the data is not returned after all', () => {
+  it('the object serves again if the data is not returned after all', () => {
     const peer = adopted()
     order(peer, 'stop')
     peer.answer('drain')
@@ -119,7 +119,7 @@ describe('classes that begin with the data of a service (SPEC Z)', () => {
     assert(object(peer).isServing)
   })
 
-  it('Z7: the data is not returned once another version is committed or being installed, but a failed version is no obstacle', () => {
+  it('the data is not returned once another version is committed or being installed, but a failed version is no obstacle', () => {
     const peer = adopted()
     peer.inject()
     assert.match(order(peer, 'stop'), /upstart abort 2$/)

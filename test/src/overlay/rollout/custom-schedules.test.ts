@@ -42,8 +42,8 @@ class Asking {
   }
 }
 
-describe('runs of the code of custom schedules (SPEC S60 to S63)', () => {
-  it("S60: the code runs once with the peer's knowledge, and its decision to go is followed", () => {
+describe('runs of the code of custom schedules', () => {
+  it("the code runs once with the peer's knowledge, and its decision to go is followed", () => {
     const asking = new Asking()
     assert.equal(asking.asked.length, 1)
     const { object, version, self, census, neighbours, group } = asking.facts
@@ -55,7 +55,7 @@ describe('runs of the code of custom schedules (SPEC S60 to S63)', () => {
     assert.ok(asking.begins)
   })
 
-  it('S61: after a wait, the code runs again only when its inputs have changed, and not within 5 s', () => {
+  it('after a wait, the code runs again only when its inputs have changed, and not within 5 s', () => {
     const asking = new Asking()
     asking.says({ wait: 'it is too early' })
     assert.equal(asking.reason, 'schedule.js says: it is too early')
@@ -75,7 +75,7 @@ describe('runs of the code of custom schedules (SPEC S60 to S63)', () => {
     assert.ok(!asking.begins, 'an answer that nobody asked for')
   })
 
-  it('S61: the code may request another run after a delay of at least 5 s', () => {
+  it('the code may request another run after a delay of at least 5 s', () => {
     const asking = new Asking()
     asking.says({ wait: 'a while', inMs: 60_000 })
     asking.peer.passes(59_999)
@@ -91,7 +91,7 @@ describe('runs of the code of custom schedules (SPEC S60 to S63)', () => {
     assert.notEqual(asking.asked[2]!.facts.seed, asking.asked[1]!.facts.seed)
   })
 
-  it('S62: a failure causes a wait that names the failure, and the code runs again with back-off', () => {
+  it('a failure causes a wait that names the failure, and the code runs again with back-off', () => {
     const asking = new Asking()
     for (const againMs of [10_000, 20_000, 40_000]) {
       const before = asking.asked.length
@@ -120,14 +120,14 @@ describe('runs of the code of custom schedules (SPEC S60 to S63)', () => {
     { wait: 'x', inMs: 1e300 },
     []
   ])
-    it(`S62: ${JSON.stringify(rubbish)} is not a valid result`, () => {
+    it(`${JSON.stringify(rubbish)} is not a valid result`, () => {
       const asking = new Asking()
       asking.says(rubbish)
       assert.ok(!asking.begins)
       assert.match(asking.reason, /^schedule\.js failed: .*\{ go: true \}/)
     })
 
-  it('S62: the negation of an unknown result is unknown too', () => {
+  it('the negation of an unknown result is unknown too', () => {
     const asking = new Asking(all(immediately(), not(CODE)))
     assert.ok(!asking.begins)
     asking.fails('it threw')
@@ -137,7 +137,7 @@ describe('runs of the code of custom schedules (SPEC S60 to S63)', () => {
     assert.ok(asking.begins)
   })
 
-  it('S62: a long reason from the code is truncated', () => {
+  it('a long reason from the code is truncated', () => {
     const asking = new Asking()
     asking.says({ wait: 'x'.repeat(100_000) })
     assert.ok(asking.reason.length < 300)
@@ -147,7 +147,7 @@ describe('runs of the code of custom schedules (SPEC S60 to S63)', () => {
     assert.ok(failing.reason.length < 300)
   })
 
-  it('S60: constraints and statements override the code, and another branch of the condition may go without it', () => {
+  it('constraints and statements override the code, and another branch of the condition may go without it', () => {
     const paused = new Asking()
     paused.peer.state({ what: 'pause', target: null })
     paused.says({ go: true })
@@ -155,7 +155,7 @@ describe('runs of the code of custom schedules (SPEC S60 to S63)', () => {
     assert.ok(new Asking(any(CODE, immediately())).begins)
   })
 
-  it('S61: a run that is due while another run is in progress causes no busy loop', () => {
+  it('a run that is due while another run is in progress causes no busy loop', () => {
     const other = { ...CODE, module: 'other.js' } as Condition
     const asking = new Asking(any(CODE, other))
     asking.says({ wait: 'no', inMs: 5_000 })
@@ -173,7 +173,7 @@ describe('runs of the code of custom schedules (SPEC S60 to S63)', () => {
     )
   })
 
-  it('S61: a run that was in progress when the process exited is repeated', () => {
+  it('a run that was in progress when the process exited is repeated', () => {
     const asking = new Asking()
     asking.peer.restart()
     asking.peer.answerAll('clean', 'start')

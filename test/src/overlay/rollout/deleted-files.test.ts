@@ -9,8 +9,8 @@ function report(member: ClusterMember, files: 'open' | 'intact', rescue?: Rescue
   member.exchange()
 }
 
-describe('planned stops while files are deleted (SPEC D43, D44)', () => {
-  it('D43: no restart, maintenance, update, rollback or repair asks for the permit', () => {
+describe('planned stops while files are deleted (SPEC D44)', () => {
+  it('no restart, maintenance, update, rollback or repair asks for the permit', () => {
     const member = new ClusterMember()
     const second = member.upgrade()
     report(member, 'open')

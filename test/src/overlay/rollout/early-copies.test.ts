@@ -1,4 +1,4 @@
-/** SPEC L6: the state of an object is copied for its next version before its group is asked for a permit. */
+/** The state of an object is copied for its next version before its group is asked for a permit. */
 import assert from 'node:assert/strict'
 import type { HostCommand } from '../../../../src/overlay/protocol/events.ts'
 import type { Schedule } from '../../../../src/schedule/schedule.ts'
@@ -22,7 +22,7 @@ const attempts = ({ commands }: LonePeer): number[] =>
   commands.map((command: HostCommand) => ('attempt' in command ? command.attempt : 0))
 const object = (member: LonePeer) => member.peer.objects.get(OBJECT)!
 
-describe('copying the state before requesting a permit (SPEC L6)', () => {
+describe('copying the state before requesting a permit', () => {
   it('the permit is requested only after the state has been copied', () => {
     const member = waitingMember()
     member.inject(rolling)
@@ -120,7 +120,7 @@ describe('copying the state before requesting a permit (SPEC L6)', () => {
     assert.equal(object(alone).record().reason, '')
   })
 
-  it('L12: a full disk delays the copy', () => {
+  it('a full disk delays the copy', () => {
     const member = waitingMember()
     member.inject(rolling)
     member.answer('copy', NO_FAULT)

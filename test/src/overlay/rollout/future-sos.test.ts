@@ -76,7 +76,7 @@ describe('future SOs of one object (SPEC L8, L14, L15)', () => {
     assert.deepEqual([object(peer).highest, simulating(30)], [1, 0])
   })
 
-  it('L12: an SO that lacked disk space or a process is started half a minute later', () => {
+  it('an SO that lacked disk space or a process is started half a minute later', () => {
     const peer = waiting(2)
     peer.step({ type: 'wanted', object: OBJECT, version: 2 })
     peer.answer('simulate', { ok: false, again: true, reason: 'the disk is full' })
@@ -102,7 +102,7 @@ describe('future SOs of one object (SPEC L8, L14, L15)', () => {
     assert.deepEqual(command(peer, 'start').future, [3])
   })
 
-  it("L21: the upgrade's condition starts an SO without a call, and its timer continues across a restart", () => {
+  it("the upgrade's condition starts an SO without a call, and its timer continues across a restart", () => {
     const peer = new LonePeer()
     peer.installed()
     peer.simulate = after({ delay: '20m' })
@@ -120,7 +120,7 @@ describe('future SOs of one object (SPEC L8, L14, L15)', () => {
     assert.deepEqual([object(peer).version, object(peer).highest, why()], [1, 2, ''])
   })
 
-  it('L21: the condition respects pauses, aborts and failures, but a caller is served regardless', () => {
+  it('the condition respects pauses, aborts and failures, but a caller is served regardless', () => {
     const peer = new LonePeer()
     peer.installed()
     peer.simulate = immediately()
@@ -142,7 +142,7 @@ describe('future SOs of one object (SPEC L8, L14, L15)', () => {
     assert.deepEqual(other.commands, [])
   })
 
-  it('L21: the SOs of several versions start in order, each when the condition of its upgrade holds', () => {
+  it('the SOs of several versions start in order, each when the condition of its upgrade holds', () => {
     const peer = new LonePeer()
     peer.installed()
     peer.simulate = after({ delay: '20m' })
@@ -270,7 +270,7 @@ describe('future SOs of one object (SPEC L8, L14, L15)', () => {
   })
 })
 
-describe('future SOs of a branch (SPEC T6, D24, R3)', () => {
+describe('future SOs of a branch (SPEC T6, R3)', () => {
   const ended = (peer: LonePeer, on: Entry, rival: Entry) => {
     const ways = [peer.world.entries[0]!, rival].map(({ hash }) => ({ entry: hash, transform: 'way.js' }))
     const classes = on.manifest.classes.map((one) => ({ ...one, from: one.to, ways }))
@@ -297,7 +297,7 @@ describe('future SOs of a branch (SPEC T6, D24, R3)', () => {
     assert.ok(neededBundles(peer.peer.log, peer.peer.objects.values()).has(left.manifest.bundle.sha256))
   })
 
-  it('D24, R3: if the fork ends on the other branch, the SO serves no calls, and the upgrade waits for the operator', () => {
+  it('R3: if the fork ends on the other branch, the SO serves no calls, and the upgrade waits for the operator', () => {
     const { peer, left, right } = disputed()
     ended(peer, right, left)
     assert.equal(peer.peer.log.at(2)?.hash, right.hash)
@@ -353,7 +353,7 @@ describe('retirement (SPEC R6)', () => {
     assert.deepEqual(command(peer, 'remove').versions, [1])
   })
 
-  it('R6, D29: the object is not stopped for an upgrade while SOs are being removed from it', () => {
+  it('R6: the object is not stopped for an upgrade while SOs are being removed from it', () => {
     const peer = third()
     retire(peer, 1)
     peer.inject()

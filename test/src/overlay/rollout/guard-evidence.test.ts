@@ -124,7 +124,7 @@ describe('constraints cannot be overridden (SPEC S5, S22)', () => {
     assert.ok(warm?.command === 'warm' && warm.version === 1)
   })
 
-  it('L16: an object that keeps crashing is shown as unhealthy until it has served for a minute', () => {
+  it('an object that keeps crashing is shown as unhealthy until it has served for a minute', () => {
     const peer = new LonePeer()
     peer.installed()
     const crashes = () => peer.record?.objects[OBJECT]?.crashes
@@ -167,12 +167,12 @@ describe('constraints cannot be overridden (SPEC S5, S22)', () => {
   })
 })
 
-describe('calls before and after an upgrade (SPEC S23, S24)', () => {
+describe('calls before and after an upgrade', () => {
   const measured = (peer: LonePeer, attempt: number, calls: number, bad: number) =>
     peer.step({ type: 'measured', object: OBJECT, attempt, calls, failed: bad })
   const shown = (peer: LonePeer) => object(peer).record().calls
 
-  it('S24: a record reports the calls at this version and before it, also across a restart', () => {
+  it('a record reports the calls at this version and before it, also across a restart', () => {
     const peer = new LonePeer()
     peer.installed()
     measured(peer, 1, 128, 2)
@@ -194,7 +194,7 @@ describe('calls before and after an upgrade (SPEC S23, S24)', () => {
     assert.equal(shown(peer), undefined, 'no guard of this upgrade looks at it')
   })
 
-  it('S24: a record names an error of the calls while many fail', () => {
+  it('a record names an error of the calls while many fail', () => {
     const peer = new LonePeer()
     peer.installed()
     const reason = (failed: number) => {
@@ -209,7 +209,7 @@ describe('calls before and after an upgrade (SPEC S23, S24)', () => {
     assert.equal(reason(0), '')
   })
 
-  it('S23: a guard compares each peer with itself, and names those that got worse', () => {
+  it('a guard compares each peer with itself, and names those that got worse', () => {
     const peer = new LonePeer()
     peer.installed()
     const more = guard({ worseThanBaseline: { factor: 1, difference: 0.05 } })
@@ -230,8 +230,8 @@ describe('calls before and after an upgrade (SPEC S23, S24)', () => {
   })
 })
 
-describe('a record with false figures (SPEC S23)', () => {
-  it('S23: no peer outweighs the others by claiming a huge number of calls', () => {
+describe('a record with false figures', () => {
+  it('no peer outweighs the others by claiming a huge number of calls', () => {
     const peer = new LonePeer()
     peer.installed()
     const entry = peer.inject({ when: { kind: 'manual' }, constraints: [guard({ worseThanBaseline: true })] })

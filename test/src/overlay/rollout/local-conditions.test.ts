@@ -277,8 +277,8 @@ describe('a peer whose clock was wrong at the start, or is set (SPEC D21, S27)',
   })
 })
 
-describe('locks of local programs (SPEC S26)', () => {
-  it('S26: a lock delays an upgrade whose schedule checks locks, across restarts, until it is released', () => {
+describe('locks of local programs', () => {
+  it('a lock delays an upgrade whose schedule checks locks, across restarts, until it is released', () => {
     const peer = new LonePeer()
     peer.installed()
     assert.equal(hold(peer, 'backup', 3_600_000).ok, true)
@@ -293,7 +293,7 @@ describe('locks of local programs (SPEC S26)', () => {
     assert.deepEqual(names(peer), ['warm'])
   })
 
-  it('S26: each lock expires by itself, and the upgrade then continues without another event', () => {
+  it('each lock expires by itself, and the upgrade then continues without another event', () => {
     const peer = new LonePeer()
     peer.installed()
     hold(peer, 'backup', 600_000)
@@ -307,7 +307,7 @@ describe('locks of local programs (SPEC S26)', () => {
     assert.deepEqual(peer.peer.locks, [])
   })
 
-  it('S26: the number of locks is limited, and acquiring a lock again renews it', () => {
+  it('the number of locks is limited, and acquiring a lock again renews it', () => {
     const peer = new LonePeer()
     for (let index = 0; index < 16; index++) assert.equal(hold(peer, `lock-${index}`, 1000).ok, true)
     const refused = hold(peer, 'one more', 1000)
@@ -321,8 +321,8 @@ describe('locks of local programs (SPEC S26)', () => {
   })
 })
 
-describe('the load of a node (SPEC S25)', () => {
-  it('S25: the load is measured only while a schedule uses it', () => {
+describe('the load of a node', () => {
+  it('the load is measured only while a schedule uses it', () => {
     const peer = new LonePeer()
     peer.installed()
     peer.inject({ when: quiet({ loadBelow: 5, for: '1m' }), constraints: [] })
@@ -351,7 +351,7 @@ describe('the load of a node (SPEC S25)', () => {
     assert.deepEqual(peer.watched, [])
   })
 
-  it('S25: a schedule that waits for the load is notified however long that takes, even if nothing else happens', () => {
+  it('a schedule that waits for the load is notified however long that takes, even if nothing else happens', () => {
     const peer = new LonePeer()
     peer.installed()
     peer.inject({ when: quiet({ loadBelow: 5, for: '1m' }), constraints: [] })

@@ -105,7 +105,7 @@ describe('one object of a peer (SPEC L)', () => {
     ['before the old object stops', []],
     ['in the middle of the transform', ['warm', 'drain']]
   ] as const) {
-    it(`L12: if space runs out ${when}, the node rolls back, records no failure, and retries later`, () => {
+    it(`if space runs out ${when}, the node rolls back, records no failure, and retries later`, () => {
       const peer = new LonePeer()
       peer.installed()
       peer.inject()
@@ -230,7 +230,7 @@ describe('one object of a peer (SPEC L)', () => {
     assert.equal(peer.record?.objects[OBJECT]?.highest, 2)
   })
 
-  it('S14: hasten overrides the conditions of an upgrade, but not a pause of this peer', () => {
+  it('hasten overrides the conditions of an upgrade, but not a pause of this peer', () => {
     const peer = new LonePeer()
     peer.installed()
     const entry = peer.inject({ when: { kind: 'never' }, constraints: [] })
@@ -276,7 +276,7 @@ describe('one object of a peer (SPEC L)', () => {
     assert.deepEqual(names(peer), ['warm'])
   })
 
-  it('S42: a class may wait for another class on the same peer, even if that upgrade is the last event', () => {
+  it('a class may wait for another class on the same peer, even if that upgrade is the last event', () => {
     const peer = new LonePeer()
     const freely = { when: { kind: 'immediately' as const }, constraints: [] }
     const afterA = { kind: 'afterClass' as const, class: 'Av2', version: 2, success: MILLION }

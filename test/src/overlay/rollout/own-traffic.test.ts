@@ -52,8 +52,8 @@ class Served extends LonePeer {
   }
 }
 
-describe('the baseline of an object (SPEC S24)', () => {
-  it('S24: it survives a restart of the peer before the upgrade', () => {
+describe('the baseline of an object', () => {
+  it('it survives a restart of the peer before the upgrade', () => {
     const peer = new Served()
     peer.answers(16, 25, 1)
     peer.restarts()
@@ -63,14 +63,14 @@ describe('the baseline of an object (SPEC S24)', () => {
     assert.ok(p99Ms! > 9 && p99Ms! < 11)
   })
 
-  it('S24: the part that an earlier release publishes after a downgrade has only the fields of a record', () => {
+  it('the part that an earlier release publishes after a downgrade has only the fields of a record', () => {
     const peer = new Served()
     peer.answers(16, 25, 1)
     peer.upgrades()
     assert.deepEqual(peer.object.state.before, { calls: 400, failed: 16 })
   })
 
-  it('S24: a restart of the canary does not lift the halt', () => {
+  it('a restart of the canary does not lift the halt', () => {
     const peer = new Served()
     peer.answers(8, 25)
     peer.upgrades()
@@ -80,7 +80,7 @@ describe('the baseline of an object (SPEC S24)', () => {
     assert.equal(failureRate(peer.object.record().calls!.now), 1)
   })
 
-  it('S24: it leaves out an outage, whether that has ended or not', () => {
+  it('it leaves out an outage, whether that has ended or not', () => {
     for (const after of [0, 24]) {
       const peer = new Served()
       peer.answers(60, 25)
@@ -92,7 +92,7 @@ describe('the baseline of an object (SPEC S24)', () => {
     }
   })
 
-  it('S24: the first slow calls of a quiet service do not become its usual latency', () => {
+  it('the first slow calls of a quiet service do not become its usual latency', () => {
     const peer = new Served()
     peer.answers(40, 25)
     peer.answers(8, 25, 0, 1000)
@@ -100,7 +100,7 @@ describe('the baseline of an object (SPEC S24)', () => {
     assert.ok(recent.p99Ms! > 900 && usual!.p99Ms! < 11, JSON.stringify(peer.report))
   })
 
-  it('C41: a slow median is published and withdrawn although a slow start has raised the usual p99', () => {
+  it('a slow median is published and withdrawn although a slow start has raised the usual p99', () => {
     const peer = new Served()
     peer.answers(1, 25, 0, 2000)
     peer.answers(40, 25)
@@ -110,7 +110,7 @@ describe('the baseline of an object (SPEC S24)', () => {
     assert.equal(peer.report.usual, undefined)
   })
 
-  it('S24: errors that last for an hour become the usual rate', () => {
+  it('errors that last for an hour become the usual rate', () => {
     const peer = new Served()
     peer.answers(60, 25)
     peer.answers(750, 25, 5)
@@ -118,7 +118,7 @@ describe('the baseline of an object (SPEC S24)', () => {
     assert.equal(failureRate(peer.report.baseline!).toFixed(2), '0.20')
   })
 
-  it('S24: a bad version sets the baseline neither for its rollback nor for the corrected version', () => {
+  it('a bad version sets the baseline neither for its rollback nor for the corrected version', () => {
     const peer = new Served()
     peer.answers(8, 25)
     const bad = peer.upgrades()
@@ -130,7 +130,7 @@ describe('the baseline of an object (SPEC S24)', () => {
     assert.deepEqual([peer.report.baseline!.version, peer.report.baseline!.calls], [1, 200])
   })
 
-  it('L16: the crashes of a bad version do not count against its rollback', () => {
+  it('the crashes of a bad version do not count against its rollback', () => {
     const peer = new Served()
     const bad = peer.upgrades()
     for (let crash = 0; crash < 2; crash++) {

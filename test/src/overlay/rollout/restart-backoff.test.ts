@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { RestartBackoff } from '../../../../src/overlay/rollout/restart-backoff.ts'
 
-describe('crashes of an object (SPEC L4, L14, L20, D28)', () => {
-  it('D28: the first restart is immediate, and the delay doubles up to half a minute while the object keeps exiting early', () => {
+describe('crashes of an object (SPEC L4, L14, L20)', () => {
+  it('the first restart is immediate, and the delay doubles up to half a minute while the object keeps exiting early', () => {
     const deaths = new RestartBackoff()
     const waits = Array.from({ length: 12 }, (_, at) => {
       deaths.served(at * 1_000)
@@ -14,7 +14,7 @@ describe('crashes of an object (SPEC L4, L14, L20, D28)', () => {
     assert.equal(deaths.add(true, 'own', 111_000), 0)
   })
 
-  it('D28: an object that fails to start backs off too', () => {
+  it('an object that fails to start backs off too', () => {
     const deaths = new RestartBackoff()
     assert.deepEqual(
       [deaths.add(true, 'own', 1), deaths.add(false, 'own', 99_999), deaths.add(false, 'own', 999_999)],

@@ -15,7 +15,7 @@ describe('overlay/rollout: a server is down until it is ready', () => {
     assert.deepEqual([member.shown.serving, member.holdsPermit], [true, false])
   })
 
-  it('S24: connections that fail before the new version is ready do not count against it', () => {
+  it('connections that fail before the new version is ready do not count against it', () => {
     const member = new ClusterMember()
     const object = member.peer.objects.get(OBJECT)!
     const fail = () =>

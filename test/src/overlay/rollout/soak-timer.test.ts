@@ -19,7 +19,7 @@ function passesBy(peer: LonePeer, ms: number): void {
   peer.now = end
 }
 
-describe('the time that a condition counts (SPEC S3, L12)', () => {
+describe('the time that a condition counts (SPEC S3)', () => {
   it('S3: each restart loses at most 15 minutes of the counted time', () => {
     const peer = new LonePeer()
     waits(peer)
@@ -36,7 +36,7 @@ describe('the time that a condition counts (SPEC S3, L12)', () => {
     assert.deepEqual(names(peer), ['warm'])
   })
 
-  it("L12: a rollback that was not the version's fault does not restart the wait", () => {
+  it("a rollback that was not the version's fault does not restart the wait", () => {
     const peer = new LonePeer()
     waits(peer)
     peer.passes(HOUR_MS)
@@ -49,7 +49,7 @@ describe('the time that a condition counts (SPEC S3, L12)', () => {
     assert.deepEqual(names(peer), ['warm'])
   })
 
-  it('S3, O20: the reason gives the end of the wait, and other peers are told when the end changes', () => {
+  it('S3: the reason gives the end of the wait, and other peers are told when the end changes', () => {
     const peer = new LonePeer()
     peer.installed()
     const from = 'peer-n'

@@ -27,16 +27,16 @@ function countHalts(runs: number, before: number, after: number): number {
   return Array.from({ length: runs }, () => isHalted(random, before, after)).filter(Boolean).length
 }
 
-describe('calls that fail independently of each other (SPEC S23)', function () {
+describe('calls that fail independently of each other', function () {
   this.timeout(600_000)
 
   for (const rate of [0.001, 0.01, 0.05, 0.2])
-    it(`S23: a version that fails ${100 * rate}% of them, as before, is halted in fewer than 1 of 1,000 roll-outs`, () => {
+    it(`a version that fails ${100 * rate}% of them, as before, is halted in fewer than 1 of 1,000 roll-outs`, () => {
       const halts = countHalts(5000, rate, rate)
       assert.ok(halts < 5, `${halts} of 5,000`)
     })
 
-  it('S23: a rise from 1% to 10% is halted in more than 99 of 100 roll-outs, and a rise to 5% in about 70', () => {
+  it('a rise from 1% to 10% is halted in more than 99 of 100 roll-outs, and a rise to 5% in about 70', () => {
     assert.ok(countHalts(1000, 0.01, 0.1) > 990)
     assert.ok(Math.abs(countHalts(1000, 0.01, 0.05) - 700) < 100)
   })

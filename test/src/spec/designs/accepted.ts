@@ -1,4 +1,4 @@
-/** Designs with more than one correct result (SPEC Q35), and with errors that callers distinguish. */
+/** Designs with more than one correct result, and with errors that callers distinguish. */
 import { alike, anyOrder, defineSpec, defineType, fresh, near, oneOf } from '../../../../src/spec/index.ts'
 import { type Design, Kept, passing } from './design.ts'
 

@@ -1,4 +1,4 @@
-/** Designs in which version 2 fixes a bug, adds a rule, or starts counting when it is first served (SPEC Q38). */
+/** Designs in which version 2 fixes a bug, adds a rule, or starts counting when it is first served. */
 import { alike, defineSpec, defineType, oneOf } from '../../../../src/spec/index.ts'
 import { type Design, Kept, passing } from './design.ts'
 

@@ -1,4 +1,4 @@
-/** Designs with generated ids and timestamps whose format changes in version 2 (SPEC Q24). */
+/** Designs with generated ids and timestamps whose format changes in version 2. */
 import { alike, defineSpec, defineType, fresh, oneOf } from '../../../../src/spec/index.ts'
 import { type Design, Kept, passing } from './design.ts'
 

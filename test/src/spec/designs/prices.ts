@@ -1,4 +1,4 @@
-/** Designs for orders that get their prices from another class (SPEC Q36). */
+/** Designs for orders that get their prices from another class. */
 import { alike, defineSpec, defineType, oneOf } from '../../../../src/spec/index.ts'
 import { type Design, Kept, passing } from './design.ts'
 

@@ -1,4 +1,4 @@
-/** Designs with data that expires (SPEC Q37). */
+/** Designs with data that expires. */
 import { setTimeout } from 'node:timers/promises'
 import { alike, defineSpec, defineType, oneOf } from '../../../../src/spec/index.ts'
 import type { CodeClock } from '../../../../src/spec/memory-stage.ts'
