@@ -61,12 +61,16 @@ async function goThereAndBack(unit: SmallUnit, architectures = ['all']): Promise
   }
 }
 
+let lockers = 0
+
 /** Keeps a real apt-get busy. */
 export async function whileLocked(host: Machine, use: () => Promise<void>): Promise<void> {
   const hook = `-o 'DPkg::Pre-Invoke::=systemd-notify --ready; sleep infinity'`
-  await publish(host, 'other', 1)
+  // A package that was built a second time would no longer match its hash in apt's lists.
+  const name = `other${++lockers}`
+  await publish(host, name, 1)
   await host.run(
-    `systemd-run --unit locker --collect -p Type=notify -p NotifyAccess=all apt-get install --yes ${hook} ${REPOSITORY}/other_1_all.deb`
+    `systemd-run --unit locker --collect -p Type=notify -p NotifyAccess=all apt-get install --yes ${hook} ${REPOSITORY}/${name}_1_all.deb`
   )
   await use().finally(() => host.run('systemctl stop locker'))
 }
