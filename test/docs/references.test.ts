@@ -56,8 +56,8 @@ describe('references', () => {
       [],
       'defined twice'
     )
-    // A rule's number in a string or an attribute, such as 'A1' or "M64,260", is data and not a citation.
-    const cited = /(?<![\w-])([A-Z]\d{1,3})(?=[):;. ]|,\s|$)/gm
+    // A rule's number in a string or an attribute, such as 'A1', "M64,260" or the seat 'A1, free', is data and not a citation.
+    const cited = /(?<![\w-])([A-Z]\d{1,3})(?=[):;. ]|,\s(?![a-z]+')|$)/gm
     const wrong = tracked
       .filter((file) => /\.(ts|tsx|md)$/.test(file) && existsSync(join(ROOT, file)))
       .flatMap((file) =>

@@ -9,7 +9,7 @@ import { allAt, LiveFleet, until } from '../../harness/fleet.ts'
 
 const ROOT = fileURLToPath(new URL('../../../', import.meta.url))
 const SETS = join(ROOT, 'test/fixtures/sets')
-const V1 = join(ROOT, 'test/fixtures/fleet/v1')
+const FIRST = join(ROOT, 'test/fixtures/fleet/v1')
 
 /** The ways in which version 2 can fail before it serves, each with the replacement source of a module. */
 const FAULTS: [what: string, module: 'object' | 'transform', source: string, reason: RegExp][] = [
@@ -65,7 +65,7 @@ describe('automatic rollback (SPEC L4, L5; real peers)', function () {
     fleet = await LiveFleet.create()
     peer = await fleet.embed('p0', 'g0', { hosted })
     client = await fleet.client()
-    await client.injectUpgrade(await fleet.pack('', V1))
+    await client.injectUpgrade(await fleet.pack('', FIRST))
     await until('v1 serves', () => allAt(peer.status(), 'IntSet', 1, 1))
     await client.call({ class: 'IntSet', version: 1, method: 'insert', args: [42] })
   }

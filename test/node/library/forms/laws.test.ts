@@ -33,7 +33,7 @@ describe('laws of forms', () => {
       get() {}
     }
     const stale = { initial: { 'text/a': 'milk' }, methods: {} }
-    assert.throws(() => formSpec(Notes, stale, stale), { name: 'CheckFailed', fix: /update the new model/ })
+    assert.throws(() => formSpec(Notes as never, stale, stale), { name: 'CheckFailed', fix: /update the new model/ })
   })
 
   const examples = { older: [1, 2], newer: [100] }
