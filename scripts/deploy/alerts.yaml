@@ -11,7 +11,8 @@ groups:
           summary: 'The peer at {{ $labels.instance }} does not respond'
           description: >-
             Start the peer, or run upstart doctor --data DIR on its host to find the cause. If the peer is permanently gone, run
-            upstart exclude PEER --group GROUP. For a peer without a group, run upstart leave PEER instead.
+            upstart exclude PEER --group GROUP. For a peer without a group, run upstart leave PEER instead. In a group of two,
+            restore the peer from a backup, because the group needs both members.
 
       - alert: UpstartPeerRestarts
         expr: changes(process_start_time_seconds{job="upstart-peer"}[1h]) >= 3
