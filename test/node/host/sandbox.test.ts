@@ -146,7 +146,7 @@ describe('host, sandbox', () => {
       object.serve()
       const call = caller(object)
       assert.deepEqual(await call(1, 'list', '/sys'), 'ENOENT')
-      assert.deepEqual(await call(1, 'list', '/var'), 'ENOENT')
+      assert.deepEqual(await call(1, 'list', '/var/log'), 'ENOENT')
       assert.deepEqual(await call(1, 'list', join(place.directory, 'host', 'processes')), 'ENOENT')
       assert.deepEqual(await call(1, 'interfaces'), ['lo'])
       assert.match(String(await call(1, 'write', join(import.meta.dirname, 'sandbox.test.ts'))), /ENOENT|EROFS/)
