@@ -42,8 +42,8 @@ const USAGE = `scripts/hosts: runs the manual's commands on Debian hosts with sy
                    and a switch to an earlier release and back.
       guide        Follow docs/guides/cluster.md: take over a Redis cluster, upgrade it, roll it back and patch its hosts.
       patches      Patch the hosts of a Redis cluster, lose an ssh connection, and kill dpkg.
-      virtual      Do the same on emulated machines with a new kernel. Cut the power during dpkg and during a migration,
-                   in which an ARM64 machine takes part.
+      virtual      Do the same on emulated machines with a new kernel, and cut the power during dpkg.
+      migration    Cut the power of an emulated machine during a migration, in which an ARM64 machine takes part.
       simulator    Upgrade three hosts with faults, and compare the order and times of events with a simulated fleet.
       containers   Run the peers in containers on one machine, each with a published port.
       pods         Run the pods of scripts/deploy/kubernetes.yaml, without a cluster.
@@ -61,6 +61,7 @@ dependencies.
 const [LEAST, MOST] = [3, 6]
 const TOOLS = { mmdebstrap: 'mmdebstrap', nsenter: 'util-linux', ip: 'iproute2' }
 const WITH_SSH = { 'systemd-nspawn': 'systemd-container', ssh: 'openssh-client' }
+const WITH_EMULATOR = { ...WITH_SSH, debugfs: 'e2fsprogs', 'qemu-system-x86_64': 'qemu-system-x86' }
 const TOOLS_FOR: Readonly<Record<Place, Readonly<Record<string, string>>>> = {
   hosts: { 'systemd-nspawn': 'systemd-container' },
   production: { 'systemd-nspawn': 'systemd-container', ssh: 'openssh-client', 'ansible-playbook': 'ansible-core' },
@@ -75,14 +76,8 @@ const TOOLS_FOR: Readonly<Record<Place, Readonly<Record<string, string>>>> = {
   incidents: { 'systemd-nspawn': 'systemd-container' },
   packages: { 'systemd-nspawn': 'systemd-container' },
   patches: { 'systemd-nspawn': 'systemd-container', ssh: 'openssh-client' },
-  virtual: {
-    'systemd-nspawn': 'systemd-container',
-    ssh: 'openssh-client',
-    cpio: 'cpio',
-    debugfs: 'e2fsprogs',
-    'qemu-system-x86_64': 'qemu-system-x86',
-    'qemu-system-aarch64': 'qemu-system-arm'
-  },
+  virtual: WITH_EMULATOR,
+  migration: { ...WITH_EMULATOR, cpio: 'cpio', 'qemu-system-aarch64': 'qemu-system-arm' },
   services: { 'systemd-nspawn': 'systemd-container' },
   simulator: { 'systemd-nspawn': 'systemd-container' },
   containers: { podman: 'podman containernetworking-plugins iptables', runc: 'runc' },
@@ -166,7 +161,7 @@ async function removeGroup(path: string): Promise<void> {
 const say = (line: string): void => void process.stdout.write(`${line}\n`)
 
 async function addServers(on: Place, debian: Image, say: (line: string) => void): Promise<Image> {
-  if (['guide', 'patches', 'virtual'].includes(on)) return await makePatchImage(debian, say)
+  if (['guide', 'patches', 'virtual', 'migration'].includes(on)) return await makePatchImage(debian, say)
   if (['galera', 'zookeeper', 'locked'].includes(on)) return await makeClusterImage(debian, say)
   return ['units', 'recipes'].includes(on) ? await makeUnitImage(debian, say) : debian
 }
@@ -178,7 +173,7 @@ async function main(options: Omit<Order, 'image'>): Promise<number> {
     const isBare = BARE_PLACES.includes(options.on)
     const debian = isBare ? await makeBareImage(say) : await makeImage(directory, say)
     const image = await addServers(options.on, debian, say)
-    if (options.on === 'virtual') {
+    if (options.on === 'migration') {
       await symlink(await makeArmTree(say), join(directory, 'arm-tree'))
       await buildHostArchive({ out: join(directory, 'arm.tar.gz'), architecture: 'arm64', say })
     }

@@ -1,4 +1,4 @@
-/** The last part of `scripts/hosts --on virtual`: an ARM64 machine joins, and a machine loses its power during a migration. */
+/** `scripts/hosts --on migration`: an ARM64 machine joins, and a machine loses its power during a migration. */
 import { mkdir, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -28,6 +28,22 @@ export default class Cart {
   }
   list(): string[] {
     return [...this.context.state.entries()].filter(([key]) => key.startsWith('${prefix}')).map(([, name]) => String(name))
+  }
+}
+`
+const FUTURE = `import type { SimulationContext } from 'upstart-peer'
+
+export default class Future {
+  static methods = { add: 'mutator', list: 'observer' } as const
+  readonly context: SimulationContext
+  constructor(context: SimulationContext) {
+    this.context = context
+  }
+  add(names: string[]) {
+    return this.context.delegate.add(names)
+  }
+  list() {
+    return this.context.delegate.list()
   }
 }
 `
@@ -83,7 +99,10 @@ export async function migrateWithPowerCut(
 ): Promise<void> {
   const addresses = [...hosts.machines, ARM].map(({ address }) => address)
   const [first] = addresses as [string]
-  await writeFiles(join(hosts.home, 'cart/v2'), { 'cart.ts': classOf('old/'), 'upgrade.ts': upgradeOf(2, '') })
+  await writeFiles(join(hosts.home, 'cart/v2'), {
+    'cart.ts': classOf('old/'),
+    'upgrade.ts': upgradeOf(2, ', new: true')
+  })
   await hosts.type('Add a class', ['upstart deploy cart'])
   await addArmMachine(directory, hosts)
   const findArm = ({ peers }: Status) => peers.find(({ labels }) => labels['cpu'] === 'aarch64')?.objects['Cart']
@@ -110,8 +129,9 @@ export async function migrateWithPowerCut(
   await writeFiles(join(hosts.home, 'cart/v3'), {
     'cart.ts': classOf('new/'),
     'transform.ts': migrationOf('new/', MIGRATION_MS),
+    'future.ts': FUTURE,
     'undo/transform.ts': migrationOf('old/', 0),
-    'upgrade.ts': upgradeOf(3, ", transform: './transform.ts'")
+    'upgrade.ts': upgradeOf(3, ", transform: './transform.ts', past: 'subtype', future: './future.ts'")
   })
   // The first command may end, because it asks the operator to look after the unreachable host.
   const deploy = ['for _ in $(seq 20); do upstart deploy cart && break; sleep 30; done', 'upstart wait 3']

@@ -1,6 +1,7 @@
 /**
  * `scripts/hosts --on patches` and `--on virtual`: `host patch` on a Redis cluster under Debian's unit, with a client that records
  * acknowledged writes. Containers have no kernel of their own and cannot lose their power, so only virtual machines test those.
+ * `--on migration` uses the same virtual machines, in a run of its own because each of the two takes long.
  */
 import { copyFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -49,10 +50,12 @@ export class PatchRun {
   async run(): Promise<boolean> {
     await this.#setUp()
     const watch = new ClusterWatch(REDIS, HOSTS)
-    await this.#patchKernel(watch)
-    await this.#patchLibrary(watch)
-    const [primary] = this.#virtual
-    if (primary !== undefined) await migrateWithPowerCut(this.#directory, this.#hosts, primary, this.#checks)
+    if (this.#order.on === 'migration')
+      await migrateWithPowerCut(this.#directory, this.#hosts, this.#virtual[0]!, this.#checks)
+    else {
+      await this.#patchKernel(watch)
+      await this.#patchLibrary(watch)
+    }
     const { acknowledged, lost } = await watch.finish()
     this.#checks.note(acknowledged > 0 && lost === 0, `Redis has lost ${lost} of ${acknowledged} acknowledged writes`)
     return this.#checks.conclude(this.#order)
@@ -71,7 +74,7 @@ export class PatchRun {
     await startRedis(hosts.machines)
     for (const machine of hosts.machines) {
       await machine.run(GATED_PACKAGE)
-      const isVirtual = this.#order.on === 'virtual'
+      const isVirtual = this.#order.on !== 'patches'
       if (!isVirtual) await machine.run('touch /run/reboot-required', `rm ${REPOSITORY}/linux-image-*`)
       // The peer keeps the installed packages for a rollback.
       await machine.run(`cd ${REPOSITORY}`, `cp ${OLDER}/redis* .`, INDEX, 'apt-get update')

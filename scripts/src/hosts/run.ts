@@ -151,7 +151,7 @@ function runOf({ on }: Order): { run(): Promise<boolean>; logs(): Promise<string
   if (on === 'recipes') return new RecipeRun(directory, order, say)
   if (on === 'galera' || on === 'zookeeper' || on === 'locked') return new ClusterRun(directory, order, say)
   if (on === 'incidents') return new IncidentRun(directory, order, operator, say)
-  if (on === 'patches' || on === 'virtual') return new PatchRun(directory, order, say)
+  if (on === 'patches' || on === 'virtual' || on === 'migration') return new PatchRun(directory, order, say)
   if (on === 'guide') return new GuideRun(directory, order, say)
   if (on === 'simulator') return new SimulatorRun(directory, order, say)
   return new UpgradeRun(directory, order, on, operator)

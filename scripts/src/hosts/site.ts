@@ -20,6 +20,7 @@ export const PLACES = [
   'guide',
   'patches',
   'virtual',
+  'migration',
   'containers',
   'pods',
   'services',
@@ -41,7 +42,8 @@ export const BARE_PLACES: readonly Place[] = [
   'packages',
   'guide',
   'patches',
-  'virtual'
+  'virtual',
+  'migration'
 ]
 
 /** What a trial is to do. */
