@@ -5,6 +5,8 @@ import { unlessGone } from '../os/processes.ts'
 
 /** The classes, programs and servers that the peer runs itself are all in this unit. */
 export const PEER_UNIT = 'upstart-peer.service'
+/** An instance of the root agent counts as a part of the peer, because only the end of the peer's connection replaces it. */
+const AGENT_UNIT = /(?<=\/)upstart-agent@[^/\n]+\.service/g
 
 /** Where packages install. The peer's own releases are left to `host update`. */
 const PACKAGED = /^\/(usr|lib\w*|s?bin|opt(?!\/upstart-))\//
@@ -21,7 +23,7 @@ export function findReplacedFiles(units: readonly string[] | 'all', root = '/'):
   for (const pid of readdirSync(join(root, 'proc')).filter((name) => /^\d+$/.test(name)))
     unlessGone(() => {
       const directory = join(root, 'proc', pid)
-      const groups = readFileSync(join(directory, 'cgroup'), 'utf8').split(/[/\n]/)
+      const groups = readFileSync(join(directory, 'cgroup'), 'utf8').replace(AGENT_UNIT, PEER_UNIT).split(/[/\n]/)
       const unit = groups.find((one) => (units === 'all' ? one.endsWith('.service') : units.includes(one)))
       const paths = unit === undefined ? [] : listReplaced(directory, root)
       if (paths.length > 0) found[unit!] = [...new Set([...(found[unit!] ?? []), ...paths])].sort()

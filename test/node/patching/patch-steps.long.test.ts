@@ -76,6 +76,15 @@ describe('patching a host @long', function () {
       )
     })
 
+  it('restarts the peer if its root agent uses a replaced library', async () => {
+    system.write('proc/9/cgroup', '0::/system.slice/system-upstart\\x2dagent.slice/upstart-agent@0-891-999.service\n')
+    system.write('proc/9/maps', '1-2 r-xp 0 fe:00 7   /usr/lib/libssl.so.3 (deleted)\n')
+    mkdirSync(join(system.root, 'proc/9/fd'))
+    assert.deepEqual((await survey(host, false)).otherUnits, [])
+    await work()
+    assert.deepEqual(system.performed, ['try-restart -- upstart-peer.service'])
+  })
+
   it('reboots for a new kernel, and otherwise restarts only the units of the fleet that use replaced files', async () => {
     system.install('kernel', '', { 'boot/vmlinuz-6.1.0-10-amd64': '' })
     system.write(
