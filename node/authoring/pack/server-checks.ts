@@ -57,7 +57,7 @@ export function checkServerUpgrade(
     )
   if (server !== undefined && transform === null && server.undo === undefined && definition.undo === undefined)
     notes.push(
-      `${to} has no "undo", so "upstart undo" starts the previous version on the data that this version has written. If the vendor does not support such a downgrade, write undo: 'never' or undo: 'while-mixed'`
+      `the recipe of ${to} has no "undo" setting, so "upstart undo" starts the previous version on the data that this version has written. If the vendor does not support such a downgrade, write undo: 'never' or undo: 'while-mixed'`
     )
   return [...notes, ...newPermissions(former, upgrade).map((text) => `${to}: this version allows more: ${text}`)]
 }

@@ -87,7 +87,7 @@ async function findSources(path: string): Promise<Sources> {
     return { service, directory, version: definition.version, definition }
   }
   if (isVersionDirectory(path)) return await describe(join(path, '..'), path)
-  const fix = advise('repair', 'write version 1', upstart`init ${path}`)
+  const fix = advise('repair', 'correct the name, or write version 1 of a new service', upstart`init ${path}`)
   await readdir(path).catch(unreadable(path, formatRemedy(fix)))
   const newest = findNewestVersion(path)
   if (newest === 0) throw new Refusal('Usage', `${path} contains no version, such as v1/upgrade.ts`, { fix })
