@@ -60,7 +60,7 @@ describe('the package, installed as a file', function () {
   it('contains the build, the libraries, the manual and the deployment files, and is small', () => {
     const folders = new Set(packed.files.map(({ path }) => path.split('/').slice(0, 2).join('/')))
     const pages = [...folders].filter((path) => path.startsWith('docs/'))
-    assert.ok(pages.includes('docs/reference/concepts.md'))
+    assert.ok(packed.files.some(({ path }) => path === 'docs/reference/concepts.md'))
     assert.deepEqual(
       [...folders].filter((path) => !pages.includes(path)).sort(),
       [
