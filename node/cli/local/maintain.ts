@@ -45,6 +45,7 @@ export interface MaintainOptions {
 const LEADER_CODE = 75
 const REBOOT = ['systemctl', 'reboot']
 const PROCESS_POLL_MS = 250
+const LATE_SIGNAL_MS = 1_000
 const MAX_NAMED_PROCESSES = 5
 
 const BEGINNINGS: Readonly<Record<HostTurn['basis'], string>> = {
@@ -268,6 +269,8 @@ async function runCommand(
   })
   // A shutdown kills the command that has asked for it, so only an exit code shows that there will be no reboot.
   if (options.reboot === true && (code === 0 || child.signalCode !== null)) return { code, hasFailed: false }
+  // Ctrl-C reaches both processes, and the exit may be reported first. That signal must not count as a second Ctrl-C.
+  if (code === 128 + constants.signals.SIGINT) await pollUntil(() => wasSignalled, PROCESS_POLL_MS, LATE_SIGNAL_MS)
   // A shell reports a step that was killed as 128 plus the number of the signal, of which there are 64.
   const isInterrupted = processes !== undefined && (wasSignalled || (code > 128 && code <= 128 + 64))
   return {

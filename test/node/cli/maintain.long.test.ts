@@ -88,6 +88,14 @@ describe('the end of the work of maintain (SPEC X24)', function () {
     assert.deepEqual([await start(...MAINTAIN, '--end').code, purpose()], [0, undefined])
   })
 
+  it('X24: a Ctrl-C that arrives after the exit of the command does not count as a second one', async () => {
+    const late = '(while kill -0 $$ 2>/dev/null; do :; done; kill -INT $PPID) &'
+    const run = start(...maintain(`sh step.sh work & ${late} exit 130`))
+    await run.says(`${await awaitStep('work')} (sh)`)
+    rmSync(join(data, 'work'))
+    assert.deepEqual([await run.code, purpose()], [130, undefined])
+  })
+
   it('X24: the command reads /dev/tty and gets Ctrl-C, and the rest of a pipeline does not hold the turn', async function () {
     if (spawnSync('script', ['-qec', 'true', '/dev/null']).status !== 0) this.skip() // lacks: script
     const command = maintain('sh step.sh work & read word < /dev/tty; echo "got $word"; read word')
