@@ -7,7 +7,8 @@ import { TURN_FILES } from '../../store/data-directory.ts'
 import type { RunningCore } from '../running-core.ts'
 import type { LocalTurns, LocalTurnsInit } from './local-turns.ts'
 
-const POLL_MS = 500
+/** Polling is what wakes an idle peer most often, so a peer polls less often until its first request. */
+const [POLL_MS, IDLE_POLL_MS] = [500, 1_000]
 
 /** Returns a function that ends the watch. */
 export function watchTurns(
@@ -23,6 +24,8 @@ export function watchTurns(
       const { LocalTurns } = await import('./local-turns.ts')
       if (isClosed) return
       turns ??= new LocalTurns(init)
+      endPolls()
+      endPolls = repeatWithoutOverlap(POLL_MS, pollAndLog)
     }
     // A file may have been deleted since the last periodic scan.
     if (turns.hasNewRequest) await init.stateGuard?.lookAtAll()
@@ -36,7 +39,7 @@ export function watchTurns(
     })
   upcalls.on('settled', () => turns?.onSettled())
   void pollAndLog()
-  const endPolls = repeatWithoutOverlap(POLL_MS, pollAndLog)
+  let endPolls = repeatWithoutOverlap(IDLE_POLL_MS, pollAndLog)
   return () => {
     isClosed = true
     endPolls()
