@@ -239,7 +239,8 @@ function chooseRemedy(status: Known, subject: OfVersion, [peer]: readonly string
 
 /** A rollback or a correction that changes only the hooks keeps the running process, so neither of them ends a hang. */
 function restartIfHung({ peers }: Known, object: string, peer: string | undefined): Remedy {
-  if (peers.find((one) => one.peer === peer)?.conditions?.[object] !== 'unready') return []
+  const condition = peers.find((one) => one.peer === peer)?.conditions?.[object]
+  if (condition === undefined || condition === 'stopped') return []
   return [option('repair', 'if the server hangs', step('restart it', upstart`restart ${object}`))]
 }
 

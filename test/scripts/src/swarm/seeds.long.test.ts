@@ -28,8 +28,8 @@ SEEDS.push(4079, 5220, 5504, 5453)
 SEEDS.push(20133, 21059, 20240, 21863, 21312)
 
 // 30906: a member that was leaving during its outage started and abandoned the check of a replacement without end.
-// 21514: two servers hung, and the remedies offered only versions that kept their processes.
-const ASSESSED_SEEDS = [2, 3, 10, 30906, 21514]
+// 21514, 811600: servers hung, and the remedies offered only versions that kept their processes.
+const ASSESSED_SEEDS = [2, 3, 10, 30906, 21514, 811600]
 
 describe('scripts/swarm: fixed episodes', function () {
   this.timeout(120_000)
