@@ -103,9 +103,12 @@ export class Rehearsals {
     if (held !== undefined || isDone) return held
     // A peer that goes ahead because the canaries are late is the first to run the version, so it rehearses like a canary. So does
     // a peer whose canaries have rehearsed nothing, because the version was their first installation.
-    const isFirst = isLeading || isUntried || !this.#isRehearsed(state.object, target)
-    if (!isFirst && !plan.wish.hasForm) return undefined
-    const scope = isFirst ? this.#fullScope(state.current.entry, target) : 'conversions'
+    const rehearsed = isLeading || isUntried ? [] : this.#rehearsedByOthers(state.object)
+    const isCovered = rehearsed.includes(target.version)
+    if (isCovered && !plan.wish.hasForm) return undefined
+    // The result of a later version does not show that its peer has passed through this one, so the data is still at risk.
+    const isBehind = rehearsed.some((version) => version > target.version)
+    const scope = isCovered ? 'conversions' : isBehind ? 'data' : this.#fullScope(state.current.entry, target)
     return this.#ask(state.object, plan, { step: 'run', scope }, REHEARSING)
   }
 
@@ -148,10 +151,10 @@ export class Rehearsals {
     this.#publish()
   }
 
-  /** Whether another peer is known to have rehearsed the version. A peer publishes only its newest result. */
-  #isRehearsed(object: string, { version }: LineageVersion): boolean {
-    const versionAt = (peer: string) => this.#view.annexes.get(peer)?.annex.rehearsals?.[object]?.version ?? 0
-    return this.#view.all().some(({ record: { peer } }) => peer !== this.#context.self && versionAt(peer) >= version)
+  /** Returns the version that each other peer has rehearsed last. A peer publishes only its newest result. */
+  #rehearsedByOthers(object: string): number[] {
+    const versionAt = (peer: string) => this.#view.annexes.get(peer)?.annex.rehearsals?.[object]?.version ?? []
+    return this.#view.all().flatMap(({ record: { peer } }) => (peer === this.#context.self ? [] : versionAt(peer)))
   }
 
   #isWaived(entry: string): boolean {

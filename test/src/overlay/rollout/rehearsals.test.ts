@@ -224,6 +224,15 @@ describe('a peer that rehearses before it upgrades', () => {
     assert.deepEqual(peer.pending, ['all'])
   })
 
+  it('rehearses its data if the other peers are known to have rehearsed only a later version', () => {
+    const peer = new RehearsingPeer()
+    peer.inject(LATE)
+    peer.other({ version: 2 })
+    peer.otherHasRehearsed(3)
+    peer.read()
+    assert.deepEqual(peer.pending, ['data'])
+  })
+
   it('rehearses in the place of a canary that has died during its rehearsal', () => {
     const peer = new RehearsingPeer()
     peer.other(REHEARSES)
