@@ -138,9 +138,8 @@ export class Outage {
 
   /** Returns the reason under which the peer's record shows an object as down, or undefined if the outage does not change the record. */
   absenceOf(object: OutageObject): Reason | undefined {
-    // A backup does not wait for an object that was down, but still pauses it once it is up.
-    const isPaused = this.isHostAtWork && this.record!.work === 'backup' && object.isUp
-    if (!(this.affects(object) || isPaused) || isSwitching(object)) return undefined
+    // Work on the host also reaches an object that was down, or not yet installed, when it began.
+    if (!(this.affects(object) || (this.isHostAtWork && object.isUp)) || isSwitching(object)) return undefined
     const [{ purpose, work }, { permit, context }] = [this.record!, this.#host]
     // The guards of every release read the kind `ready` as a normal start, and not as a fault.
     if (!object.isUp) {

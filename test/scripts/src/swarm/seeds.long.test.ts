@@ -30,6 +30,9 @@ SEEDS.push(20133, 21059, 20240, 21863, 21312)
 // 30906: a member that was leaving during its outage started and abandoned the check of a replacement without end.
 // 21514, 811600: servers hung, and the remedies offered only versions that kept their processes.
 const ASSESSED_SEEDS = [2, 3, 10, 30906, 21514, 811600]
+// 810347, 811050: a service was first installed during the maintenance of its host, and counted as up.
+// 811543: the rehearsal of a later version, by a peer that had skipped this one, stood in for a member's own.
+ASSESSED_SEEDS.push(810347, 811050, 811543)
 
 describe('scripts/swarm: fixed episodes', function () {
   this.timeout(120_000)
