@@ -51,7 +51,7 @@ export const CALL_ERRORS: Readonly<Record<CallErrorName, ErrorMeaning>> = {
   OutcomeUnknown: {
     meaning: 'The service stopped or the connection was lost during the call. The call may have been executed.',
     retry: 'only with the same call id, and only if the service deduplicates by id; observers can always be retried',
-    fix: 'Retry with the same id, or read the state first. `upstart logs CLASS` shows the cause of a crash.'
+    fix: 'Retry with the same id, or read the state first. `upstart logs SERVICE` shows the cause of a crash.'
   },
   WouldBlock: {
     meaning: 'Code that holds the lock of its object called a method that is not `concurrent`, which could deadlock.',
@@ -87,7 +87,7 @@ export const CALL_ERRORS: Readonly<Record<CallErrorName, ErrorMeaning>> = {
   ApplicationError: {
     meaning: 'The code of the service threw an error. Its changes to `context.state` were rolled back.',
     retry: 'depends on the application',
-    fix: '`upstart logs CLASS` shows the stack trace. If a new version is the cause, roll it back with `upstart undo CLASS`.'
+    fix: '`upstart logs SERVICE` shows the stack trace. If a new version is the cause, roll it back with `upstart undo SERVICE`.'
   },
   NotStateless: {
     meaning:

@@ -299,7 +299,7 @@ export class Router {
     if (found.length === 1) return found
     if (found.length === 0) {
       const what = typeof to === 'string' ? 'peer' : 'group' in to ? `member of group ${to.group}` : `peer ${to.peer}`
-      attempts.refusal = new CallError('Unavailable', `${nameOf(call)}: no known ${what} hosts this class`)
+      attempts.refusal = new CallError('Unavailable', `${nameOf(call)}: no known ${what} hosts this service`)
     }
     const ranked = found.map((candidate, index) => {
       const { peer, serving } = candidate
@@ -480,15 +480,15 @@ export interface KnownClass {
 
 /** Builds the message for an unknown class or version, listing the classes or versions that are known. */
 export function unknownClass(className: string, version: number, known: readonly KnownClass[]): string {
-  if (known.length === 0) return `no upgrade is known here, so there is no class ${className} yet`
+  if (known.length === 0) return `no upgrade is known here, so there is no service ${className} yet`
   const named = known.filter(({ name }) => name === className)
   if (named.length === 0) {
     const names = [...new Set(known.map(({ name }) => name))]
-    return `there is no class ${className}; classes known here: ${names.join(', ')}${didYouMean(className, names)}`
+    return `there is no service ${className}; services known here: ${names.join(', ')}${didYouMean(className, names)}`
   }
   const versions = known.filter(({ object }) => named.some((one) => one.object === object))
   const listed = versions.map((one) => `${one.name} ${one.version}`).join(', ')
-  return `class ${className} ${PHRASES.noSuchVersion} ${version}; known here: ${listed}`
+  return `service ${className} ${PHRASES.noSuchVersion} ${version}; known here: ${listed}`
 }
 
 /**

@@ -38,7 +38,7 @@ export interface Pinned {
   place: Place
 }
 
-export const LISTENER_FORM = 'CLASS@VERSION=HOST:PORT or CLASS@VERSION=unix:PATH'
+export const LISTENER_FORM = 'SERVICE@VERSION=HOST:PORT or SERVICE@VERSION=unix:PATH'
 
 export function pinnedOf(text: string): Pinned | undefined {
   const [, name, version, where] = /^([^@=]+)@(\d+)=(.+)$/.exec(text) ?? []

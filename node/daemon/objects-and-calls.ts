@@ -295,7 +295,7 @@ export class LazyClassCounters {
         this.#loaded ??= new ClassCounters()
         this.#loaded.add(object, ...counted)
       },
-      (error) => this.#log.warn({ object, error: String(error) }, 'could not record the counters of a class')
+      (error) => this.#log.warn({ object, error: String(error) }, 'could not record the counters of a service')
     )
   }
 }

@@ -156,7 +156,7 @@ export function evaluateAfterClass(
 ): Verdict {
   const { kind, version, success } = condition
   const { judged, settledMs } = peers.panel(filtersOf(condition)[0]!)
-  const name = `class ${condition.class}`
+  const name = `service ${condition.class}`
   if (judged.length > 0) {
     const cohort = { name, judged: judged.slice(0, MAX_JUDGED), settledMs }
     return awaitCohorts([cohort], { kind, version, success, soakMs: 0, waitsForInformed: true }, evaluation)

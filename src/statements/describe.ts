@@ -83,7 +83,7 @@ export function describePauseScope(of: Extract<StatementBody, { what: 'pause' }>
   const parts = [
     ...(of?.peer === undefined ? [] : [`on ${nameOrShortId(of.peer)}`]),
     ...(labels.length === 0 ? [] : [`where ${labels.join(', ')}`]),
-    ...(of?.class === undefined ? [] : [`for class ${of.class}`])
+    ...(of?.class === undefined ? [] : [`for service ${of.class}`])
   ]
   return parts.length === 0 ? '' : ` ${parts.join(' ')}`
 }

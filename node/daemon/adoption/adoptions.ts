@@ -134,19 +134,19 @@ export class AdoptionRequests {
     const { core, data } = this.#init
     const first = core.log.schema.lineageOf(name) ?? name
     if (first !== name)
-      return { grade: 'bad', cause: `the class is named ${first} in version 1`, fix: `change it to ${first}` }
+      return { grade: 'bad', cause: `the service is named ${first} in version 1`, fix: `change it to ${first}` }
     if (step === 'given') return undefined
     const adopt = (...flags: string[]) =>
       withFix(advise('proceed', 'run', upstart`adopt ${name} --data ${data} ${flags}`, ITS_HOST))
     if (step === 'returned')
-      return { grade: 'bad', cause: 'the data of this class is being returned to the service', ...adopt('--undo') }
+      return { grade: 'bad', cause: 'the data is being returned to the original service', ...adopt('--undo') }
     if (this.#journal?.isInterrupted(data, name) === true) {
       const cause =
-        '"upstart adopt" was interrupted: the original service and the class that replaces it may both be down'
+        '"upstart adopt" was interrupted: the original service and its replacement may both be down'
       return { grade: 'bad', cause, ...adopt() }
     }
     const last = failure === undefined ? '' : `; the last attempt failed: ${failure.replaceAll('; ', ', ')}`
-    return { grade: 'poor', cause: `the class is waiting for the data of the service on this host${last}`, ...adopt() }
+    return { grade: 'poor', cause: `it is waiting for the data of the original service on this host${last}`, ...adopt() }
   }
 
   async #answer(requests: typeof Requests): Promise<void> {
@@ -200,7 +200,7 @@ export class AdoptionRequests {
         // Preload the listener modules, because loading them takes longer than opening a listener.
         await Promise.all([import('../../http/gateway/proxy-server.ts'), import('../../os/listening-ports.ts')])
         this.#acquirePorts(name).catch((error: unknown) =>
-          this.#init.log.error({ error }, 'could not take over the ports for an adopted class')
+          this.#init.log.error({ error }, 'could not take over the ports for an adopted service')
         )
         break
       case 'vacate':
@@ -297,7 +297,7 @@ export class AdoptionRequests {
     const { core, data, objects, loop } = this.#init
     if (this.#trials.get(name)?.state === 'running') return
     const first = adoptedVersion(core.log, name)
-    if (first === undefined) throw new Refusal('Usage', `no upgrade of this fleet has a class ${name}`)
+    if (first === undefined) throw new Refusal('Usage', `no upgrade of this fleet has a service ${name}`)
     const unit = findUnit(first.upgrade)
     if (unit !== undefined) throw new Refusal('Usage', `${name} stays under ${unit.name}, so there is nothing to adopt`)
     const { TrialStart } = await import('./trial-start.ts')
@@ -353,7 +353,7 @@ export class AdoptionRequests {
       failure: adoption?.failure ?? '',
       ready: object?.awaitsData ?? false,
       prepared: object?.isPrepared ?? false,
-      reason: object?.reason ?? `no upgrade of this fleet has a class ${name}`,
+      reason: object?.reason ?? `no upgrade of this fleet has a service ${name}`,
       version: current?.version ?? 0,
       serves: object?.isServing ?? false,
       busy: listeners.isChanging || objects.isBusy(name) || (object?.busy ?? false),

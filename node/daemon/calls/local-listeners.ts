@@ -129,7 +129,7 @@ export class LocalListeners {
     this.#updated = this.#updated
       .then(() => gateway.update(this.#allowed()))
       .catch((error: unknown) =>
-        options.log.error({ error }, 'could not open or close the listeners of an adopted class')
+        options.log.error({ error }, 'could not open or close the listeners of an adopted service')
       )
       .finally(() => {
         this.#pendingUpdates -= 1
@@ -179,7 +179,7 @@ export class LocalListeners {
       .map(({ value, place }) => ({
         value,
         place,
-        obstacle: waiting.get(value) ?? (allowed.has(value) ? '' : 'the class is waiting for its data')
+        obstacle: waiting.get(value) ?? (allowed.has(value) ? '' : 'the service is waiting for its data')
       }))
   }
 

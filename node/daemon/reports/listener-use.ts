@@ -66,5 +66,5 @@ export class ListenerUse {
   }
 }
 
-/** The part of `CLASS@VERSION=ADDRESS` after the equals sign. */
+/** The part of `SERVICE@VERSION=ADDRESS` after the equals sign. */
 export const addressOf = (listener: string): string => listener.slice(listener.indexOf('=') + 1)

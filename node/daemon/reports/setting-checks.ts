@@ -24,8 +24,8 @@ function unknownClass(core: Peer, name: string): Pick<Problem, 'cause' | 'fix'> 
   const meant = nearest(name, known)
   const correction = meant === null ? `one of ${known.slice(0, 8).join(', ')}` : meant
   return {
-    cause: `no upgrade of this fleet has a class ${name}`,
-    fix: `change it to ${correction}, or inject the upgrade that adds the class`
+    cause: `no upgrade of this fleet has a service ${name}`,
+    fix: `change it to ${correction}, or inject the upgrade that adds the service`
   }
 }
 

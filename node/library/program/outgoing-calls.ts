@@ -31,7 +31,7 @@ export class OutgoingCalls {
       const isKnown = method !== undefined && version !== undefined
       if (request.method !== 'POST' || !isKnown) {
         const known = Object.keys(this.#calls).join(', ')
-        const detail = `send POST /call/CLASS/METHOD, where CLASS is listed under "calls" in upgrade.ts (${known})`
+        const detail = `send POST /call/SERVICE/METHOD, where SERVICE is listed under "calls" in upgrade.ts (${known})`
         if (isKnown) return sendProblem(response, { status: 405, title: 'Usage', detail }, { allow: 'POST' })
         return sendProblem(response, { status: 404, title: 'NoSuchMethod', detail })
       }

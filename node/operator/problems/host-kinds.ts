@@ -206,7 +206,7 @@ export const HOST_KINDS = {
     title: 'a listener uses a version that does not exist',
     concern: 'setting',
     facts: z.object({ newest: wordSchema.optional(), inUse: z.boolean() }),
-    remedy: ({ facts: { newest = 'CLASS@VERSION' } }) => [
+    remedy: ({ facts: { newest = 'SERVICE@VERSION' } }) => [
       option(
         'repair',
         'if the listener is wrong',

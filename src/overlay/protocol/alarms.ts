@@ -13,7 +13,7 @@ export interface AlarmSubject {
 }
 
 /** The manual shows these words in place of the values. */
-const BLANKS = { object: 'CLASS', version: 'VERSION' }
+const BLANKS = { object: 'SERVICE', version: 'VERSION' }
 
 interface AlarmRow {
   meaning: string

@@ -109,7 +109,7 @@ export class AdoptedClasses {
         if (step === 'given') return undefined
         if (step === 'prepared') return order === 'install' ? this.#set(name, { step: 'given' }) : undefined
         if (object?.awaitsData !== true)
-          return `${name} cannot be installed yet: ${object?.reason ?? 'no upgrade contains this class'}`
+          return `${name} cannot be installed yet: ${object?.reason ?? 'no upgrade contains this service'}`
         return this.#set(name, { step: order === 'install' ? 'given' : 'prepared' })
       case 'cancel': {
         if (current !== null)
@@ -190,7 +190,7 @@ export const notHosted = (name: string): string =>
   `this peer may have the data of ${name}, but does not host it; start the peer with --class ${name}, and repeat the command`
 
 const notAwaited = (name: string): string =>
-  `this peer is not set up to adopt ${name}; pass --adopt ${name} to a peer that has no data of this class yet`
+  `this peer is not set up to adopt ${name}; pass --adopt ${name} to a peer that has no data of this service yet`
 
 /** Returns the version that reads the service's data, which is the first version that has not been replaced. */
 export const adoptedVersion = ({ schema }: UpgradeLog, object: string): LineageVersion | undefined =>

@@ -94,7 +94,7 @@ function waitHere(hosted: ObjectRecord, callee: Callee): Reason | undefined {
   const failure = findFailure(hosted, callee)
   if (failure !== undefined) return turn(`that version has failed on this peer (${failure.reason})`)
   // If the callee has a future simulation object, the simulation object serves the calls until the callee has upgraded.
-  return callee.upgrade.future === null ? turn('that class upgrades first') : undefined
+  return callee.upgrade.future === null ? turn('that service upgrades first') : undefined
 }
 
 const findFailure = ({ version, failed }: ObjectRecord, callee: Callee) =>

@@ -78,7 +78,7 @@ describe('calls: router', () => {
     const { router, asked } = scripted({}, { absence: refusalOf })
     await assert.rejects(router.call({ ...REQUEST, class: 'Card', version: 1, timeoutMs: 3_600_000 }), {
       name: 'Unavailable',
-      message: /^Card\.get@1: there is no class Card; classes known here: Kv, Cart, Store; did you mean Cart\?/
+      message: /^Card\.get@1: there is no service Card; services known here: Kv, Cart, Store; did you mean Cart\?/
     })
     assert.deepEqual(asked, [])
     assert.match(refusalOf('Kv', 2)!, /Kv .*version 2.*Kv 1, Store 3$/)

@@ -128,7 +128,7 @@ describe('after a class', () => {
 
   it('holds once the given fraction of the hosts of the class run its version', () => {
     const peer = onlooker(after({ class: 'Server', version: 7, fraction: 0.75 }))
-    assert.match(peer.says(0), /^waits for class Server: no peer that hosts it is known$/)
+    assert.match(peer.says(0), /^waits for service Server: no peer that hosts it is known$/)
     peer.seeAll(servers('runs', 'runs', 'waits', 'waits'))
     assert.deepEqual(peer.awaits(0), ['afterClass', 'peer-other2', 'peer-other3'])
     assert.match(peer.says(0), /2 of 4 .* 7;/)

@@ -43,7 +43,7 @@ describe('callees upgrade first (SPEC S49)', () => {
   it('a class upgrades after the classes that its new code calls', () => {
     const fleet = upgrading({ schedules: { A: MANUAL } })
     assert.deepEqual(fleet.versions(), [1, 1])
-    assert.equal(reasonOf(fleet), 'waits for Av2 2, which its code calls: that class upgrades first')
+    assert.equal(reasonOf(fleet), 'waits for Av2 2, which its code calls: that service upgrades first')
     fleet.peer.state({ what: 'approve', target: fleet.entry.hash })
     work(fleet.peer)
     assert.deepEqual(fleet.versions(), [2, 2])
