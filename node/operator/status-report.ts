@@ -282,7 +282,7 @@ function listPauses(peer: Peer): PauseStatus[] {
   const time = peer.timeAt(peer.now)
   // Ignore pauses of replaced or aborted upgrades, because no peer starts those upgrades anyway.
   const open = log.chain.filter((entry) => !log.schema.replaced.has(entry.hash) && abortOf(peer, entry) === undefined)
-  const pauses = [...open, ...log.fork].flatMap((entry) => statements.pauses(entry.hash, time))
+  const pauses = [...open, ...log.fork, null].flatMap((entry) => statements.pauses(entry?.hash ?? null, time))
   const waits = presentRecords(peer).flatMap(({ objects }) => Object.values(objects).map((one) => one.why?.statement))
   return [...new Set(pauses)].map(({ hash, keys, body, expires }) => ({
     hash,

@@ -192,8 +192,9 @@ export class StatementSet {
   /**
    * Returns the pauses of an upgrade that are in force at `now`, in Unix milliseconds. If `subject` is given, only the pauses
    * that apply to it are returned.
+   * @param entryHash null for an upgrade that has not been injected yet
    */
-  pauses(entryHash: string, now: number, subject?: PauseSubject): Statement[] {
+  pauses(entryHash: string | null, now: number, subject?: PauseSubject): Statement[] {
     return this.#pausesInForce(now).filter(
       ({ body }) =>
         (body.target === null || body.target === entryHash) &&

@@ -213,6 +213,14 @@ describe('the effects of operator commands', function () {
       )
     })
 
+  it('a pause that precedes the first version is listed, and can be lifted', async () => {
+    const core = new CoreConnection(fleet)
+    assert.equal((await give(core, '', 'pause')).code, 0)
+    assert.equal(core.status().pauses.length, 1)
+    assert.equal((await give(core, '', 'resume')).code, 0)
+    assert.deepEqual(core.status().pauses, [])
+  })
+
   describe('C12: obstacles', () => {
     const kinds = (obstacles: Obstacle[] = []): string[] => obstacles.map(({ kind }) => kind)
     const running = (core: CoreConnection): number => core.status().objects['IntSet']!.version
