@@ -109,10 +109,14 @@ export function removePeer(
   peer: string,
   when = 'if it does not come back'
 ): RemedyOption {
-  const { group, members } = rosters.find((roster) => roster.members.includes(peer)) ?? {}
-  // The next roster needs a majority of this one, so an exclusion would leave the other member without permits for good.
-  if (members?.length === 2)
-    return option('repair', when, step('restore its peer from a backup, because a group of two needs both members'))
+  const { group, members = [], excluded = [] } = rosters.find((roster) => roster.members.includes(peer)) ?? {}
+  const lost = new Set([peer, ...excluded, ...peers.flatMap((one) => (one.missed || isGone(one) ? one.peer : []))])
+  const left = members.filter((member) => !lost.has(member)).length
+  // The next roster needs a majority of this one, so an exclusion would leave the other members without permits for good.
+  if (members.length > 1 && left <= members.length / 2) {
+    const need = `its group needs ${Math.floor(members.length / 2) + 1} of its ${members.length} members`
+    return option('repair', when, step(`restore its peer from a backup, because ${need}`))
+  }
   // The end of an id selects only a peer whose record is known.
   const id = peers.some((one) => one.peer === peer) ? endOf(peer) : peer
   // A former member may still hold a permit under an earlier roster.

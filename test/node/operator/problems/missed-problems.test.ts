@@ -48,6 +48,9 @@ describe('problems that are easy to miss', () => {
       formatOption(removePeer({ ...status, rosters: [{ group: 'g', number: 1, members }] }, THIRD))
     assert.match(advise(status.peers[0]!.peer, second.peer, THIRD), /upstart exclude/)
     assert.match(advise(second.peer, THIRD), /restore its peer from a backup[^:]*$/)
+    second.missed = true
+    assert.match(advise(status.peers[0]!.peer, second.peer, THIRD), /restore .* needs 2 of its 3 members$/)
+    assert.match(advise(status.peers[0]!.peer, second.peer, THIRD, 'fourth', 'fifth'), /upstart exclude/)
   })
 
   it('the fix for a hook that has timed out names the setting of its limit', () => {
