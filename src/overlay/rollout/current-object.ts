@@ -99,8 +99,9 @@ export class CurrentObject {
     this.#owner.reason = reason
     if (this.#deaths.blameFutures) this.#futures.withhold(this.#deaths.count)
     const { state, host } = this.#owner
-    const text = `${state.object} version ${state.current?.version}: ${reason}`
-    host.outbox.alarm('ObjectFailing', text)
+    // Maintenance is meant to stop and restart servers.
+    if (cause === 'kill' && host.outage.isHostAtWork && host.outage.record!.work !== 'backup') return
+    host.outbox.alarm('ObjectFailing', `${state.object} version ${state.current?.version}: ${reason}`)
   }
 
   /** Removes the past simulation objects of retired versions, and of all versions below them, from the running object (R6). */

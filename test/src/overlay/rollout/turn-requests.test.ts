@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { LonePeer } from '../lone-peer.ts'
+import { LonePeer, OBJECT } from '../lone-peer.ts'
 import { B, ClusterMember } from './cluster-member.ts'
 import { crash, order, orderChecked, outcomeOf, request, STAY_MS, stayReady, turnOf } from './turn-steps.ts'
 
@@ -270,6 +270,19 @@ describe("a member's turn: a server under its own unit (SPEC X35)", () => {
       request(member, { isPeerOnly })
       assert.deepEqual([member.holdsPermit, member.pending], [true, hooks])
     })
+
+  it('X35: a restart of the unit raises no alarm during maintenance, but a crash does', () => {
+    const alarmsAfter = (said: Parameters<typeof request>[1], interrupted: boolean) => {
+      const member = new ClusterMember({}, 'db.service')
+      request(member, said)
+      const { attempt } = member.peer.objects.get(OBJECT)!.state.current!
+      member.step({ type: 'died', object: OBJECT, attempt, reason: 'it has ended', interrupted })
+      return member.alarms
+    }
+    assert.deepEqual(alarmsAfter({}, true), [])
+    for (const alarms of [alarmsAfter({}, false), alarmsAfter({ purpose: 'backup' }, true), alarmsAfter(null, true)])
+      assert.deepEqual(alarms, ['ObjectFailing'])
+  })
 
   it('X34: a restart stops the unit even between two attempts to watch it', () => {
     const member = new ClusterMember({}, 'db.service')
