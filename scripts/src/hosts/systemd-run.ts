@@ -4,11 +4,12 @@
  */
 import assert from 'node:assert/strict'
 import { mkdir, writeFile } from 'node:fs/promises'
-import { join } from 'node:path'
+import { delimiter, join } from 'node:path'
+import { RemoteHost } from '../../../node/fleet/remote-host.ts'
 import { APT_CASES, publish, startRepository, whileLocked } from './apt-cases.ts'
 import type { Machine } from './machine.ts'
 import type { Order } from './site.ts'
-import { OUTER_SOCKET, SLEEPS, SmallUnit, writeLines } from './small-unit.ts'
+import { OUTER_SOCKET, SLEEPS, SmallUnit, until, writeLines } from './small-unit.ts'
 import { prints, SshHosts } from './ssh-hosts.ts'
 import { SYSTEMD_CASES } from './systemd-cases.ts'
 import { Checks } from './verdict.ts'
@@ -32,12 +33,15 @@ export class SystemdRun {
     this.#isJson = json
     this.#hosts = new SshHosts(directory, ['db-1'], image, say)
     this.#host = this.#hosts.machines[0]!
+    // `RemoteHost` has to use the operator's ssh.
+    process.env['PATH'] = `${join(directory, 'bin')}${delimiter}${process.env['PATH']}`
   }
 
   /** @returns whether every case passed @throws Error if a command of the operator fails */
   async run(): Promise<boolean> {
     await this.#hosts.boot()
     await startRepository(this.#host)
+    await this.#findPorts()
     await this.#takeOver()
     await this.#rollBackCrashes()
     await this.#waitForHost()
@@ -47,6 +51,23 @@ export class SystemdRun {
 
   logs(): Promise<string> {
     return this.#hosts.logs()
+  }
+
+  /** The main process of haproxy does not listen, and the unit of ZooKeeper's init script has no main process. */
+  async #findPorts(): Promise<void> {
+    const host = this.#host
+    const listen = (port: number): string => `/usr/bin/python3 -m http.server --bind 127.0.0.1 ${port}`
+    writeLines(host, 'etc/systemd/system/worker.service', [
+      '[Service]',
+      `ExecStart=/bin/sh -c "${listen(8101)} & wait"`
+    ])
+    writeLines(host, 'etc/init.d/script', ['#!/bin/sh', `[ $1 != start ] || setsid --fork ${listen(8102)}`], 0o755)
+    await host.run('systemctl daemon-reload', 'systemctl start worker script')
+    await until(async () => (await host.run("ss -Hltn '( sport = 8101 or sport = 8102 )' | wc -l")) === '2')
+    for (const [unit, port] of Object.entries({ worker: 8101, script: 8102 })) {
+      const { ports } = await new RemoteHost('root@db-1').inspectUnit(`${unit}.service`)
+      this.#checks.note(ports.join() === String(port), `The ports of ${unit}.service are found: ${ports}`)
+    }
   }
 
   async #takeOver(): Promise<void> {
@@ -64,7 +85,7 @@ export class SystemdRun {
       'upstart fleet new shop',
       failsWith(add, 'DynamicUser=yes'),
       failsWith(`${add} --hook-user backup`, 'can become root'),
-      `${add} --hook-user daemon`,
+      prints(`${add} --hook-user daemon 2>&1`, 'db-1 has joined'),
       DEPLOY
     ])
   }
