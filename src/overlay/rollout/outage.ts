@@ -155,10 +155,11 @@ export class Outage {
 
   /** Returns what has to end on this peer before the work may ask for the permit, or undefined if there is nothing. */
   findObstacle(claim: Claim, now: number): Reason | undefined {
-    const refused = this.#refused
-    if (refused?.id === claim.id && now < refused.until && !this.#skipsHooks(claim, now)) return refused.reason
+    const refused = this.#refused?.id === claim.id && !this.#skipsHooks(claim, now) ? this.#refused : undefined
+    if (now < (refused?.until ?? 0)) return refused!.reason
     if (this.record === undefined || this.#mayTakeOver(claim, this.record)) return undefined
-    return { kind: 'turn', sentence: `waits until the ${this.record.purpose} on this host is over` }
+    // The reversal of a failed hand-over may take long, and must not hide that failure.
+    return refused?.reason ?? { kind: 'turn', sentence: `waits until the ${this.record.purpose} on this host is over` }
   }
 
   #mayTakeOver({ kind, objects, limit, isForced, isRepair, supersedes }: Claim, { stage }: OutageRecord): boolean {

@@ -32,7 +32,8 @@ SEEDS.push(20133, 21059, 20240, 21863, 21312)
 const ASSESSED_SEEDS = [2, 3, 10, 30906, 21514, 811600]
 // 810347, 811050: a service was first installed during the maintenance of its host, and counted as up.
 // 811543: the rehearsal of a later version, by a peer that had skipped this one, stood in for a member's own.
-ASSESSED_SEEDS.push(810347, 811050, 811543)
+// 820475: an `afterAbort` hook that never succeeded hid the failure of `beforeStop`.
+ASSESSED_SEEDS.push(810347, 811050, 811543, 820475)
 
 describe('scripts/swarm: fixed episodes', function () {
   this.timeout(120_000)
