@@ -7,7 +7,7 @@ import { connectTap, type Emulation, emulate } from './virtual-machine.ts'
 
 /** In the order of their dependencies. The kernel has some of them built in. */
 const MODULES =
-  'virtio virtio_ring virtio_pci_modern_dev virtio_pci_legacy_dev virtio_pci failover net_failover virtio_net rng-core virtio-rng'
+  'virtio_ring virtio virtio_pci_modern_dev virtio_pci_legacy_dev virtio_pci failover net_failover virtio_net rng-core virtio-rng'
 
 export interface ArmInit extends Emulation {
   /** The unpacked Debian packages, and the archive from `upstart host archive --arch arm64`. */
