@@ -102,7 +102,7 @@ export class Rehearsals {
     const held = isUntried && (isDone || !isLeading) ? this.#hold(state.object, target, plan, now) : undefined
     if (held !== undefined || isDone) return held
     // A peer that goes ahead because the canaries are late is the first to run the version, so it rehearses like a canary. So does
-    // a peer whose canaries have rehearsed nothing, because the version was their first installation.
+    // a peer whose canaries have rehearsed nothing, because the version was their first installation or they have no sandbox.
     const rehearsed = isLeading || isUntried ? [] : this.#rehearsedByOthers(state.object)
     const isCovered = rehearsed.includes(target.version)
     if (isCovered && !plan.wish.hasForm) return undefined
@@ -151,10 +151,15 @@ export class Rehearsals {
     this.#publish()
   }
 
-  /** Returns the version that each other peer has rehearsed last. A peer publishes only its newest result. */
+  /**
+   * Returns the versions whose migration other peers have rehearsed. A peer publishes only its newest result, and a peer without a
+   * sandbox tests only the conversions.
+   */
   #rehearsedByOthers(object: string): number[] {
-    const versionAt = (peer: string) => this.#view.annexes.get(peer)?.annex.rehearsals?.[object]?.version ?? []
-    return this.#view.all().flatMap(({ record: { peer } }) => (peer === this.#context.self ? [] : versionAt(peer)))
+    return this.#view.all().flatMap(({ record: { peer } }) => {
+      const result = this.#view.annexes.get(peer)?.annex.rehearsals?.[object]
+      return peer === this.#context.self || result === undefined || result.scope === 'conversions' ? [] : result.version
+    })
   }
 
   #isWaived(entry: string): boolean {

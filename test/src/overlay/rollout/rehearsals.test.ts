@@ -92,8 +92,8 @@ class RehearsingPeer extends LonePeer {
     this.hear('peer-b', { counter: ++this.#counter, objects })
   }
 
-  otherHasRehearsed(version: number): void {
-    const rehearsals = { [OBJECT]: { version, scope: 'all' as const, findings: [], notes: [], skipped: [] } }
+  otherHasRehearsed(version: number, scope: 'all' | 'conversions' = 'all'): void {
+    const rehearsals = { [OBJECT]: { version, scope, findings: [], notes: [], skipped: [] } }
     const annex = this.world
       .authorityOf(() => undefined)
       .sealAnnex({ peer: 'peer-b', incarnation: 1, counter: ++this.#counter, rehearsals })
@@ -220,6 +220,15 @@ describe('a peer that rehearses before it upgrades', () => {
     const peer = new RehearsingPeer()
     peer.inject(LATE)
     peer.other({ version: 2 })
+    peer.read()
+    assert.deepEqual(peer.pending, ['all'])
+  })
+
+  it('rehearses in the place of a canary that has no sandbox', () => {
+    const peer = new RehearsingPeer()
+    peer.inject(LATE)
+    peer.other({ version: 2 })
+    peer.otherHasRehearsed(2, 'conversions')
     peer.read()
     assert.deepEqual(peer.pending, ['all'])
   })
