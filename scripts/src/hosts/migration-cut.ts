@@ -84,7 +84,9 @@ async function addArmMachine(run: string, hosts: SshHosts): Promise<void> {
   ])
   const { addresses } = await FleetContext.read(join(hosts.home, 'upstart-fleet.yaml'))
   const flags = [
-    ...`--data /peer/data --root /peer/root.json --ticket /peer/ticket --class Cart --gateway ${GATEWAY}`.split(' '),
+    ...`--data /peer/data --root /peer/root.json --ticket /peer/ticket --group arm --class Cart --gateway ${GATEWAY}`.split(
+      ' '
+    ),
     ...addresses.flatMap((address) => ['--bootstrap', address])
   ]
   await bootArmMachine({ ...ARM, directory, flags, tree: join(run, 'arm-tree'), archive: join(run, 'arm.tar.gz') })
@@ -109,6 +111,7 @@ export async function migrateWithPowerCut(
   await waitFor('the start of the ARM64 machine', async () =>
     delay(PAUSE_MS, findArm(await readStatus(first))?.serving === true)
   )
+  await hosts.type('Give its group a roster', ['upstart roster --group arm'])
 
   const written = new Map(addresses.map((host) => [host, Array.from({ length: ENTRIES }, (_, at) => `entry ${at}`)]))
   written.get(first)!.push('slow')
