@@ -13,6 +13,8 @@ import type { VirtualMachine } from './virtual-machine.ts'
 
 const ARM = { name: 'arm-1', address: '203.0.113.9' }
 const GATEWAY = 'Cart@2=0.0.0.0:8080'
+/** Emulated machines that share two cores may need more than the default limit. */
+const REHEARSE = "rehearse: { peers: 'canaries', limit: '20m' }"
 const [ENTRIES, PAUSE_MS, MIGRATION_MS] = [300, 5_000, 45_000]
 
 const classOf = (prefix: string): string => `import type { ObjectContext } from 'upstart-peer'
@@ -134,7 +136,7 @@ export async function migrateWithPowerCut(
     'transform.ts': migrationOf('new/', MIGRATION_MS),
     'future.ts': FUTURE,
     'undo/transform.ts': migrationOf('old/', 0),
-    'upgrade.ts': upgradeOf(3, ", transform: './transform.ts', past: 'subtype', future: './future.ts'")
+    'upgrade.ts': upgradeOf(3, `, transform: './transform.ts', past: 'subtype', future: './future.ts', ${REHEARSE}`)
   })
   // The first command may end, because it asks the operator to look after the unreachable host.
   const deploy = ['for _ in $(seq 20); do upstart deploy cart && break; sleep 30; done', 'upstart wait 3']
