@@ -81,8 +81,7 @@ async function addArmMachine(run: string, hosts: SshHosts): Promise<void> {
   const peer = join(directory, 'root/peer')
   await hosts.type('Admit an ARM64 machine', [
     `install -D -t ${peer} .upstart/root.json`,
-    `upstart admit $(upstart-peer --data ${peer}/data --root ${peer}/root.json --peer-id) -o ${peer}/ticket`,
-    `upstart host add --set gateway+=${GATEWAY}`
+    `upstart admit $(upstart-peer --data ${peer}/data --root ${peer}/root.json --peer-id) -o ${peer}/ticket`
   ])
   const { addresses } = await FleetContext.read(join(hosts.home, 'upstart-fleet.yaml'))
   const flags = [
@@ -94,6 +93,14 @@ async function addArmMachine(run: string, hosts: SshHosts): Promise<void> {
   await bootArmMachine({ ...ARM, directory, flags, tree: join(run, 'arm-tree'), archive: join(run, 'arm.tar.gz') })
 }
 
+export async function addClass(hosts: SshHosts): Promise<void> {
+  await writeFiles(join(hosts.home, 'cart/v2'), {
+    'cart.ts': classOf('old/'),
+    'upgrade.ts': upgradeOf(2, ', new: true')
+  })
+  await hosts.type('Add a class', ['upstart deploy cart', `upstart host add --set gateway+=${GATEWAY}`])
+}
+
 /** @param victim the first of the hosts */
 export async function migrateWithPowerCut(
   directory: string,
@@ -103,11 +110,14 @@ export async function migrateWithPowerCut(
 ): Promise<void> {
   const addresses = [...hosts.machines, ARM].map(({ address }) => address)
   const [first] = addresses as [string]
-  await writeFiles(join(hosts.home, 'cart/v2'), {
-    'cart.ts': classOf('old/'),
-    'upgrade.ts': upgradeOf(2, ', new: true')
-  })
-  await hosts.type('Add a class', ['upstart deploy cart'])
+  // A peer that is still starting refuses the connection.
+  const isServing = (host: string): Promise<boolean> =>
+    readStatus(host).then(
+      ({ objects }) => Object.values(objects).every(({ serving }) => serving),
+      () => false
+    )
+  for (const { address, name } of hosts.machines)
+    await waitFor(`the start of the peer on ${name}`, async () => (await isServing(address)) || delay(PAUSE_MS, false))
   await addArmMachine(directory, hosts)
   const findArm = ({ peers }: Status) => peers.find(({ labels }) => labels['cpu'] === 'aarch64')?.objects['Cart']
   await waitFor('the start of the ARM64 machine', async () =>

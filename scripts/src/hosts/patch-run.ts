@@ -7,7 +7,7 @@ import { copyFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { quoteWords } from '../../../src/shell-words.ts'
 import { type Machine, shell } from './machine.ts'
-import { migrateWithPowerCut } from './migration-cut.ts'
+import { addClass, migrateWithPowerCut } from './migration-cut.ts'
 import { INDEX, OLDER, REPOSITORY } from './patch-image.ts'
 import { commandsUnder, type Order } from './site.ts'
 import { prints, SshHosts } from './ssh-hosts.ts'
@@ -69,22 +69,17 @@ export class PatchRun {
   }
 
   async #setUp(): Promise<void> {
-    const hosts = this.#hosts
+    const [hosts, { on }] = [this.#hosts, this.#order]
     await hosts.boot()
     await startRedis(hosts.machines)
     for (const machine of hosts.machines) {
       await machine.run(GATED_PACKAGE)
-      const isVirtual = this.#order.on !== 'patches'
-      if (!isVirtual) await machine.run('touch /run/reboot-required', `rm ${REPOSITORY}/linux-image-*`)
+      if (on === 'patches') await machine.run('touch /run/reboot-required', `rm ${REPOSITORY}/linux-image-*`)
       // The peer keeps the installed packages for a rollback.
       await machine.run(`cd ${REPOSITORY}`, `cp ${OLDER}/redis* .`, INDEX, 'apt-get update')
-      if (isVirtual) await this.#emulate(machine)
+      if (on === 'virtual') await this.#unpackArchive(machine)
     }
-    for (const host of HOSTS)
-      await waitFor(
-        `the boot of ${host}`,
-        async () => (await this.#on(host, 'redis-cli ping').catch(String)) === 'PONG'
-      )
+    if (on === 'virtual') await this.#emulate()
     const destinations = HOSTS.map((host) => `root@${host}`).join(' ')
     const settings = `--archive ${this.#directory}/fleet/upstart-peer.tar.gz --set http=0.0.0.0:7070`
     await hosts.type('Put Redis under the fleet', [
@@ -93,18 +88,32 @@ export class PatchRun {
       'upstart init db --manage redis-server.service',
       'upstart deploy db'
     ])
+    if (on !== 'migration') return
+    // `virtual` tests the setup under emulation, where it takes a quarter of an hour.
+    await addClass(hosts)
+    await this.#emulate()
   }
 
   /** Unpacking the archive would take minutes under emulation. */
-  async #emulate(machine: Machine): Promise<void> {
+  async #unpackArchive(machine: Machine): Promise<void> {
     for (const name of ['install', 'upstart-peer.tar.gz'])
       await copyFile(join(this.#directory, 'fleet', name), join(machine.disk, 'root', name))
     await machine.run(
       'sh install upstart-peer.tar.gz',
       'sha256sum upstart-peer.tar.gz >/opt/upstart-peer/current/archive.sha256'
     )
-    this.#say(`${machine.name} becomes a virtual machine`)
-    this.#virtual.push(await VirtualMachine.replace(machine))
+  }
+
+  async #emulate(): Promise<void> {
+    for (const machine of this.#hosts.machines) {
+      this.#say(`${machine.name} becomes a virtual machine`)
+      this.#virtual.push(await VirtualMachine.replace(machine))
+    }
+    for (const host of HOSTS)
+      await waitFor(
+        `the boot of ${host}`,
+        async () => (await this.#on(host, 'redis-cli ping').catch(String)) === 'PONG'
+      )
   }
 
   async #patchKernel(watch: ClusterWatch): Promise<void> {
