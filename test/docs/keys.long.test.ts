@@ -29,7 +29,7 @@ describe(PAGE, function () {
   it('a colleague gets access, and loses it again', async () => {
     const status = 'upstart status --ticket anna.ticket --identity anna'
     await succeed('upstart keygen anna', ...shownUnder('Give a colleague access'))
-    await succeed(status, 'upstart pause --sign anna')
+    await succeed(status, 'upstart pause --sign anna', 'upstart resume --sign anna')
     await succeed(...shownUnder("Remove a colleague's access"))
     assert.match((await run(status)).text, /NotAdmitted/)
     assert.match((await run('upstart pause --sign anna')).text, /Lapsed/)
