@@ -49,16 +49,21 @@ export class PatchRun {
   /** @returns whether every check passed @throws Error if a command fails */
   async run(): Promise<boolean> {
     await this.#setUp()
-    const watch = new ClusterWatch(REDIS, HOSTS)
     if (this.#order.on === 'migration')
-      await migrateWithPowerCut(this.#directory, this.#hosts, this.#virtual[0]!, this.#checks)
+      await this.#underLoad(() => migrateWithPowerCut(this.#directory, this.#hosts, this.#virtual[0]!, this.#checks))
     else {
-      await this.#patchKernel(watch)
-      await this.#patchLibrary(watch)
+      await this.#underLoad((watch) => this.#patchKernel(watch))
+      await this.#underLoad((watch) => this.#patchLibrary(watch))
     }
+    return this.#checks.conclude(this.#order)
+  }
+
+  /** Each part counts its own writes, so that a failure in a later part does not cost its result. */
+  async #underLoad(part: (watch: ClusterWatch) => Promise<void>): Promise<void> {
+    const watch = new ClusterWatch(REDIS, HOSTS)
+    await part(watch)
     const { acknowledged, lost } = await watch.finish()
     this.#checks.note(acknowledged > 0 && lost === 0, `Redis has lost ${lost} of ${acknowledged} acknowledged writes`)
-    return this.#checks.conclude(this.#order)
   }
 
   async logs(): Promise<string> {
