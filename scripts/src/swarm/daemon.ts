@@ -9,6 +9,7 @@ import { OwnProblems } from '../../../node/daemon/reports/own-problems.ts'
 import { findPostponed } from '../../../node/daemon/reports/own-reports.ts'
 import { findUnreversed } from '../../../node/daemon/reports/server-report.ts'
 import { ServerTroubles } from '../../../node/daemon/reports/server-troubles.ts'
+import { groupProblems } from '../../../node/daemon/reports/setting-checks.ts'
 import { findUnitProblems } from '../../../node/daemon/reports/unit-problems.ts'
 import { fromSetting } from '../../../node/operator/problems/setting-problems.ts'
 import { RolloutProgress } from '../../../node/operator/rollout-progress.ts'
@@ -60,7 +61,8 @@ export class SimulatedDaemon extends Peer {
     this.#startedAtMs = machine.kernel.now
     const now = (): number => machine.clockMs
     const since = new Date(now()).toISOString()
-    this.#problems = new OwnProblems(now, () => [...findUnreversed(this)].map((one) => fromSetting({ ...one, since })))
+    const findSettings = () => [...findUnreversed(this), ...groupProblems(this, '--group', machine.init.group)]
+    this.#problems = new OwnProblems(now, () => findSettings().map((one) => fromSetting({ ...one, since })))
     this.#problems.add(() => findPostponed(this))
     this.#problems.add(() => {
       const unit = { name: UNIT, troubles: { isStopped: host.isUnitStopped() } }

@@ -33,7 +33,8 @@ const ASSESSED_SEEDS = [2, 3, 10, 30906, 21514, 811600]
 // 810347, 811050: a service was first installed during the maintenance of its host, and counted as up.
 // 811543: the rehearsal of a later version, by a peer that had skipped this one, stood in for a member's own.
 // 820475: an `afterAbort` hook that never succeeded hid the failure of `beforeStop`.
-ASSESSED_SEEDS.push(810347, 811050, 811543, 820475)
+// 830805: the simulated daemon did not report a peer that is missing from the roster, as the real one does.
+ASSESSED_SEEDS.push(810347, 811050, 811543, 820475, 830805)
 
 describe('scripts/swarm: fixed episodes', function () {
   this.timeout(120_000)
