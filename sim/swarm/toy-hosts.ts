@@ -110,8 +110,9 @@ export class ToyHosts {
       if (!machine.up || this.#told.get(machine.index) === telling) continue
       this.#told.set(machine.index, telling)
       machine.step({ type: 'turn', request })
-      // A host without a service gets its turn at once. By the next tick, a first installation may be serving there.
-      if (request !== null && this.#cluster.members[machine.index]!.version === 0) this.#advance(machine, command!)
+      // A host without a process gets its turn at once. By the next tick, its service may have been installed or restarted.
+      if (request !== null && this.#cluster.members[machine.index]!.process === undefined)
+        this.#advance(machine, command!)
     }
   }
 

@@ -34,7 +34,8 @@ const ASSESSED_SEEDS = [2, 3, 10, 30906, 21514, 811600]
 // 811543: the rehearsal of a later version, by a peer that had skipped this one, stood in for a member's own.
 // 820475: an `afterAbort` hook that never succeeded hid the failure of `beforeStop`.
 // 830805: the simulated daemon did not report a peer that is missing from the roster, as the real one does.
-ASSESSED_SEEDS.push(810347, 811050, 811543, 820475, 830805)
+// 840162: a command between two crashes noticed its turn a second late, after the restart.
+ASSESSED_SEEDS.push(810347, 811050, 811543, 820475, 830805, 840162)
 
 describe('scripts/swarm: fixed episodes', function () {
   this.timeout(120_000)
