@@ -141,12 +141,15 @@ export class AdoptionRequests {
     if (step === 'returned')
       return { grade: 'bad', cause: 'the data is being returned to the original service', ...adopt('--undo') }
     if (this.#journal?.isInterrupted(data, name) === true) {
-      const cause =
-        '"upstart adopt" was interrupted: the original service and its replacement may both be down'
+      const cause = '"upstart adopt" was interrupted: the original service and its replacement may both be down'
       return { grade: 'bad', cause, ...adopt() }
     }
     const last = failure === undefined ? '' : `; the last attempt failed: ${failure.replaceAll('; ', ', ')}`
-    return { grade: 'poor', cause: `it is waiting for the data of the original service on this host${last}`, ...adopt() }
+    return {
+      grade: 'poor',
+      cause: `it is waiting for the data of the original service on this host${last}`,
+      ...adopt()
+    }
   }
 
   async #answer(requests: typeof Requests): Promise<void> {
