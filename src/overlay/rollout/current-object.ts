@@ -4,7 +4,7 @@
  */
 import type { StatementSet } from '../../statements/statement-set.ts'
 import type { Schema } from '../../upgrade/version-schema.ts'
-import type { Done } from '../protocol/events.ts'
+import type { Done, EventOf } from '../protocol/events.ts'
 import type { FutureSos, FutureSosOwner } from './future-sos.ts'
 import { RestartBackoff } from './restart-backoff.ts'
 
@@ -22,6 +22,9 @@ const STARTING: ServiceState = { name: 'starting' }
 const SERVING: ServiceState = { name: 'serving' }
 const RETIRING: ServiceState = { name: 'retiring' }
 const STOPPED: ServiceState = { name: 'stopped' }
+
+/** Why an object's process has ended, or has failed to start. */
+export type Failure = Pick<EventOf<'died'>, 'reason' | 'interrupted' | 'again' | 'cause'>
 
 export const NO_VERSIONS: readonly number[] = []
 
@@ -92,15 +95,16 @@ export class CurrentObject {
   }
 
   /** Schedules a restart with back-off, because there is no automatic rollback after the commit (L4). */
-  onFailed({ reason, interrupted, again }: Pick<Done, 'reason' | 'interrupted' | 'again'>, now: number): void {
+  onFailed({ reason, interrupted, again, cause: evidence = 'killed' }: Failure, now: number): void {
     const cause = again === true ? 'space' : interrupted === true ? 'kill' : 'own'
     this.#state = { name: 'failing', restartAt: now + this.#deaths.add(this.service === 'serving', cause, now) }
     this.#futures.onDied(cause !== 'own')
     this.#owner.reason = reason
     if (this.#deaths.blameFutures) this.#futures.withhold(this.#deaths.count)
     const { state, host } = this.#owner
-    // Maintenance is meant to stop and restart servers.
-    if (cause === 'kill' && host.outage.isHostAtWork && host.outage.record!.work !== 'backup') return
+    // Maintenance is meant to stop and restart servers, but it explains neither a hang nor a lack of memory.
+    if (cause === 'kill' && evidence === 'killed' && host.outage.isHostAtWork && host.outage.record!.work !== 'backup')
+      return
     host.outbox.alarm('ObjectFailing', `${state.object} version ${state.current?.version}: ${reason}`)
   }
 

@@ -27,7 +27,7 @@ import {
 import type { ObjectRecord } from '../protocol/record.ts'
 import type { TrafficReport } from '../protocol/traffic-report.ts'
 import type { AdoptedObject } from './adoptions.ts'
-import { CurrentObject, NO_VERSIONS, pastOf, type Service } from './current-object.ts'
+import { CurrentObject, type Failure, NO_VERSIONS, pastOf, type Service } from './current-object.ts'
 import { Decision, type DecisionOwner } from './decision.ts'
 import { FutureSos, type FutureSosOwner } from './future-sos.ts'
 import { recordOf } from './object-record.ts'
@@ -214,7 +214,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     if (this.service === 'serving' || this.service === 'starting' || activating) this.#onFailed(event, now)
   }
 
-  #onFailed(event: Pick<Done, 'reason' | 'interrupted' | 'again'>, now: number): void {
+  #onFailed(event: Failure, now: number): void {
     this.#current.onFailed(event, now)
     this.server?.onStopped(event.reason)
     this.host.outage.onFault(this, event.reason)

@@ -271,15 +271,20 @@ describe("a member's turn: a server under its own unit (SPEC X35)", () => {
       assert.deepEqual([member.holdsPermit, member.pending], [true, hooks])
     })
 
-  it('X35: a restart of the unit raises no alarm during maintenance, but a crash does', () => {
-    const alarmsAfter = (said: Parameters<typeof request>[1], interrupted: boolean) => {
+  it('X35: a restart of the unit raises no alarm during maintenance, but a crash or a lack of memory does', () => {
+    const alarmsAfter = (
+      said: Parameters<typeof request>[1],
+      interrupted: boolean,
+      cause?: 'killed' | 'out-of-memory'
+    ) => {
       const member = new ClusterMember({}, 'db.service')
       request(member, said)
       const { attempt } = member.peer.objects.get(OBJECT)!.state.current!
-      member.step({ type: 'died', object: OBJECT, attempt, reason: 'it has ended', interrupted })
+      member.step({ type: 'died', object: OBJECT, attempt, reason: 'it has ended', interrupted, cause })
       return member.alarms
     }
-    assert.deepEqual(alarmsAfter({}, true), [])
+    assert.deepEqual(alarmsAfter({}, true, 'killed'), [])
+    assert.deepEqual(alarmsAfter({}, true, 'out-of-memory'), ['ObjectFailing'])
     for (const alarms of [alarmsAfter({}, false), alarmsAfter({ purpose: 'backup' }, true), alarmsAfter(null, true)])
       assert.deepEqual(alarms, ['ObjectFailing'])
   })
