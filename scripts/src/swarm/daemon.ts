@@ -119,7 +119,14 @@ export class SimulatedDaemon extends Peer {
     const { version } = this.log.chain.find(({ hash }) => hash === entry)!
     const findings = this.#host.losesData(version) ? FINDINGS : []
     if (findings.length > 0) this.#host.machine.onFailed(version)
-    const result = { version, scope: request.scope, notes: [], skipped: [], ...haltedBy(findings) }
+    const result = {
+      version,
+      scope: request.scope,
+      compared: 'its data',
+      notes: [],
+      skipped: [],
+      ...haltedBy(findings)
+    }
     this.#post(REHEARSAL_MS, { ...event, result, lists: { findings, notCompared: [] } })
   }
 

@@ -102,7 +102,7 @@ export class Rehearsals {
     const held = isUntried && (isDone || !isLeading) ? this.#hold(state.object, target, plan, now) : undefined
     if (held !== undefined || isDone) return held
     // A peer that goes ahead because the canaries are late is the first to run the version, so it rehearses like a canary. So does
-    // a peer whose canaries have rehearsed nothing, because the version was their first installation or they have no sandbox.
+    // a peer whose canaries have compared nothing, for example because they had no data or no sandbox.
     const rehearsed = isLeading || isUntried ? [] : this.#rehearsedByOthers(state.object)
     const isCovered = rehearsed.includes(target.version)
     if (isCovered && !plan.wish.hasForm) return undefined
@@ -152,13 +152,14 @@ export class Rehearsals {
   }
 
   /**
-   * Returns the versions whose migration other peers have rehearsed. A peer publishes only its newest result, and a peer without a
-   * sandbox tests only the conversions.
+   * Returns the versions whose migration other peers have rehearsed. A peer publishes only its newest result. A result that
+   * has compared nothing, or only the conversions, says nothing about the migration.
    */
   #rehearsedByOthers(object: string): number[] {
     return this.#view.all().flatMap(({ record: { peer } }) => {
       const result = this.#view.annexes.get(peer)?.annex.rehearsals?.[object]
-      return peer === this.#context.self || result === undefined || result.scope === 'conversions' ? [] : result.version
+      const isEvidence = result?.compared !== undefined && result.scope !== 'conversions'
+      return isEvidence && peer !== this.#context.self ? result.version : []
     })
   }
 

@@ -10,6 +10,7 @@ import {
   type FindingLevel,
   type HaltingFinding,
   haltedBy,
+  type RehearsalResult,
   type RehearsalWish
 } from '../../../../src/upgrade/peer-rehearsal.ts'
 import { LonePeer, OBJECT } from '../lone-peer.ts'
@@ -92,8 +93,9 @@ class RehearsingPeer extends LonePeer {
     this.hear('peer-b', { counter: ++this.#counter, objects })
   }
 
-  otherHasRehearsed(version: number, scope: 'all' | 'conversions' = 'all'): void {
-    const rehearsals = { [OBJECT]: { version, scope, findings: [], notes: [], skipped: [] } }
+  otherHasRehearsed(version: number, differences: Partial<RehearsalResult> = {}): void {
+    const result = { version, scope: 'all' as const, compared: '9 entries', findings: [], notes: [], skipped: [] }
+    const rehearsals = { [OBJECT]: JSON.parse(JSON.stringify({ ...result, ...differences })) }
     const annex = this.world
       .authorityOf(() => undefined)
       .sealAnnex({ peer: 'peer-b', incarnation: 1, counter: ++this.#counter, rehearsals })
@@ -224,14 +226,18 @@ describe('a peer that rehearses before it upgrades', () => {
     assert.deepEqual(peer.pending, ['all'])
   })
 
-  it('rehearses in the place of a canary that has no sandbox', () => {
-    const peer = new RehearsingPeer()
-    peer.inject(LATE)
-    peer.other({ version: 2 })
-    peer.otherHasRehearsed(2, 'conversions')
-    peer.read()
-    assert.deepEqual(peer.pending, ['all'])
-  })
+  for (const [what, result] of [
+    ['has no sandbox', { scope: 'conversions' }],
+    ['has compared nothing', { compared: undefined }]
+  ] as const)
+    it(`rehearses in the place of a canary that ${what}`, () => {
+      const peer = new RehearsingPeer()
+      peer.inject(LATE)
+      peer.other({ version: 2 })
+      peer.otherHasRehearsed(2, result)
+      peer.read()
+      assert.deepEqual(peer.pending, ['all'])
+    })
 
   it('rehearses its data if the other peers are known to have rehearsed only a later version', () => {
     const peer = new RehearsingPeer()
