@@ -87,10 +87,14 @@ async function print(text: string): Promise<void> {
 }
 
 /** Ends a shutdown that has used up its time, but lets the peer finish putting deleted files back. */
-function exitAfter(rescueMs: number, log: Parameters<typeof extendStop>[2]): void {
-  if (rescueMs === 0) process.exit(1)
-  extendStop(process.env, rescueMs + END_MS, log)
-  setTimeout(() => process.exit(1), rescueMs).unref()
+function exitAfter(rescueMs: number, log: Parameters<typeof extendStop>[2], output: LogOutput): void {
+  if (rescueMs > 0) extendStop(process.env, rescueMs + END_MS, log)
+  setTimeout(async () => {
+    process.exitCode = 1
+    log.error('the shutdown has taken too long, so the peer exits now; it recovers at its next start as after a crash')
+    await output.flush(LAST_LINES_MS)
+    process.exit(1)
+  }, rescueMs).unref()
 }
 
 async function run(
@@ -127,7 +131,7 @@ async function run(
     isEnding = true
     const stopMs = peer?.stopMs ?? 0
     if (stopMs > 0) extendStop(process.env, stopMs + 2 * END_MS, log)
-    setTimeout(() => exitAfter(peer?.rescueMs ?? 0, log), END_MS + stopMs).unref()
+    setTimeout(() => exitAfter(peer?.rescueMs ?? 0, log, output), END_MS + stopMs).unref()
     const closed = peer?.close() ?? Promise.resolve()
     closed.then(
       () => exit(code),
