@@ -167,11 +167,28 @@ export class ServerMember {
     this.readiness?.onStopped(fault)
   }
 
-  /** Forgets a kill that has been retried, and advances `finish`. Returns the time of the next run. */
+  /** Forgets a kill that has been retried, and advances `finish` and the readiness. Returns the time of the next run. */
   advance(now: number): number {
-    const state = withoutRetriedKill(this.#owner)
-    if (state !== this.#owner.state) this.#owner.persistState(state)
-    return this.finish?.advance(this.#owner.isUp, !BEGUN.has(state.phase.name), now) ?? Number.POSITIVE_INFINITY
+    const [owner, { context, outage }] = [this.#owner, this.#owner.host]
+    const state = withoutRetriedKill(owner)
+    if (state !== owner.state) owner.persistState(state)
+    const isBystander = context.group !== null && !outage.affects(owner)
+    const lookAt = isBystander ? this.readiness?.excuse(() => this.#isOtherStopped(), now) : undefined
+    const finishAt = this.finish?.advance(owner.isUp, !BEGUN.has(state.phase.name), now)
+    return Math.min(lookAt ?? Number.POSITIVE_INFINITY, finishAt ?? Number.POSITIVE_INFINITY)
+  }
+
+  /** Whether another member is down for a planned stop that has not failed. The last record of a rebooting host says that it serves. */
+  #isOtherStopped(): boolean {
+    const { host, state } = this.#owner
+    return host.fellowMembers(state.object).some(({ record, annex: { turn }, isConnected }) => {
+      const other = record?.objects[state.object]
+      if (other === undefined) return false
+      if (turn?.stage === 'working') return !other.serving || !isConnected
+      return (
+        !other.serving && record!.permit?.holding === true && (other.why?.kind === 'ready' || BEGUN.has(other.phase))
+      )
+    })
   }
 
   /** Ends the trial of a ready server once that is due. Returns whether the other members may follow. */

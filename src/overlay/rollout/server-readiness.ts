@@ -10,6 +10,8 @@ export type ReadinessEvent = EventOf<'readiness'>
 
 /** A server flaps if it has lost its readiness this often, and each time within this long of the time before. */
 const [MANY_LAPSES, CALM_MS] = [5, 60_000]
+/** How long a server gets to reconnect after the planned stop of another member, and how often it checks for that stop. */
+const [RECONNECT_MS, LOOK_MS] = [10_000, 1_000]
 
 export class ServerReadiness {
   /** The last report about the server's present run. */
@@ -20,6 +22,7 @@ export class ServerReadiness {
   hang: { readonly reason: string; isRefused?: true } | undefined
   /** The reason why the server is not ready, if that is a fault. It is kept across restarts of the server until the server is ready. */
   #fault = ''
+  #excusedUntil = 0
   /** The latest series of lapses in the server's present run. It is over at `endsAt`, unless another lapse follows. */
   #lapses: { count: number; endsAt: number; reason: string } | undefined
 
@@ -40,12 +43,28 @@ export class ServerReadiness {
   }
 
   onProbed(event: ReadinessEvent, now: number): void {
-    const { ready, overdue, reason, hang } = event
+    const { ready, hasNoProcess, hang } = event
     if (ready && (this.last?.ready !== true || this.last.version !== event.version)) this.readySince = now
     this.last = event
     this.hang = hang === undefined ? undefined : (this.hang ?? { reason: hang })
+    if (ready || hasNoProcess === true) this.#excusedUntil = 0
     if (ready) this.#fault = ''
-    else if (overdue) this.#fault = `its server is not ready: ${reason}`
+    else this.#blameIfOverdue(now)
+  }
+
+  /**
+   * A replica is not ready while its primary is down. That is no fault of its version, so it does not count as one during the planned
+   * stop of another member. A fault from before that stop remains. Returns the time of the next run.
+   */
+  excuse(isOtherStopped: () => boolean, now: number): number {
+    if (this.last?.ready !== false || this.#fault !== '') return Number.POSITIVE_INFINITY
+    if (this.last.hasNoProcess !== true && isOtherStopped()) this.#excusedUntil = now + shortened(RECONNECT_MS)
+    this.#blameIfOverdue(now)
+    return now + shortened(LOOK_MS)
+  }
+
+  #blameIfOverdue(now: number): void {
+    if (this.last!.overdue && now >= this.#excusedUntil) this.#fault = `its server is not ready: ${this.last!.reason}`
   }
 
   onLapse(reason: string, now: number): void {
@@ -63,5 +82,6 @@ export class ServerReadiness {
   onStopped(fault: string): void {
     this.last = this.hang = this.#lapses = undefined
     this.#fault = fault
+    this.#excusedUntil = 0
   }
 }

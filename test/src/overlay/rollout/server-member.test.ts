@@ -15,6 +15,61 @@ describe('overlay/rollout: a server is down until it is ready', () => {
     assert.deepEqual([member.shown.serving, member.holdsPermit], [true, false])
   })
 
+  describe('X4: a lapse that lasts', () => {
+    type Fellow = Parameters<ClusterMember['fellows']>[0]
+    const STARTING: Fellow = { serving: false, holds: true, why: { kind: 'ready', peers: [] } }
+    const turn = { purpose: 'reboot', stage: 'working', since: 1 } as const
+    const isFaulty = ({ shown }: ClusterMember): boolean => !shown.serving && shown.why === undefined
+    const overrun = (member: ClusterMember, more = {}): void =>
+      member.step({ type: 'readiness', object: OBJECT, version: 1, ready: false, overdue: true, reason: 'no', ...more })
+    const lapse = (other: Fellow, more = {}, before = (_: ClusterMember): void => undefined): ClusterMember => {
+      const member = new ClusterMember({}, 'db.service')
+      member.fellows(other, [B])
+      before(member)
+      member.step({ type: 'readiness', object: OBJECT, version: 1, ready: false, overdue: false, reason: 'no' })
+      member.passes(9_000)
+      member.passes(1_000)
+      overrun(member, more)
+      return member
+    }
+
+    for (const [what, other, isFault] of [
+      ['starts its new version', STARTING, false],
+      ['migrates', { serving: false, holds: true, phase: 'transforming' }, false],
+      ['is down for maintenance', { serving: false, turn }, false],
+      ['serves during its maintenance', { turn }, true],
+      ['serves under its permit', { holds: true }, true],
+      ['has a fault under its permit', { serving: false, holds: true, reason: 'it has exited' }, true],
+      ['is unready without a permit', { serving: false, why: { kind: 'ready', peers: [] } }, true]
+    ] satisfies [string, Fellow, boolean][])
+      it(`is ${isFault ? 'a' : 'no'} fault while another member ${what}`, () => {
+        const member = lapse(other)
+        assert.deepEqual([member.shown.serving, isFaulty(member)], [false, isFault])
+      })
+
+    it('is no fault while the host of another member reboots', () => {
+      assert.equal(isFaulty(lapse({ turn }, {}, (member) => member.step({ type: 'disconnected', peer: B }))), false)
+    })
+
+    it('is a fault at once if the server has no process', () => {
+      assert.equal(isFaulty(lapse(STARTING, { hasNoProcess: true })), true)
+    })
+
+    it('becomes a fault 10 seconds after the other member is back, and stays one during the next stop', () => {
+      const member = lapse(STARTING)
+      member.passes(600_000)
+      member.fellows({}, [B])
+      member.passes(9_000)
+      assert.equal(isFaulty(member), false)
+      member.passes(1_000)
+      assert.equal(isFaulty(member), true)
+      member.fellows(STARTING, [B])
+      member.passes(1_000)
+      overrun(member)
+      assert.equal(isFaulty(member), true)
+    })
+  })
+
   it('connections that fail before the new version is ready do not count against it', () => {
     const member = new ClusterMember()
     const object = member.peer.objects.get(OBJECT)!
