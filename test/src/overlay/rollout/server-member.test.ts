@@ -20,9 +20,9 @@ describe('overlay/rollout: a server is down until it is ready', () => {
     const STARTING: Fellow = { serving: false, holds: true, why: { kind: 'ready', peers: [] } }
     const turn = { purpose: 'reboot', stage: 'working', since: 1 } as const
     const isFaulty = ({ shown }: ClusterMember): boolean => !shown.serving && shown.why === undefined
-    const overrun = (member: ClusterMember, more = {}): void =>
+    const overrun = (member: ClusterMember, more = {}) =>
       member.step({ type: 'readiness', object: OBJECT, version: 1, ready: false, overdue: true, reason: 'no', ...more })
-    const lapse = (other: Fellow, more = {}, before = (_: ClusterMember): void => undefined): ClusterMember => {
+    const lapse = (other: Fellow, more = {}, before = (_: ClusterMember): unknown => undefined): ClusterMember => {
       const member = new ClusterMember({}, 'db.service')
       member.fellows(other, [B])
       before(member)
