@@ -80,9 +80,10 @@ export default defineUpgrade({ version: ${version}, ...${JSON.stringify(definiti
 
   /** Deletes the versions that have not reached the fleet, because the next version needs their number. */
   discardAfter(head: number): void {
-    for (const version of [...this.versions.keys()].filter((one) => one > head)) {
-      rmSync(directoryOf(version), { recursive: true })
-      this.versions.delete(version)
-    }
+    for (const version of [...this.versions.keys()].filter((one) => one > head)) this.discard(version)
+  }
+
+  discard(version: number): void {
+    if (this.versions.delete(version)) rmSync(directoryOf(version), { recursive: true })
   }
 }

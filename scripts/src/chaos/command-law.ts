@@ -21,12 +21,15 @@ const FAILURE = /^upstart: ([A-Z]\w+): /m
 /** The command line prints the errors of its own code in one line, like a refusal. */
 const DEFECT = /^((Type|Range|Reference|Syntax|Assertion)?Error|ERR_\w+)$/
 
+/** Returns the code of the error with which a command was refused. */
+export const refusalOf = (output: string): string | undefined => FAILURE.exec(output)?.[1]
+
 function findFault({ args, code, output, json }: CommandResult): string | undefined {
   if (code === 'hangs') return 'hangs'
   // These two commands show the output of a service, whose stack traces are wanted.
   if (STACK_FRAME.test(output) && args[0] !== 'logs' && args[0] !== 'findings') return 'prints a stack trace'
   if (code === 'killed') return undefined
-  const failure = FAILURE.exec(output)?.[1]
+  const failure = refusalOf(output)
   if (failure !== undefined && DEFECT.test(failure)) return `fails with an internal ${failure}`
   if (failure !== undefined) return code === 1 || code === 2 ? undefined : `prints an error, but exits with ${code}`
   if (code !== 0 && output.trim() === '') return `exits with ${code}, but prints nothing`

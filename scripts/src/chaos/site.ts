@@ -4,7 +4,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { isGoodVersion } from '../../../sim/toy/quirks.ts'
 import { Author, type Codes, type Draft, SERVICE_DIRECTORY } from './author.ts'
 import { ServiceClient } from './clients.ts'
-import type { CommandResult } from './command-law.ts'
+import { type CommandResult, refusalOf } from './command-law.ts'
 import { Commands } from './commands.ts'
 import { type Code, type Episode, MEMBERS, SERVICES, type Service } from './episode.ts'
 import { GROUP, type Host, Hosts } from './hosts.ts'
@@ -25,6 +25,7 @@ export class Site {
   readonly author: Author
   /** During the recovery, the clients call only when the operator looks at the fleet. */
   isRecovering = false
+  #drafted = 0
 
   constructor({ quirks }: Episode) {
     this.toy = new ToyCluster(quirks, this.trace)
@@ -92,6 +93,7 @@ export class Site {
     if (result.code !== 0) return result
     const { version, replaces, classes } = result.json as unknown as Draft & { classes: Service[] }
     const again = flags.includes('--again') ? Number(flags[flags.indexOf('--again') + 1]) : undefined
+    this.#drafted = version
     await this.author.write(
       { version, replaces, again },
       Object.fromEntries(classes.map((service) => [service, codes[service] ?? otherwise]))
@@ -104,6 +106,8 @@ export class Site {
     const result = await this.commands.run('deploy', ...flags)
     const status = result.json === undefined ? await this.commands.status() : undefined
     if (status !== undefined) this.author.discardAfter(status.head.version)
+    // A peer that lagged behind has given the draft the number of a rollback that the fleet already has.
+    if (refusalOf(result.output) === 'StaleParent') this.author.discard(this.#drafted)
     return result
   }
 }
