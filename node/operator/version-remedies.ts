@@ -48,6 +48,15 @@ export function isRefusedRollback(status: Known, { servers = [], replaces, versi
   return forbidRollback(status, undone) !== undefined || listRefusingGroups(status, undone).length > 0
 }
 
+/** Whether two members of one group keep crashing at a version, so that each keeps the other from getting a permit. */
+function isGroupCrashing(status: Known, object: string, version: number): boolean {
+  const groups = findMembers(status, object).flatMap(({ group, objects }) => {
+    const record = objects[object]!
+    return group !== null && record.version === version && (record.crashes ?? 0) > 1 ? [group] : []
+  })
+  return new Set(groups).size < groups.length
+}
+
 /**
  * Whether an ordinary version cannot get past a faulty one. A peer that is behind would have to install the faulty version first,
  * and a server leaves a version that it cannot get ready or finished only for a replacement.
@@ -67,7 +76,9 @@ export function needsReplacement(status: Known, upgrade: LoggedUpgrade): boolean
         (isFinishing(status, one.peer, object) || one.conditions?.[object] === 'stalled')
     )
   )
-  return aborted || isClusterUnready || isStuck || listRecords(status, upgrade).some((one) => one.version < version)
+  const isCrashing = upgrade.classes.some(({ object }) => isGroupCrashing(status, object, version))
+  const isBehind = listRecords(status, upgrade).some((one) => one.version < version)
+  return aborted || isClusterUnready || isStuck || isCrashing || isBehind
 }
 
 /** Whether it is pointless to wait for a version. */

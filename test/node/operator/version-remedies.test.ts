@@ -4,15 +4,18 @@ import type { LoggedUpgrade } from '../../../node/operator/status.ts'
 import { leaveVersion } from '../../../node/operator/version-remedies.ts'
 import { FakeFleet } from '../cli/fake-fleet.ts'
 
-/** Returns the commands of each way on from version 2, for one peer that runs that version of IntSet. */
-function listWays(...later: Partial<LoggedUpgrade>[]): string[] {
+const listWays = (...later: Partial<LoggedUpgrade>[]): string[] => listWaysFor([{ group: null, crashes: 0 }], later)
+
+/** Returns the commands of each way on from version 2, for peers that run that version of IntSet. */
+function listWaysFor(members: { group: string | null; crashes: number }[], later: Partial<LoggedUpgrade>[]): string[] {
   const { status } = new FakeFleet()
   const [first] = status.log
   status.log.push(
     ...later.map((one, at) => ({ ...first!, version: at + 2, hash: `h${at + 2}`, rollback: true, ...one }))
   )
   const [peer] = status.peers
-  status.peers = [{ ...peer!, objects: { IntSet: { ...peer!.objects['IntSet']!, version: 2 } } }]
+  const record = { ...peer!.objects['IntSet']!, version: 2 }
+  status.peers = members.map(({ group, crashes }) => ({ ...peer!, group, objects: { IntSet: { ...record, crashes } } }))
   return leaveVersion(status, 2, null).map(({ steps }) =>
     steps.map(({ command }) => command!.argv.slice(1).join(' ')).join('; ')
   )
@@ -34,6 +37,15 @@ describe('the ways on from a faulty version', () => {
     assert.deepEqual(listWays({ aborted: true }, { ...ROLLBACK, aborted: true }), ['init --running; deploy'])
     const refused = listWays({ ...server('while-mixed'), aborted: true }, { ...ROLLBACK, ...server(null, 1) })
     assert.deepEqual(refused, ['abort 3; init --running; deploy'])
+  })
+
+  it('include no ordinary version if two members of a group keep crashing, because neither would get a permit', () => {
+    const other = { classes: [{ name: 'Db', object: 'Db', calls: {} }] }
+    const crashingIn = (...groups: (string | null)[]) => groups.map((group) => ({ group, crashes: 9 }))
+    const firstSteps = listWaysFor(crashingIn('a', 'a'), [{}, other]).map((way) => way.split(';')[0])
+    assert.deepEqual(firstSteps, ['abort 2', 'abort 2'])
+    for (const members of [crashingIn('a', 'b'), crashingIn(null, null)])
+      assert.deepEqual(listWaysFor(members, [{}, other]), listWays({}, other))
   })
 
   it('abort no version of another service if all peers have installed the faulty one', () => {
