@@ -25,7 +25,7 @@ export interface WaitProperties {
   readonly awaitsRecords?: true
   /** The object waits for other peers to upgrade first. */
   readonly awaitsCohort?: true
-  /** The wait may depend on how many peers are ready for the version. */
+  /** The wait may depend on how many peers are ready for the version. A peer pushes its readiness only to its neighbours. */
   readonly countsReadyPeers?: true
   /** The wait may depend on the census. */
   readonly readsCensus?: true

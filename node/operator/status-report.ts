@@ -134,7 +134,7 @@ function plainStatus(init: StatusInit): Status {
       className,
       entrance: entranceOf(peer, name, record.version, [...(init.proxies ?? []), ...(init.gateways ?? [])]),
       futures,
-      futureReason: object.futureReason,
+      futureReason: object.futureSos.reason,
       progress,
       ...init.unavailable(name)
     }

@@ -264,10 +264,7 @@ export class Peer {
   withdraw(reason: string, duplicates: readonly string[]): void {
     this.#context.annex = changedFields(this.#context.annex, { duplicates })
     for (const peer of this.neighbours.connected) this.#onDisconnected(peer)
-    for (const object of this.objects.values()) {
-      object.service = 'stopped'
-      object.reason = reason
-    }
+    for (const object of this.objects.values()) object.suspend(reason)
   }
 
   /** Signs the pending changes to this peer's record, as if another peer had requested it. */
@@ -363,7 +360,7 @@ export class Peer {
     const object = this.objects.get(event.object)
     switch (event.type) {
       case 'wanted':
-        return object?.onWanted(event.version)
+        return object?.futureSos.want(event.version)
       case 'done':
         if (event.command === 'check') return this.#components.objects.turns?.onChecked(event, this.now)
         return object?.onDone(event, this.now)
@@ -374,7 +371,7 @@ export class Peer {
       case 'copy-lost':
         return object?.onCopyLost(event)
       case 'quarantined':
-        return object?.onQuarantined(event.version, event.reason)
+        return object?.futureSos.onQuarantined(event.version, event.reason)
       case 'readiness':
         if (event.hang !== undefined) this.#components.objects.openTurns()
         return object?.server?.onReadiness(event, this.now)
@@ -426,7 +423,7 @@ export class Peer {
     const before = this.duplicates
     this.#context.annex = changedFields(this.#context.annex, fields)
     if ('duplicates' in fields) this.#gossip.ownRecord.resetBackoff()
-    if (before !== undefined && this.duplicates === undefined) this.#host.permit.onDuplicatesEnded()
+    if (before !== undefined && this.duplicates === undefined) this.#host.permit.reports.reset()
     this.#context.report('conditions')
   }
 
@@ -436,7 +433,7 @@ export class Peer {
     this.#gossip.roots.forget(peer)
     this.#gossip.clock.forget(peer)
     this.pieces.forget(peer)
-    this.#host.permit.onDisconnected(peer)
+    this.#host.permit.reports.onDisconnected(peer)
     this.admission.forget(peer)
   }
 

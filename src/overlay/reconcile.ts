@@ -85,7 +85,7 @@ const BY_NAME = {
   },
   grantReports: {
     wokenBy: ['objectStates', 'contacts'],
-    tick: ({ host }, now) => host.permit.tick(now)
+    tick: ({ host }, now) => host.permit.reports.tick(now)
   },
   census: {
     wokenBy: ['epoch'],

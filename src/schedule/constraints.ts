@@ -9,7 +9,7 @@ import { formatTime } from './duration.ts'
 import { describeUnknown } from './forward-compatibility.ts'
 import { type Evidence, findHalt } from './guard.ts'
 import type { Condition, Constraint } from './schedule.ts'
-import { type Evaluation, earlier, type Progress, proceed, type Verdict, wait } from './verdict.ts'
+import { type Evaluation, earlier, type Progress, proceed, type Verdict, wait, waitFor } from './verdict.ts'
 
 export interface ConstraintFacts extends Facts {
   /** Returns the evidence of how the upgrade is doing on other peers. Any one piece of evidence is enough to halt the upgrade. */
@@ -87,8 +87,7 @@ function evaluateNotWhile(condition: Condition, { path, progress, passedMs }: Ev
   }
   if (one.unsure !== true) return proceed(one.progress, one.inMs)
   const sentence = `waits while it is unknown whether this condition holds: ${condition.kind} (${one.reason.sentence})`
-  const unknown = wait('notWhile', one.progress, sentence, one.inMs)
-  return { ...unknown, reason: { ...unknown.reason, peers: one.reason.peers ?? [] } }
+  return waitFor(one.reason.peers ?? [], 'notWhile', one.progress, sentence, one.inMs)
 }
 
 function evaluateGuard(
@@ -98,6 +97,5 @@ function evaluateGuard(
 ): Verdict {
   const halt = findHalt(guard, facts.evidence())
   if (halt === undefined) return { go: true, progress }
-  const halted = wait('guard', progress, `halted: ${halt.sentence}`)
-  return { ...halted, reason: { ...halted.reason, peers: halt.peers } }
+  return waitFor(halt.peers, 'guard', progress, `halted: ${halt.sentence}`)
 }

@@ -64,6 +64,12 @@ export const wait = (kind: Reason['kind'], progress: Progress, sentence: string,
   inMs
 })
 
+/** Returns a wait for other peers, which its reason names. */
+export const waitFor = (peers: readonly string[], ...rest: Parameters<typeof wait>): Wait => {
+  const waits = wait(...rest)
+  return { ...waits, reason: { ...waits.reason, peers } }
+}
+
 export const earlier = (a: number | undefined, b: number | undefined): number | undefined =>
   a === undefined ? b : b === undefined ? a : Math.min(a, b)
 

@@ -17,7 +17,7 @@ const isRecent: Lasts = (_, __, ageMs) => ageMs < EVENT_MS
 const isBundleMissing: Lasts = ({ pieces }, { bundle, piece }) =>
   bundle !== undefined && pieces.isAwaited(bundle, piece)
 const isAdapterMissing: Lasts = ({ objects }, { object = '', version = 0 }) =>
-  objects.get(object)?.lacksAdapter(version) === true
+  objects.get(object)?.futureSos.isLacking(version) === true
 
 const LASTS: Readonly<Partial<Record<AlarmName, Lasts>>> = {
   ClockJumped: (core) => core.ignoresHostClock,

@@ -136,7 +136,7 @@ export class ExchangeSchedule {
     if (!fleet.comparesSamples) return true
     if (time < this.#pullAt || !this.#context.awaitsOthers()) return false
     // A peer that counts ready peers learns of them only through pulls, so its pulls do not back off.
-    if (this.#context.hosted.some((object) => object.countsReadyPeers)) this.#pullFactor = 1
+    if (this.#context.hosted.some((object) => object.waitProperties.countsReadyPeers)) this.#pullFactor = 1
     this.#pullAt = time + limits.roundMaxLargeMs * AWAITING * this.#pullFactor
     this.#pullFactor = Math.min(MAX_PULL_FACTOR, 2 * this.#pullFactor)
     return true

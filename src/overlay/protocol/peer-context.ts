@@ -9,6 +9,7 @@ import { Generator } from '../../prng.ts'
 import { listOf, SmallSet } from '../../small-map.ts'
 import { StatementSet } from '../../statements/statement-set.ts'
 import { UpgradeLog } from '../../upgrade/log.ts'
+import type { WaitProperties } from '../../wait-kinds.ts'
 import { type Admission, OPEN_FLEET } from './admission.ts'
 import { type AnnexFields, NO_FIELDS } from './annex.ts'
 import type { Change } from './changes.ts'
@@ -28,10 +29,8 @@ export interface ObjectView {
   readonly state: ObjectState
   /** Whether an upgrade is running, from the start of warming until the object serves again. */
   readonly busy: boolean
-  /** Whether its schedule waits for the records of other peers. */
-  readonly awaitsOthers: boolean
-  /** Whether its schedule may count the ready peers in the view. A peer pushes its readiness only to its neighbours. */
-  readonly countsReadyPeers: boolean
+  /** What its present wait depends on, such as the records of other peers. */
+  readonly waitProperties: WaitProperties
   /** The call statistics that it publishes in the annex. */
   readonly publishedTraffic: TrafficReport | undefined
   /** Returns the versions below `version` that need a past simulation object. Retired versions are excluded. */
@@ -120,7 +119,7 @@ export class PeerContext {
   }
   /** Whether an object's schedule waits for other peers, whose records are therefore needed soon. */
   awaitsOthers(): boolean {
-    for (const object of this.hosted) if (object.awaitsOthers) return true
+    for (const object of this.hosted) if (object.waitProperties.awaitsRecords) return true
     return false
   }
 

@@ -82,7 +82,7 @@ export class HostedObjects {
       // If this was the last pass, the remaining work is done in another step.
       next = now
     }
-    this.readsCensus = census.reads > reads || this.all.some((object) => object.readsCensus)
+    this.readsCensus = census.reads > reads || this.all.some((object) => object.waitProperties.readsCensus)
     this.#publish(now)
     return next
   }
@@ -110,13 +110,8 @@ export class HostedObjects {
     if ((conditions ?? annex.conditions ?? this.turns) === undefined) return
     const { results } = outage.stored
     const fields = { conditions, turn: this.turns?.published, restarts: results.length === 0 ? undefined : results }
-    const differs = (a: unknown, b: unknown): boolean => a !== b && JSON.stringify(a) !== JSON.stringify(b)
-    if (
-      differs(conditions, annex.conditions) ||
-      differs(fields.turn, annex.turn) ||
-      differs(fields.restarts, annex.restarts)
-    )
-      this.#context.annex = changedFields(annex, fields)
+    const published = { conditions: annex.conditions, turn: annex.turn, restarts: annex.restarts }
+    if (JSON.stringify(fields) !== JSON.stringify(published)) this.#context.annex = changedFields(annex, fields)
   }
 
   #describe(object: HostedObject, now: number): PublishedCondition | undefined {

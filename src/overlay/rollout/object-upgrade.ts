@@ -8,7 +8,7 @@ import { shortenAtWord } from '../../format.ts'
 import { earlier, type Reason, type Wait } from '../../schedule/verdict.ts'
 import { findDowngrade, findServer } from '../../upgrade/server.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
-import { propertiesOf } from '../../wait-kinds.ts'
+import { propertiesOf, type WaitProperties } from '../../wait-kinds.ts'
 import { shortened } from '../../waiting-times.ts'
 import { missingBundle, refusedPermission } from '../bundles/needed-bundles.ts'
 import type { Done, EventOf, HookCommand, HostCommand } from '../protocol/events.ts'
@@ -57,7 +57,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   state: ObjectState
   readonly host: ObjectHost
   readonly decision: Decision
-  readonly #futures: FutureSos
+  readonly futureSos: FutureSos
   readonly #current: CurrentObject
   /** This is created on demand, because few objects are servers and a simulated fleet has a million objects. */
   server: ServerMember | undefined
@@ -78,16 +78,12 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     this.state = state
     this.host = host
     this.decision = new Decision(this)
-    this.#futures = new FutureSos(this)
-    this.#current = new CurrentObject(this, this.#futures)
+    this.futureSos = new FutureSos(this)
+    this.#current = new CurrentObject(this, this.futureSos)
   }
 
   get service(): Service {
     return this.#current.service
-  }
-  /** Records that the driver has stopped the object. */
-  set service(_: 'stopped') {
-    this.#current.stop()
   }
   /** A sentence that says why the object is waiting, or what went wrong. */
   get reason(): string {
@@ -99,27 +95,15 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   get #why(): Reason | undefined {
     return typeof this.#reason === 'string' ? undefined : this.#reason
   }
-  /** Whether the object's wait may depend on the census, as with a guard or a custom schedule. */
-  get readsCensus(): boolean {
-    return propertiesOf(this.#why).readsCensus === true
-  }
-  /** Whether the object is waiting for the records of other peers. */
-  get awaitsOthers(): boolean {
-    return propertiesOf(this.#why).awaitsRecords === true
-  }
-  get countsReadyPeers(): boolean {
-    return propertiesOf(this.#why).countsReadyPeers === true
+  get waitProperties(): WaitProperties {
+    return propertiesOf(this.#why)
   }
   /** Whether the schedule assigns the class only to other peers, so that this peer has no state for it and never will. */
   get isElsewhere(): boolean {
-    return this.state.current === null && propertiesOf(this.#why).member === 'exempt'
+    return this.state.current === null && this.waitProperties.member === 'exempt'
   }
   get isReplaced(): boolean {
     return this.state.current !== null && this.host.log.schema.replaced.has(this.state.current.entry)
-  }
-  /** The reason why the next scheduled future simulation object has not started yet, or an empty string. */
-  get futureReason(): string {
-    return this.#futures.reason
   }
   get publishedTraffic(): TrafficReport | undefined {
     return this.traffic?.published
@@ -145,7 +129,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
         this.persistState(enter(this.state, { name: 'idle' }))
       const obstacle = this.host.adopted.obstacle(this.state.object)
       if (obstacle === undefined) this.#current.start()
-      else if (this.state.current !== null) this.#suspend(obstacle)
+      else if (this.state.current !== null) this.suspend(obstacle)
       return
     }
     this.#current.stop()
@@ -161,7 +145,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     if (this.service === 'failing' && this.server?.isUnit === false && this.server.awaitsReplacement)
       this.#considerUpgrade(now)
     const steadyAt = this.#isChecking ? Number.POSITIVE_INFINITY : this.#current.tick(now)
-    this.#futures.withholdStrays()
+    this.futureSos.withholdStrays()
     const publishAt = this.traffic?.tick(now) ?? Number.POSITIVE_INFINITY
     const { name } = this.state.phase
     let next = Math.min(this.#watchReadiness(now), this.server?.advance(now) ?? Number.POSITIVE_INFINITY)
@@ -171,7 +155,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     if (name === 'transforming' || name === 'proving' || this.#isConverting) this.#considerAbort()
     if (this.#preparation.name === 'warming') next = Math.min(next, this.#considerYield(this.#preparation.since, now))
     if (this.#preparation.name === 'resuming') next = Math.min(next, this.#resume(now))
-    if (!this.#current.isRetiring) next = Math.min(next, this.#futures.advance(now))
+    if (!this.#current.isRetiring) next = Math.min(next, this.futureSos.advance(now))
     this.#current.considerRetirement()
     // The copy contains the state of the simulation objects that are being removed, so run again at once to abandon it.
     if (this.#current.isRetiring && this.#copy !== undefined && this.state.phase.name === 'waiting') next = now
@@ -193,18 +177,6 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   /** A crashed server is not restarted while the next version is checked. The restart would wait for the check, and then invalidate it. */
   get #isChecking(): boolean {
     return this.server !== undefined && this.#preparation.name === 'warming'
-  }
-
-  onWanted(version: number): void {
-    this.#futures.want(version)
-  }
-
-  onQuarantined(version: number, reason: string): void {
-    this.#futures.onQuarantined(version, reason)
-  }
-
-  lacksAdapter(version: number): boolean {
-    return this.#futures.isLacking(version)
   }
 
   onDied(event: EventOf<'died'>, now: number): void {
@@ -252,13 +224,11 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
         if (this.state.phase.name === 'returning' && event.attempt === this.state.phase.attempt) this.#returned()
         return
       case 'simulate':
-        return this.#futures.onSimulated(event, now)
+        return this.futureSos.onSimulated(event, now)
       case 'remove':
-        return this.#current.isRetiring ? this.#current.onRetired(event) : this.#futures.onRemoved(event)
+        return this.#current.isRetiring ? this.#current.onRetired(event) : this.futureSos.onRemoved(event)
       case 'clean':
-        if (event.ok) return
-        this.host.outbox.alarm('CleanFailed', `${this.state.object}: ${event.reason}`)
-        return
+        if (!event.ok) this.host.outbox.alarm('CleanFailed', `${this.state.object}: ${event.reason}`)
     }
   }
 
@@ -273,7 +243,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   record(): ObjectRecord {
     const absence = this.host.outage.absenceOf(this)
     const version = this.state.current?.version ?? 0
-    const highest = this.#futures.highest(version)
+    const highest = this.futureSos.highest(version)
     const handOver = this.#preparation.name === 'handing over' ? this.host.outage.reason : undefined
     const reason = absence ?? handOver ?? this.server?.overrule(this.#reason) ?? this.#reason
     return recordOf(this, reason, this.isUp && absence === undefined, highest, this.#current.crashes)
@@ -355,22 +325,18 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     this.reason = ''
     this.persistState(enter(this.state, { name: 'warming', target: target.version, entry: target.entry.hash, attempt }))
     const past = this.pastOf(target.version)
-    const future = this.#futures.loaded()
+    const future = this.futureSos.loaded()
     this.#warmPast = past
     const { object } = this.state
-    this.run({ command: 'warm', object, attempt, version: target.version, past, future, ...this.#inPlace })
+    this.run({ command: 'warm', object, attempt, version: target.version, past, future, ...this.server?.inPlace })
     return Number.POSITIVE_INFINITY
   }
 
   /** Takes the steps that precede the request for a permit. Returns what they are waiting for, or undefined if all are done. */
   #prepare(target: LineageVersion, now: number): Pick<Wait, 'reason' | 'inMs'> | undefined {
     if (!this.#isCopied(target))
-      return { reason: this.#inPlace.inPlace === undefined ? COPYING : CHECKING, inMs: undefined }
+      return { reason: this.server?.inPlace === undefined ? COPYING : CHECKING, inMs: undefined }
     return this.#copy && this.decision.awaitOthers(target, this.#copy.attempt, now)
-  }
-
-  get #inPlace(): { inPlace?: number } {
-    return this.server?.inPlace ?? {}
   }
 
   // ---- the copy of its state
@@ -397,7 +363,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   #startCopy(copy: StateCopy, { version }: LineageVersion): void {
     const [{ object }, { attempt }] = [this.state, copy]
     this.#preparation = { name: 'copying', copy }
-    this.run({ command: 'copy', object, attempt, version, future: this.#futures.loaded(), ...this.#inPlace })
+    this.run({ command: 'copy', object, attempt, version, future: this.futureSos.loaded(), ...this.server?.inPlace })
   }
 
   /** Abandons a copy that the next version can no longer use, or resumes a copy whose attempt went back to waiting. */
@@ -432,10 +398,10 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   #considerYield(since: number, now: number): number {
     const never = Number.POSITIVE_INFINITY
     const { current, object } = this.state
-    if (this.#futures.wanted === 0 || current === null || !this.#isConverting) return never
-    const next = this.host.log.schema.next(object, this.#futures.highest(current.version))
+    if (this.futureSos.wanted === 0 || current === null || !this.#isConverting) return never
+    const next = this.host.log.schema.next(object, this.futureSos.highest(current.version))
     if (next === undefined || next.upgrade.future === null) return never
-    if (next.version > this.#futures.wanted || next.version <= this.#yieldedTo) return never
+    if (next.version > this.futureSos.wanted || next.version <= this.#yieldedTo) return never
     if (!this.host.pieces.isReady(next.entry.manifest.bundle.sha256)) return never
     if (now < since + SHORT_WARMING_MS) return since + SHORT_WARMING_MS
     this.#yieldedTo = next.version
@@ -448,9 +414,9 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   /** Returns why the object must not stop now even if the schedule allows it, or undefined if it may stop. */
   obstacle(target: number): string | undefined {
     if (this.service === 'starting') return 'the current object is starting'
-    if (this.#futures.obstacle !== undefined) return this.#futures.obstacle
+    if (this.futureSos.obstacle !== undefined) return this.futureSos.obstacle
     if (this.#current.isRetiring) return 'adapters for retired versions are being removed'
-    const stale = this.#futures.stale(target)
+    const stale = this.futureSos.stale(target)
     if (stale > 0)
       return `the adapter for version ${stale} missed calls; "upstart retry --discard-future" restarts the adapter without its state`
     const isOtherBusy = this.host.context.hosted.some((one) => one !== this && one.busy)
@@ -512,7 +478,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     this.persistState(enter(this.state, { name: 'waiting', target, entry }))
     if (copy === undefined) return this.#abandon(attempt)
     // Keep the copy until the conditions hold again. A server without a migration has no copy to resume, so it stays `copied`.
-    this.#preparation = { name: this.#inPlace.inPlace === undefined ? 'due' : 'copied', copy }
+    this.#preparation = { name: this.server?.inPlace === undefined ? 'due' : 'copied', copy }
   }
 
   #stopCurrent(): void {
@@ -574,14 +540,23 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     const { target, attempt } = this.#attempt()
     const { current, futures, object } = this.state
     const from = current === null ? null : { attempt: current.attempt, version: current.version, future: futures }
-    this.run({ command: 'transform', object, attempt, version: target, from, ...this.#adopted, ...this.#inPlace })
+    this.run({
+      command: 'transform',
+      object,
+      attempt,
+      version: target,
+      from,
+      ...this.#adopted,
+      ...this.server?.inPlace
+    })
   }
 
   #prove(): void {
     const { target: version, attempt } = this.#attempt()
     this.persistState(enter(this.state, { ...this.#attempt(), name: 'proving' }))
-    const [past, future] = [this.pastOf(version), this.#rebased(version)]
-    this.run({ command: 'prove', object: this.state.object, attempt, version, past, future, ...this.#inPlace })
+    // The future simulation objects above the new version keep running, with the new version as their delegate.
+    const [past, future] = [this.pastOf(version), this.futureSos.loaded().filter((one) => one > version)]
+    this.run({ command: 'prove', object: this.state.object, attempt, version, past, future, ...this.server?.inPlace })
   }
 
   #commit(kept?: { keepsProcess: true }): void {
@@ -590,7 +565,10 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     this.#current.onCommitted([...new Set([...this.#warmPast, ...this.pastOf(target)])])
     if (this.server !== undefined && this.state.current !== null && kept === undefined)
       this.host.outage.setTrial(this.state.object, { hasBeenReady: false, hasCrashed: false })
-    const committed = { ...commit(this.state, this.#inPlace.inPlace), ...storedBaseline(this.traffic?.nextBaseline()) }
+    const committed = {
+      ...commit(this.state, this.server?.inPlace?.inPlace),
+      ...storedBaseline(this.traffic?.nextBaseline())
+    }
     this.persistState(this.server?.withCommit(committed) ?? committed)
     this.traffic?.onVersion()
     this.#onVersion()
@@ -691,10 +669,11 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     if ('attempt' in this.state.phase && this.state.phase.name !== 'returning') this.#rollBack(reason)
   }
   stop(): void {
-    this.#suspend(this.host.adopted.obstacle(this.state.object) ?? '')
+    this.suspend(this.host.adopted.obstacle(this.state.object) ?? '')
     this.#drain()
   }
-  #suspend(reason: string): void {
+  /** Marks the object as stopped. The caller ends its process, if it has one. */
+  suspend(reason: string): void {
     this.#current.stop()
     this.reason = reason
   }
@@ -726,7 +705,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   #onStarted(event: Done, now: number): void {
     if (this.service !== 'starting' || event.attempt !== this.state.current?.attempt) return
     if (!event.ok) return this.#onFailed(event, now)
-    this.#futures.onStarted(event.stale ?? [])
+    this.futureSos.onStarted(event.stale ?? [])
     this.#serving(now)
   }
 
@@ -773,11 +752,6 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   /** Returns the past versions that this object serves at `version`, without the retired versions (R6). */
   pastOf(version: number): readonly number[] {
     return pastOf(this, version)
-  }
-
-  /** Returns the future simulation objects above the new version. They keep running, with the new version as their delegate. */
-  #rebased(target: number): number[] {
-    return this.#futures.loaded().filter((version) => version > target)
   }
 
   persistState(state: ObjectState): void {

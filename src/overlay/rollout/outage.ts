@@ -175,13 +175,10 @@ export class Outage {
   /** Returns what entitles the work to stop its objects now, or why it has to wait for the permit. */
   admit(claim: Claim, now: number): TurnBasis | Reason {
     const { limit, isRepair = false } = claim
-    const { permit, context } = this.#host
     if (claim.isForced === true) return 'forced'
     if (this.#isStopped(claim, now)) return 'down'
     if (limit === null) return 'alone'
-    const holds = this.keepsPermit || (permit.state.holding && permit.state.unavailable <= limit)
-    if (!holds || context.duplicates !== undefined) return { kind: 'permit', ...permit.explain(limit, isRepair) }
-    return permit.findObstacleToUse(limit, isRepair, now) ?? 'permit'
+    return this.#host.permit.findObstacle(limit, isRepair, this.keepsPermit, now) ?? 'permit'
   }
 
   #isStopped({ objects, isAlwaysCounted }: Claim, now: number): boolean {

@@ -35,6 +35,8 @@ import {
 /** How long a peer that restarts during an upgrade waits for the members to confirm its permit. */
 const PROOF_MS = 10_000
 export const UNCONFIRMED = 'waits until members of its group confirm the permit that it held before it restarted'
+const NO_GROUP =
+  'the schedule upgrades groups member by member and the fleet has rosters, but this peer has no group; start the peer with --group'
 
 type GroupView = { down(peer: string, isRepair?: boolean): string | undefined } & PermitView
 /** For a repair, members that are merely unready do not count as down (X5). */
@@ -44,7 +46,7 @@ export class OwnPermit {
   state: PermitState
   /** This is undefined if the peer has no group. */
   readonly #permitView: GroupView | undefined
-  readonly #reports: GrantReports
+  readonly reports: GrantReports
   readonly #context: PeerContext
   readonly #view: View
   readonly #membership: Membership
@@ -61,9 +63,9 @@ export class OwnPermit {
     this.#context = context
     this.#view = view
     this.#membership = membership
-    this.#reports = new GrantReports(context, membership)
+    this.reports = new GrantReports(context, membership)
     const { group } = context
-    if (group !== null) this.#permitView = permitView(context, view, group, this.#reports, this.state.active)
+    if (group !== null) this.#permitView = permitView(context, view, group, this.reports, this.state.active)
   }
 
   /** Called when the process starts (P12). @param begun whether an outage keeps the permit */
@@ -77,29 +79,15 @@ export class OwnPermit {
   onReport({ peer, group, permit }: PeerRecord): void {
     if (this.#permitView === undefined || group !== this.#permitView.group) return
     const said = permit?.group === group ? permit : undefined
-    const isFirst = !this.#reports.has(peer)
-    if (!this.#reports.receive(peer, said)) return
+    const isFirst = !this.reports.has(peer)
+    if (!this.reports.receive(peer, said)) return
     if (said !== undefined) this.#persist(noteReport(this.state, peer, said, isFirst))
     this.#context.report('grants')
-  }
-
-  onDisconnected(peer: string): void {
-    this.#reports.onDisconnected(peer)
-  }
-
-  /** Makes all members report again, as after a restart, because a duplicate of this peer has exited (SPEC I9). */
-  onDuplicatesEnded(): void {
-    this.#reports.reset()
   }
 
   /** Makes the next `decide` evaluate everything again (SPEC M76). */
   recheck(): void {
     this.#settled = undefined
-  }
-
-  /** Asks members for their reports. Returns the time of the next run. */
-  tick(now: number): number {
-    return this.#permitView === undefined ? Number.POSITIVE_INFINITY : this.#reports.tick(now)
   }
 
   /**
@@ -139,11 +127,17 @@ export class OwnPermit {
     return this.#confirmationDeadline !== undefined && provesPermit(this.state, this.#permitView!) === false
   }
 
-  /** Returns why a permit that is held must not be used now. Members may have gone down since it was granted. */
-  findObstacleToUse(limit: number, isRepair: boolean, now: number): Reason | undefined {
-    const view = this.#viewFor(isRepair)
+  /**
+   * Returns why this peer has no permit yet, or must not use it now because members have gone down since it was granted.
+   * @param isKept whether an outage keeps the permit, which then counts whatever limit it was granted for
+   */
+  findObstacle(limit: number, isRepair: boolean, isKept: boolean, now: number): Reason | undefined {
+    if (this.#permitView === undefined) return { kind: 'permit', sentence: NO_GROUP, peers: [] }
+    const [{ state }, view] = [this, this.#viewFor(isRepair)]
+    if (!(isKept || (state.holding && state.unavailable <= limit)) || this.#context.duplicates !== undefined)
+      return { kind: 'permit', sentence: explainPermit(state, view, limit), peers: permitBlockers(state, view, limit) }
     // A permit for a higher limit does not exclude other holders, so the holder with the lowest id goes first.
-    const isAhead = (peer: string) => this.state.unavailable > limit && peer < view.self && view.record(peer)?.holding
+    const isAhead = (peer: string) => state.unavailable > limit && peer < view.self && view.record(peer)?.holding
     const peers = this.listOthers()?.filter((peer) => view.down(peer) !== undefined || isAhead(peer)) ?? []
     if (peers.length >= limit) {
       const causes = peers.map((peer) => `${peersInReason(peer)} ${view.down(peer) ?? 'goes first'}`).join(', ')
@@ -173,17 +167,6 @@ export class OwnPermit {
     return this.#membership.isAlone && this.#permitView.newestRoster() === 0
   }
 
-  /** Tells operators why this peer has no permit yet, and which members it is waiting for. */
-  explain(unavailable: number, isRepair: boolean): { sentence: string; peers: string[] } {
-    if (this.#permitView === undefined) {
-      const sentence =
-        'the schedule upgrades groups member by member and the fleet has rosters, but this peer has no group; start the peer with --group'
-      return { sentence, peers: [] }
-    }
-    const sentence = explainPermit(this.state, this.#viewFor(isRepair), unavailable)
-    return { sentence, peers: permitBlockers(this.state, this.#viewFor(isRepair), unavailable) }
-  }
-
   /** Counts the other members of the newest roster that are serving and that are down. Excluded members are not counted. */
   otherMembers(): { group: string; serving: number; down: number } | undefined {
     const [view, others] = [this.#permitView, this.listOthers()]
@@ -199,23 +182,18 @@ export class OwnPermit {
    */
   decide(wish: Wish): boolean {
     if (this.#permitView === undefined) return false
-    if (this.#context.duplicates !== undefined) return this.#suspend(wish)
-    const before = this.state
+    const [{ state: before, reports }, { statements, connected, duplicates, self }] = [this, this.#context]
+    if (duplicates !== undefined) {
+      if (before.asking !== 0 && !wish.begun) this.#persist(endAttempt(before, self))
+      return this.state !== before
+    }
     // A permit that the members did not confirm cannot be used for the next upgrade.
     if (this.#confirmationDeadline !== undefined && !wish.begun) {
       this.#confirmationDeadline = undefined
-      this.#persist(endAttempt(this.state, this.#permitView.self))
+      this.#persist(endAttempt(before, self))
     }
-    const [{ statements, connected }, { unavailable, begun }] = [this.#context, wish]
-    const inputs = [
-      this.state,
-      unavailable,
-      begun,
-      this.#view.changes,
-      statements.size,
-      this.#reports.changes,
-      connected
-    ]
+    const { unavailable, begun } = wish
+    const inputs = [this.state, unavailable, begun, this.#view.changes, statements.size, reports.changes, connected]
     // A repair also reads the annexes.
     if (!wish.isRepair && this.#settled?.every((input, at) => input === inputs[at])) return false
     this.#settled = wish.isRepair ? undefined : inputs
@@ -231,24 +209,14 @@ export class OwnPermit {
    */
   #exchangeForgottenAttempts({ begun }: PermitWish): PermitState {
     const context = this.#context
-    const { self } = context
     // An excluded member must not be able to cancel this peer's requests.
     const members = this.listOthers() ?? []
     const releasedAttempts = listForgottenReleases(this.state, this.#view, members)
     if (releasedAttempts !== context.annex.releasedAttempts)
       context.annex = changedFields(context.annex, { releasedAttempts })
     if (begun) return this.state
-    return recallPermits(
-      this.state,
-      { released: findEndedAttempt(this.state, this.#view, members, self), asking: 0 },
-      self
-    )
-  }
-
-  #suspend({ begun }: Wish): boolean {
-    if (this.state.asking === 0 || begun) return false
-    this.#persist(endAttempt(this.state, this.#context.self))
-    return true
+    const released = findEndedAttempt(this.state, this.#view, members, context.self)
+    return recallPermits(this.state, { released, asking: 0 }, context.self)
   }
 }
 

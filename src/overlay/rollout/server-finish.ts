@@ -6,7 +6,6 @@
  * agree to finish (`server-downgrade.ts`).
  */
 import { peersInReason } from '../../format.ts'
-import type { ServerConstraint } from '../../schedule/schedule.ts'
 import type { Reason } from '../../schedule/verdict.ts'
 import { finishTarget } from '../../upgrade/server.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
@@ -17,27 +16,22 @@ import type { FutureSosOwner } from './future-sos.ts'
 import { BROKEN_MS, NOT_YET_MS } from './outage.ts'
 import type { FellowMember } from './rollout-components.ts'
 
-/** One version of a server on this member. A new instance is made for each version that the member commits. */
+/** One version of a server on this member. A new instance is made for each version with a `finish` hook that the member commits. */
 export class ServerFinish {
   readonly #owner: FutureSosOwner
   readonly #current: LineageVersion
-  readonly #server: ServerConstraint
   readonly #statementTarget: string
   #isRunning = false
   #retryAt = 0
   /** Why the hook has not succeeded yet, although an operator has asked for it. */
   reason: Reason | undefined
 
-  constructor(owner: FutureSosOwner, current: LineageVersion, server: ServerConstraint) {
+  constructor(owner: FutureSosOwner, current: LineageVersion) {
     this.#owner = owner
     this.#current = current
-    this.#server = server
     this.#statementTarget = finishTarget(current.entry.hash)
   }
 
-  get #isRequested(): boolean {
-    return this.#server.finish === true && this.#owner.host.statements.approved(this.#statementTarget)
-  }
   get #isFinished(): boolean {
     return this.#owner.state.finished === this.#current.entry.hash
   }
@@ -45,7 +39,7 @@ export class ServerFinish {
   /** Returns why this member must not leave its version yet, or undefined if it may. */
   obstacle(): Reason | undefined {
     const { version, entry, upgrade } = this.#current
-    const isPending = this.#server.finish === true && upgrade.from !== null && !this.#isFinished
+    const isPending = upgrade.from !== null && !this.#isFinished
     if (!isPending || this.#owner.host.log.schema.replaced.has(entry.hash)) return undefined
     const sentence = `waits until version ${version} is finished: upstart finish ${version}`
     return this.reason ?? { kind: 'unfinished', sentence }
@@ -60,7 +54,7 @@ export class ServerFinish {
     const never = Number.POSITIVE_INFINITY
     const { host, state } = this.#owner
     const { version, entry } = this.#current
-    if (!this.#isRequested || !isStaying) return never
+    if (!host.statements.approved(this.#statementTarget) || !isStaying) return never
     host.publish('finish', state.object, { version, step: this.#isFinished ? 'done' : 'agreed' })
     if (this.#isFinished || this.#isRunning) return never
     if (now < this.#retryAt) return this.#retryAt

@@ -9,7 +9,7 @@ import type { ServerConstraint } from '../../schedule/schedule.ts'
 import type { Reason } from '../../schedule/verdict.ts'
 import { findDowngrade, findServer, findUnit } from '../../upgrade/server.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
-import { propertiesOf } from '../../wait-kinds.ts'
+import { propertiesOf, type WaitProperties } from '../../wait-kinds.ts'
 import { BEGUN, type ObjectState } from '../protocol/lifecycle.ts'
 import type { FutureSosOwner } from './future-sos.ts'
 import type { Trial } from './outage-record.ts'
@@ -26,12 +26,12 @@ type Owner = FutureSosOwner &
   OutageObject & {
     readonly decision: { endPostponement(): void }
     readonly isReplaced: boolean
-    readonly awaitsOthers: boolean
+    readonly waitProperties: WaitProperties
     onFirstReady(now: number): void
   }
 
 export class ServerMember {
-  /** This and the next two values are undefined unless the current version is a server. */
+  /** These three values are undefined unless the current version is a server. */
   recipe: ServerConstraint | undefined
   readiness: ServerReadiness | undefined
   finish: ServerFinish | undefined
@@ -58,7 +58,7 @@ export class ServerMember {
     this.#hasExitedSinceReplaced = false
     this.recipe = findServer(current?.upgrade)
     this.readiness = this.recipe && new ServerReadiness(this.#owner.isUp ? this.readiness : undefined)
-    this.finish = this.recipe && new ServerFinish(this.#owner, current!, this.recipe)
+    this.finish = this.recipe?.finish === true ? new ServerFinish(this.#owner, current!) : undefined
   }
 
   /** Adds the server-specific fields to the state that a commit is about to store. */
@@ -120,13 +120,13 @@ export class ServerMember {
   }
 
   /** A server without a migration keeps its existing state directory (X3). */
-  get inPlace(): { inPlace?: number } {
+  get inPlace(): { inPlace: number } | undefined {
     const { current, object, phase } = this.#owner.state
-    if (current === null || !('entry' in phase)) return {}
+    if (current === null || !('entry' in phase)) return undefined
     const schema = this.#owner.host.log.schemaOf(phase.entry)
     const target = schema.at(object, phase.target)
-    if (target === undefined || findServer(target.upgrade) === undefined) return {}
-    return schema.wayTo(object, target, current.entry)?.transform === null ? { inPlace: current.attempt } : {}
+    if (target === undefined || findServer(target.upgrade) === undefined) return undefined
+    return schema.wayTo(object, target, current.entry)?.transform === null ? { inPlace: current.attempt } : undefined
   }
 
   /** If a server is not ready or holds up its roll-out, that takes priority as the reason, unless its next upgrade is waiting for an operator. */
@@ -203,7 +203,8 @@ export class ServerMember {
       const hasStayed = (readiness.last.readyMs ?? 0) >= this.#trialMs
       // A replaced version may never stay ready, so the member keeps waiting only if it can install the replacement under its permit.
       const hasPermit = host.outage.keepsPermit && host.permit.mayResume(now) !== false
-      const givesWay = owner.isReplaced && (!hasPermit || owner.awaitsOthers || host.departure.isRequested)
+      const givesWay =
+        owner.isReplaced && (!hasPermit || owner.waitProperties.awaitsRecords || host.departure.isRequested)
       if (!hasStayed && !givesWay) return false
       if (hasStayed && !trial.hasCrashed) {
         owner.persistState({ ...state, stayedReady: state.current!.version })

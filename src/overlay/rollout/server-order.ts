@@ -7,7 +7,7 @@
  */
 
 import { peersInReason } from '../../format.ts'
-import { earlier, type Wait, wait } from '../../schedule/verdict.ts'
+import { earlier, type Wait, wait, waitFor } from '../../schedule/verdict.ts'
 import { findServer } from '../../upgrade/server.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
 import { propertiesOf } from '../../wait-kinds.ts'
@@ -61,8 +61,7 @@ export class ServerOrder {
     const sentence = `${role}, so it upgrades after ${peersInReason(...peers)}`
     const patienceMs = this.#deferringSince + shortened(PATIENCE_MS) - now
     const inMs = earlier(dueMs > 0 ? dueMs : undefined, patienceMs > 0 ? patienceMs : undefined)
-    const deferred = wait('leader', {}, sentence, inMs)
-    return { ...deferred, reason: { ...deferred.reason, peers } }
+    return waitFor(peers, 'leader', {}, sentence, inMs)
   }
 
   /**
@@ -84,8 +83,7 @@ export class ServerOrder {
     }
     const peers = members.filter(isPreparing).map(({ peer }) => peer)
     if (peers.length === 0) return undefined
-    const waits = wait('turn', {}, `waits for ${peersInReason(...peers)} to check the version`, leftMs)
-    return { ...waits, reason: { ...waits.reason, peers } }
+    return waitFor(peers, 'turn', {}, `waits for ${peersInReason(...peers)} to check the version`, leftMs)
   }
 
   /** Returns the hooks that have to agree to the stop once the member holds its permit. */

@@ -23,6 +23,7 @@ import type { ObjectHost } from './rollout-components.ts'
 /** An order lapses unless its hooks begin within this time, so that nothing restarts long after the operator has interrupted the command. */
 const LAPSE_MS = 300_000
 const NEVER = Number.POSITIVE_INFINITY
+const UNORDERED = { purpose: 'restart', lapsesAt: NEVER } as const
 
 interface TurnRequest extends Partial<Omit<LocalRequest, 'purpose'>> {
   readonly id: string
@@ -131,7 +132,7 @@ export class TurnRequests {
     }
     for (const rescue of rescues)
       if (!this.#requests.some(({ object }) => object === rescue.object))
-        this.#add({ ...rescue, purpose: 'restart', note: 'files were deleted', isRescue: true, lapsesAt: NEVER })
+        this.#add({ ...rescue, ...UNORDERED, note: 'files were deleted', isRescue: true })
   }
 
   /** Requests a restart for as long as the `alive` hook calls for it. An operator's order takes the place of that request. */
@@ -145,13 +146,7 @@ export class TurnRequests {
     // A drain that has begun is completed even if the hook succeeds again, because there may be no way to reverse it.
     const isDraining = request === this.#active?.request && hosted.isUp
     if (isDue && request === undefined)
-      this.#add({
-        id: `${object} ${incarnation} ${now}`,
-        purpose: 'restart',
-        note: hang.reason,
-        object,
-        lapsesAt: NEVER
-      })
+      this.#add({ ...UNORDERED, id: `${object} ${incarnation} ${now}`, note: hang.reason, object })
     else if (!isDue && !isDraining && request?.order === undefined)
       this.#requests = this.#requests.filter((one) => one !== request)
   }
@@ -232,11 +227,8 @@ export class TurnRequests {
   }
 
   #workOf(request: TurnRequest, now: number): Work {
-    const [{ outage }, { id, purpose, object, order, isPeerOnly }, objects] = [
-      this.#host,
-      request,
-      this.#objectsOf(request)
-    ]
+    const { id, purpose, object, order, isPeerOnly } = request
+    const [{ outage }, objects] = [this.#host, this.#objectsOf(request)]
     // A stop of the peer does not affect a server that systemd runs, unless the peer holds a port for it.
     const isSpared = ({ server }: HostedObject) => isPeerOnly && server?.isUnit && server.recipe?.ports === undefined
     const running = objects.filter((one) => one.isServing && conditionOf(one, now) !== 'stopped' && !isSpared(one))

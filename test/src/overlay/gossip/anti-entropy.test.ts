@@ -48,7 +48,7 @@ class End {
   readonly log = this.context.log
 
   set awaitsOthers(awaitsOthers: boolean) {
-    this.objects.set('Set', { awaitsOthers } as ObjectView)
+    this.objects.set('Set', { waitProperties: awaitsOthers ? { awaitsRecords: true } : {} } as ObjectView)
   }
 
   /** Fills the view, so that the fleet counts as large. */
@@ -254,7 +254,7 @@ describe('anti-entropy (SPEC O4)', () => {
 
   it('O4: a peer that counts ready peers pulls every five minutes', () => {
     const end = End.full({ failed: true })
-    end.objects.set('Set', { awaitsOthers: true, countsReadyPeers: true } as ObjectView)
+    end.objects.set('Set', { waitProperties: { awaitsRecords: true, countsReadyPeers: true } } as ObjectView)
     assert.deepEqual(minutesOfPulls(end, 0, 21), [0, 5, 10, 15, 20])
   })
 

@@ -107,7 +107,7 @@ describe('future SOs of one object (SPEC L8, L14, L15)', () => {
     peer.installed()
     peer.simulate = after({ delay: '20m' })
     peer.inject(NEVER)
-    const why = () => peer.peer.objects.get(OBJECT)!.futureReason
+    const why = () => peer.peer.objects.get(OBJECT)!.futureSos.reason
     assert.equal(why(), 'the adapter for version 2: waits until 2027-01-01T00:20:00Z, 20m in all')
     for (let minute = 1; minute <= 15; minute++) peer.passes(60_000)
     peer.restart()
@@ -127,7 +127,7 @@ describe('future SOs of one object (SPEC L8, L14, L15)', () => {
     peer.state({ what: 'pause', target: null })
     peer.inject(NEVER)
     assert.deepEqual(peer.commands, [])
-    assert.match(peer.peer.objects.get(OBJECT)!.futureReason, /version 2: paused/)
+    assert.match(peer.peer.objects.get(OBJECT)!.futureSos.reason, /version 2: paused/)
     peer.step({ type: 'wanted', object: OBJECT, version: 2 })
     peer.answer('simulate', { ok: false, reason: 'it threw' })
     peer.passes(60_000)
