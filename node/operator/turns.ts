@@ -1,27 +1,22 @@
 /** Interprets the turns in a status (SPEC X21): which stops are planned, and how a turn is described to operators. */
 
 import { formatSome } from '../../src/format.ts'
-import { hasBegun, type Turn } from '../../src/overlay/protocol/turn.ts'
+import { explainsAbsence, hasBegun, isTurnOverdue, type Turn } from '../../src/overlay/protocol/turn.ts'
 import { advise, formatOption, formatRemedy, upstart } from '../../src/remedy.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
-import { shortened } from '../../src/waiting-times.ts'
 import { oneLine } from '../os/text-layout.ts'
 import { removePeer } from './peer-remedies.ts'
 import { isGone, nameOf } from './peer-status.ts'
 import type { PeerStatus, Status } from './status.ts'
 
-/** A turn that takes longer than this is a problem, and no longer explains why its host is down. */
-const LONGEST_TURN_MS = 30 * 60_000
-
 const ageOf = ({ since }: Turn, at: string): number => Math.max(0, Date.parse(at) - since * 1000)
 
 /** @param at the time of the status */
 export const isOverdue = ({ turn }: Pick<PeerStatus, 'turn'>, at: string): boolean =>
-  hasBegun(turn) && ageOf(turn!, at) >= shortened(LONGEST_TURN_MS)
+  isTurnOverdue(turn, Date.parse(at))
 
-/** Whether a command is working on the peer's host or the host is rebooting, so that it is expected to be unreachable. */
-export const isAwayAsPlanned = (peer: Pick<PeerStatus, 'turn'>, at: string): boolean =>
-  peer.turn?.stage === 'working' && peer.turn.purpose !== 'backup' && !isOverdue(peer, at)
+export const isAwayAsPlanned = ({ turn }: Pick<PeerStatus, 'turn'>, at: string): boolean =>
+  explainsAbsence(turn, Date.parse(at))
 
 /** Describes each turn in a line. A host that is unreachable gets a second line, which says how to free its group. */
 export function describeTurns({ peers, rosters, at }: Pick<Status, 'peers' | 'rosters' | 'at'>): string[] {

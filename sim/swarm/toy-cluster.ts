@@ -38,6 +38,8 @@ export class ToyCluster {
   readonly announcedLosses = new Set<number>()
   /** When a member last started a version that it had not been running. */
   progressMs = 0
+  /** Whether the primary is down for a planned stop that began in a healthy cluster, and nothing else has gone wrong since. */
+  isPrimaryAway = false
   readonly #journal: Journal
   readonly #now: () => number
   readonly #judge = new StopJudge({ limit: 1, noticeMs: NOTICE_MS })
@@ -77,6 +79,7 @@ export class ToyCluster {
         'law 1',
         `${peerName(node)} has lost acknowledged writes in the migration to version ${version}`
       )
+    if (member === this.listed[0]) this.isPrimaryAway = false
     if (version !== member.version) this.progressMs = this.#now()
     member.version = version
     member.process = { startedAtMs: this.#now(), defect }
@@ -153,6 +156,12 @@ export class ToyCluster {
 
   take(node: number, what: Taking, purpose: string, isExempt: boolean): void {
     this.update()
+    const isSound = ({ node: one, version, process }: ToyMember): boolean =>
+      process !== undefined &&
+      process.defect === undefined &&
+      this.predict(one, 'ready', version).outcome === 'succeeds'
+    if (what === 'stop' && this.quirks.readiness === 'primary')
+      this.isPrimaryAway = node === this.listed[0]!.node && !isExempt && this.listed.every(isSound)
     this.#observe(this.members[node]!, what, purpose, isExempt)
   }
 

@@ -24,6 +24,7 @@ export function play(episode: Episode, Daemon?: typeof SimulatedDaemon): Journal
       site.wait(Math.max(0, atMs - site.now))
       if (site.journal.breaches.length > 0) return site.journal
       site.journal.note(`STEP ${JSON.stringify(deed)}`)
+      if (isDisturbance(deed)) site.cluster.isPrimaryAway = false
       perform(site, commands, deed)
     }
     recover(site, commands)
@@ -33,6 +34,23 @@ export function play(episode: Episode, Daemon?: typeof SimulatedDaemon): Journal
   }
   return site.journal
 }
+
+const FAULTS = new Set<Deed['what']>([
+  'restore',
+  'leave',
+  'lose',
+  'exclude',
+  'kill-server',
+  'hang-server',
+  'kill-peer',
+  'cut-power',
+  'stop-unit',
+  'break-hook'
+])
+
+/** Whether a step can give a replica a fault of its own, or hide the primary's planned stop from it. */
+const isDisturbance = (deed: Deed): boolean =>
+  FAULTS.has(deed.what) || (deed.what === 'maintain' && deed.isForced) || (deed.what === 'deploy' && deed.isInterrupted)
 
 function perform(site: Site, commands: Commands, deed: Deed): void {
   const { hosts, cluster, runner, fleet, episode } = site

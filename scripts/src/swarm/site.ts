@@ -1,12 +1,12 @@
 /** Sets the simulator up for an episode: the machines with their daemons, the toy server, and the clock that drives them. */
 import { Simulator } from '../../../sim/fleet/simulator.ts'
-import { indexOfPeer } from '../../../sim/names.ts'
+import { indexOfPeer, peerName } from '../../../sim/names.ts'
 import { scenario } from '../../../sim/scenario.ts'
 import { type Episode, TICK_MS } from '../../../sim/swarm/episode.ts'
 import { Journal } from '../../../sim/swarm/journal.ts'
 import { ToyCluster } from '../../../sim/swarm/toy-cluster.ts'
 import { ToyHosts } from '../../../sim/swarm/toy-hosts.ts'
-import { LINEAGE, ToyRunner } from '../../../sim/swarm/toy-runner.ts'
+import { LINEAGE, OBJECT, ToyRunner } from '../../../sim/swarm/toy-runner.ts'
 import { type DaemonHost, SimulatedDaemon } from './daemon.ts'
 
 const YEAR_MS = 365 * 24 * 3_600_000
@@ -52,6 +52,7 @@ export class Site {
     })
     this.repeat(REPORT_MS, () => {
       for (const { peer } of this.fleet.machines) (peer as SimulatedDaemon | undefined)?.publishReports()
+      this.#judgeReplicas()
     })
   }
 
@@ -71,6 +72,16 @@ export class Site {
       act()
       this.repeat(intervalMs, act)
     })
+  }
+
+  /** A fault that a replica reports would make the status advise a rollback of a healthy version. */
+  #judgeReplicas(): void {
+    if (!this.cluster.isPrimaryAway) return
+    for (const { node } of this.cluster.listed.slice(1)) {
+      const record = (this.fleet.machines[node]!.peer as SimulatedDaemon | undefined)?.objectRecords[OBJECT]
+      if (record?.serving === false && record.why === undefined)
+        this.journal.report('law 3', `${peerName(node)} reports a fault during the planned stop of its primary`)
+    }
   }
 
   #hostOf(node: number): DaemonHost {

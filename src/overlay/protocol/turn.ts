@@ -4,6 +4,7 @@
  */
 import { z } from 'zod'
 import { countSchema as count, nameSchema } from '../../names.ts'
+import { shortened } from '../../waiting-times.ts'
 
 export const MAX_TURN_TEXT = 200
 /** A peer publishes the results of this many restarts, each of another object. */
@@ -62,6 +63,16 @@ export const turnSchema = z.object({
   hasFailed: z.literal(true).optional()
 })
 export type Turn = Readonly<z.infer<typeof turnSchema>>
+
+/** A turn that takes longer than this is a problem, and no longer explains why its host is down. */
+const LONGEST_TURN_MS = 30 * 60_000
+
+export const isTurnOverdue = (turn: Turn | undefined, unixMs: number): boolean =>
+  hasBegun(turn) && unixMs - turn!.since * 1000 >= shortened(LONGEST_TURN_MS)
+
+/** Whether a command is working on the host or the host is rebooting, so that it is expected to be unreachable. */
+export const explainsAbsence = (turn: Turn | undefined, unixMs: number): boolean =>
+  turn?.stage === 'working' && turn.purpose !== 'backup' && !isTurnOverdue(turn, unixMs)
 
 /**
  * How a restart order has ended. `done` and `failed` are final. After the other outcomes, a new order may succeed:

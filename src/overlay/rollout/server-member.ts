@@ -11,6 +11,7 @@ import { findDowngrade, findServer, findUnit } from '../../upgrade/server.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
 import { propertiesOf, type WaitProperties } from '../../wait-kinds.ts'
 import { BEGUN, type ObjectState } from '../protocol/lifecycle.ts'
+import { explainsAbsence } from '../protocol/turn.ts'
 import type { FutureSosOwner } from './future-sos.ts'
 import type { Trial } from './outage-record.ts'
 import type { OutageObject } from './outage-work.ts'
@@ -172,22 +173,21 @@ export class ServerMember {
     const [owner, { context, outage }] = [this.#owner, this.#owner.host]
     const state = withoutRetriedKill(owner)
     if (state !== owner.state) owner.persistState(state)
-    const isBystander = context.group !== null && !outage.affects(owner)
-    const lookAt = isBystander ? this.readiness?.excuse(() => this.#isOtherStopped(), now) : undefined
+    const isExcused = (): boolean => !outage.affects(owner) && this.#isOtherStopped()
+    const lookAt = context.group === null ? undefined : this.readiness?.excuse(isExcused, now)
     const finishAt = this.finish?.advance(owner.isUp, !BEGUN.has(state.phase.name), now)
     return Math.min(lookAt ?? Number.POSITIVE_INFINITY, finishAt ?? Number.POSITIVE_INFINITY)
   }
 
-  /** Whether another member is down for a planned stop that has not failed. The last record of a rebooting host says that it serves. */
+  /** Whether another member is down for a planned stop that has not failed. The last record of an unreachable member proves nothing. */
   #isOtherStopped(): boolean {
     const { host, state } = this.#owner
     return host.fellowMembers(state.object).some(({ record, annex: { turn }, isConnected }) => {
       const other = record?.objects[state.object]
       if (other === undefined) return false
-      if (turn?.stage === 'working') return !other.serving || !isConnected
-      return (
-        !other.serving && record!.permit?.holding === true && (other.why?.kind === 'ready' || BEGUN.has(other.phase))
-      )
+      if (!isConnected) return explainsAbsence(turn, host.context.unixTime())
+      const isSwitching = record!.permit?.holding === true && (other.why?.kind === 'ready' || BEGUN.has(other.phase))
+      return !other.serving && (turn?.stage === 'working' || isSwitching)
     })
   }
 

@@ -124,6 +124,18 @@ describe('scripts/swarm: the laws of an episode', function () {
     )
   })
 
+  it('law 3 fails if replicas report a fault while their primary reboots', () => {
+    const episode = episodeOf('unit', { ...cron, node: 0 })
+    const Suspicious = withEvents((event) =>
+      event.type === 'readiness' && event.overdue ? { ...event, hasNoProcess: true } : event
+    )
+    assertFound(
+      { ...episode, quirks: { ...episode.quirks, readiness: 'primary' } },
+      Suspicious,
+      /^law 3: .*its primary/
+    )
+  })
+
   it('law 4 fails if a remedy lacks the option that helps', () => {
     const Unhelpful = withProblems((problems) =>
       problems.map((one) => ({ ...one, remedy: one.remedy!.filter(({ action }) => action !== 'remove-peer') }))

@@ -18,7 +18,8 @@ describe('overlay/rollout: a server is down until it is ready', () => {
   describe('X4: a lapse that lasts', () => {
     type Fellow = Parameters<ClusterMember['fellows']>[0]
     const STARTING: Fellow = { serving: false, holds: true, why: { kind: 'ready', peers: [] } }
-    const turn = { purpose: 'reboot', stage: 'working', since: 1 } as const
+    const turn = { purpose: 'reboot', stage: 'working', since: Date.UTC(2027, 0) / 1000 } as const
+    const disconnect = (member: ClusterMember): void => member.step({ type: 'disconnected', peer: B })
     const isFaulty = ({ shown }: ClusterMember): boolean => !shown.serving && shown.why === undefined
     const overrun = (member: ClusterMember, more = {}) =>
       member.step({ type: 'readiness', object: OBJECT, version: 1, ready: false, overdue: true, reason: 'no', ...more })
@@ -47,8 +48,26 @@ describe('overlay/rollout: a server is down until it is ready', () => {
         assert.deepEqual([member.shown.serving, isFaulty(member)], [false, isFault])
       })
 
-    it('is no fault while the host of another member reboots', () => {
-      assert.equal(isFaulty(lapse({ turn }, {}, (member) => member.step({ type: 'disconnected', peer: B }))), false)
+    it('is no fault while the host of another member reboots, but only until that reboot is overdue', () => {
+      const member = lapse({ turn }, {}, disconnect)
+      member.passes(29 * 60_000)
+      assert.equal(isFaulty(member), false)
+      member.passes(60_000)
+      assert.equal(isFaulty(member), true)
+    })
+
+    it('is a fault if the other member has become unreachable during its upgrade or its backup', () => {
+      for (const other of [STARTING, { turn: { ...turn, purpose: 'backup' } }] satisfies Fellow[])
+        assert.equal(isFaulty(lapse(other, {}, disconnect)), true)
+    })
+
+    it('becomes a fault although a turn of the member itself has begun in the meantime', () => {
+      const member = lapse(STARTING)
+      const request = { id: 'a', purpose: 'maintenance', note: '', unlessLeader: false, isForced: true } as const
+      member.step({ type: 'turn', request })
+      member.step({ type: 'turn', request: null })
+      member.passes(11_000)
+      assert.deepEqual([isFaulty(member), member.peer.annexOf('peer-a').conditions], [true, { [OBJECT]: 'stalled' }])
     })
 
     it('is a fault at once if the server has no process', () => {
