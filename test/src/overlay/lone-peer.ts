@@ -54,7 +54,7 @@ export class LonePeer {
   #held = new Set<string>()
   #sequence = 0
 
-  readonly #init: Partial<PeerInit>
+  #init: Partial<PeerInit>
   readonly #clock: { now: number }
   readonly #onStep: Surroundings['onStep']
 
@@ -184,8 +184,9 @@ export class LonePeer {
     this.peer = this.#make()
   }
 
-  /** Starts a new process from the durable state. */
-  restart(): void {
+  /** Starts a new process from the durable state. @param changes the settings that the operator has changed */
+  restart(changes: Partial<PeerInit> = {}): void {
+    this.#init = { ...this.#init, ...changes }
     this.load()
     this.boot()
   }

@@ -430,6 +430,19 @@ function breakReversal(member: ClusterMember): void {
 }
 
 describe('an outage: the ways out (SPEC X21)', () => {
+  it('P12: a peer that restarts without its group does not stop under the permit on its disk', () => {
+    const member = new ClusterMember()
+    member.release()
+    member.prepare()
+    assert.deepEqual([member.holdsPermit, member.pending], [true, ['warm']])
+    member.restart({ group: null })
+    member.answerAll('clean', 'start')
+    member.probe(true)
+    member.prepare()
+    member.assertWaits('permit')
+    assert.match(member.shown.reason, /start the peer with --group/)
+  })
+
   for (const stage of Object.keys(STAGES) as Stage[])
     for (const [way, enter] of Object.entries(STUCK[stage]))
       it(`X21: ${way} leads out of "${stage}", without a new permit`, () => {

@@ -19,7 +19,7 @@ describe('overlay/rollout: a server is down until it is ready', () => {
     type Fellow = Parameters<ClusterMember['fellows']>[0]
     const STARTING: Fellow = { serving: false, holds: true, why: { kind: 'ready', peers: [] } }
     const turn = { purpose: 'reboot', stage: 'working', since: Date.UTC(2027, 0) / 1000 } as const
-    const disconnect = (member: ClusterMember): void => member.step({ type: 'disconnected', peer: B })
+    const disconnect = (member: ClusterMember): void => void member.step({ type: 'disconnected', peer: B })
     const isFaulty = ({ shown }: ClusterMember): boolean => !shown.serving && shown.why === undefined
     const overrun = (member: ClusterMember, more = {}) =>
       member.step({ type: 'readiness', object: OBJECT, version: 1, ready: false, overdue: true, reason: 'no', ...more })
