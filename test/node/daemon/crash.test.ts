@@ -56,6 +56,19 @@ describe('a daemon that dies (real processes)', function () {
     )
   })
 
+  it('a shutdown that hangs is cut short and logged, and loses no data @long', async () => {
+    const neverCloses = `import { Server } from 'node:net'
+      process.on('SIGTERM', () => { Server.prototype.close = () => void setInterval(Date, 1000) })`
+    const nodeFlags = ['--import', `data:text/javascript,${encodeURIComponent(neverCloses)}`]
+    await gone(daemon, 'SIGTERM')
+    const hanging = await fleet.spawn('p0', 'g0', [], { nodeFlags })
+    assert.equal(await gone(hanging, 'SIGTERM'), 1)
+    await until('it has logged why', () => hanging.stderr.some((line) => line.includes('shutdown has taken too long')))
+    await restart()
+    await until('it serves again', async () => allAt(await client.status(), 'IntSet', 1, 1))
+    assert.equal(await call(1, 'contains', 19), true)
+  })
+
   it('kill -9 between writes loses no acknowledged write', async () => {
     let acknowledged = 20
     const writing = (async () => {
