@@ -253,14 +253,8 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   #onVersion(): void {
     const { current, object, rolledBack, handedOver } = this.state
     const found = current === null ? undefined : this.host.log.schemaOf(current.entry).at(object, current.version)
-    if (
-      (findServer(found?.upgrade) ??
-        this.host.outage.record?.trials[object] ??
-        rolledBack ??
-        handedOver ??
-        storedKill(this.state)) !== undefined
-    )
-      this.server ??= new ServerMember(this)
+    const leftByServer = this.host.outage.record?.trials[object] ?? rolledBack ?? handedOver ?? storedKill(this.state)
+    if ((findServer(found?.upgrade) ?? leftByServer) !== undefined) this.server ??= new ServerMember(this)
     this.server?.onVersion(found)
   }
 

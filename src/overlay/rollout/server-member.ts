@@ -11,7 +11,7 @@ import { findDowngrade, findServer, findUnit } from '../../upgrade/server.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
 import { propertiesOf, type WaitProperties } from '../../wait-kinds.ts'
 import { BEGUN, type ObjectState } from '../protocol/lifecycle.ts'
-import { explainsAbsence } from '../protocol/turn.ts'
+import { explainsAbsence, isTurnOverdue } from '../protocol/turn.ts'
 import type { FutureSosOwner } from './future-sos.ts'
 import type { Trial } from './outage-record.ts'
 import type { OutageObject } from './outage-work.ts'
@@ -173,19 +173,20 @@ export class ServerMember {
     const [owner, { context, outage }] = [this.#owner, this.#owner.host]
     const state = withoutRetriedKill(owner)
     if (state !== owner.state) owner.persistState(state)
+    // Two members that are both in an outage would otherwise excuse each other for good.
     const isExcused = (): boolean => !outage.affects(owner) && this.#isOtherStopped()
     const lookAt = context.group === null ? undefined : this.readiness?.excuse(isExcused, now)
     const finishAt = this.finish?.advance(owner.isUp, !BEGUN.has(state.phase.name), now)
     return Math.min(lookAt ?? Number.POSITIVE_INFINITY, finishAt ?? Number.POSITIVE_INFINITY)
   }
 
-  /** Whether another member is down for a planned stop that has not failed. The last record of an unreachable member proves nothing. */
+  /** Whether another member is down for a planned stop that has neither failed nor become overdue. */
   #isOtherStopped(): boolean {
     const { host, state } = this.#owner
     return host.fellowMembers(state.object).some(({ record, annex: { turn }, isConnected }) => {
-      const other = record?.objects[state.object]
-      if (other === undefined) return false
-      if (!isConnected) return explainsAbsence(turn, host.context.unixTime())
+      const [other, unixMs] = [record?.objects[state.object], host.context.unixTime()]
+      if (other === undefined || isTurnOverdue(turn, unixMs)) return false
+      if (!isConnected) return explainsAbsence(turn, unixMs)
       const isSwitching = record!.permit?.holding === true && (other.why?.kind === 'ready' || BEGUN.has(other.phase))
       return !other.serving && (turn?.stage === 'working' || isSwitching)
     })

@@ -48,13 +48,17 @@ describe('overlay/rollout: a server is down until it is ready', () => {
         assert.deepEqual([member.shown.serving, isFaulty(member)], [false, isFault])
       })
 
-    it('is no fault while the host of another member reboots, but only until that reboot is overdue', () => {
-      const member = lapse({ turn }, {}, disconnect)
-      member.passes(29 * 60_000)
-      assert.equal(isFaulty(member), false)
-      member.passes(60_000)
-      assert.equal(isFaulty(member), true)
-    })
+    for (const [what, other, before] of [
+      ['reboot', { turn }, disconnect],
+      ['maintenance', { ...STARTING, turn: { ...turn, purpose: 'maintenance' } }, undefined]
+    ] satisfies [string, Fellow, unknown][])
+      it(`is no fault until the ${what} of another member is overdue`, () => {
+        const member = lapse(other, {}, before)
+        member.passes(29 * 60_000)
+        assert.equal(isFaulty(member), false)
+        member.passes(60_000)
+        assert.equal(isFaulty(member), true)
+      })
 
     it('is a fault if the other member has become unreachable during its upgrade or its backup', () => {
       for (const other of [STARTING, { turn: { ...turn, purpose: 'backup' } }] satisfies Fellow[])
