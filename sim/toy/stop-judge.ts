@@ -26,6 +26,7 @@ export interface StopLimits {
 
 interface Member {
   isServing: boolean
+  hasRun: boolean
   /** Each reason for which the member uses up the limit, and the time from which it does. */
   readonly outages: Map<Taking | 'exited', number>
 }
@@ -49,7 +50,7 @@ export class StopJudge {
 
   /** Takes the observations in the order of their times. Returns a description if this one breaks the law. */
   observe(seen: Observation): string | undefined {
-    const member = this.#members.get(seen.member) ?? { isServing: false, outages: new Map() }
+    const member = this.#members.get(seen.member) ?? { isServing: false, hasRun: false, outages: new Map() }
     this.#members.set(seen.member, member)
     const begin = (outage: Taking | 'exited', delayMs: number): void => {
       if (!member.outages.has(outage)) member.outages.set(outage, seen.atMs + delayMs)
@@ -60,13 +61,16 @@ export class StopJudge {
         return undefined
       case 'started':
         member.outages.delete('exited')
+        // An earlier reboot of the host stopped no server, so the first installation is not a part of that stop.
+        if (!member.hasRun) member.outages.delete('stop')
+        member.hasRun = true
         return undefined
       case 'exited':
         member.isServing = false
         begin('exited', this.#limits.noticeMs)
         return undefined
       case 'serving':
-        member.isServing = true
+        member.isServing = member.hasRun = true
         for (const outage of ['drain', 'stop', 'exited'] as const) member.outages.delete(outage)
         return undefined
       case 'not-serving':

@@ -13,6 +13,8 @@ function judge(events: string, limit = 1): string[] {
 describe('the judge of planned stops', () => {
   for (const [events, verdict] of [
     ['a stop, a exited, a started, b stop', 'b was serving and is stopped, although a is in a planned stop'],
+    ['d stop, c serving, b stop', 'b was serving and is stopped, although d is in a planned stop'],
+    ['d started, d stop, d exited, d started, b stop', 'b was serving and is stopped, although d is in a planned stop'],
     ['a drain, b drain', 'b was serving and is drained, although a is drained'],
     ['a work, a serving, b stop', 'b was serving and is stopped, although a is under maintenance'],
     ['a work exempt, c serving, b stop', 'b was serving and is stopped, although a is under maintenance'],
@@ -24,6 +26,7 @@ describe('the judge of planned stops', () => {
     'a drain, a stop, a exited, a started, a serving, b stop',
     'a work, a work-ended, b work',
     'a exited, b stop',
+    'd stop, d started, b stop',
     'a stop, b stop exempt',
     'a stop, b not-serving, b stop',
     'a stop, a removed, b stop'

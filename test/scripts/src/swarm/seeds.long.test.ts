@@ -36,7 +36,8 @@ const ASSESSED_SEEDS = [2, 3, 10, 30906, 21514, 811600]
 // 830805: the simulated daemon did not report a peer that is missing from the roster, as the real one does.
 // 840162: a command between two crashes noticed its turn a second late, after the restart.
 // 860481: a class crashed on every member, and the remedy was an ordinary version, for which no member could get a permit.
-ASSESSED_SEEDS.push(810347, 811050, 811543, 820475, 830805, 840162, 860481)
+// 880914: the judge took a first installation for the end of a reboot that had stopped no server.
+ASSESSED_SEEDS.push(810347, 811050, 811543, 820475, 830805, 840162, 860481, 880914)
 
 describe('scripts/swarm: fixed episodes', function () {
   this.timeout(120_000)
