@@ -16,6 +16,7 @@ import { isAwayAsPlanned, isOverdue } from './turns.ts'
 /** The problems that keep a peer from going on, although its record names a wait that would end by itself. */
 const OBSTACLES: ReadonlySet<string> = new Set<ProblemKind>([
   'held',
+  'no-majority',
   'postponed',
   'unreversed',
   'overdue-turn',

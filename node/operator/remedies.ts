@@ -6,6 +6,7 @@ import { commandToLift, isHold } from '../../src/statements/describe.ts'
 import type { RankedFinding } from '../../src/upgrade/peer-rehearsal.ts'
 import { propertiesOf } from '../../src/wait-kinds.ts'
 import { describeFault, healthOfVersion } from './fleet-health.ts'
+import { remedyForLostMajority } from './lost-majority.ts'
 import { hostOf, peerArgument, reviveStep, seeExplanation, seeOutput, signRoster } from './peer-remedies.ts'
 import { isDown, nameIn } from './peer-status.ts'
 import {
@@ -231,6 +232,8 @@ export function remediesOf(
     )
   if (kind === 'killed') remedy.push(...remedyForKill(status, current))
   remedy.push(...remedyForServer(status, { ...record, peer, object, kind }))
+  const lost = kind === 'permit' ? status.rosters.find((one) => one.group === group)?.lostMajority : undefined
+  if (lost !== undefined) return [...remedy, ...remedyForLostMajority(status, group!, lost)]
   if (kind === 'permit' && unreachable === undefined)
     remedy.push(seeExplanation(peer, 'see why the other member is down'))
   if (kind === 'permit' && group !== null)

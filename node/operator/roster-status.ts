@@ -1,7 +1,8 @@
 /** Describes the newest roster of each group for the status, with the former members that still hold up the group (SPEC P10, P12). */
 import type { Peer } from '../../src/overlay/peer.ts'
 import { hasLeft } from '../../src/overlay/protocol/record.ts'
-import type { RosterStatus } from './status.ts'
+import { findLostMajority } from './lost-majority.ts'
+import type { LostMajority, RosterStatus } from './status.ts'
 
 export function listRosters(peer: Peer): RosterStatus[] {
   const groups = new Set<string>()
@@ -14,8 +15,39 @@ export function listRosters(peer: Peer): RosterStatus[] {
     const { members = [], disputed = false } = peer.statements.roster(group, number) ?? {}
     const excluded = members.filter((member) => peer.statements.excluded(group, member, number))
     const awaited = group === own ? listAwaited(peer, group, number) : []
-    return { group, number, members: [...members], disputed, excluded, ...(awaited.length > 0 && { awaited }) }
+    const lostMajority = findBlockingRoster(
+      peer,
+      group,
+      group === own ? findActive(peer, group, members) || number : number
+    )
+    const obstacles = { ...(awaited.length > 0 && { awaited }), ...(lostMajority && { lostMajority }) }
+    return { group, number, members: [...members], disputed, excluded, ...obstacles }
   })
+}
+
+/** Returns the newest roster under which a member gives grants, or 0 if no record tells. */
+function findActive({ view }: Peer, group: string, members: readonly string[]): number {
+  const permits = members.map((member) => view.get(member)?.permit)
+  return Math.max(0, ...permits.map((permit) => (permit?.group === group ? permit.active : 0)))
+}
+
+/** Each roster takes effect only with a majority of the one before it, so all rosters from the active one on count. */
+function findBlockingRoster(peer: Peer, group: string, active: number): LostMajority | undefined {
+  const { statements, view, neighbours } = peer
+  for (let number = active; number <= statements.newestRoster(group); number++) {
+    const roster = statements.roster(group, number)
+    // The roster after a disputed one needs no majority (P14).
+    if (roster === undefined || roster.disputed) continue
+    const isAbsent = (member: string): boolean => {
+      const permit = view.get(member)?.permit
+      const hasAdoptedNext = permit?.group === group && permit.adopted > number && permit.active >= number
+      const isBack = member === peer.id || neighbours.isConnected(member) || hasAdoptedNext
+      return statements.excluded(group, member, number) && !isBack
+    }
+    const lost = findLostMajority(number, roster.members, roster.members.filter(isAbsent))
+    if (lost !== undefined) return lost
+  }
+  return undefined
 }
 
 /** Returns the number of the last roster that lists each present or former member. */

@@ -319,7 +319,8 @@ function peerStatus(
     excluded: peer.statements.excludedAnywhere(record.peer),
     connected: isConnected,
     via: relaying?.via[record.peer] ?? null,
-    gone: peer.isGone(record),
+    // An excluded peer counts again while it is connected, and so it must in its own status. `roster` would otherwise omit it.
+    gone: self ? hasLeft(record) || isLeaving(record, peer.statements) : peer.isGone(record),
     missed:
       !self && !peer.isGone(record) && (isUnreachable?.(record.peer) ?? peer.neighbours.isUnreachable(record.peer)),
     group,

@@ -259,6 +259,17 @@ export interface RosterStatus {
   excluded?: string[]
   /** The former members that are gone, but for which the queried peer's own group still waits. It is omitted if there are none. */
   awaited?: string[]
+  /** This is omitted unless exclusions have left the group without a majority. */
+  lostMajority?: LostMajority
+}
+
+export interface LostMajority {
+  /** The roster that lacks its majority. It is an earlier one if the newest roster cannot take effect. */
+  roster: number
+  remaining: number
+  needed: number
+  /** Its excluded members that have not come back. */
+  absent: string[]
 }
 
 /** The newest root that the peer trusts. */

@@ -6,6 +6,7 @@
 import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { advise, formatRemedy, option, step, upstart } from '../../../src/remedy.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
+import { findLostMajority } from '../../operator/lost-majority.ts'
 import { isGone, isSwitching, namesIn } from '../../operator/peer-status.ts'
 import { findRepairObstacle, forceRestart, skipsPermit } from '../../operator/repairs.ts'
 import { findMembers } from '../../operator/server-rollback.ts'
@@ -13,7 +14,7 @@ import type { LoggedUpgrade, Status } from '../../operator/status.ts'
 import type { Answer } from '../command-output.ts'
 import type { Connection } from '../connection.ts'
 import { type Command, type Content, findAccepted, findFinished } from './command-effect.ts'
-import { findOutage, findUnreachable, type Obstacle } from './peer-obstacles.ts'
+import { findOutage, findUnreachable, type Obstacle, warnOfLostMajority } from './peer-obstacles.ts'
 import { findEnd, findVersionObstacles, isHeldBy, listInstallations, type Manifests } from './version-obstacles.ts'
 
 type Source = Pick<Connection, 'status' | 'upgrade'>
@@ -131,7 +132,8 @@ export async function findObstacles(
           ? command.group
           : (status.peers.find(({ peer }) => peer === command.peer)?.group ?? undefined)
       const others = status.peers.filter((one) => one.group === group && one.peer !== command.peer)
-      return findUnreachable(status, others, NOT_RECEIVED)
+      const unreachable = findUnreachable(status, others, NOT_RECEIVED)
+      return command.what === 'exclude' ? [...findAgainstExclusion(command, status), ...unreachable] : unreachable
     }
     case 'revoke': {
       const others = status.peers.filter(({ peer }) => peer !== command.peer)
@@ -223,6 +225,20 @@ function findUnpaused({ target, of }: Command<'pause'>, status: Status): Obstacl
   ]
 }
 
+/** The status may be from before the exclusion. */
+function findAgainstExclusion({ group, peer, roster: upTo }: Command<'exclude'>, status: Status): Obstacle[] {
+  const {
+    number = 0,
+    members = [],
+    excluded = [],
+    disputed,
+    lostMajority
+  } = status.rosters.find((one) => one.group === group) ?? {}
+  const absent = members.filter((member) => excluded.includes(member) || (member === peer && upTo >= number))
+  const lost = disputed === true ? undefined : findLostMajority(number, members, absent)
+  return warnOfLostMajority(status, group, lostMajority?.roster === number ? lost : (lostMajority ?? lost))
+}
+
 function findAgainstRoster({ group, members }: Command<'roster'>, status: Status): Obstacle[] {
   const listed = status.peers.filter(({ peer }) => members.includes(peer))
   const peers = listed.filter((one) => one.group !== group || isGone(one)).map(({ peer }) => peer)
@@ -232,6 +248,7 @@ function findAgainstRoster({ group, members }: Command<'roster'>, status: Status
     option('repair', 'if they do not', step('sign a roster without them', upstart`roster --group ${group}`))
   ]
   return [
+    ...warnOfLostMajority(status, group, status.rosters.find((one) => one.group === group)?.lostMajority),
     ...(peers.length === 0 ? [] : [{ kind: 'group', text, peers, remedy }]),
     ...findUnreachable(status, listed, NOT_RECEIVED)
   ]

@@ -1,10 +1,12 @@
 /** The obstacles that lie with peers and their groups, whatever has been signed: unreachable peers, faults and rosters (SPEC C12). */
+
 import { advise, type Remedy, upstart } from '../../../src/remedy.ts'
 import { remedyOf } from '../../operator/earlier-releases.ts'
 import { findCase } from '../../operator/fleet-health.ts'
+import { describeLostMajority, remedyForLostMajority } from '../../operator/lost-majority.ts'
 import { signRoster } from '../../operator/peer-remedies.ts'
 import { isGone, nameOf, namesIn } from '../../operator/peer-status.ts'
-import type { PeerStatus, Status } from '../../operator/status.ts'
+import type { LostMajority, PeerStatus, Status } from '../../operator/status.ts'
 
 /** Something that keeps a signed document from taking effect, on some peers or on all. */
 export interface Obstacle {
@@ -42,6 +44,15 @@ export function findOutage(status: Status, peer: PeerStatus, object: string): Ob
   return { kind: 'unhealthy', text, peers: [peer.peer], remedy: adviseOn(problem) }
 }
 
+export function warnOfLostMajority(status: Status, group: string, lost: LostMajority | undefined): Obstacle[] {
+  const peers = status.peers
+    .filter((one) => one.group === group && !isGone(one) && lost?.absent.includes(one.peer) === false)
+    .map(({ peer }) => peer)
+  if (lost === undefined || peers.length === 0) return []
+  const remedy = remedyForLostMajority(status, group, lost)
+  return [{ kind: 'roster', text: describeLostMajority(group, lost), peers, remedy }]
+}
+
 /** Finds the peers that cannot get the permit that they need, because of their group or its roster (SPEC S20). */
 export function findRosterObstacles(status: Status, needing: readonly PeerStatus[]): Obstacle[] {
   return [...Map.groupBy(needing, ({ group }) => group)].flatMap(([group, members]): Obstacle[] => {
@@ -58,6 +69,7 @@ export function findRosterObstacles(status: Status, needing: readonly PeerStatus
       return status.peers.filter((one) => !isGone(one)).length > 1
         ? found(`group ${group} has no roster, and so cannot give permits`)
         : []
+    if (roster.lostMajority !== undefined) return warnOfLostMajority(status, group, roster.lostMajority)
     if (roster.disputed === true)
       return found(`group ${group} has two rosters with number ${roster.number}, and so cannot give permits`)
     const omitted = all.filter((peer) => !roster.members.includes(peer) || roster.excluded?.includes(peer) === true)

@@ -248,7 +248,7 @@ function measureProgress(status: Status, { version, classes }: LoggedUpgrade): O
   }
   const failed = describeFailure(status, behind, version)
   if (failed !== undefined) return { ...failed, verdict: `${share}; ${failed.verdict}`, done, of }
-  const stuck = findStuckStop(status, objects)
+  const stuck = findStuckStop(status, objects, behind)
   if (stuck !== undefined) return despite(stuck)
   // A halt is reported immediately, because the other peers may otherwise wait for hours until the soak time is over.
   const halt = status.halts?.find((one) => objects.has(one.object) && one.version <= version && isAboutCalls(one))
@@ -275,13 +275,18 @@ function measureProgress(status: Status, { version, classes }: LoggedUpgrade): O
   return answer(undefined, state, { notes: harm === undefined ? [] : [`meanwhile ${harm.text}`] })
 }
 
-/** Returns a repair that cannot get its permit, or a planned stop that holds up everything else. */
+/** Returns a repair or a group that cannot get a permit, or a planned stop that holds up everything else. */
 function findStuckStop(
   { fleetProblems = [], concerns = [], continuesByItself }: Status,
-  objects: ReadonlySet<string>
+  objects: ReadonlySet<string>,
+  behind: readonly Hosted[]
 ): Concern | undefined {
   const kinds = ['repair-blocked', ...(continuesByItself === false ? ['stalled-stop', 'unreversed'] : [])]
-  const problem = fleetProblems.find(({ kind, subject }) => kinds.includes(kind) && objects.has(subject.object!))
+  const awaitsPermit = (id: string): boolean =>
+    behind.some(({ peer, record }) => peer.peer === id && record.why?.kind === 'permit')
+  const problem = fleetProblems.find(({ kind, subject }) =>
+    kind === 'no-majority' ? awaitsPermit(subject.peer!) : kinds.includes(kind) && objects.has(subject.object!)
+  )
   return problem && concerns.find(({ fix }) => fix === problem.fix)
 }
 

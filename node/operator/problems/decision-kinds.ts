@@ -45,6 +45,8 @@ function isHeld({ peer, group, kind, why, since }: Wait, { rosters, peers, at }:
   if (kind === 'label' || kind === 'unknown' || kind === 'allow') return true
   if (kind !== 'permit' || why!.peers.length > 0) return false
   const roster = rosters.find((one) => one.group === group)
+  // That is a problem of its own, which no other roster or version would end.
+  if (roster?.lostMajority !== undefined) return false
   if (roster === undefined || roster.disputed === true) return true
   if (!roster.members.includes(peer) || roster.excluded?.includes(peer) === true) return true
   // The request has waited too long, for example because so many members are excluded that the rest cannot grant a permit.

@@ -5,6 +5,7 @@ import { ROOT_WARNING_MS } from '../../../src/overlay/gossip/roots.ts'
 import { advise, ITS_HOST, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { shortened } from '../../../src/waiting-times.ts'
+import { describeLostMajority, remedyForLostMajority } from '../lost-majority.ts'
 import { hostOf, placeOn, removePeer, reviveStep, seeExplanation } from '../peer-remedies.ts'
 import { isGone, nameIn, namesIn } from '../peer-status.ts'
 import type { ExpiringTicket } from '../status.ts'
@@ -89,6 +90,25 @@ export const FLEET_KINDS = {
       `two upgrades were signed as version ${subject.version}, so no peer will install either of them`,
     remedy: ({ subject }, { status }) => [replaceVersion(status, subject.version!, 'to replace both')],
     example: { subject: { version: 2 }, severity: 'bad', facts: {} }
+  }),
+
+  'no-majority': derivedKind<{ group: string; roster: number; remaining: number; needed: number }>({
+    title: 'exclusions have left the group without a majority',
+    concern: 'held',
+    find: ({ status }) =>
+      status.rosters.flatMap(({ group, lostMajority }) => {
+        if (lostMajority === undefined) return []
+        const { absent: _, ...counts } = lostMajority
+        const members = status.peers.filter((one) => one.group === group && !isGone(one))
+        return members.map(({ peer }) => ({ subject: { peer }, severity: 'poor', facts: { group, ...counts } }))
+      }),
+    groupBy: ({ facts }) => facts.group,
+    text: ({ facts }) => describeLostMajority(facts.group, facts),
+    remedy: ({ facts }, { status }) => {
+      const { absent = [] } = status.rosters.find(({ group }) => group === facts.group)?.lostMajority ?? {}
+      return remedyForLostMajority(status, facts.group, { ...facts, absent })
+    },
+    example: { subject: { peer: 'PEER' }, severity: 'poor', facts: { group: 'db', roster: 1, remaining: 1, needed: 2 } }
   }),
 
   unreachable: derivedKind<{ hostsObjects: boolean; dial: string | undefined }>({

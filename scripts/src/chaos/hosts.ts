@@ -16,7 +16,7 @@ export interface Host {
   readonly peer: string
   readonly listen: string
   readonly ports: Readonly<Record<Service, number>>
-  /** A host that is `lost` never starts again. */
+  /** A host that is `lost` starts again only if its group has no majority without it. */
   role: 'member' | 'leaving' | 'lost'
   daemon?: Daemon
   /** Set from the start of `upstart leave`. No other peer may exit by itself, whatever its exit code. */
@@ -101,6 +101,14 @@ export class Hosts {
 
   async restart(host: Host): Promise<void> {
     await this.stop(host, 'SIGTERM')
+    await this.start(host)
+  }
+
+  /** Makes a lost host a member again. Its disk stands for a backup from the moment of its loss. */
+  async bringBack(host: Host): Promise<void> {
+    host.role = 'member'
+    this.#toy.relist(host.name)
+    this.#writeContext()
     await this.start(host)
   }
 

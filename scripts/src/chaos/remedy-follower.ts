@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import type { DescribedProblem } from '../../../node/operator/problems/problem.ts'
 import type { Status } from '../../../node/operator/status.ts'
 import { formatOption, type RemedyOption, type RemedyStep } from '../../../src/remedy.ts'
-import { configurationOf, type Host } from './hosts.ts'
+import { configurationOf, type Host, isUp } from './hosts.ts'
 import { LIMIT, NO_WAIT, newestOf } from './operator.ts'
 import type { Site } from './site.ts'
 
@@ -77,7 +77,8 @@ export class RemedyFollower {
     const hosts = this.#findHosts(place.at === 'host' && place.peer !== null ? [place.peer] : problem.peers)
     const [, name = '', ...flags] = command?.argv ?? []
     if (name === 'init') return (await site.draft(flags, {}, { isCorrected: true })).code === 0
-    if (command === null) for (const host of hosts) await this.#workByHand(problem.kind, host, status)
+    if (command === null && problem.kind === 'no-majority') await this.#restoreMajority(status)
+    else if (command === null) for (const host of hosts) await this.#workByHand(problem.kind, host, status)
     else if (name === 'deploy') await site.deploy(...flags, ...NO_WAIT)
     else if (!PASSIVE.has(name)) await this.#run(name, flags, place.at === 'host' ? hosts : undefined)
     // The operator corrects what `doctor` finds: peers that are down, outdated addresses, and hooks that a change on the host has broken.
@@ -102,6 +103,13 @@ export class RemedyFollower {
     for (const host of places ?? [])
       await commands.spawn(args, { UPSTART_PEER_CONFIG: configurationOf(host), UPSTART_CONTEXT: 'none' })
     for (const end of ends) end()
+  }
+
+  async #restoreMajority({ rosters }: Status): Promise<void> {
+    const { absent, needed, remaining } = rosters[0]!.lostMajority!
+    const { hosts, commands } = this.#site
+    for (const host of this.#findHosts(absent).slice(0, needed - remaining)) await hosts.bringBack(host)
+    await commands.run('wait', '--peers', String(hosts.members.filter(isUp).length), ...LIMIT)
   }
 
   /** A step without a command has only words, so the kind of the problem says what the operator does. */

@@ -66,6 +66,11 @@ export class ToyCluster {
     this.#publish()
   }
 
+  relist(name: string): void {
+    this.#find(name).isListed = true
+    this.#publish()
+  }
+
   wrongHooksOf(name: string): readonly WrongHook[] {
     return this.#find(name).wrongHooks
   }

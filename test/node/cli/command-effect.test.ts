@@ -321,6 +321,16 @@ describe('the effects of operator commands', function () {
       assert.deepEqual(kinds((await give(core, '', `approve ${parseEntry(bytes).hash}`)).answer.obstacles), ['fork'])
     })
 
+    it('the next roster lists an excluded peer that is running, even if that peer is the one that is asked', async () => {
+      const { core, other } = await begin({}, 'open')
+      await give(core, other, 'roster --group g')
+      await give(core, other, `exclude ${core.peer.id} --group g`)
+      assert.deepEqual(core.status().rosters[0]!.excluded, [core.peer.id])
+      await give(core, other, 'roster --group g')
+      const { number, members, excluded } = core.status().rosters[0]!
+      assert.deepEqual([number, members.includes(core.peer.id), excluded], [2, true, []])
+    })
+
     it('a rolling upgrade needs a roster that lists the peer', async () => {
       const { core, other } = await begin({}, 'open')
       const hash = core.upgrade(

@@ -1,0 +1,112 @@
+import assert from 'node:assert/strict'
+import { findObstacles } from '../../../node/cli/rollout/obstacles.ts'
+import { findRosterObstacles } from '../../../node/cli/rollout/peer-obstacles.ts'
+import { continuesByItself } from '../../../node/operator/outlook.ts'
+import { assess } from '../../../node/operator/problems/assessment.ts'
+import { listRosters } from '../../../node/operator/roster-status.ts'
+import type { Status } from '../../../node/operator/status.ts'
+import { LonePeer } from '../../src/overlay/lone-peer.ts'
+import { FakeFleet } from '../cli/fake-fleet.ts'
+
+const group = 'g'
+
+describe('a group whose exclusions leave no majority (SPEC P13)', () => {
+  describe('its roster', () => {
+    let member: LonePeer
+    const lost = () => listRosters(member.peer)[0]!.lostMajority
+    const exclude = (peer: string) => member.state({ what: 'exclude', group, peer, roster: 1 })
+    const sign = (number: number, ...others: string[]) =>
+      member.state({ what: 'roster', group, number, members: ['peer-a', 'peer-b', ...others] })
+    const report = (peer: string, adopted: number) => {
+      const idle = { asking: 0, askedUnder: 0, unavailable: 1, holding: false, released: 0, grants: [] }
+      member.hear(peer, { group, counter: adopted, permit: { group, adopted, active: 1, ...idle } }, peer)
+    }
+    const half = { roster: 1, remaining: 2, needed: 3, absent: ['peer-c', 'peer-d'] }
+
+    beforeEach(() => {
+      member = new LonePeer({ group })
+      sign(1, 'peer-c', 'peer-d')
+      report('peer-b', 1)
+      exclude('peer-c')
+    })
+
+    it('lacks its majority once half of the members are excluded, and the next roster does not change that', () => {
+      assert.equal(lost(), undefined)
+      exclude('peer-d')
+      assert.deepEqual(lost(), half)
+      sign(2)
+      report('peer-b', 2)
+      assert.deepEqual(lost(), half)
+    })
+
+    it('has its majority while an excluded member is back', () => {
+      exclude('peer-d')
+      member.step({ type: 'connected', peer: 'peer-d' })
+      assert.equal(lost(), undefined)
+      member.step({ type: 'disconnected', peer: 'peer-d' })
+      assert.deepEqual(lost(), half)
+    })
+
+    it('needs no member again that has adopted the next roster before its exclusion', () => {
+      sign(2)
+      report('peer-d', 2)
+      exclude('peer-d')
+      assert.equal(lost(), undefined)
+    })
+  })
+
+  describe('the advice', () => {
+    const REMEDY = /bring back .*peer\.key.*; then sign the next roster: upstart roster --group g$/
+    let status: Status
+    let [own, other] = ['', '']
+
+    beforeEach(() => {
+      status = { ...new FakeFleet().status, pauses: [] }
+      ;[own, other] = status.peers.map(({ peer }) => peer) as [string, string]
+      for (const peer of status.peers) peer.group = group
+      status.rosters = [{ group, number: 1, members: [own, other], excluded: [], disputed: false }]
+    })
+
+    const loseOther = (): void => {
+      Object.assign(status.peers[1]!, { excluded: true, connected: false, gone: true })
+      const lostMajority = { roster: 1, remaining: 1, needed: 2, absent: [other] }
+      Object.assign(status.rosters[0]!, { excluded: [other], lostMajority })
+    }
+    const warn = async (command: Parameters<typeof findObstacles>[1]): Promise<string[]> => {
+      const source = { status: async () => status, upgrade: () => assert.fail('no upgrade is involved') }
+      return (await findObstacles(source, command, status)).map(({ text }) => text)
+    }
+
+    it('is to bring a peer back, and neither to abort the waiting version nor to wait', () => {
+      loseOther()
+      const waiting = { phase: 'waiting', target: 2, since: 1, why: { kind: 'permit', peers: [] } }
+      Object.assign(status.peers[0]!.objects['IntSet']!, waiting)
+      const assessed = { ...status, ...assess(status, []) }
+      const held = assessed.fleetProblems.filter(({ kind }) => kind === 'held' || kind === 'no-majority')
+      assert.deepEqual([held.map(({ kind }) => kind), continuesByItself(assessed)], [['no-majority'], false])
+      assert.match(held[0]!.fix, REMEDY)
+    })
+
+    it('is given before any version waits, but not for a group that has no peer left', () => {
+      const kinds = () => assess(status, []).fleetProblems.map(({ kind }) => kind)
+      loseOther()
+      assert.ok(kinds().includes('no-majority'))
+      status.peers[0]!.group = 'another'
+      assert.ok(!kinds().includes('no-majority'))
+    })
+
+    it('is a warning of the exclusion itself, of the next roster and of a deployment', async () => {
+      const text =
+        'group g can neither grant permits nor change its roster, because it needs 2 members of roster 1, and exclusions leave 1'
+      assert.deepEqual(await warn({ what: 'exclude', group, peer: other, roster: 1 }), [text])
+      loseOther()
+      assert.deepEqual(await warn({ what: 'roster', group, number: 2, members: [own] }), [text])
+      assert.equal(findRosterObstacles(status, [status.peers[0]!])[0]!.text, text)
+    })
+
+    it('is no warning of an exclusion that leaves a majority', async () => {
+      status.rosters[0]!.members.push('third')
+      assert.deepEqual(await warn({ what: 'exclude', group, peer: 'third', roster: 1 }), [])
+    })
+  })
+})
