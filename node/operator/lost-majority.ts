@@ -17,6 +17,21 @@ export function findLostMajority(
   return absent.length > 0 && remaining < needed ? { roster, remaining, needed, absent: [...absent] } : undefined
 }
 
+/** Returns what the group will lack once a member of its newest roster is excluded. A peer that is connected can still adopt a roster. */
+export function predictLostMajority(
+  { peers, rosters }: Pick<Status, 'peers' | 'rosters'>,
+  group: string,
+  peer: string
+): LostMajority | undefined {
+  const roster = rosters.find((one) => one.group === group)
+  if (roster === undefined || roster.disputed === true) return undefined
+  const { number, members, excluded = [], lostMajority } = roster
+  if (lostMajority !== undefined && lostMajority.roster < number) return lostMajority
+  const isConnected = (member: string): boolean => peers.some((one) => one.peer === member && one.connected)
+  const absent = members.filter((member) => (member === peer || excluded.includes(member)) && !isConnected(member))
+  return findLostMajority(number, members, absent)
+}
+
 export const describeLostMajority = (
   group: string,
   { roster, remaining, needed }: Omit<LostMajority, 'absent'>

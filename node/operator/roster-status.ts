@@ -15,20 +15,20 @@ export function listRosters(peer: Peer): RosterStatus[] {
     const { members = [], disputed = false } = peer.statements.roster(group, number) ?? {}
     const excluded = members.filter((member) => peer.statements.excluded(group, member, number))
     const awaited = group === own ? listAwaited(peer, group, number) : []
-    const lostMajority = findBlockingRoster(
-      peer,
-      group,
-      group === own ? findActive(peer, group, members) || number : number
-    )
+    const lostMajority = findBlockingRoster(peer, group, findActive(peer, group, members, group === own) || number)
     const obstacles = { ...(awaited.length > 0 && { awaited }), ...(lostMajority && { lostMajority }) }
     return { group, number, members: [...members], disputed, excluded, ...obstacles }
   })
 }
 
-/** Returns the newest roster under which a member gives grants, or 0 if no record tells. */
-function findActive({ view }: Peer, group: string, members: readonly string[]): number {
-  const permits = members.map((member) => view.get(member)?.permit)
-  return Math.max(0, ...permits.map((permit) => (permit?.group === group ? permit.active : 0)))
+/**
+ * Returns the newest roster under which a member gives grants, or 0 if no record tells. The records of another group may be old,
+ * so they count only if they show a roster that is waiting to take effect.
+ */
+function findActive({ view }: Peer, group: string, members: readonly string[], isOwn: boolean): number {
+  const permits = members.flatMap((member) => view.get(member)?.permit ?? []).filter((one) => one.group === group)
+  const active = Math.max(0, ...permits.map((one) => one.active))
+  return isOwn || permits.some(({ adopted }) => adopted > active) ? active : 0
 }
 
 /** Each roster takes effect only with a majority of the one before it, so all rosters from the active one on count. */

@@ -319,8 +319,7 @@ function peerStatus(
     excluded: peer.statements.excludedAnywhere(record.peer),
     connected: isConnected,
     via: relaying?.via[record.peer] ?? null,
-    // An excluded peer counts again while it is connected, and so it must in its own status. `roster` would otherwise omit it.
-    gone: self ? hasLeft(record) || isLeaving(record, peer.statements) : peer.isGone(record),
+    gone: peer.isGone(record),
     missed:
       !self && !peer.isGone(record) && (isUnreachable?.(record.peer) ?? peer.neighbours.isUnreachable(record.peer)),
     group,

@@ -6,6 +6,7 @@
 import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { option, step, upstart } from '../../../src/remedy.ts'
 import { type FleetHost, peerOfHost } from '../../fleet/context-file.ts'
+import { predictLostMajority } from '../../operator/lost-majority.ts'
 import { isGone } from '../../operator/peer-status.ts'
 import type { Status } from '../../operator/status.ts'
 import type { Answer } from '../command-output.ts'
@@ -45,6 +46,7 @@ export async function removeHost(invocation: Invocation, name: string, options: 
   const admission = isPrivate ? steps.signingFor('admission') : undefined
   const status = await steps.connected(peer, (connection) => connection.status())
   const record = status.peers.find((one) => one.peer === id)
+  if (options.failed === true && options.force !== true) requireMajority(status, id, host.name)
   const isRunning = record?.left !== true && !((await setup.statusOf(host).catch(toRefusal)) instanceof Refusal)
   if (isRunning && options.failed !== true) await letLeave(setup, host, status, options.force === true)
   else await exclude(setup, host, status, options.failed === true)
@@ -67,6 +69,24 @@ export async function removeHost(invocation: Invocation, name: string, options: 
       `${host.name} was removed from the fleet ${context.name}; its data and backups stay on the host`
     ])
   }
+}
+
+/** @throws Refusal `StillNeeded` if the other members could never get a permit again without the peer (SPEC P13). */
+export function requireMajority(status: Status, id: string, name: string): void {
+  const { group, members = [] } = status.rosters.find((roster) => roster.members.includes(id)) ?? {}
+  const lost = group === undefined || members.length === 1 ? undefined : predictLostMajority(status, group, id)
+  if (lost === undefined) return
+  const problem = `without ${name}, group ${group} could neither grant permits nor change its roster, because it needs ${lost.needed} members of roster ${lost.roster}`
+  throw new Refusal('StillNeeded', problem, {
+    fix: [
+      option(
+        'repair',
+        null,
+        step('restore its peer on any host', upstart`host replace ${name} DESTINATION --backup DIR`)
+      ),
+      option('force', 'to give up the group', step('remove it anyway', upstart`host remove ${name} --failed --force`))
+    ]
+  })
 }
 
 async function letLeave(setup: HostSetup, host: FleetHost, { peers }: Status, isForced: boolean): Promise<void> {

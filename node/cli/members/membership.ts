@@ -14,7 +14,7 @@ import type { Trust } from '../../../src/trust/trust.ts'
 import { readPublicKey } from '../../keys/operator-keys.ts'
 import { listRevocations } from '../../operator/history.ts'
 import { isGone, nameOf } from '../../operator/peer-status.ts'
-import type { Status } from '../../operator/status.ts'
+import type { PeerStatus, Status } from '../../operator/status.ts'
 import { type Answer, type Terminal, withAction, withNotes } from '../command-output.ts'
 import { type Connect, type ConnectionOptions, withConnection } from '../connection.ts'
 import { findNamed, findPeer } from '../named-peer.ts'
@@ -63,7 +63,9 @@ async function buildRoster({ group, members, number, peer }: RosterOptions, stat
     return { what: 'roster', group, number: number ?? 1, members: given }
   const { peers, rosters } = await status()
   // Members that left or were excluded are omitted, because the group would otherwise wait for them.
-  const known = peers.filter((one) => one.group === group && !isGone(one)).map((one) => one.peer)
+  // An excluded peer counts again while it is connected, but its own status does not say so.
+  const isPresent = (one: PeerStatus): boolean => !isGone(one) || (one.self && !one.left && one.leaving !== true)
+  const known = peers.filter((one) => one.group === group && isPresent(one)).map((one) => one.peer)
   const listed = given ?? known.sort()
   if (listed.length === 0) {
     const groups = [...new Set(peers.map((one) => one.group))].filter((one) => one !== null)

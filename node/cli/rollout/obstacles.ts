@@ -6,7 +6,7 @@
 import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { advise, formatRemedy, option, step, upstart } from '../../../src/remedy.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
-import { findLostMajority } from '../../operator/lost-majority.ts'
+import { predictLostMajority } from '../../operator/lost-majority.ts'
 import { isGone, isSwitching, namesIn } from '../../operator/peer-status.ts'
 import { findRepairObstacle, forceRestart, skipsPermit } from '../../operator/repairs.ts'
 import { findMembers } from '../../operator/server-rollback.ts'
@@ -225,18 +225,10 @@ function findUnpaused({ target, of }: Command<'pause'>, status: Status): Obstacl
   ]
 }
 
-/** The status may be from before the exclusion. */
-function findAgainstExclusion({ group, peer, roster: upTo }: Command<'exclude'>, status: Status): Obstacle[] {
-  const {
-    number = 0,
-    members = [],
-    excluded = [],
-    disputed,
-    lostMajority
-  } = status.rosters.find((one) => one.group === group) ?? {}
-  const absent = members.filter((member) => excluded.includes(member) || (member === peer && upTo >= number))
-  const lost = disputed === true ? undefined : findLostMajority(number, members, absent)
-  return warnOfLostMajority(status, group, lostMajority?.roster === number ? lost : (lostMajority ?? lost))
+/** The status may be from before the exclusion, which may concern only an earlier roster. */
+function findAgainstExclusion({ group, peer, roster }: Command<'exclude'>, status: Status): Obstacle[] {
+  const { number = 0, lostMajority } = status.rosters.find((one) => one.group === group) ?? {}
+  return warnOfLostMajority(status, group, roster < number ? lostMajority : predictLostMajority(status, group, peer))
 }
 
 function findAgainstRoster({ group, members }: Command<'roster'>, status: Status): Obstacle[] {

@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import { requireMajority } from '../../../node/cli/fleet/host-remove.ts'
 import { findObstacles } from '../../../node/cli/rollout/obstacles.ts'
 import { findRosterObstacles } from '../../../node/cli/rollout/peer-obstacles.ts'
 import { continuesByItself } from '../../../node/operator/outlook.ts'
@@ -44,6 +45,14 @@ describe('a group whose exclusions leave no majority (SPEC P13)', () => {
       member.step({ type: 'connected', peer: 'peer-d' })
       assert.equal(lost(), undefined)
       member.step({ type: 'disconnected', peer: 'peer-d' })
+      assert.deepEqual(lost(), half)
+    })
+
+    it('is seen by a peer of another group, although the next roster has no excluded member', () => {
+      exclude('peer-d')
+      member.state({ what: 'roster', group, number: 2, members: ['peer-b'] })
+      member.restart({ group: 'another' })
+      report('peer-b', 2)
       assert.deepEqual(lost(), half)
     })
 
@@ -98,13 +107,31 @@ describe('a group whose exclusions leave no majority (SPEC P13)', () => {
     it('is a warning of the exclusion itself, of the next roster and of a deployment', async () => {
       const text =
         'group g can neither grant permits nor change its roster, because it needs 2 members of roster 1, and exclusions leave 1'
+      status.peers[1]!.connected = false
       assert.deepEqual(await warn({ what: 'exclude', group, peer: other, roster: 1 }), [text])
       loseOther()
       assert.deepEqual(await warn({ what: 'roster', group, number: 2, members: [own] }), [text])
       assert.equal(findRosterObstacles(status, [status.peers[0]!])[0]!.text, text)
     })
 
-    it('is no warning of an exclusion that leaves a majority', async () => {
+    it('is a refusal of "host remove --failed", which would also revoke the ticket that the return needs', () => {
+      status.peers[1]!.connected = false
+      assert.throws(
+        () => requireMajority(status, other, 'shop-2'),
+        /without shop-2, group g could neither.*host replace shop-2/
+      )
+      status.rosters[0]!.members.push('third')
+      requireMajority(status, other, 'shop-2')
+    })
+
+    it('is only the next roster once an excluded peer is back', () => {
+      status.rosters[0]!.excluded = [other]
+      const problem = assess(status, []).fleetProblems.find(({ kind }) => kind === 'no-majority')
+      assert.match(problem!.fix, /^sign a roster [^;]*: upstart roster --group g$/)
+    })
+
+    it('is no warning of an exclusion that leaves a majority, or whose peer still runs', async () => {
+      assert.deepEqual(await warn({ what: 'exclude', group, peer: other, roster: 1 }), [])
       status.rosters[0]!.members.push('third')
       assert.deepEqual(await warn({ what: 'exclude', group, peer: 'third', roster: 1 }), [])
     })
