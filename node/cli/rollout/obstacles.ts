@@ -7,6 +7,7 @@ import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { advise, formatRemedy, option, step, upstart } from '../../../src/remedy.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { predictLostMajority } from '../../operator/lost-majority.ts'
+import { removePeer } from '../../operator/peer-remedies.ts'
 import { isGone, isSwitching, namesIn } from '../../operator/peer-status.ts'
 import { findRepairObstacle, forceRestart, skipsPermit } from '../../operator/repairs.ts'
 import { findMembers } from '../../operator/server-rollback.ts'
@@ -133,7 +134,7 @@ export async function findObstacles(
           : (status.peers.find(({ peer }) => peer === command.peer)?.group ?? undefined)
       const others = status.peers.filter((one) => one.group === group && one.peer !== command.peer)
       const unreachable = findUnreachable(status, others, NOT_RECEIVED)
-      return command.what === 'exclude' ? [...findAgainstExclusion(command, status), ...unreachable] : unreachable
+      return command.what === 'exclude' ? findAgainstExclusion(command, status, unreachable) : unreachable
     }
     case 'revoke': {
       const others = status.peers.filter(({ peer }) => peer !== command.peer)
@@ -225,10 +226,21 @@ function findUnpaused({ target, of }: Command<'pause'>, status: Status): Obstacl
   ]
 }
 
-/** The status may be from before the exclusion, which may concern only an earlier roster. */
-function findAgainstExclusion({ group, peer, roster }: Command<'exclude'>, status: Status): Obstacle[] {
-  const { number = 0, lostMajority } = status.rosters.find((one) => one.group === group) ?? {}
-  return warnOfLostMajority(status, group, roster < number ? lostMajority : predictLostMajority(status, group, peer))
+/** The status is from before the exclusion, so its remedies may advise one exclusion more than the group can bear. */
+function findAgainstExclusion(
+  { group, peer, roster }: Command<'exclude'>,
+  status: Status,
+  unreachable: Obstacle[]
+): Obstacle[] {
+  const newest = status.rosters.find((one) => one.group === group)
+  if (newest === undefined || roster < newest.number)
+    return [...warnOfLostMajority(status, group, newest?.lostMajority), ...unreachable]
+  const after = { peers: status.peers, rosters: [{ ...newest, excluded: [...(newest.excluded ?? []), peer] }] }
+  const revised = unreachable.map((one) => ({
+    ...one,
+    remedy: one.remedy.map((way) => (way.action === 'remove-peer' ? removePeer(after, one.peers[0]!) : way))
+  }))
+  return [...warnOfLostMajority(status, group, predictLostMajority(status, group, peer)), ...revised]
 }
 
 function findAgainstRoster({ group, members }: Command<'roster'>, status: Status): Obstacle[] {

@@ -6,6 +6,7 @@ import { continuesByItself } from '../../../node/operator/outlook.ts'
 import { assess } from '../../../node/operator/problems/assessment.ts'
 import { listRosters } from '../../../node/operator/roster-status.ts'
 import type { Status } from '../../../node/operator/status.ts'
+import { formatRemedy } from '../../../src/remedy.ts'
 import { LonePeer } from '../../src/overlay/lone-peer.ts'
 import { FakeFleet } from '../cli/fake-fleet.ts'
 
@@ -122,6 +123,17 @@ describe('a group whose exclusions leave no majority (SPEC P13)', () => {
       )
       status.rosters[0]!.members.push('third')
       requireMajority(status, other, 'shop-2')
+    })
+
+    it('after the exclusion of one of three members is not to exclude a second one', async () => {
+      status.rosters[0]!.members.push('third')
+      status.peers.push({ ...status.peers[1]!, peer: 'third' }, { ...status.peers[1]!, peer: 'outsider', group: null })
+      Object.assign(status.peers[1]!, { connected: false, missed: true })
+      Object.assign(status, assess(status, []))
+      assert.match(status.fleetProblems![0]!.fix, /upstart exclude/)
+      const source = { status: async () => status, upgrade: () => assert.fail('no upgrade is involved') }
+      const [obstacle] = await findObstacles(source, { what: 'exclude', group, peer: 'third', roster: 1 }, status)
+      assert.match(formatRemedy(obstacle!.remedy), /restore its peer from a backup[^:]*$/)
     })
 
     it('is only the next roster once an excluded peer is back', () => {
