@@ -42,11 +42,11 @@ const DEFECTS: readonly (readonly [what: string, from: string, to: string])[] = 
     'version: current.version, future: futures }',
     'version: current.version, future: [] }'
   ],
-  ['future SOs do not go on above the new object', 'filter((version) => version > target)', 'filter(() => false)'],
+  ['future SOs do not go on above the new object', 'filter((one) => one > version)', 'filter(() => false)'],
   [
     'a record claims a version that is not served',
-    'this.#futures.highest(version)',
-    'this.#futures.highest(version) + 1'
+    'this.futureSos.highest(version)',
+    'this.futureSos.highest(version) + 1'
   ],
   [
     'a restart leaves the past SOs out',
