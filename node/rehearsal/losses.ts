@@ -112,14 +112,28 @@ export function compareCounts(
   isLegacy = false
 ): Pick<Outcome, 'findings' | 'gaps'> {
   const unread = before.collections.flatMap(({ name, unit }) => (unit === 'row' && findUnread(after, name)) || [])
-  const findings = [...findShrunk(before, after), ...findDroppedConstraints(before, after)]
+  const findings = [...findShrunk(before, after, isLegacy), ...findDroppedConstraints(before, after)]
     .filter(({ unit, subject }) => unit !== 'row' || findUnread(after, subject) === undefined)
     .map((one) => (isLegacy ? excuseVirtual(one, before) : one))
   return { findings, gaps: [...before.gaps, ...unread] }
 }
 
+/** Whether the upgrade has written anything that could hold the contents of the files that it has deleted. */
+function hasNewData(before: Inventory, after: Inventory): boolean {
+  const [old, files] = [byKey(before), new Set(before.files)]
+  const sizeOf = ({ directory }: Inventory, file: string): number => statSync(join(objectFiles(directory), file)).size
+  const hasGrown = (one: Collection): boolean => {
+    const { count = 0, filled } = old.get(keyOfCollection(one)) ?? {}
+    return one.count > count || [...one.filled].some(([column, values]) => values > (filled?.get(column) ?? 0))
+  }
+  return (
+    after.collections.some(hasGrown) ||
+    after.files.some((file) => !files.has(file) || sizeOf(before, file) !== sizeOf(after, file))
+  )
+}
+
 /** Finds the collections that have shrunk in the upgrade, and the columns that have fewer values. */
-function findShrunk(before: Inventory, after: Inventory): Finding[] {
+function findShrunk(before: Inventory, after: Inventory, isLegacy: boolean): Finding[] {
   const now = byKey(after)
   const grown = countCollections(before, after).filter((one) => (one.after ?? 0) > (one.before ?? 0))
   return before.collections.flatMap((old) => {
@@ -136,7 +150,8 @@ function findShrunk(before: Inventory, after: Inventory): Finding[] {
       return [findingOf({ kind: 'changed', after: 'upgrade', subject, unit, fields, count: most, of })]
     }
     const finding = findingOf({ kind: 'lost', after: 'upgrade', subject, unit, count, of })
-    if (unit === 'file' && next !== undefined) return [excused(finding, 'the new format may need fewer files')]
+    if (unit === 'file' && next !== undefined)
+      return [isLegacy || hasNewData(before, after) ? excused(finding, 'the new format may need fewer files') : finding]
     const couldHold = (other: Unit) => (unit === 'file' ? of === 1 || other === 'file' : other !== 'file')
     const isMoved = grown.some((other) => {
       const gained = other.after! - (other.before ?? 0)

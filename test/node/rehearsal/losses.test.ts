@@ -128,6 +128,25 @@ describe('the comparison of stored data', () => {
     assert.deepEqual(state({ files: { ...data, ...logs } }).files.sort(), Object.keys(data))
   })
 
+  it('accepts fewer files only if the upgrade has written something that could hold their contents', () => {
+    const [sql, kept] = ['CREATE TABLE t (a, b); INSERT INTO t VALUES (1, NULL);', { 'keys/a': 'a' }]
+    const before = state({ sql, files: { ...kept, 'keys/b': 'b', 'keys/c': 'c' } })
+    const halts = (after: Parameters<typeof state>[0], isLegacy = false) =>
+      brief(compareCounts(before, state({ sql, files: kept, ...after }), isLegacy).findings)
+    assert.deepEqual(halts({}), ['lost keys/ 2'])
+    assert.deepEqual(halts({}, true), [])
+    for (const after of [
+      { files: { 'keys/a': 'abc' } },
+      { files: { ...kept, 'keys/all': 'bc' } },
+      { files: { ...kept, archive: 'bc' } },
+      { entries: { 'key/b': 'bc' } },
+      { sql: `${sql} UPDATE t SET b = 'bc'` }
+    ])
+      assert.deepEqual(halts(after), [], JSON.stringify(after))
+    const counted = compareCounts(before, state({ sql, files: kept })).findings
+    assert.deepEqual(combineLosses(counted, compare(before, before)), [], 'the rollback has restored the files')
+  })
+
   it('accepts fewer rows if the rollback restores them, and reports a real loss once', () => {
     const [before, fewer] = [state({ sql: ROWS }), state({ sql: `${ROWS} DELETE FROM bills WHERE id = 1` })]
     const counted = compareCounts(before, fewer).findings

@@ -7,7 +7,7 @@ import { drawEpisodeWithoutLosses } from '../../../../scripts/src/chaos/episode.
 import { runEpisode } from '../../../../scripts/src/chaos/search.ts'
 
 /** These seeds pass whatever the timing. Add a seed here when the fault that it has found is fixed. */
-const SEEDS = [892035264, 892035269, 89, 750017]
+const SEEDS = [892035264, 892035269, 89, 750017, 760006]
 
 describe('scripts/chaos --operator', () => {
   for (const seed of SEEDS)
