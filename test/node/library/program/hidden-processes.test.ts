@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { endSurvivors } from '../../../../node/host/orphans.ts'
 import { ProcessHost } from '../../../../node/host/process-host.ts'
 import { trySandbox } from '../../../../node/host/sandbox.ts'
-import { processIds, startTimeOf, statusOf, unlessGone } from '../../../../node/os/processes.ts'
+import { isEnding, processIds, statusOf, unlessGone } from '../../../../node/os/processes.ts'
 import { pauseObjects } from '../../../../node/relocation/backup/paused-objects.ts'
 import type { ObjectCommand } from '../../../../src/index.ts'
 import { moduleOf, Place, until, World } from '../../host/fixture.ts'
@@ -35,7 +35,7 @@ describe('processes that are hard to attribute to an object', function () {
   const stateOfWriter = () => {
     const titleOf = (pid: number) => unlessGone(() => readFileSync(`/proc/${pid}/cmdline`, 'utf8')) ?? ''
     const pid = processIds().find((one) => titleOf(one).replace(/\0.*/, '') === `idle ${file()}`)
-    return pid === undefined ? undefined : statusOf(pid)?.state
+    return pid === undefined || isEnding(pid) ? undefined : statusOf(pid)?.state
   }
 
   for (const sandbox of ['none', 'bwrap'] as const)
@@ -109,8 +109,7 @@ describe('processes that are hard to attribute to an object', function () {
         [writer, reader].every(({ pid }) => /sleep/.test(readFileSync(`/proc/${pid}/comm`, 'latin1')))
       )
       assert.equal(await endSurvivors(directory, state), 1)
-      assert.equal(await startTimeOf(writer.pid!), null)
-      assert.notEqual(await startTimeOf(reader.pid!), null)
+      assert.deepEqual([isEnding(writer.pid!), isEnding(reader.pid!)], [true, false])
     } finally {
       for (const one of [writer, reader]) one.kill('SIGKILL')
     }
