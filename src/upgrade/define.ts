@@ -12,6 +12,7 @@ import { defaultSchedule, immediately } from '../schedule/dsl.ts'
 import { DURATION_FORM, parseDuration } from '../schedule/duration.ts'
 import { type Condition, MAX_CONSTRAINTS, type Schedule, scheduleSchema, whenSchema } from '../schedule/schedule.ts'
 import { type Access, accessSchema } from './access-control.ts'
+import type { Application, ApplicationFields } from './application.ts'
 import { MAX_CLASSES, MAX_METHODS, MAX_REPLACED, type MethodDeclaration } from './manifest.ts'
 import { type Needs, needsSchema } from './permissions.ts'
 import type { Value } from './plain-value.ts'
@@ -77,6 +78,11 @@ export interface ObjectCommand extends TransformCommand {
    * runs there, so everything that the service writes next to its code is treated as state.
    */
   directory?: ModulePath
+  /**
+   * What a service file says about the data in `directory`. Everything else in that directory is replaced by each version. `pack`
+   * generates the migration and the rollback, so the class has neither `transform` nor `undo`.
+   */
+  application?: ApplicationFields
   /**
    * Starts the program while the old version is still serving, which helps if it starts slowly. The program must wait for `POST
    * /start` before it opens its state, and respond once it is ready to serve.
@@ -255,6 +261,8 @@ export interface ClassDefinition {
   examples?: CallExamples
   loses?: readonly string[]
   rehearse?: { peers: RehearsingPeers; limitMs?: number }
+  /** It is set if the object is a program from a service file. */
+  application?: Application
 }
 
 /** The result of `defineUpgrade`, which `pack` reads. */
@@ -387,6 +395,9 @@ const TESTING_FIELDS = ['changes', 'examples', 'loses', 'rehearse'] as const
 const isUndoRule = (undo: ClassInput['undo']): undo is 'never' | 'while-mixed' =>
   undo === 'never' || undo === 'while-mixed'
 
+const applicationOf = ({ object }: ClassInput): Application | undefined =>
+  typeof object === 'object' ? object.application : undefined
+
 function refuseClass(name: string, problem: string, fix: string): never {
   throw new Refusal('Malformed', `class ${name}: ${problem}`, { fix })
 }
@@ -399,6 +410,9 @@ function checkKind(name: string, input: ClassInput): void {
     refuse('it needs exactly one of "object" and "server"', 'write "server" if clients connect to the program directly')
   const marker = schedule?.constraints.find((one) => isOfRecipe(one) || one.kind === 'downgrade')
   if (marker !== undefined) refuse(`only "pack" writes the constraint "${marker.kind}"`, 'remove it from the schedule')
+  const migrations = [transform, undo, ...Object.values(input.ways ?? {})]
+  if (applicationOf(input) !== undefined && migrations.some((one) => one != null))
+    refuse('an "application" is migrated only by its own commands', 'use "migrate" and "revert" instead')
   if (server === undefined) {
     if (isUndoRule(undo))
       refuse(`"undo: '${undo}'" is for servers only`, 'remove it, or specify the reverse migration instead')
@@ -490,6 +504,7 @@ function classDefinition(
   // The hooks of a unit do not run in the peer's sandbox, so they need no permission from the peer.
   const confined = hasUnit(input.server) ? undefined : input.server
   const needs: Needs | undefined = confined === undefined ? input.needs : { ...input.needs, network: true }
+  const application = applicationOf(input)
   return {
     from: isNew ? null : name,
     to: input.becomes ?? name,
@@ -510,7 +525,8 @@ function classDefinition(
     ...(input.changes === undefined ? {} : { changes: input.changes }),
     ...(input.examples === undefined ? {} : { examples: input.examples }),
     ...(input.loses === undefined ? {} : { loses: input.loses }),
-    ...(input.rehearse === undefined ? {} : { rehearse: rehearsalFor(input.rehearse) })
+    ...(input.rehearse === undefined ? {} : { rehearse: rehearsalFor(input.rehearse) }),
+    ...(application === undefined ? {} : { application })
   }
 }
 

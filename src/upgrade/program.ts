@@ -7,6 +7,7 @@ import { HTTP_METHOD } from '../http-method.ts'
 import { nameSchema, versionSchema } from '../names.ts'
 import { parseDuration } from '../schedule/duration.ts'
 import { MAX_PORT } from '../schedule/schedule.ts'
+import { applicationSchema } from './application.ts'
 import { methodSchema } from './manifest.ts'
 import type { Needs } from './permissions.ts'
 import { commandSchema, filesSchema, transformProgramSchema } from './program-fields.ts'
@@ -40,6 +41,7 @@ export const objectProgramSchema = transformProgramSchema
     http: z.boolean().default(false),
     listen: z.union([z.enum(['socket', 'port']), z.int().min(1).max(MAX_PORT)], LISTEN).default('socket'),
     directory: filesSchema.element.optional(),
+    application: applicationSchema.optional(),
     early: z.boolean().optional(),
     writesWithin: lateSchema.optional(),
     failureStatuses: failureStatusesSchema.optional()
@@ -57,6 +59,10 @@ export const objectProgramSchema = transformProgramSchema
   .refine(
     ({ directory, early }) => directory === undefined || early !== true,
     'a service with a "directory" runs inside its state directory, so it cannot start before the state is ready; remove "early"'
+  )
+  .refine(
+    ({ directory, application }) => directory !== undefined || application === undefined,
+    '"application" needs a "directory"'
   )
   .refine(
     ({ methods, http }) => http || Object.keys(methods).length > 0,

@@ -1,0 +1,65 @@
+/**
+ * Sorts the paths in the directory of an application into data, scratch files and the rest (SPEC Y30). This code is compiled into
+ * bundles, so it does not import the schema library.
+ */
+
+/** The caches, logs and temporary files that every application may lose. An application's own patterns are added to these. */
+export const DEFAULT_SCRATCH: readonly string[] = [
+  '__pycache__',
+  '*.pyc',
+  '.cache',
+  '/.npm',
+  '/.next/cache',
+  '/log',
+  '/logs',
+  '*.log',
+  '*.log.?',
+  '*.log.?.gz',
+  '/nohup.out',
+  '/tmp',
+  '*.tmp',
+  '*.pid'
+]
+
+/** The files that SQLite keeps next to a database: its WAL, its shared memory, its journal and its super-journals. */
+const COMPANION = /-(wal|shm|journal|mj[\dA-F]{9})$/
+
+/** Returns the database to which a file would belong as a companion. Any other path is returned unchanged. */
+export const withoutCompanionSuffix = (path: string): string => path.replace(COMPANION, '')
+
+export const withoutTrailingSlash = (path: string): string => path.replace(/\/$/, '')
+
+/** Translates a pattern as in .gitignore. The result matches a path, and everything below that path. */
+function toExpression(pattern: string): string {
+  const plain = withoutTrailingSlash(pattern).replace(/^\.\//, '/')
+  const wildcards: Record<string, string> = { '**/': '(.*/)?', '**': '.*', '*': '[^/]*', '?': '[^/]' }
+  const body = plain.replace(/^\//, '').replace(/\*\*\/?|[*?.+^${}()|[\]\\]/g, (one) => wildcards[one] ?? `\\${one}`)
+  return `${plain.includes('/') ? '^' : '(^|/)'}${body}(/|$)`
+}
+
+/** All paths are relative to the application's directory, and have no trailing slash. */
+export class ApplicationPaths {
+  readonly #data: readonly string[]
+  readonly #scratch: RegExp
+
+  constructor({ data, scratch }: { data: readonly string[]; scratch: readonly string[] }) {
+    this.#data = data.map(withoutTrailingSlash)
+    this.#scratch = new RegExp([...DEFAULT_SCRATCH, ...scratch].map(toExpression).join('|'), 's')
+  }
+
+  /** Whether a path is listed in `data`, is inside a listed directory, or is a companion of a listed SQLite database. */
+  isData(path: string): boolean {
+    const database = withoutCompanionSuffix(path)
+    return this.#data.some((one) => path === one || database === one || path.startsWith(`${one}/`))
+  }
+
+  /** Whether a directory has an entry of `data` below it. */
+  containsData(path: string): boolean {
+    return this.#data.some((one) => one.startsWith(`${path}/`))
+  }
+
+  /** Whether a file may be dropped. Data is never scratch, whatever its name. */
+  isScratch(path: string): boolean {
+    return this.#scratch.test(path) && !this.isData(path)
+  }
+}
