@@ -3,9 +3,10 @@
  * formula predicts how the work grows with the fleet size, and the pilot measures what one peer costs in this scenario on this
  * machine.
  */
+
+import { FieldError } from '../../src/field-issues.ts'
 import { Simulator } from '../fleet/simulator.ts'
 import { compile } from '../scenario-file/compile.ts'
-import { FieldError } from '../scenario-file/issues.ts'
 import { type Estimate, estimateRun } from './estimate.ts'
 import { optimizeFor } from './optimizing.ts'
 import type { Task } from './outcome.ts'

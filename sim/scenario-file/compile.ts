@@ -1,5 +1,6 @@
 /** Compiles a validated scenario file into the `Scenario` for one run. The result depends only on the files and the seed. */
 
+import { FieldError, type FieldPath } from '../../src/field-issues.ts'
 import type { PeerLimits } from '../../src/overlay/protocol/peer-defaults.ts'
 import { deadline, defaultSchedule } from '../../src/schedule/dsl.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
@@ -7,6 +8,7 @@ import { type Constraint, conditionsOf, type Schedule } from '../../src/schedule
 import { withWaveGuard } from '../../src/schedule/wave-guards.ts'
 import { pieceLengthFor } from '../../src/upgrade/piece-table.ts'
 import { findServer } from '../../src/upgrade/server.ts'
+import { bare, takesArguments, type WrittenSchedule } from '../../src/upgrade/written-schedule.ts'
 import {
   calmHost,
   calmNetwork,
@@ -35,10 +37,8 @@ import type { Enclosed, RealRehearsal, RealUpgrade } from './attachments.ts'
 import { expandFaults } from './faults.ts'
 import type { PeerList } from './inventory.ts'
 import { buildInventory } from './inventory-fleet.ts'
-import { FieldError, type FieldPath } from './issues.ts'
 import { checkApprovals, operatorActions } from './operator.ts'
 import { evaluateModule } from './schedule-code.ts'
-import { bare, takesArguments, type WrittenSchedule } from './schedules.ts'
 import { type Document, type DocumentUpgrade, requestsSchema, upgradesWithPaths } from './schema.ts'
 import { serverOf, serversOf } from './servers.ts'
 import { parseLocalTime, parseTimeOfDay } from './times-of-day.ts'

@@ -1,9 +1,10 @@
 /** Expands the faults in a scenario file into concrete faults. The affected peers and times are derived from the seed. */
+
+import { FieldError, type FieldPath } from '../../src/field-issues.ts'
 import { Generator } from '../../src/prng.ts'
 import { labelsOf, matches } from '../network/topology.ts'
 import { drawWithin } from '../numbers.ts'
 import type { Fault, Scenario } from '../scenario.ts'
-import { FieldError, type FieldPath } from './issues.ts'
 import type { Document, DocumentFault } from './schema.ts'
 
 const FAULTS_STREAM = 9

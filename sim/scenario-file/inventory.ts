@@ -6,6 +6,7 @@
 import { z } from 'zod'
 import { nearest } from '../../src/did-you-mean.ts'
 import type { Refusal } from '../../src/errors.ts'
+import { show } from '../../src/field-issues.ts'
 import { MAX_GROUP_MEMBERS } from '../../src/names.ts'
 import { formatCommand, upstart } from '../../src/remedy.ts'
 import { parseDuration } from '../../src/schedule/duration.ts'
@@ -13,7 +14,6 @@ import type { ListedPeer } from '../environment.ts'
 import { translated } from './foreign-columns.ts'
 import { malformed, parseJson } from './input-files.ts'
 import { type DecimalSign, decimalSignOf, parseNumber, parseRateUnit, simple } from './inventory-cells.ts'
-import { show } from './quantities.ts'
 import { normalText, parseTable, type TableRow } from './table.ts'
 import {
   DAYS_FORM,

@@ -1,10 +1,10 @@
 /** Converts the operator commands in a scenario file into actions. */
 
+import { FieldError } from '../../src/field-issues.ts'
 import type { Condition } from '../../src/schedule/schedule.ts'
 import { groupOf, membersOf } from '../inventory.ts'
 import { peerName } from '../names.ts'
 import { type Action, type PausedOf, type Scenario, schedulesOf, type UpgradeAction } from '../scenario.ts'
-import { FieldError } from './issues.ts'
 import type { Document } from './schema.ts'
 
 type Written = Document['operator'][number]

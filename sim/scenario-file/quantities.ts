@@ -1,5 +1,6 @@
 /** Schemas for the quantities in a scenario: durations, sizes, rates and fractions, each with its unit. */
 import { z } from 'zod'
+import { show } from '../../src/field-issues.ts'
 import { DURATION_FORM, parseDuration } from '../../src/schedule/duration.ts'
 import { sum } from '../numbers.ts'
 
@@ -47,12 +48,6 @@ function quantity(units: Readonly<Record<string, number>>, what: string, plain?:
     return nonNegative((typeof value === 'number' ? value : Number(digits)) * factor)
   }
   return parsedBy(parse, (value) => `${show(value)} is not a ${what}`)
-}
-
-export const show = (value: unknown): string => {
-  if (value === undefined) return 'nothing'
-  const text = JSON.stringify(value) ?? String(value)
-  return text.length > 60 ? `${text.slice(0, 57)}…` : text
 }
 
 /** Parses a duration into milliseconds. A bare number means milliseconds. A fractional value must have a single unit, as in 1.5h. */

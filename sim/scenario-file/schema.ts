@@ -1,12 +1,13 @@
 /** The schema of a scenario file. Every top-level field is optional, and an empty file describes 30 peers without faults. */
 import { z } from 'zod'
 import { didYouMean, nearest } from '../../src/did-you-mean.ts'
+import type { FieldPath } from '../../src/field-issues.ts'
+import { show } from '../../src/field-issues.ts'
 import { MAX_LOCK_MS } from '../../src/overlay/rollout/upgrade-locks.ts'
 import { dailyWindow, windowError } from '../../src/schedule/window.ts'
 import { MAX_BUNDLE_BYTES } from '../../src/upgrade/manifest.ts'
-import type { FieldPath } from './issues.ts'
-import { duration, range, rate, share, sharesOf, show, size } from './quantities.ts'
-import { scheduleOrName } from './schedules.ts'
+import { scheduleOrName } from '../../src/upgrade/written-schedule.ts'
+import { duration, range, rate, share, sharesOf, size } from './quantities.ts'
 import {
   dailyOnlineMs,
   daysOfWeek,

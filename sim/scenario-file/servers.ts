@@ -1,9 +1,10 @@
 /** Compiles the server settings of a scenario file. */
+
+import { FieldError, type FieldPath } from '../../src/field-issues.ts'
 import type { MinReady } from '../../src/overlay/protocol/events.ts'
 import { parseDuration } from '../../src/schedule/duration.ts'
 import { DEFAULT_MIN_READY } from '../../src/upgrade/server-recipe.ts'
 import type { Scenario, ServerVersion } from '../scenario.ts'
-import { FieldError, type FieldPath } from './issues.ts'
 import type { Document, DocumentUpgrade } from './schema.ts'
 
 /** @throws FieldError */

@@ -1,8 +1,9 @@
 /** Parses online hours in scenarios and inventories: times of day, days of the week and time zones. */
 import { z } from 'zod'
+import { show } from '../../src/field-issues.ts'
 import { parseDuration, parseTime } from '../../src/schedule/duration.ts'
 import type { OnlineTimes } from '../environment.ts'
-import { duration, parsedBy, show } from './quantities.ts'
+import { duration, parsedBy } from './quantities.ts'
 
 const DAY_MINUTES = 1440
 const NAMES = ['sunday', 'monday', 'tuesday', 'wednesday', 'thursday', 'friday', 'saturday']

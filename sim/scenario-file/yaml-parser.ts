@@ -9,8 +9,8 @@ import {
   type Document as YamlDocument
 } from 'yaml'
 import { Refusal } from '../../src/errors.ts'
+import { deepest, describeIssue } from '../../src/field-issues.ts'
 import { malformed } from './input-files.ts'
-import { deepest, describeIssue } from './issues.ts'
 import { type Document, documentSchema } from './schema.ts'
 
 /** A field that is set on the command line, as in `--peers 300` or `--set network.loss=0.1`. */

@@ -1,16 +1,15 @@
 /**
- * Parses the schedules in a scenario, which are the combinators of src/schedule written as YAML. For example,
+ * Parses the schedules in a scenario or a service file, which are the combinators of src/schedule written as YAML. For example,
  * `{ canary: { fraction: 0.05, soak: 1h } }` calls `canary({ fraction: 0.05, soak: '1h' })`. A list passes several arguments,
  * and a bare word passes none. The format that `upstart pack` stores (`kind: …`) is also accepted.
  */
 import { z } from 'zod'
-import { didYouMean } from '../../src/did-you-mean.ts'
-import { Refusal } from '../../src/errors.ts'
-import * as combinators from '../../src/schedule/dsl.ts'
-import { type Schedule, scheduleSchema } from '../../src/schedule/schedule.ts'
-import { conflictingOrders } from '../../src/upgrade/schedule-checks.ts'
-import { describeIssue, FieldError, type FieldPath } from './issues.ts'
-import { show } from './quantities.ts'
+import { didYouMean } from '../did-you-mean.ts'
+import { Refusal } from '../errors.ts'
+import { describeIssue, FieldError, type FieldPath, show } from '../field-issues.ts'
+import * as combinators from '../schedule/dsl.ts'
+import { type Schedule, scheduleSchema } from '../schedule/schedule.ts'
+import { conflictingOrders } from './schedule-checks.ts'
 
 const { durationMs: _, defaultSchedule: __, ...known } = combinators
 const functions = known as unknown as Readonly<Record<string, (...args: unknown[]) => object>>
@@ -131,7 +130,7 @@ function limitOrConditionOf(value: unknown, path: FieldPath): object {
   )
 }
 
-/** A parsed schedule. If `constraints` is undefined, the limit in the scenario's `groups` applies. */
+/** A parsed schedule. If `constraints` is undefined, the file's default constraints apply. */
 export interface WrittenSchedule {
   when: Schedule['when']
   constraints: Schedule['constraints'] | undefined

@@ -1,11 +1,17 @@
 /**
- * Turns the schema errors of a scenario into one message. It picks the most relevant error, and says which field is
+ * Turns the schema errors of a hand-written file into one message. It picks the most relevant error, and says which field is
  * wrong and what to write instead.
  */
 import type { z } from 'zod'
-import { show } from './quantities.ts'
 
-/** The location of a field in a scenario, as a list of field names and list indexes. */
+/** Quotes the beginning of a value for an error message. */
+export const show = (value: unknown): string => {
+  if (value === undefined) return 'nothing'
+  const text = JSON.stringify(value) ?? String(value)
+  return text.length > 60 ? `${text.slice(0, 57)}…` : text
+}
+
+/** The location of a field in a file, as a list of field names and list indexes. */
 export type FieldPath = (string | number)[]
 
 /** A field error that the schema cannot detect, such as a conflict with another field. */
