@@ -4,11 +4,13 @@
  * soak times survive restarts.
  */
 
+import { peersInReason } from '../format.ts'
 import { evaluateAfterClass, evaluateDomains, evaluateSignalled, evaluateWaves } from './canaries-and-waves.ts'
 import type { PublishedCalls } from './cohort-wait.ts'
 import { type CustomAnswer, evaluateCustom } from './custom-condition.ts'
 import { formatDuration, formatTime } from './duration.ts'
 import { describeUnknown } from './forward-compatibility.ts'
+import { PEER_LABEL, withPeerLabel } from './peer-label.ts'
 import type { PeerSample } from './peer-sample.ts'
 import { branchOf, type Condition, type ConditionOf, hasDeadline } from './schedule.ts'
 import {
@@ -31,6 +33,8 @@ export interface Facts extends PublishedCalls {
   readonly approved: boolean
   /** The wall-clock time in Unix milliseconds. */
   readonly now: number
+  /** The peer's own id, which `where` compares with `PEER_LABEL`. */
+  readonly peer?: string
   /** The peer's own labels. */
   readonly labels: Readonly<Record<string, string>>
   others(): PeerSample
@@ -70,7 +74,7 @@ function evaluateOne(condition: Condition, evaluation: Evaluation, facts: Facts)
     case 'manual':
       return facts.approved ? { go: true, progress } : wait('manual', progress, 'waits for an approval')
     case 'where':
-      return evaluateWhere(condition.labels, progress, facts.labels)
+      return evaluateWhere(condition.labels, progress, facts)
     case 'after':
       return evaluateDelay('after', condition.delayMs, evaluation, `${formatDuration(condition.delayMs)} in all`)
     case 'gradual':
@@ -118,10 +122,12 @@ const unlessBlocking = (verdict: Verdict, { isBlocking }: Facts): Verdict =>
     ? proceed(verdict.progress, undefined)
     : verdict
 
-function evaluateWhere(wanted: Record<string, string[]>, progress: Progress, labels: Facts['labels']): Verdict {
+function evaluateWhere(wanted: Record<string, string[]>, progress: Progress, facts: Facts): Verdict {
+  const labels = withPeerLabel(facts)
   const mismatch = Object.entries(wanted).find(([label, values]) => !values.includes(labels[label] ?? ''))
   if (mismatch === undefined) return { go: true, progress }
   const [label, values] = mismatch
+  if (label === PEER_LABEL) return wait('where', progress, `is only for ${peersInReason(...values)}`)
   const own = labels[label] === undefined ? `has no label ${label}` : `has ${label}=${labels[label]}`
   return wait('where', progress, `is for peers with ${label}=${values.join('|')}; this peer ${own}`)
 }

@@ -2,8 +2,10 @@
  * Produces warnings about a schedule before it is used (SPEC S47). The warnings list the problems that the schedule cannot
  * detect, and labels that no peer has.
  */
+
 import { didYouMean } from '../did-you-mean.ts'
 import { formatDuration } from './duration.ts'
+import { PEER_LABEL } from './peer-label.ts'
 import { type Condition, childrenOf, combinedCondition, conditionsOf, type Schedule } from './schedule.ts'
 import { hasUnguardedWaves } from './wave-guards.ts'
 
@@ -71,7 +73,10 @@ export function unknownPeers(schedule: Schedule, labels: readonly Readonly<Recor
     const known = [...new Set(labels.flatMap((one) => (one[label] === undefined ? [] : [`${label}=${one[label]}`])))]
     const others =
       known.length === 0
-        ? `no peer has a label ${label}${didYouMean(label, [...new Set(labels.flatMap(Object.keys))])}`
+        ? `no peer has a label ${label}${didYouMean(
+            label,
+            [...new Set(labels.flatMap(Object.keys))].filter((one) => one !== PEER_LABEL)
+          )}`
         : `the known labels are ${known.sort().slice(0, 8).join(', ')}`
     const effect = goFirst
       ? 'the peers that wait for that label will not upgrade'

@@ -219,6 +219,7 @@ export class ObjectHost {
     return {
       approved: statements.approved(entry.hash),
       now: this.context.unixTime(),
+      peer: init.peer,
       labels: init.labels,
       place: (salt) => this.context.hash53(`${entry.hash} ${init.peer} ${salt}`) / 2 ** 53,
       random: () => generator.fraction(),

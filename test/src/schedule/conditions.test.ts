@@ -18,6 +18,7 @@ import {
   where,
   window
 } from '../../../src/schedule/dsl.ts'
+import { PEER_LABEL } from '../../../src/schedule/peer-label.ts'
 import { type Condition, conditionSchema, constraintSchema } from '../../../src/schedule/schedule.ts'
 import type { Progress } from '../../../src/schedule/verdict.ts'
 
@@ -162,6 +163,13 @@ describe('schedules (SPEC S)', () => {
     const other = evaluate(where({ region: 'us' }), {}, 0, FACTS)
     assert.ok(!other.go && /is for peers with region=us; this peer has region=eu/.test(other.reason.sentence))
     assert.ok(!evaluate(where({ rack: '7' }), {}, 0, FACTS).go)
+  })
+
+  it('`where` selects a peer by its id, which no configured label can imitate', () => {
+    const pinned = where({ [PEER_LABEL]: 'peer0001' })
+    assert.ok(evaluate(pinned, {}, 0, { ...FACTS, peer: 'peer0001' }).go)
+    const other = evaluate(pinned, {}, 0, { ...FACTS, peer: 'peer0002', labels: { [PEER_LABEL]: 'peer0001' } })
+    assert.ok(!other.go && other.reason.kind === 'where')
   })
 
   it('`gradual` assigns each node its own time, at an even or a growing rate', () => {

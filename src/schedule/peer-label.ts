@@ -1,0 +1,13 @@
+/**
+ * The label with which `where` selects a peer by its id. Every peer has it without a setting, but does not publish it. Peers of
+ * releases up to 0.4.0 lack it, so they take such a version to be meant for another peer.
+ */
+export const PEER_LABEL = 'upstart.peer'
+
+type Labels = Readonly<Record<string, string>>
+
+/** Returns all labels that `where` sees on a peer. */
+export const withPeerLabel = ({ peer = '', labels }: { peer?: string; labels: Labels }): Labels => ({
+  ...labels,
+  [PEER_LABEL]: peer
+})
