@@ -31,9 +31,10 @@ const GEAR = Uint32Array.from({ length: 256 }, (_, byte) =>
 /**
  * Splits a bundle wherever the rolling hash of the last 32 bytes is below a threshold. Pieces average twice the minimum length
  * and never exceed four times that minimum. An edit moves only the boundaries near it.
+ * @param length the length of the bundle whose boundaries are sought, if `bundle` only resembles that bundle
  */
-export function cutByContent(bundle: Uint8Array): { lengths: number[]; most: number } {
-  const least = Math.max(LEAST_BYTES, Math.ceil(bundle.length / MAX_PIECES))
+export function cutByContent(bundle: Uint8Array, length = bundle.length): { lengths: number[]; most: number } {
+  const least = Math.max(LEAST_BYTES, Math.ceil(length / MAX_PIECES))
   const most = Math.min(4 * least, MAX_PIECE_BYTES)
   const low = 2 ** 32 / least
   const lengths: number[] = []

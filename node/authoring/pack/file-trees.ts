@@ -26,6 +26,8 @@ export interface FoundFile {
   outside?: string
   /** The outermost `node_modules` directory or Python environment that contains the file, or null for the author's own files. */
   tree: string | null
+  /** The contents of a file, if they have been read already. */
+  contents?: Buffer
 }
 
 /** Directories that are never packed: version control history, and the private keys that `upstart fleet new` creates. */
@@ -35,13 +37,13 @@ export const NEVER_PACKED: ReadonlySet<string> = new Set(['.git', '.hg', '.svn',
  * interpreter of a Python environment, is packed as a symlink.
  */
 export const SYSTEM = /^\/(usr|bin|sbin|lib|lib64)\//
-const PYTHON_ENVIRONMENT = 'pyvenv.cfg'
+export const PYTHON_ENVIRONMENT = 'pyvenv.cfg'
 /** Archives omit owners, timestamps and the write permission of other users, because these differ between copies of the same tree. */
 const FIXED = { uid: 0, gid: 0, uname: '', gname: '', mtime: new Date(0) } as const
 const MODES = 0o755
 
 /** Patterns without a slash match names at any depth, as in .gitignore. */
-const isExcluded = (path: string, patterns: readonly string[]): boolean =>
+export const isExcluded = (path: string, patterns: readonly string[]): boolean =>
   patterns.some((pattern) => {
     const plain = pattern.replace(/^\.\//, '').replace(/\/$/, '')
     return matchesGlob(plain.includes('/') ? path : basename(path), plain)
@@ -128,7 +130,7 @@ export async function createTreeArchive(
 ): Promise<Uint8Array> {
   const archive = tarPack()
   const collected = Readable.from(archive).toArray()
-  for (const { path, type, mode, target } of files) {
+  for (const { path, type, mode, target, contents: read } of files) {
     const name = relative(below, path)
     if (name === '') continue
     const header: Partial<Header> & { name: string } = {
@@ -142,7 +144,7 @@ export async function createTreeArchive(
       archive.entry(header)
       continue
     }
-    const contents = await readFile(join(directory, path))
+    const contents = read ?? (await readFile(join(directory, path)))
     const range = borrow(contents)
     if (range === undefined) archive.entry(header, contents)
     else archive.entry({ ...header, pax: { [BORROWED]: JSON.stringify(range) } } as typeof header, Buffer.alloc(0))
@@ -170,8 +172,12 @@ const LEAST = 0.01
 /** If one entry accounts for at least this fraction of a directory, the error names the entry instead of the directory. */
 const MOST = 0.8
 
-/** Checks that the files fit into a bundle, before any of them is read. @throws Refusal Oversize, which lists the largest files */
-export function checkSizes(files: readonly FoundFile[]): void {
+/**
+ * Checks that the files fit into a bundle, before any of them is read.
+ * @param definedIn the file that has the key `exclude`
+ * @throws Refusal Oversize, which lists the largest files
+ */
+export function checkSizes(files: readonly FoundFile[], definedIn = 'upgrade.ts'): void {
   const total = files.reduce((sum, { bytes }) => sum + bytes, 0)
   if (total <= MAX_BUNDLE_BYTES) return
   const largest = listLargest(files).filter(([, bytes], at) => at === 0 || bytes >= LEAST * total)
@@ -180,7 +186,7 @@ export function checkSizes(files: readonly FoundFile[]): void {
     'Oversize',
     `the files of this upgrade total ${sayBytes(total)}, but the limit for a bundle is ${sayBytes(MAX_BUNDLE_BYTES)}; the largest are ${named}`,
     {
-      fix: `omit files that the program does not need, for example with exclude: ['${largest[0]![0]}'] next to "command" in upgrade.ts`
+      fix: `omit files that the program does not need, for example with exclude: ['${largest[0]![0]}'] next to "command" in ${definedIn}`
     }
   )
 }

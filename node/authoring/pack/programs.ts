@@ -17,11 +17,18 @@ import { checkSizes, createTreeArchive, type FoundFile, findFiles, outwardLinks,
 import { checkLineEnds } from './line-ends.ts'
 import { describeFiles, withoutSecrets } from './secrets.ts'
 import { checkCommands } from './server-checks.ts'
-import { SharedFiles } from './shared-files.ts'
+import { type FileRange, SharedFiles } from './shared-files.ts'
 import { adviseOnHostCode } from './started-program.ts'
 
 /** The programs of an upgrade, by the name of their wrapper module. */
-export type Programs = Readonly<Record<string, Program>>
+export type Programs = Readonly<Record<string, Program & { collected?: CollectedFiles }>>
+
+/** The files of a program's `directory`, if the caller has already chosen, checked and archived them. */
+export interface CollectedFiles {
+  files: FoundFile[]
+  archive: Uint8Array
+  sha256: string
+}
 
 type PackedProgram = Program & { packed?: PackedFiles }
 
@@ -55,12 +62,14 @@ export async function packPrograms(directory: string, programs: Programs): Promi
   const found = new Map<string, FoundFile[]>()
   const left = new Map<string, string>()
   const commandNotes: string[] = []
-  for (const [module, program] of Object.entries(programs)) found.set(module, await filesFor(directory, program))
+  for (const [module, program] of Object.entries(programs))
+    found.set(module, program.collected?.files ?? (await filesFor(directory, program)))
   checkSizes([...new Map([...found.values()].flat().map((one) => [one.path, one])).values()])
   for (const [module, files] of found) {
     const paths = (names: readonly string[]) => new Set(names.map((file) => join(file)))
     const named = { listed: paths(programs[module]!.files), run: paths(filesOf(programs[module]!)) }
-    found.set(module, await withoutSecrets(directory, files, named, left))
+    if (programs[module]!.collected === undefined)
+      found.set(module, await withoutSecrets(directory, files, named, left))
     const program = programs[module]!
     if (program.role === 'server' || program.role === 'unit')
       commandNotes.push(...checkCommands(directory, program, found.get(module)!))
@@ -84,7 +93,7 @@ export async function packPrograms(directory: string, programs: Programs): Promi
   const [migrations, objects] = [true, false].map((is) =>
     Object.entries(programs).filter(([, { role }]) => (role === 'transform') === is)
   )
-  for (const [module, program] of [...objects!, ...migrations!]) {
+  for (const [module, { collected, ...program }] of [...objects!, ...migrations!]) {
     const lenders = program.role === 'transform' ? shared : undefined
     const service = program.role === 'transform' ? undefined : program.directory
     const [single, packed]: [string[], FoundFile[]] = [[], []]
@@ -104,7 +113,7 @@ export async function packPrograms(directory: string, programs: Programs): Promi
     changed[module] = {
       ...withBundledNames(program, new Set(single)),
       ...(packed.some(({ type }) => type !== 'directory')
-        ? { packed: await packTrees(directory, module, packed, service ?? '.', shipped, lenders) }
+        ? { packed: await packTrees(directory, module, packed, service ?? '.', shipped, lenders, collected) }
         : {})
     }
     const archive = changed[module].packed?.archive
@@ -178,19 +187,21 @@ async function packTrees(
   files: readonly FoundFile[],
   below: string,
   shipped: PackedPrograms,
-  shared: SharedFiles | undefined
+  shared: SharedFiles | undefined,
+  collected?: CollectedFiles
 ): Promise<PackedFiles> {
   const lenders = new Set<string>()
-  const bytes = await createTreeArchive(directory, files, below, (contents) => {
+  const borrow = (contents: Uint8Array): FileRange | undefined => {
     const range = shared?.find(contents)
     if (range !== undefined) lenders.add(range[0])
     return range
-  })
+  }
+  const bytes = collected?.archive ?? (await createTreeArchive(directory, files, below, borrow))
   const archive = module.replace(/^\.\//, '').replace(/\.js$/, '.tar')
   shipped.files.set(archive, bytes)
   shipped.packages.set(archive, lenders.size === 0 ? bytesByPackage(files) : {})
   const trees = [...new Set(files.map(({ tree }) => tree))].filter((tree) => tree !== null)
-  const sha256 = createHash('sha256').update(bytes).digest('hex')
+  const sha256 = collected?.sha256 ?? createHash('sha256').update(bytes).digest('hex')
   return {
     archive,
     sha256,

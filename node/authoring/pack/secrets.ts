@@ -117,8 +117,11 @@ const isDerKey = (key: Buffer): boolean =>
 
 /** Templates such as `.env.example` contain no secrets. */
 const TEMPLATE = /[._-](example|sample|template|dist|defaults?)$/i
+const ENVIRONMENT = /^\.env(rc|\..+)?$|.\.env$/i
+export const isEnvironmentFile = (path: string): boolean =>
+  ENVIRONMENT.test(basename(path)) && !TEMPLATE.test(basename(path))
 const BY_NAME: readonly [name: RegExp, what: string][] = [
-  [/^\.env(rc|\..+)?$|.\.env$/i, 'an environment file'],
+  [ENVIRONMENT, 'an environment file'],
   [/^[._]netrc$|^\.(pgpass|my\.cnf|pypirc|git-credentials|htpasswd|vault-token|dockercfg|s3cfg)$/, 'a password file'],
   [/^(secrets?|credentials)(\.(json|ya?ml|toml|ini|properties|txt))?$|^client_secret.*\.json$/i, 'a secrets file'],
   [/^\..+_history$/, 'a command history'],
@@ -160,7 +163,7 @@ export const isPublished = (path: string): boolean => packageOf(path)?.startsWit
 /** Code files are scanned even inside packages. A key in code is a mistake, and a company's private packages are not public. */
 const CODE = /\.([cm]?[jt]sx?|json)$/
 export const isInstalledCode = (path: string): boolean => CODE.test(path) && isPublished(path)
-const PROGRAM = /\.([cm]?[jt]sx?|py|rb|pl|php|sh)$/
+export const PROGRAM = /\.([cm]?[jt]sx?|py|rb|pl|php|sh)$/
 
 /**
  * Checks a file for secrets. If the file is a symlink that points outside the tree, the target's name is checked too, because

@@ -108,7 +108,11 @@ async function rewriteCommand(service: RunningService): Promise<string[]> {
   const variables = assigned.map(({ text }) => text)
   // Use "export" rather than "env", because the shell would expand the command's variables before "env" could set them.
   if (isNamed) return ['sh', '-c', `export ${variables.join(' ')} && exec ${toldPort(own)}`]
-  const line = [...variables, toldPort(own)].join(' ')
+  return toCommandWords([...variables, toldPort(own)].join(' '))
+}
+
+/** Returns the program and the arguments that run a shell line. */
+export function toCommandWords(line: string): string[] {
   if (PLAIN.test(line) && !ASSIGNMENT.test(line)) return line.split(' ')
   // Use "exec" where possible. A shell between the peer and the service would not forward signals.
   const steps = line.split(' && ')
