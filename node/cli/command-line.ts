@@ -5,29 +5,22 @@ import { Refusal } from '../../src/errors.ts'
 import { option, step, upstart } from '../../src/remedy.ts'
 import type { Credentials } from '../client.ts'
 import { applyTestSpeed } from '../config/test-speed.ts'
-import { checkCommands, initCommands, packCommands } from './authoring/authoring-commands.ts'
-import { rehearseCommands } from './authoring/rehearse.ts'
-import { Exit, exitCodeOf, printMessage, processTerminal, type Terminal, writeFailure } from './command-output.ts'
-import { completionCommands } from './completion.ts'
+import { addCommand } from './command.ts'
+import { CHAPTERS, GROUPS } from './command-list.ts'
+import {
+  Exit,
+  exitCodeOf,
+  printMessage,
+  processTerminal,
+  type Terminal,
+  writeAnswer,
+  writeFailure
+} from './command-output.ts'
 import type { Connect } from './connection.ts'
-import { fleetCommands } from './fleet/fleet-commands.ts'
-import { CONTEXT_FILE, contextOption, FleetSelection, imposeFleet, type StepOptions } from './fleet-selection.ts'
+import { CONTEXT_FILE, contextOption, FleetSelection } from './fleet-selection.ts'
 import { addHelp, HELP } from './help-screens.ts'
 import { HostDefaults } from './host-defaults.ts'
-import { rootCommands } from './keys/root.ts'
-import { signCommands } from './keys/sign.ts'
-import { adoptCommands } from './local/adopt.ts'
-import { localPeerCommands } from './local/local-commands.ts'
-import { membershipCommands } from './members/membership.ts'
 import { hasOption, rootOption } from './options.ts'
-import { injectCommands } from './rollout/inject.ts'
-import { pauseCommands } from './rollout/pauses.ts'
-import { turnCommands } from './rollout/turn-commands.ts'
-import { finishCommand, statementCommands } from './rollout/upgrade-commands.ts'
-import { simCommands } from './sim-launcher.ts'
-import { callCommands } from './watching/call.ts'
-import { doctorCommands } from './watching/doctor.ts'
-import { statusCommands } from './watching/status.ts'
 
 export interface ProgramInit {
   connect: Connect
@@ -36,11 +29,8 @@ export interface ProgramInit {
   terminal?: Terminal
 }
 
-/**
- * Builds the program with all its commands.
- * @param imposed The fleet options to enforce when the command runs as a step of another command.
- */
-function createProgram(init: ProgramInit, terminal: Terminal, args: readonly string[], imposed?: StepOptions): Command {
+/** Builds the program with all its commands. */
+function createProgram(init: ProgramInit, terminal: Terminal, words: readonly string[]): Command {
   const { release } = init
   const program = new Command('upstart')
     .description('Upgrade stateful services and clusters while they run.')
@@ -63,42 +53,22 @@ function createProgram(init: ProgramInit, terminal: Terminal, args: readonly str
     // Commander's error output is suppressed, because `run` prints all errors in one format.
     .configureOutput({ writeOut: (text) => terminal.out(text), writeErr: () => undefined })
   const selection = new FleetSelection(program, terminal)
-  const reach: Connect = async (...where) => selection.followRoots(await init.connect(...where))
   const host = new HostDefaults(terminal)
-  if (imposed === undefined) {
-    selection.attach()
-    host.attach(program)
-    program.hook('preAction', (_, command) => checkKeys(command.optsWithGlobals<KeyOptions>(), terminal))
-  } else imposeFleet(program, imposed)
-  const connect: Connect = (root, peers) => reach(root, peers, readCredentials(program.opts()) ?? host.credentials)
-  fleetCommands(program, {
-    terminal,
-    connect: reach,
-    context: () => selection.context,
-    execute: async (words, options, output) => {
-      await createProgram(init, output, words, options).parseAsync(words, { from: 'user' })
-    }
-  })
-  statusCommands(program, terminal, connect)
-  doctorCommands(program, terminal, connect, release)
-  callCommands(program, terminal, connect)
-  initCommands(program, terminal, connect)
-  packCommands(program, terminal)
-  checkCommands(program, terminal)
-  rehearseCommands(program, terminal)
-  simCommands(program, args)
-  signCommands(program, terminal)
-  injectCommands(program, terminal, connect)
-  pauseCommands(program, terminal, connect)
-  statementCommands(program, terminal, connect)
-  finishCommand(program, terminal, connect)
-  turnCommands(program, terminal, connect)
-  membershipCommands(program, terminal, connect)
-  localPeerCommands(program, terminal, connect)
-  adoptCommands(program, terminal)
-  rootCommands(program, terminal, connect)
-  completionCommands(program, terminal)
-  addHelp(program, args.includes('--all'))
+  selection.attach()
+  host.attach(program)
+  program.hook('preAction', (_, command) => checkKeys(command.optsWithGlobals<KeyOptions>(), terminal))
+  const connect: Connect = async (root, peers, credentials = readCredentials(program.opts()) ?? host.credentials) =>
+    selection.followRoots(await init.connect(root, peers, credentials))
+  for (const [name, description] of Object.entries(GROUPS)) program.command(name).description(description)
+  for (const definition of Object.values(CHAPTERS).flat()) {
+    const command = addCommand(program, definition)
+    command.action(async () => {
+      const invocation = { terminal, connect, context: selection.context, release, words }
+      const answer = await definition.run(command.optsWithGlobals<never>(), command.args, invocation, command)
+      writeAnswer(terminal, program.getOptionValue('json') === true, answer)
+    })
+  }
+  addHelp(program, words.includes('--all'))
   return program
 }
 

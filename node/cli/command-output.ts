@@ -7,18 +7,17 @@
  * field `executed`. A refusal whose fix contains commands also has the field `remedy`.
  */
 
-import type { Command } from 'commander'
 import { CallError, type Executed, Refusal } from '../../src/errors.ts'
 import type { Remedy } from '../../src/remedy.ts'
 import { CONTROLLING, escaped } from '../os/control-characters.ts'
 import { blamingDisk } from '../os/system-errors.ts'
 import { bar, coloured, cut, oneLine } from '../os/text-layout.ts'
 
-export interface Answer {
-  json: Record<string, unknown>
+export interface Answer<Json extends Record<string, unknown> = Record<string, unknown>> {
+  json: Json
   /** The human-readable result, which may span several lines. */
   text: string
-  /** The commands to run next. They are printed after `text`, unless the command runs as a step of another command. */
+  /** The commands to run next. They are printed after `text`. */
   next?: readonly string[]
   /** Raw output that replaces `text` when stdout is not a terminal. If it is empty, `text` is written to stderr instead. */
   content?: string | Uint8Array
@@ -56,7 +55,7 @@ export interface Terminal {
   colours?(): boolean
   /** Fires when the reader closes the output. Commands that would otherwise print forever stop on this signal. */
   closed?: AbortSignal
-  /** Receives the result of a command that runs as a step of another command. */
+  /** Receives the result of the command, for a program that wants both the text and the JSON. */
   onAnswer?(answer: Answer): void
 }
 
@@ -102,7 +101,7 @@ export const printMessage = (terminal: Terminal, text: string): void => terminal
 export const noteLines = (notes: readonly string[]): string[] => notes.map((note) => `note: ${note}`)
 
 /** Adds notes to a result, both as lines of its text and as the JSON field `notes`. The field is omitted if there are no notes. */
-export function withNotes(answer: Answer, notes: readonly string[]): Answer {
+export function withNotes<Given extends Answer>(answer: Given, notes: readonly string[]): Given {
   if (notes.length === 0) return answer
   return { ...answer, json: { ...answer.json, notes }, text: [answer.text, ...noteLines(notes)].join('\n') }
 }
@@ -140,23 +139,15 @@ export function writeFailure(terminal: Terminal, json: boolean, error: unknown):
   else printMessage(terminal, `upstart: ${failure.name}: ${failure.message}`)
 }
 
-/** Registers `run` as the action of `command`, and prints its result as text, or as JSON with `--json`. */
-export function withAction<Options extends object>(
-  command: Command,
-  terminal: Terminal,
-  run: (options: Options & { json?: boolean }, args: string[]) => Promise<Answer>
-): Command {
-  return command.action(async () => {
-    const options = command.optsWithGlobals<Options & { json?: boolean }>()
-    const answer = await run(options, command.args)
-    const { json, next = [], content, failed, code = failed === true ? 1 : 0 } = answer
-    terminal.onAnswer?.({ json, text: answer.text, code })
-    const text = [answer.text, ...next.map((line) => `next: ${line}`)].join('\n')
-    terminal.progress?.('')
-    if (options.json) terminal.out(jsonLine(json))
-    else if (content === undefined || terminal.columns?.() !== undefined) terminal.out(printable(terminal, `${text}\n`))
-    else if (content.length > 0) terminal.out(content)
-    else if (text !== '') printMessage(terminal, text)
-    if (code !== 0) throw new Exit(code)
-  })
+/** Prints the result of a command. @throws Exit unless its exit code is 0 */
+export function writeAnswer(terminal: Terminal, isJson: boolean, answer: Answer): void {
+  const { json, next = [], content, failed, code = failed === true ? 1 : 0 } = answer
+  terminal.onAnswer?.(answer)
+  const text = [answer.text, ...next.map((line) => `next: ${line}`)].join('\n')
+  terminal.progress?.('')
+  if (isJson) terminal.out(jsonLine(json))
+  else if (content === undefined || terminal.columns?.() !== undefined) terminal.out(printable(terminal, `${text}\n`))
+  else if (content.length > 0) terminal.out(content)
+  else if (text !== '') printMessage(terminal, text)
+  if (code !== 0) throw new Exit(code)
 }

@@ -1,7 +1,7 @@
 /** Implements `upstart completion`, which generates shell completion scripts from the command definitions. */
+
 import { type Command, InvalidArgumentError, type Option } from 'commander'
-import { type Terminal, withAction } from './command-output.ts'
-import { commandsOf } from './help.ts'
+import { commandsOf, defineCommand } from './command.ts'
 
 interface Words {
   /** Maps each top-level command, such as `pack` or `root`, to its description. */
@@ -121,16 +121,18 @@ function checkShell(name: string): string {
   return name
 }
 
-export function completionCommands(program: Command, terminal: Terminal): void {
-  withAction(
-    program
-      .command('completion')
-      .description('print a script that makes a shell complete commands and options')
-      .argument('<shell>', Object.keys(SHELLS).join(', '), checkShell),
-    terminal,
-    async (_, [shell]) => {
-      const script = SHELLS[shell!]!(collectWords(program))
-      return { json: { shell, script }, text: script.trimEnd() }
-    }
-  )
-}
+export const completionCommand = defineCommand({
+  name: 'completion',
+  summary: 'complete commands in your shell',
+  description: 'print a script that makes a shell complete commands and options',
+  examples: {
+    'completion bash > ~/.local/share/bash-completion/completions/upstart': 'install completions for bash',
+    'completion fish > ~/.config/fish/completions/upstart.fish': 'install completions for fish'
+  },
+  answer: { shell: '', script: '' },
+  options: (command) => command.argument('<shell>', Object.keys(SHELLS).join(', '), checkShell),
+  run: async (_, [shell], __, command) => {
+    const script = SHELLS[shell!]!(collectWords(command.parent!))
+    return { json: { shell, script }, text: script.trimEnd() }
+  }
+})

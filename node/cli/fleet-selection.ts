@@ -12,7 +12,8 @@ import { shortHash } from '../../src/names.ts'
 import { advise, upstart } from '../../src/remedy.ts'
 import { encodeRoots } from '../../src/trust/trust.ts'
 import { writeWhole } from '../files/whole-file.ts'
-import type { FleetContext, SigningRole } from '../fleet/context-file.ts'
+import type { FleetContext } from '../fleet/context-file.ts'
+import { definitionOf } from './command.ts'
 import { printMessage, type Terminal } from './command-output.ts'
 import type { Connection, ConnectionOptions } from './connection.ts'
 import { hasOption, readTrust, type SigningOptions } from './options.ts'
@@ -25,33 +26,12 @@ export interface FleetOptions extends ConnectionOptions, SigningOptions {
   identity?: string | undefined
 }
 
-export type StepOptions = { [Name in keyof FleetOptions]?: FleetOptions[Name] | undefined }
-
-/**
- * Maps each command to the role whose keys it takes from the context file. All other commands that sign a statement use the
- * operator role.
- */
-const ROLES: Readonly<Record<string, SigningRole>> = {
-  deploy: 'release',
-  undo: 'release',
-  findings: 'operator',
-  admit: 'admission',
-  revoke: 'admission',
-  renew: 'admission'
-}
-
 /**
  * Returns whether the command takes a root file. The `--root` option of `root new` takes a list of keys instead, and can be
  * told apart because it has no environment variable.
  */
 const takesRoot = (command: Command): boolean =>
   command.options.some(({ long, envVar }) => long === '--root' && envVar !== undefined)
-const roleOf = (command: Command): SigningRole | undefined =>
-  ROLES[command.name()] ?? (hasOption(command, '--note') && hasOption(command, '--sign') ? 'operator' : undefined)
-const changesFleet = (command: Command): boolean =>
-  roleOf(command) !== undefined ||
-  ['inject', 'lock', 'unlock', 'rotate'].includes(command.name()) ||
-  command.parent?.name() === 'host'
 
 /** Returns the path of the nearest file with this name in a directory or one of its parents. */
 export function findUpwards(name: string, from: string): string | undefined {
@@ -123,7 +103,8 @@ export class FleetSelection {
     const found = this.#found
     // Without a context file, the line that identifies the fleet is printed only on a terminal, so that existing scripts see
     // the same output as before.
-    const isNamed = changesFleet(command) && (found !== undefined || this.#terminal.columns?.() !== undefined)
+    const { role, changesFleet = role !== undefined } = definitionOf(command)!
+    const isNamed = changesFleet && (found !== undefined || this.#terminal.columns?.() !== undefined)
     if (found === undefined && !isNamed) return
     const { fleet } = await readTrust(root)
     const isOfContext =
@@ -182,22 +163,7 @@ export class FleetSelection {
         fix: advise('repair', 'specify the peer by name', upstart`leave NAME`)
       })
     if (hasOption(command, '--peer')) fill(command, 'peer', context.addresses)
-    const role = roleOf(command)
+    const { role } = definitionOf(command)!
     if (role !== undefined && given.signWith === undefined) fill(command, 'sign', context.keysOf(role))
   }
-}
-
-/** Sets the fleet options of a command that runs as a step of another command. Environment variables cannot override them. */
-export function imposeFleet(program: Command, options: StepOptions): void {
-  program.hook('preSubcommand', (_, command) => {
-    for (const one of [command, ...command.commands].filter(takesRoot))
-      one.setOptionValueWithSource('root', options.root, 'cli')
-  })
-  program.hook('preAction', (_, command) => {
-    for (const name of ['ticket', 'identity'] as const) program.setOptionValue(name, options[name])
-    if (hasOption(command, '--peer')) command.setOptionValue('peer', options.peer?.length ? options.peer : undefined)
-    if (roleOf(command) === undefined && command.name() !== 'sign') return
-    command.setOptionValue(command.name() === 'sign' ? 'key' : 'sign', options.sign)
-    for (const name of ['signWith', 'as'] as const) command.setOptionValue(name, options[name])
-  })
 }

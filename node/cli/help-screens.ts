@@ -1,6 +1,7 @@
 /** Lays out the help of `upstart`: the first screen, the list of all commands, and the examples of each command. */
 import type { Command, Help, HelpConfiguration } from 'commander'
-import { CHAPTERS, commandsOf, ENTRIES, type Entry } from './help.ts'
+import { type CommandDefinition, commandsOf, definitionOf } from './command.ts'
+import { CHAPTERS } from './command-list.ts'
 
 /**
  * The commands on the first screen of the help, by task. `ready` has to stay on it: `install --wait` of this and earlier
@@ -24,21 +25,18 @@ const termOf = (command: Command, name = command.name()): string =>
     ...command.registeredArguments.map((one) => (one.required ? `<${one.name()}>` : `[${one.name()}]`))
   ].join(' ')
 
-const summaryOf = ({ summary, isLocal }: Entry): string => (isLocal ? `${summary} *` : summary)
+const summaryOf = ({ summary, isLocal }: CommandDefinition): string => (isLocal ? `${summary} *` : summary)
 
 export const HELP: HelpConfiguration = { subcommandTerm: (command) => termOf(command), showGlobalOptions: true }
 
 /**
- * Sorts the commands as in the manual, and adds summaries and examples.
+ * Adds the summaries, the examples and the general help.
  * @param listsAll Whether the general help lists all commands and the global options, instead of the first screen.
  */
 export function addHelp(program: Command, listsAll: boolean): void {
-  const order = Object.keys(ENTRIES).map((name) => name.split(' ')[0]!)
-  const commands = program.commands as Command[]
-  commands.sort((a, b) => order.indexOf(a.name()) - order.indexOf(b.name()))
-  for (const [name, command] of commandsOf(program)) {
-    const entry = ENTRIES[name]
-    if (entry !== undefined) command.summary(summaryOf(entry)).addHelpText('after', () => `\n${examplesText(entry)}`)
+  for (const command of commandsOf(program).values()) {
+    const definition = definitionOf(command)!
+    command.summary(summaryOf(definition)).addHelpText('after', () => `\n${examplesText(definition)}`)
   }
   // The subcommands keep the configuration that they inherited when they were created.
   program.configureHelp({ ...HELP, formatHelp: listsAll ? fullHelp : firstScreen })
@@ -47,18 +45,17 @@ export function addHelp(program: Command, listsAll: boolean): void {
 type Row = readonly [term: string, description: string]
 
 function firstScreen(program: Command, help: Help): string {
+  const commands = commandsOf(program)
   const sections = Object.entries(FIRST_SCREEN).map(
-    ([title, names]) => [title, names.map((name): Row => [name, summaryOf(ENTRIES[name]!)])] as const
+    ([title, names]) => [title, names.map((name): Row => [name, commands.get(name)!.summary()])] as const
   )
   return generalHelp(program, help, sections, [HINT_LOCAL, HINT_COMMAND, HINT_ALL])
 }
 
 function fullHelp(program: Command, help: Help): string {
   const commands = commandsOf(program)
-  const rowOf = ([name, entry]: [string, Entry]): Row => [termOf(commands.get(name)!, name), summaryOf(entry)]
-  const sections = Object.entries(CHAPTERS).map(
-    ([title, entries]) => [title, Object.entries(entries).map(rowOf)] as const
-  )
+  const rowOf = (one: CommandDefinition): Row => [termOf(commands.get(one.name)!, one.name), summaryOf(one)]
+  const sections = Object.entries(CHAPTERS).map(([title, definitions]) => [title, definitions.map(rowOf)] as const)
   const options = help.visibleOptions(program).map((one): Row => [help.optionTerm(one), help.optionDescription(one)])
   return generalHelp(program, help, [...sections, ['Global options', options]], [HINT_LOCAL, HINT_COMMAND])
 }
@@ -82,7 +79,7 @@ function generalHelp(
   return `${paragraphs.map((lines) => lines.join('\n')).join('\n\n')}\n`
 }
 
-function examplesText({ examples }: Entry): string {
+function examplesText({ examples }: CommandDefinition): string {
   const lines = Object.entries(examples).flatMap(([line, what]) => [`  # ${what}`, `  upstart ${line}`])
   return ['Examples:', ...lines].join('\n')
 }

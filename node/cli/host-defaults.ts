@@ -2,6 +2,7 @@
  * Lets commands on a peer's host run without options. They take the data directory, the root and the peer's address from
  * the peer's configuration file. Flags, variables and a context file all take precedence.
  */
+
 import { existsSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import type { Command } from 'commander'
@@ -9,11 +10,11 @@ import { attempt, Refusal } from '../../src/errors.ts'
 import type { Credentials } from '../client.ts'
 import type { InstalledPeer } from '../fleet/installed-peer.ts'
 import { unreadable } from '../os/system-errors.ts'
+import { definitionOf } from './command.ts'
 import { printMessage, type Terminal } from './command-output.ts'
 import { hasOption } from './options.ts'
 
-/** The commands that only need to reach one peer, and that ask this host's peer unless another one is specified. */
-const ASKING = new Set(['status', 'history', 'explain', 'wait', 'doctor', 'lock', 'unlock'])
+const asksAnyPeer = (command: Command): boolean => definitionOf(command)?.asksAnyPeer === true
 
 /** Returns the path of the configuration file of this host's peer, or undefined if there is none. */
 export function findConfigurationFile(): string | undefined {
@@ -41,7 +42,7 @@ export class HostDefaults {
   }
 
   async #offerRequired(command: Command): Promise<void> {
-    const file = ASKING.has(command.name()) || hasOption(command, '--data') ? findConfigurationFile() : undefined
+    const file = asksAnyPeer(command) || hasOption(command, '--data') ? findConfigurationFile() : undefined
     if (file === undefined) return
     // The YAML parser is loaded only if there is a file to read.
     const { readInstalledPeer } = await import('../fleet/installed-peer.ts')
@@ -69,8 +70,7 @@ export class HostDefaults {
     // These commands also work without `--data`, and then mean another peer.
     const isAboutThisHost = command.name() === 'leave' ? isGiven('export') : !isGiven('peer') && !isGiven('host')
     if (isAboutThisHost) this.#offer(command, 'data', installed.data)
-    if (!ASKING.has(command.name()) || (isGiven('root') && resolve(command.getOptionValue('root')) !== installed.root))
-      return
+    if (!asksAnyPeer(command) || (isGiven('root') && resolve(command.getOptionValue('root')) !== installed.root)) return
     this.#offer(command, 'root', installed.root)
     if (!isGiven('peer')) await this.#selectPeer(command, installed)
   }

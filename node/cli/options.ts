@@ -50,9 +50,9 @@ export const outOption = (description: string): Option => new Option('-o, --out 
 export const withFleet = (command: Command): Command => command.addOption(requiredRootOption()).addOption(peerOption())
 
 export interface SigningOptions {
-  sign?: string[]
-  signWith?: string
-  as?: string
+  sign?: string[] | undefined
+  signWith?: string | undefined
+  as?: string | undefined
 }
 
 /** Adds the options of commands that sign. */
@@ -211,7 +211,6 @@ export const waitOption = (usual = '30m', description = 'maximum time to wait'):
 export const intervalOption = (description = 'polling interval'): Option =>
   durationOption('--interval <time>', description, '1s')
 
-/** The variable also applies to the commands that run `wait` as a step, such as `deploy`. */
 export const settleOption = (): Option =>
   new Option(
     '--settle <duration>',
@@ -225,6 +224,9 @@ export const conflict = (problem: string): Refusal => new Refusal('Usage', probl
 
 export const hasOption = (command: Command | undefined, long: string): boolean =>
   command?.options.some((option) => option.long === long) === true
+
+/** How long a packed upgrade can be injected by default. */
+export const UPGRADE_LIFETIME = '30d'
 
 /** Converts a duration from now ('30d') or an absolute time ('2030-01-31') to milliseconds since the Unix epoch. */
 export function expiry(text: string, now: number): number {

@@ -2,15 +2,16 @@
  * Implements `upstart sim`. The simulator runs in a separate process, because `node/` must not import `sim/` and a
  * large fleet needs a larger heap. Arguments, streams, signals and the exit code are passed through.
  */
+
 import { spawn } from 'node:child_process'
 import { existsSync, readFileSync } from 'node:fs'
 import { constants, totalmem } from 'node:os'
 import { extname } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { getHeapStatistics } from 'node:v8'
-import type { Command } from 'commander'
 import { Refusal } from '../../src/errors.ts'
 import { LOADING } from '../startup/loading.ts'
+import { defineCommand } from './command.ts'
 import { Exit } from './command-output.ts'
 
 const MIB = 1024 * 1024
@@ -73,20 +74,21 @@ async function runSimulator(args: readonly string[]): Promise<number> {
   }
 }
 
-/** Registers `sim`. @param args The full command line. Everything after `sim` is passed to the simulator unchanged. */
-export function simCommands(program: Command, args: readonly string[]): void {
-  program
-    .command('sim')
-    .description('simulate the roll-out of an upgrade on a fleet of any size; "upstart sim --help" lists the options')
-    .argument('[arguments...]', 'arguments of the simulator')
-    .allowUnknownOption()
-    .helpOption(false)
-    .action(async () => {
-      const at = args.indexOf('sim')
-      const code = await runSimulator([
-        ...args.slice(at + 1),
-        ...(args.slice(0, at).includes('--json') ? ['--json'] : [])
-      ])
-      if (code !== 0) throw new Exit(code)
-    })
-}
+/** Everything after `sim` is passed to the simulator unchanged. */
+export const simCommand = defineCommand({
+  name: 'sim',
+  summary: 'simulate a roll-out',
+  description: 'simulate the roll-out of an upgrade on a fleet of any size; "upstart sim --help" lists the options',
+  examples: {
+    'sim --upgrade v2.upgrade --peers 300': 'simulate this upgrade on 300 peers',
+    'sim lan-30 --compare rolling,careful --seeds 5': 'compare two schedules'
+  },
+  answer: { '…': 'one object for each run: [docs/reference/simulator.md](simulator.md)' },
+  options: (command) =>
+    command.argument('[arguments...]', 'arguments of the simulator').allowUnknownOption().helpOption(false),
+  run: async (_, __, { words }) => {
+    const at = words.indexOf('sim')
+    const json = words.slice(0, at).includes('--json') ? ['--json'] : []
+    throw new Exit(await runSimulator([...words.slice(at + 1), ...json]))
+  }
+})

@@ -2,15 +2,16 @@
  * Defines the commands for writing an upgrade: `init`, `undo`, `pack`, `dev` and `check`. Each implementation is loaded only
  * when its command runs, because it imports the compiler or the object runtime, which other commands do not need.
  */
+
 import { type Command, Option } from 'commander'
-import { type Terminal, withAction } from '../command-output.ts'
-import type { Connect } from '../connection.ts'
+import { defineCommand } from '../command.ts'
 import {
   collect,
   outOption,
   peerOption,
   requiredRootOption,
   rootOption,
+  UPGRADE_LIFETIME,
   wholeNumber,
   withFleet,
   withSigning
@@ -29,6 +30,9 @@ const RETIRED_OPTION = [
   '--retired <version>',
   'newest version that the fleet has retired; calls to it and to older versions are not checked'
 ] as const
+
+const CHAINS =
+  'for each changed service, the check without a specification: `findings` (`severity`, `text`, `history`), the number of responses `compared`, `methods` (with a `gap` if one was not exercised), and other `gaps`'
 
 const withServiceOptions = (command: Command): Command =>
   command
@@ -53,35 +57,69 @@ const withServiceOptions = (command: Command): Command =>
       collect
     )
 
-function undoCommand(program: Command, terminal: Terminal, connect: Connect): void {
-  withAction<UndoOptions>(
-    withSigning(
-      withFleet(
-        program
-          .command('undo')
-          .alias('rollback')
-          .argument('[service]', 'act only if the newest version upgrades this service')
-          .option(
-            '--append',
-            'if other services have later versions, ship the previous code of this service as an ordinary version after them'
-          )
-          .description(
-            'roll back the newest version: inject a new version with the previous code and the reverse migration that was packed with the upgrade'
-          )
+export const undoCommand = defineCommand<UndoOptions>({
+  name: 'undo',
+  summary: 'roll back the newest version',
+  description:
+    'roll back the newest version: inject a new version with the previous code and the reverse migration that was packed with the upgrade',
+  examples: {
+    'undo --sign alice --sign bob': 'if version 3 is the newest, inject version 4 with the code of version 2',
+    'undo Db --sign alice': 'roll back only if the newest version belongs to Db, and otherwise print the steps',
+    'undo --sign alice -o back.upgrade': 'only write the file, so that another person can sign it'
+  },
+  answer: {
+    path: '',
+    version: '',
+    hash: '',
+    replaces: 'the version that it undoes, or null with `--append`',
+    classes: '`from` and `to`',
+    injected: 'false if signatures are missing',
+    answer: '',
+    next: 'the commands to run next',
+    remedy: '',
+    'obstacles?': '',
+    'notes?': ''
+  },
+  role: 'release',
+  options: (command) =>
+    withSigning(withFleet(command))
+      .alias('rollback')
+      .argument('[service]', 'act only if the newest version upgrades this service')
+      .option(
+        '--append',
+        'if other services have later versions, ship the previous code of this service as an ordinary version after them'
       )
-    ).addOption(outOption('upgrade file to write (default: undo-N.upgrade)')),
-    terminal,
-    async (options, [name]) => (await import('./undo.ts')).undo(connect, name, options, terminal)
-  )
-}
+      .addOption(outOption('upgrade file to write (default: undo-N.upgrade)')),
+  run: async (options, [name], { connect, terminal }) =>
+    (await import('./undo.ts')).undo(connect, name, options, terminal)
+})
 
-export function initCommands(program: Command, terminal: Terminal, connect: Connect): void {
-  undoCommand(program, terminal, connect)
-  withAction<InitOptions>(
+export const initCommand = defineCommand<InitOptions>({
+  name: 'init',
+  summary: 'generate the sources of a version',
+  description: 'generate the sources for the first or next version of a service',
+  examples: {
+    'init shop': 'create version 1 of a service in shop/v1',
+    'init shop --class Cart': 'create version 1 with a class named Cart',
+    'init shop --parent v1.upgrade': 'create version 2 from the interface and code of version 1',
+    'init shop --again 2': 'after "upstart undo", copy version 2 into a new version so that you can fix the code',
+    'init --service /srv/notes': 'create version 1 from an existing service',
+    'init --server --unit redis-server.service': 'create version 1 from a server that clients connect to directly',
+    'init --client lib --running': 'generate client modules in lib for programs that call the fleet through a --gateway'
+  },
+  answer: {
+    directory: '',
+    version: '',
+    classes: '',
+    files: '',
+    next: 'the commands to run next',
+    replaces: 'aborted versions that this one replaces',
+    notes: '',
+    data: 'with `--service`: the `path` of each data file or directory, and its `name` in the state directory'
+  },
+  options: (command) =>
     withServiceOptions(
-      program
-        .command('init')
-        .description('generate the sources for the first or next version of a service')
+      command
         .argument(
           '[directory]',
           'directory of the service, with one subdirectory per version (default: the current directory; --running and --again search for it)'
@@ -127,60 +165,91 @@ export function initCommands(program: Command, terminal: Terminal, connect: Conn
         .addOption(rootOption())
         .addOption(peerOption())
     ),
-    terminal,
-    async (options, [service]) => (await import('./init.ts')).init(connect, service, options, terminal)
-  )
-}
+  run: async (options, [service], { connect, terminal }) =>
+    (await import('./init.ts')).init(connect, service, options, terminal)
+})
 
-export function packCommands(program: Command, terminal: Terminal): void {
-  withAction<PackOptions>(
-    withSigning(
-      program
-        .command('pack')
-        .description('build an upgrade file from the sources in a directory, or from a single upgrade.ts')
-        .argument('<source>', 'directory that contains upgrade.ts, or the file itself')
-        .addOption(requiredRootOption())
-        .option(
-          '--parent <file>',
-          'upgrade file of the previous version (repeatable; also pass older versions if the previous version does not contain every service)',
-          collect
-        )
-        .option(
-          '--rival <file>',
-          'to resolve a fork: upgrade file of the other branch that this upgrade replaces',
-          collect
-        )
-        .option(
-          '--no-check',
-          'skip the type check, the check that callers do not notice the upgrade, and the check against the specification'
-        )
-        .option(...STRICT_OPTION)
-        .addOption(
-          new Option(
-            '--effort <effort>',
-            'effort of the check: short, normal or long (default: normal with --strict, otherwise short)'
-          ).env('UPSTART_EFFORT')
-        )
-        .option(
-          '--rehearse',
-          'make peers rehearse the upgrade on their own data before they commit to it (implied by --strict)'
-        )
-        .option(...RETIRED_OPTION, wholeNumber)
-        .option('--no-undo', 'do not pack a rollback for "upstart undo"; this roughly halves the size of the bundle')
-        .option('--require-undo', 'fail unless "upstart undo" can roll the version back')
-        .option('--expires <time>', 'deadline for injecting the upgrade, as a duration or a time', '30d')
-        .addOption(outOption('upgrade file to write (default: vN.upgrade)'))
-    ),
-    terminal,
-    async (options, [source]) => (await import('./pack.ts')).packCommand(source!, options, terminal)
-  )
-}
+export const packCommand = defineCommand<PackOptions>({
+  name: 'pack',
+  summary: 'build an upgrade file from sources',
+  description: 'build an upgrade file from the sources in a directory, or from a single upgrade.ts',
+  examples: {
+    'pack shop/v1 --sign alice -o v1.upgrade': 'pack and sign the first version',
+    'pack shop/v2 --parent v1.upgrade --sign alice --sign bob': 'pack the next version and sign it with two keys',
+    'pack shop/v2 --parent v1.upgrade --strict': 'refuse any undeclared change that callers can notice'
+  },
+  answer: {
+    path: '',
+    version: '',
+    hash: '',
+    parent: 'hash of the previous version',
+    classes: 'for each service: `from` (null for a new service) and `to`',
+    bundle: '`length`, number of `pieces`, `sha256`',
+    contents: 'for each file: `path`, `bytes`, the bytes of your own `sources`, and `packages` (name → bytes)',
+    signatures: '',
+    checked: 'what the short check against the specifications covered, or null',
+    chains: CHAINS,
+    rollback: 'whether `upstart undo` can roll the version back',
+    hints: 'possible problems that the short check found',
+    warnings: '',
+    typeErrors: 'errors from the TypeScript compiler of your project; null if types were not checked',
+    schedules: 'faults that the schedules do not detect, and the labels that they use'
+  },
+  options: (command) =>
+    withSigning(command)
+      .argument('<source>', 'directory that contains upgrade.ts, or the file itself')
+      .addOption(requiredRootOption())
+      .option(
+        '--parent <file>',
+        'upgrade file of the previous version (repeatable; also pass older versions if the previous version does not contain every service)',
+        collect
+      )
+      .option(
+        '--rival <file>',
+        'to resolve a fork: upgrade file of the other branch that this upgrade replaces',
+        collect
+      )
+      .option(
+        '--no-check',
+        'skip the type check, the check that callers do not notice the upgrade, and the check against the specification'
+      )
+      .option(...STRICT_OPTION)
+      .addOption(
+        new Option(
+          '--effort <effort>',
+          'effort of the check: short, normal or long (default: normal with --strict, otherwise short)'
+        ).env('UPSTART_EFFORT')
+      )
+      .option(
+        '--rehearse',
+        'make peers rehearse the upgrade on their own data before they commit to it (implied by --strict)'
+      )
+      .option(...RETIRED_OPTION, wholeNumber)
+      .option('--no-undo', 'do not pack a rollback for "upstart undo"; this roughly halves the size of the bundle')
+      .option('--require-undo', 'fail unless "upstart undo" can roll the version back')
+      .option('--expires <time>', 'deadline for injecting the upgrade, as a duration or a time', UPGRADE_LIFETIME)
+      .addOption(outOption('upgrade file to write (default: vN.upgrade)')),
+  run: async (options, [source], { terminal }) => (await import('./pack.ts')).packSources(source!, options, terminal)
+})
 
-export function checkCommands(program: Command, terminal: Terminal): void {
-  withAction<DevOptions>(
-    program
-      .command('dev')
-      .description('run the services of a directory on this host without a fleet, and restart them after each change')
+export const devCommand = defineCommand<DevOptions>({
+  name: 'dev',
+  summary: 'run services locally and reload on changes',
+  description: 'run the services of a directory on this host without a fleet, and restart them after each change',
+  examples: {
+    'dev shop/v1': 'run the services and print how to call them',
+    'dev shop/v1 --inspector 9229': 'also open a debugger port',
+    'dev shop/v1 --data shop-state': 'keep the state between runs'
+  },
+  answer: {
+    class: 'one line of JSON is printed for each service and version',
+    version: '',
+    url: '`POST URL/call/CLASS/METHOD` calls a method',
+    methods: '',
+    inspector: 'port of the debugger, or null'
+  },
+  options: (command) =>
+    command
       .argument('<source>', 'directory that contains upgrade.ts, or the file itself')
       .option('--data <dir>', 'keep the state of the services in this directory (default: discard it on exit)')
       .option(
@@ -202,15 +271,33 @@ export function checkCommands(program: Command, terminal: Terminal): void {
         'debugger port of the first service, usually 9229; further services use the following ports. Any user on this host can connect (default: none)',
         wholeNumber
       ),
-    terminal,
-    async (options, [source]) => (await import('./dev.ts')).devCommand(source!, options, terminal)
-  )
-  withAction<CheckOptions>(
-    program
-      .command('check')
-      .description(
-        'test that an upgrade and its rollback are invisible to callers, and test the code against its specification if it has one'
-      )
+  run: async (options, [source], { terminal }) => (await import('./dev.ts')).devCommand(source!, options, terminal)
+})
+
+export const checkCommand = defineCommand<CheckOptions>({
+  name: 'check',
+  summary: 'test that callers do not notice an upgrade',
+  description:
+    'test that an upgrade and its rollback are invisible to callers, and test the code against its specification if it has one',
+  examples: {
+    'check shop/v2 --parent v1.upgrade': 'run the default check, which takes about ten seconds',
+    'check shop/v2 --parent v1.upgrade --strict': 'in CI, also fail on a change that is not declared',
+    'check shop/v2 --parent v1.upgrade --effort long --html report.html':
+      'run a thorough check, which takes minutes, and write an HTML report',
+    'check shop/v2 --parent v1.upgrade --replay 5eb76580': 'replay a history that failed, step by step'
+  },
+  answer: {
+    version: '',
+    ok: 'whether the check passed',
+    verdict: 'the last line of the report, which says what the result is based on',
+    chains: CHAINS,
+    classes:
+      'for each service: `matrix` of methods, `differences`, and `check` (the passes, and the shortest history with a violation)',
+    added: 'new services',
+    undo: 'like `classes`, but for the rollback packed with the upgrade'
+  },
+  options: (command) =>
+    command
       .argument('<source>', 'directory that contains upgrade.ts, or the file itself')
       .option('--parent <file>', 'upgrade file that contains the code of an earlier version (repeatable)', collect)
       .option('--effort <effort>', 'short (3 s), normal (10 s) or long (minutes)', 'normal')
@@ -225,7 +312,5 @@ export function checkCommands(program: Command, terminal: Terminal): void {
       .option('--suggest', 'for each violation, search for the smallest refusal or interceptor that prevents it')
       .option('--replay <id>', 'replay one history that failed, and show each step')
       .option('--html <file>', 'also write a report as a web page'),
-    terminal,
-    async (options, [source]) => (await import('./check.ts')).checkCommand(source!, options, terminal)
-  )
-}
+  run: async (options, [source], { terminal }) => (await import('./check.ts')).checkCommand(source!, options, terminal)
+})

@@ -3,7 +3,7 @@ import { formatCommand, option, type Remedy, type RemedyStep, step, upstart } fr
 import type { Answer } from '../command-output.ts'
 
 /** Adds a remedy to the JSON, and its commands as `next` lines. */
-export function withNextSteps(answer: Answer, remedy: Remedy): Answer {
+export function withNextSteps<Given extends Answer>(answer: Given, remedy: Remedy): Given {
   const next = remedy.flatMap(({ steps }) =>
     steps.flatMap(({ command }) => (command === null ? [] : formatCommand(command)))
   )

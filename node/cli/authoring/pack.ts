@@ -20,7 +20,7 @@ import { removeFile } from '../../files/removed-trees.ts'
 import { stepsToRepeat } from '../../operator/version-remedies.ts'
 import { sayBytes, table } from '../../os/text-layout.ts'
 import { type Answer, noteLines, type Terminal } from '../command-output.ts'
-import { conflict, expiry, readSigners, readTrust, type SigningOptions } from '../options.ts'
+import { conflict, expiry, readSigners, readTrust, type SigningOptions, UPGRADE_LIFETIME } from '../options.ts'
 import { chainEffort, checkEffort, checkRollback, checkSource, isFailing } from './check.ts'
 
 export interface PackOptions extends SigningOptions {
@@ -30,11 +30,12 @@ export interface PackOptions extends SigningOptions {
   check: boolean
   strict?: boolean
   rehearse?: boolean
-  effort?: string
-  retired?: number
+  effort?: string | undefined
+  retired?: number | undefined
   undo: boolean
   requireUndo?: boolean
-  expires: string
+  /** @default UPGRADE_LIFETIME */
+  expires?: string
   out?: string
 }
 
@@ -146,13 +147,15 @@ function scheduleNotes({ classes }: Manifest): string[] {
 const SHOWN_TYPE_ERRORS = 5
 
 /** Type-checks the sources. Type errors are reported but do not stop packing, because the code may still be correct. */
-async function checkTypes(source: string, isAsked: boolean): Promise<TypeReport> {
-  if (!isAsked) return { errors: [], unchecked: '--no-check is set' }
+async function checkTypes(source: string, isAsked: boolean): Promise<CheckedUpgrade['types']> {
+  if (!isAsked) return { errors: [], unchecked: '--no-check is set', isOptional: true }
   const upgrade = await findUpgrade(source)
   const { classes, programs } = await readDefinition(upgrade)
   const specifications = classes.flatMap(({ spec }) => (spec === null ? [] : [spec]))
   const modules = [...modulesOf(classes), ...specifications].filter((one) => programs[one] === undefined)
-  return await typeErrors(dirname(upgrade), [`./${basename(upgrade)}`, ...modules])
+  const report = await typeErrors(dirname(upgrade), [`./${basename(upgrade)}`, ...modules])
+  // The author of a program or a server has no use for a compiler if the definition is the only TypeScript file.
+  return modules.some((one) => /\.[cm]?ts$/.test(one)) ? report : { ...report, isOptional: true }
 }
 
 /** The condition of the option that `deploy` rewrites for its own flags. */
@@ -187,7 +190,17 @@ async function checkRollbackIn({ path, manifest, lack }: Packed, options: PackOp
   })
 }
 
-export async function packCommand(source: string, options: PackOptions, terminal: Terminal): Promise<Answer> {
+/** An upgrade file, and what the checks have found. */
+export interface CheckedUpgrade extends Packed {
+  hints: string[]
+  chains: ChainReport[]
+  /** `isOptional` means that a missing type check is not worth a remark. */
+  types: TypeReport & { isOptional?: true }
+  rollback: boolean
+  signatures: number
+}
+
+export async function packAndCheck(source: string, options: PackOptions, terminal: Terminal): Promise<CheckedUpgrade> {
   if (options.strict === true && !options.check) throw conflict('--strict requires the check, but --no-check skips it')
   checkEffort(effortOf(options))
   if (options.requireUndo === true && !options.undo) throw conflict('--require-undo contradicts --no-undo')
@@ -211,7 +224,7 @@ export async function packCommand(source: string, options: PackOptions, terminal
     parents,
     files: [...(options.parent ?? []), ...(options.rival ?? [])],
     rivals: await Promise.all((options.rival ?? []).map(readEntry)),
-    expiresMs: expiry(options.expires, Date.now()),
+    expiresMs: expiry(options.expires ?? UPGRADE_LIFETIME, Date.now()),
     out: options.out ?? `v${version}.upgrade`,
     signers
   })
@@ -224,28 +237,15 @@ export async function packCommand(source: string, options: PackOptions, terminal
   const edited = options.check ? await editedSources(source, packed.manifest, options.parent ?? []) : []
   const warnings = [...packed.warnings, ...edited, ...useless]
   const types = await checkTypes(source, options.check)
-  // As a step of `deploy`, the sizes of the files would only push the roll-out off the screen.
-  const listsFiles = terminal.onAnswer === undefined
-  return await buildAnswer({ ...packed, warnings }, { hints, chains, types, rollback }, signers.length, {
-    ...options,
-    listsFiles
-  })
+  return { ...packed, warnings, hints, chains, types, rollback, signatures: signers.length }
 }
 
-interface Checks {
-  hints: string[]
-  chains: ChainReport[]
-  types: TypeReport
-  rollback: boolean
+export async function packSources(source: string, options: PackOptions, terminal: Terminal): Promise<Answer> {
+  return describePacked(await packAndCheck(source, options, terminal))
 }
 
-async function buildAnswer(
-  packed: Packed,
-  { hints, chains, types, rollback }: Checks,
-  signatures: number,
-  options: PackOptions & { listsFiles: boolean }
-): Promise<Answer> {
-  const { path, hash, manifest, contents, warnings } = packed
+export function describePacked(packed: CheckedUpgrade): Answer {
+  const { path, hash, manifest, contents, warnings, hints, chains, types, rollback, signatures } = packed
   const { checked } = manifest
   const { length, pieces, sha256 } = manifest.bundle
   const classes = manifest.classes.map(({ from, to }) =>
@@ -259,15 +259,11 @@ async function buildAnswer(
       `checked: ${checked.classes.join(', ')}, ${checked.histories} histories, ${checked.calls} calls, nothing wrong`,
       ...hints
     )
-  lines.push(
-    ...chains.flatMap(chainLines),
-    ...(options.listsFiles ? [contentsText(contents)] : []),
-    ...noteLines(warnings)
-  )
+  lines.push(...chains.flatMap(chainLines), contentsText(contents), ...noteLines(warnings))
   const { errors: typeErrors, unchecked } = types
   for (const text of typeErrors.slice(0, SHOWN_TYPE_ERRORS)) lines.push(`type error: ${text}`)
   if (typeErrors.length > SHOWN_TYPE_ERRORS) lines.push(`and ${typeErrors.length - SHOWN_TYPE_ERRORS} more type errors`)
-  if (unchecked !== undefined && options.check) lines.push(`types were not checked: ${unchecked}`)
+  if (unchecked !== undefined && types.isOptional !== true) lines.push(`types were not checked: ${unchecked}`)
   const schedules = scheduleNotes(manifest)
   for (const text of schedules) lines.push(`schedule: ${text}`)
   return {

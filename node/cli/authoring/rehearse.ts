@@ -1,8 +1,8 @@
 /** Implements `upstart rehearse` (SPEC Q20), which runs an upgrade on a copy of real state before the upgrade is injected. */
+
 import { isUtf8 } from 'node:buffer'
 import { resolve } from 'node:path'
 import { parseEnv } from 'node:util'
-import type { Command } from 'commander'
 import { Refusal } from '../../../src/errors.ts'
 import { decodeText } from '../../../src/text-decoding.ts'
 import { parseEntry, signEntry } from '../../../src/trust/signed-metadata.ts'
@@ -10,7 +10,8 @@ import type { RehearsalInit } from '../../authoring/rehearse/rehearse.ts'
 import type { Rehearsal } from '../../authoring/rehearse/result.ts'
 import { openUpgradeFile, readEntry, writeUpgradeFile } from '../../bundles/upgrade-file.ts'
 import { listInvalidVariables } from '../../library/program/host-variables.ts'
-import { type Answer, type Terminal, withAction } from '../command-output.ts'
+import { defineCommand } from '../command.ts'
+import type { Answer, Terminal } from '../command-output.ts'
 import { collect, readBounded } from '../options.ts'
 
 interface RehearseOptions {
@@ -26,7 +27,7 @@ interface RehearseOptions {
   record?: boolean
 }
 
-async function rehearseCommand(upgrade: string, options: RehearseOptions, terminal: Terminal): Promise<Answer> {
+async function rehearseUpgrade(upgrade: string, options: RehearseOptions, terminal: Terminal): Promise<Answer> {
   const { state, parent = [], source, sandbox, allow = [], work, requests, credentials } = options
   if (!['auto', 'bwrap', 'none'].includes(sandbox))
     throw new Refusal('Usage', `--sandbox ${sandbox}: use auto, bwrap or none`)
@@ -112,13 +113,28 @@ async function record(upgrade: string, results: readonly Rehearsal[]): Promise<s
   return parseEntry(entry).hash
 }
 
-export function rehearseCommands(program: Command, terminal: Terminal): void {
-  withAction<RehearseOptions>(
-    program
-      .command('rehearse')
-      .description(
-        'run an upgrade and its rollback on a copy of real state, compare data and responses, and measure time, disk space and memory'
-      )
+export const rehearseCommand = defineCommand<RehearseOptions>({
+  name: 'rehearse',
+  summary: 'run an upgrade on a copy of real state',
+  description:
+    'run an upgrade and its rollback on a copy of real state, compare data and responses, and measure time, disk space and memory',
+  examples: {
+    'rehearse v1.upgrade': 'test that a first version starts without any state',
+    'rehearse v2.upgrade --state /var/lib/upstart-peer/data --parent v1.upgrade':
+      "rehearse on a copy of a stopped peer's state",
+    'rehearse v2.upgrade --state backup --parent v1.upgrade --record':
+      'also record the measurements in the upgrade file',
+    'rehearse v2.upgrade --state backup --parent v1.upgrade --requests requests.jsonl':
+      'also replay the client requests that a peer captured with --record-requests'
+  },
+  answer: {
+    ok: 'whether every service upgraded',
+    objects:
+      'for each service: times in ms, disk space and memory in bytes, `failure`, and the same fields for the `rollback`',
+    recorded: 'new hash with `--record`, or null'
+  },
+  options: (command) =>
+    command
       .argument('<upgrade>', 'upgrade file')
       .option(
         '--state <directory>',
@@ -153,7 +169,5 @@ export function rehearseCommands(program: Command, terminal: Terminal): void {
         collect
       )
       .option('--sandbox <how>', 'bwrap, none, or auto (bwrap if the host has it)', 'auto'),
-    terminal,
-    (options, [upgrade]) => rehearseCommand(upgrade!, options, terminal)
-  )
-}
+  run: (options, [upgrade], { terminal }) => rehearseUpgrade(upgrade!, options, terminal)
+})

@@ -30,12 +30,15 @@ import { type Connect, type Connection, type ConnectionOptions, refuseLapsed, wi
 import { conflict, readSigners, type SigningOptions } from '../options.ts'
 import { type FetchedUpgrade, streamBundle } from '../rollout/inject.ts'
 import { findUpgradeObstacles, withObstacles } from '../rollout/obstacles.ts'
+import type { Obstacle } from '../rollout/peer-obstacles.ts'
 import { adviseSigning, withNextSteps } from './next-steps.ts'
 
 export interface UndoOptions extends ConnectionOptions, SigningOptions {
   out?: string
   append?: boolean
 }
+
+export type UndoResult = { version: number; hash: string; injected: boolean; obstacles?: Obstacle[] }
 
 const namesOf = ({ classes }: LoggedUpgrade): string => classes.map(({ name }) => name).join(', ')
 
@@ -138,7 +141,7 @@ export async function undo(
   name: string | undefined,
   options: UndoOptions,
   terminal: Terminal
-): Promise<Answer> {
+): Promise<Answer<UndoResult>> {
   if (options.append === true && name === undefined) throw conflict('--append needs the name of a service')
   return await withConnection(connect, options, async (connection) => {
     const status = withProblems(await connection.status())
@@ -185,13 +188,14 @@ export async function undo(
       ...listRefusingGroups(status, undone),
       ...describeReturningCallers(manifest)
     ])
-    if (answer.json['injected'] !== true) return noted
-    const obstacles = await findUpgradeObstacles(connection, { hash: String(answer.json['hash']), content: manifest })
+    if (!answer.json.injected) return noted
+    const obstacles = await findUpgradeObstacles(connection, { hash: answer.json.hash, content: manifest })
     // Waiting is pointless while an abort stops the rollback, and the obstacle says what to do instead.
     const aborted = findOpenAbort(status)
     const isAborted = aborted !== undefined && manifest.replaces?.includes(aborted.hash) !== true
     const next = isAborted ? [] : advise('wait', 'see its progress', upstart`wait ${manifest.version}`)
-    return withObstacles(withNextSteps(noted, next), obstacles)
+    const advised = withObstacles(withNextSteps(noted, next), obstacles)
+    return { ...advised, json: { ...answer.json, ...advised.json } }
   })
 }
 
@@ -263,7 +267,7 @@ async function send(
   trust: Trust,
   { path, manifest, undone }: { path: string; manifest: Manifest; undone: number },
   terminal: Terminal
-): Promise<Answer> {
+): Promise<Answer<UndoResult & { answer: string | null }>> {
   await using file = await openUpgradeFile(path)
   const { hash, bytes } = file.envelope
   const { version, classes } = manifest

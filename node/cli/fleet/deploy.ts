@@ -10,10 +10,7 @@ import { readdir } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { canonicalHash } from '../../../src/canonical-json.ts'
 import { attempt, Refusal, toRefusal } from '../../../src/errors.ts'
-import { shortHash } from '../../../src/names.ts'
 import { advise, formatCommand, formatRemedy, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
-import { exactDuration } from '../../../src/schedule/duration.ts'
-import { quoteWords } from '../../../src/shell-words.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { Trust } from '../../../src/trust/trust.ts'
 import type { UpgradeDefinition } from '../../../src/upgrade/define.ts'
@@ -39,16 +36,18 @@ import {
 } from '../authoring/fleet-upgrades.ts'
 import { replacementFor } from '../authoring/init-history.ts'
 import { adviseSigning, withNextSteps } from '../authoring/next-steps.ts'
-import { WITHOUT_ROLLBACK } from '../authoring/pack.ts'
+import { type CheckedUpgrade, type PackOptions, packAndCheck, WITHOUT_ROLLBACK } from '../authoring/pack.ts'
 import { chooseService, findNewestVersion, isVersionDirectory, listServices } from '../authoring/service-directories.ts'
+import { undo } from '../authoring/undo.ts'
+import type { Invocation } from '../command.ts'
 import { type Answer, EXIT_CODES, withNotes } from '../command-output.ts'
-import { toUnreachable } from '../connection.ts'
 import type { FleetOptions } from '../fleet-selection.ts'
-import { conflict } from '../options.ts'
-import { describeMinReadyGaps, describeMissingRollbacks } from '../rollout/server-summary.ts'
-import { adviseOnListeners } from './missing-listeners.ts'
-import { warnOfMissingGuards, warnOfMissingSpace, withRehearsals } from './rehearsal-verdict.ts'
-import { type Invocation, Steps } from './steps.ts'
+import { signUpgradeFile } from '../keys/sign.ts'
+import { conflict, readSigners } from '../options.ts'
+import { injectUpgrade } from '../rollout/inject.ts'
+import { withObstacles } from '../rollout/obstacles.ts'
+import { DeployReport } from './deploy-report.ts'
+import { Steps } from './steps.ts'
 
 export interface DeployOptions extends FleetOptions {
   for: number
@@ -58,6 +57,8 @@ export interface DeployOptions extends FleetOptions {
   undo: boolean
   undoOnFailure?: boolean
   dryRun?: boolean
+  verbose?: boolean
+  settle?: number
 }
 
 interface Sources {
@@ -73,8 +74,6 @@ interface Fleet {
   /** The entries on the branches of an unresolved fork. */
   disputed: BranchEntry[]
   trust: Trust
-  /** Whether the context file lists hosts that are managed over ssh. */
-  hasHosts: boolean
 }
 
 /**
@@ -187,13 +186,6 @@ function refusePlaceholders({ directory, definition: { classes, programs } }: So
   }
 }
 
-/** Returns one field of a step's result, or nothing if the step has omitted it. */
-const pick = (json: Answer['json'], name: string): Answer['json'] =>
-  json[name] === undefined ? {} : { [name]: json[name] }
-
-const withShortHash = (text: string, { hash }: Answer['json']): string =>
-  text.replaceAll(String(hash), shortHash(String(hash)))
-
 /**
  * One run of `deploy`. It skips the steps that are already done, and it never reports success for sources that differ from the
  * version in the fleet.
@@ -205,7 +197,7 @@ class Deployment {
   readonly #status: Status
   readonly #trust: Trust
   readonly #file: string
-  readonly #hasHosts: boolean
+  readonly #report: DeployReport
   readonly #fork: ReturnType<typeof splitFork>
   /** In a dry run, the temporary directory that receives every file. */
   readonly #scratch: string | undefined
@@ -219,7 +211,7 @@ class Deployment {
     this.#sources = sources
     this.#status = fleet.status
     this.#trust = fleet.trust
-    this.#hasHosts = fleet.hasHosts
+    this.#report = new DeployReport(steps, sources.definition, fleet.status)
     this.#file = upgradePath(sources.service, sources.version)
     this.#scratch = scratch
     this.#draft = `${upgradePath(scratch ?? sources.service, sources.version)}.draft`
@@ -227,45 +219,45 @@ class Deployment {
   }
 
   async run(): Promise<Answer> {
-    const { version } = this.#sources
+    const { version, directory } = this.#sources
     this.#checkOrder()
-    for (const note of describeMinReadyGaps(this.#sources.definition, this.#status)) this.#steps.say(`note: ${note}`)
     const injected = this.#status.log.find((one) => one.version === version)
     if (injected !== undefined) {
       const manifest = await this.#compareWithFleet(injected)
       if (this.#scratch !== undefined)
         return this.#answerDryRun([], [`"deploy" would only wait for version ${version}`])
-      return await this.#withVerdict(await this.#awaitOutcome(), manifest)
+      return await this.#awaitOutcome(manifest)
     }
     refusePlaceholders(this.#sources)
-    for (const warning of describeMissingRollbacks(this.#sources.definition, this.#status))
-      this.#steps.say(`warning: ${warning}`)
-    for (const warning of warnOfMissingSpace(this.#sources.definition, this.#status))
-      this.#steps.say(`warning: ${warning}`)
+    this.#report.begin(directory, this.#scratch !== undefined)
     if (this.#scratch !== undefined) return await this.#plan(this.#scratch)
-    await this.#pack()
+    const manifest = await this.#pack()
     const incomplete = await this.#sign()
     if (incomplete !== undefined) return incomplete
-    const { content: manifest } = (await readIntactEntry(this.#file))!
-    for (const warning of warnOfMissingGuards(this.#sources.definition, manifest))
-      this.#steps.say(`warning: ${warning}`)
-    const { text, json } = await this.#steps.runBriefly(['inject', this.#file])
-    this.#steps.sayResult(withShortHash(text, json))
-    const answer = await this.#withVerdict(await this.#awaitOutcome(), manifest)
-    return { ...answer, json: { ...pick(json, 'obstacles'), ...answer.json } }
+    this.#steps.begin(`sending version ${version}`)
+    const { sent, obstacles } = await injectUpgrade(
+      this.#steps.connect,
+      this.#file,
+      this.#options,
+      this.#steps.terminal
+    )
+    const warned = withObstacles(sent, obstacles)
+    this.#report.injected(sent, obstacles)
+    const answer = await this.#awaitOutcome(manifest)
+    return { ...answer, json: { obstacles: warned.json['obstacles'], ...answer.json } }
   }
 
   /** Packs and checks the sources as usual, and describes what the peers would do with the result. */
   async #plan(scratch: string): Promise<Answer> {
     const { describePlan, planDeployment } = await import('./deploy-plan.ts')
-    const { json } = await this.#packDraft()
+    const packed = await this.#packDraft()
     const files = await readParents([...this.#fetched, this.#draft])
     const find = (hash: string) => files.find((one) => one.hash === hash)
     const chain: Envelope<Manifest>[] = []
-    for (const { hash } of [...this.#status.log, ...this.#fork.branch, { hash: String(json['hash']) }])
+    for (const { hash } of [...this.#status.log, ...this.#fork.branch, packed])
       chain.push(find(hash) ?? (await this.#readFromFleet(hash)))
     const services = await planDeployment({
-      ...{ status: this.#status, chain, hasRollback: json['rollback'] === true },
+      ...{ status: this.#status, chain, hasRollback: packed.rollback },
       rivals: files.filter((one) => !chain.includes(one)),
       unpack: async (hash) => {
         const file = find(hash)
@@ -273,7 +265,7 @@ class Deployment {
         return file && join(scratch, hash)
       }
     })
-    return this.#answerDryRun(services, services.map(describePlan))
+    return this.#answerDryRun(services, [...services.map(describePlan), ...this.#report.describeChecks()])
   }
 
   #answerDryRun(services: readonly object[], lines: readonly string[]): Answer {
@@ -284,30 +276,6 @@ class Deployment {
 
   async #readFromFleet(hash: string): Promise<Envelope<Manifest>> {
     return (await this.#steps.connected(this.#options.peer, (connection) => connection.upgrade(hash))).envelope
-  }
-
-  /** Adds the hooks that have failed their trial since this command began, but have not halted the roll-out. */
-  #withTrialWarnings(answer: Answer, { alarms }: Status): Answer {
-    const warnings = alarms
-      .filter(({ name, at }) => name === 'HookTrialFailed' && !this.#status.alarms.some((one) => one.at === at))
-      .map(({ text }) => text)
-    if (warnings.length === 0) return answer
-    const text = [...warnings.map((one) => `warning: ${one}`), answer.text].join('\n')
-    return { ...answer, json: { ...answer.json, warnings }, text }
-  }
-
-  /** Adds what the peers have rehearsed, and after a success the listeners that are missing. */
-  async #withVerdict(outcome: Answer, manifest: Manifest): Promise<Answer> {
-    const status = await this.#steps
-      .connected(this.#options.peer, (connection) => connection.status())
-      .catch(toUnreachable)
-    // The version has been deployed, so a peer that stops responding now must not make the command fail.
-    if (status instanceof Refusal)
-      return withNotes(outcome, [`the rehearsals and the listeners were not checked: ${status.problem}`])
-    const answer = this.#withTrialWarnings(withRehearsals(outcome, status, this.#sources.definition), status)
-    if (answer.json['outcome'] !== 'done') return answer
-    const { notes, next } = adviseOnListeners(manifest, status, this.#hasHosts)
-    return withNotes({ ...answer, json: { ...answer.json, next }, next }, notes)
   }
 
   #checkOrder(): void {
@@ -332,17 +300,17 @@ class Deployment {
     return basename(directory) === `v${next}` ? `write "version: ${next}" in the definition in ${directory}` : undefined
   }
 
-  /** Fetches the upgrade files of earlier versions that are missing locally. @returns The flags that pass those files to `pack`. */
-  async #fetchParents(): Promise<string[]> {
+  /** Fetches the upgrade files of earlier versions that are missing locally. */
+  async #fetchParents(): Promise<Pick<PackOptions, 'parent' | 'rival' | 'retired'>> {
     const { service, version } = this.#sources
     const { log } = this.#status
     const earlier = log.filter((one) => one.version < version)
     const parents = [...earlier, ...this.#fork.branch]
-    const flags: string[] = []
+    const files = { parent: [] as string[], rival: [] as string[] }
     for (const parent of parents) {
       const path = await this.#locate(parent.hash, upgradePath(service, parent.version))
       const failure = await this.#fetch(parent.hash, path)
-      if (failure === undefined) flags.push('--parent', path)
+      if (failure === undefined) files.parent.push(path)
       else if (parent === parents.at(-1)) throw failure
       else this.#steps.say(`note: version ${parent.version} is skipped, because ${failure.problem}`)
     }
@@ -354,10 +322,9 @@ class Deployment {
       const path = await this.#locate(hash, rivalPath(service, hash))
       const failure = await this.#fetch(hash, path)
       if (failure !== undefined) throw failure
-      flags.push('--rival', path)
+      files.rival.push(path)
     }
-    const retired = earlier.findLast((one) => one.retired)
-    return retired === undefined ? flags : [...flags, '--retired', String(retired.version)]
+    return { ...files, retired: earlier.findLast((one) => one.retired)?.version }
   }
 
   /** Returns where an earlier version's file is or will be. A dry run leaves the service's directory as it is. */
@@ -367,13 +334,12 @@ class Deployment {
   }
 
   async #fetch(hash: string, path: string): Promise<Refusal | undefined> {
-    const name = this.#status.log.find((one) => one.hash === hash)?.version ?? hash
     const failure = await provideUpgrade(hash, path, {
       status: this.#status,
       terminal: this.#steps.terminal,
       connected: (addresses, use) => this.#steps.connected(addresses ?? this.#options.peer, use),
       note: (text) => this.#steps.say(`note: ${text}`),
-      onFetch: () => this.#steps.say(`> ${formatCommand(upstart`fetch ${name} -o ${path}`)}`)
+      onFetch: () => this.#steps.begin(`fetching ${path}`)
     })
     if (failure === undefined) this.#fetched.add(path)
     return failure
@@ -387,12 +353,13 @@ class Deployment {
   async #compareWithFleet({ hash }: LoggedUpgrade): Promise<Manifest> {
     const { service, directory, version } = this.#sources
     const [envelope, draft] = [await this.#readFromFleet(hash), this.#draft]
-    const flags = [...(await this.#fetchParents()), '--no-check', ...(this.#options.undo ? [] : ['--no-undo'])]
+    const { root, undo } = this.#options
+    const options = { ...(await this.#fetchParents()), root, undo, check: false, out: draft }
     try {
       // A version that was packed and injected by hand may lack the settings for rehearsals.
-      for (const rehearse of [['--rehearse'], []]) {
-        await this.#steps.runSilently(['pack', directory, ...flags, ...rehearse, '-o', draft])
-        if (!isSameUpgrade((await readIntactEntry(draft))!.content, envelope.content)) continue
+      for (const rehearse of [true, false]) {
+        const { manifest } = await packAndCheck(directory, { ...options, rehearse }, this.#steps.terminal)
+        if (!isSameUpgrade(manifest, envelope.content)) continue
         this.#steps.say(`the fleet already has version ${version}, with the code of ${directory}`)
         return envelope.content
       }
@@ -408,45 +375,40 @@ class Deployment {
     })
   }
 
-  async #packDraft(): Promise<Answer> {
+  async #packDraft(): Promise<CheckedUpgrade> {
     const { directory, definition } = this.#sources
-    const { strict, undo, effort } = this.#options
+    const { root, strict, undo, effort = 'normal' } = this.#options
     // A replacement often cannot have a rollback, and nothing else gets past an aborted, failed or forked version.
     const isOnlyWay =
       definition.replaces.length > 0 &&
       replacementFor(this.#status) !== undefined &&
       this.#options.undoOnFailure !== true
     // An author who has written `undo: 'never'` has already decided against a rollback.
-    const required = isOnlyWay || forbidsRollback(definition.classes) ? [] : ['--require-undo']
-    const flags = [
-      ...(await this.#fetchParents()),
-      // --no-strict accepts a change that callers notice, but the peers still rehearse the upgrade.
-      strict ? '--strict' : '--rehearse',
-      // Without --strict, `pack` would run only the short check.
-      ...(strict && effort === undefined ? [] : ['--effort', effort ?? 'normal']),
-      ...(undo ? required : ['--no-undo'])
-    ]
-    this.#steps.say(`> upstart ${quoteWords(['pack', directory, ...flags, '-o', this.#file])}`)
-    const answer = await this.#steps
-      .runSilently(['pack', directory, ...flags, '-o', this.#draft])
-      .catch((error: unknown) => adviseDeployFlags(error, this.#options))
-    this.#steps.sayResult(withShortHash(answer.text.replaceAll(this.#draft, this.#file), answer.json))
-    return answer
+    const requireUndo = undo && !isOnlyWay && !forbidsRollback(definition.classes)
+    // --no-strict accepts a change that callers notice, but the peers still rehearse the upgrade.
+    const checks = { check: true, strict, effort, rehearse: true }
+    const options = { ...(await this.#fetchParents()), ...checks, root, undo, requireUndo, out: this.#draft }
+    this.#steps.begin(`packing and checking ${directory}`)
+    const packed = await packAndCheck(directory, options, this.#steps.terminal).catch((error: unknown) =>
+      adviseDeployFlags(error, this.#options)
+    )
+    this.#report.packed({ ...packed, path: this.#file })
+    return packed
   }
 
   /**
    * Packs and checks the sources on every run. An existing file with the same contents is kept, because other people may
    * already have signed it.
    */
-  async #pack(): Promise<void> {
+  async #pack(): Promise<Manifest> {
     const draft = this.#draft
     try {
-      await this.#packDraft()
-      const packed = (await readIntactEntry(draft))!.content
+      const { manifest } = await this.#packDraft()
       const existing = await readIntactEntry(this.#file)
-      if (existing !== undefined && this.#isUsable(existing) && isSameUpgrade(existing.content, packed))
-        return this.#steps.say(`  ${this.#file} already has this code, so it is kept with its signatures`)
-      moveDurably(draft, this.#file)
+      if (existing !== undefined && this.#isUsable(existing) && isSameUpgrade(existing.content, manifest))
+        this.#steps.detail(`${this.#file} already has this code, so it is kept with its signatures`)
+      else moveDurably(draft, this.#file)
+      return manifest
     } finally {
       removeFile(draft)
     }
@@ -464,9 +426,8 @@ class Deployment {
     const before = await count()
     // The root file may be older than the fleet's root, so the signatures are counted here and not by `sign`.
     if (before.present < before.threshold && (sign !== undefined || signWith !== undefined)) {
-      const keys = (sign ?? []).flatMap((key) => ['--key', key])
-      this.#steps.say(`> upstart ${quoteWords(['sign', this.#file, ...keys])}`)
-      await this.#steps.runSilently(['sign', this.#file], { root: undefined })
+      this.#steps.begin(`signing ${this.#file}`)
+      await signUpgradeFile(this.#file, await readSigners(this.#options), null)
     }
     const { present, threshold } = await count()
     if (present >= threshold) return undefined
@@ -480,43 +441,34 @@ class Deployment {
     const reason = `${this.#file} has ${present} of ${threshold} signatures, so it was not injected`
     const json = { outcome: 'needs signatures', version, path: this.#file, reason }
     return withNextSteps(
-      { json, text: reason, code: EXIT_CODES['waits for you'] },
+      { json, text: [...this.#report.describeChecks(), reason].join('\n'), code: EXIT_CODES['waits for you'] },
       adviseSigning(this.#file, step('continue', upstart`deploy ${directory} ${flags}`))
     )
   }
 
-  #wait(version: number): Promise<Answer> {
-    return this.#steps.runBriefly(['wait', String(version), '--for', exactDuration(this.#options.for)])
-  }
-
-  async #awaitOutcome(): Promise<Answer> {
+  async #awaitOutcome(manifest: Manifest): Promise<Answer> {
     const { version, service } = this.#sources
-    const waited = await this.#wait(version)
-    const { outcome, reason, halt } = waited.json as {
-      outcome: string
-      reason: string
-      halt?: { blamesVersion: boolean } | null
-    }
-    const json = { outcome, version, path: this.#file, reason, next: [], ...pick(waited.json, 'remedy') }
+    const waited = await this.#report.wait(version, this.#options)
+    const { outcome, reason, halt, remedy } = waited.json
+    const json = { outcome, version, path: this.#file, reason, next: [], remedy }
     const { head } = this.#status
-    if (outcome === 'done' && head.version > version) {
-      const note = `note: the fleet already has version ${head.version}; start the next version: ${formatCommand(upstart`init ${service} --running`)}`
-      return { json, text: `${waited.text}\n${note}` }
-    }
     const isBlamed = outcome === 'rolled back' || (outcome === 'waits for you' && halt?.blamesVersion === true)
-    if (this.#options.undoOnFailure !== true || outcome === 'done') return { ...waited, json }
-    if (isBlamed) return await this.#undo(waited, json)
-    return {
-      ...waited,
-      json,
-      text: `${waited.text}\nnote: nothing was rolled back, because no guard has found version ${version} to be at fault`
-    }
+    const undoes = this.#options.undoOnFailure === true && outcome !== 'done'
+    const answer = await this.#report.conclude({ ...waited, json }, waited.json, manifest)
+    if (undoes && isBlamed) return await this.#undo(answer)
+    if (undoes)
+      return withNotes(answer, [
+        `nothing was rolled back, because no guard has found version ${version} to be at fault`
+      ])
+    if (outcome !== 'done' || head.version <= version) return answer
+    const start = formatCommand(upstart`init ${service} --running`)
+    return withNotes(answer, [`the fleet already has version ${head.version}; start the next version: ${start}`])
   }
 
-  async #undo(failed: Answer, json: Answer['json']): Promise<Answer> {
+  async #undo(failed: Answer): Promise<Answer> {
     const { version, service } = this.#sources
     const notUndone = (why: string, remedy: Remedy): Answer =>
-      withNextSteps({ ...failed, json, text: `${failed.text}\nversion ${version} was not rolled back: ${why}` }, remedy)
+      withNextSteps({ ...failed, text: `${failed.text}\nversion ${version} was not rolled back: ${why}` }, remedy)
     // `undo` acts on the newest version, and someone else may have injected a newer version in the meantime.
     const { head, health = [] } = await this.#steps.connected(this.#options.peer, (connection) => connection.status())
     if (head.version !== version) return notUndone(`the fleet already has version ${head.version}`, [])
@@ -528,16 +480,21 @@ class Deployment {
         'the fault was caused by a host, not by the version',
         advise('inspect', 'see the cause', upstart`status`)
       )
-    this.#steps.say(`  ${failed.text}`)
+    this.#steps.begin(`rolling back version ${version}`)
     const path = join(dirname(this.#file), `undo-${version}.upgrade`)
-    const undone = await this.#steps.runBriefly(['undo', '-o', path]).catch(toRefusal)
+    const undone = await undo(
+      this.#steps.connect,
+      undefined,
+      { ...this.#options, out: path },
+      this.#steps.terminal
+    ).catch(toRefusal)
     if (undone instanceof Refusal)
       return notUndone(undone.remedy === undefined ? undone.message : undone.problem, undone.remedy?.slice(0, 1) ?? [])
-    if (undone.json['injected'] !== true)
+    if (!undone.json.injected)
       return notUndone(`${path} needs more signatures`, adviseSigning(path, step('send it', upstart`inject ${path}`)))
-    this.#steps.sayResult(withShortHash(undone.text, undone.json))
-    const waited = await this.#wait(version + 1)
-    const isComplete = waited.json['outcome'] === 'done'
+    this.#steps.detail(undone.text)
+    const waited = await this.#report.wait(version + 1, this.#options)
+    const isComplete = waited.json.outcome === 'done'
     const state = isComplete
       ? `version ${version} was rolled back`
       : `the rollback of version ${version} is not complete`
@@ -546,10 +503,10 @@ class Deployment {
       : advise('wait', 'see its progress', upstart`wait ${version + 1}`)
     const answer = {
       json: {
-        ...json,
+        ...failed.json,
         outcome: isComplete ? 'undone' : 'undoing',
         rollback: waited.json,
-        ...pick(undone.json, 'obstacles')
+        ...(undone.json.obstacles && { obstacles: undone.json.obstacles })
       },
       text: `${failed.text}\n${state}: ${waited.text}`,
       code: EXIT_CODES[isComplete ? 'rolled back' : 'waits for you']
@@ -566,14 +523,13 @@ export async function deploy(
   if (options.undoOnFailure === true && !options.undo)
     throw conflict('--undo-on-failure needs a rollback, but --no-undo omits it')
   const steps = new Steps(invocation, options)
-  const sources = await selectSources(path, options.class, invocation.context()?.file)
+  const sources = await selectSources(path, options.class, invocation.context?.file)
   const { classes } = sources.definition
   if (options.undoOnFailure === true && forbidsRollback(classes) && classes.some(({ from }) => from !== null))
     throw conflict(`--undo-on-failure needs a rollback, but version ${sources.version} has undo: 'never'`)
   const fleet = await steps.connected(options.peer, async (connection) => {
     const status = await connection.status()
-    const hasHosts = invocation.context()?.hosts.some(({ ssh }) => ssh !== undefined) === true
-    return { status, disputed: await listDisputed(connection, status), trust: await connection.trust(), hasHosts }
+    return { status, disputed: await listDisputed(connection, status), trust: await connection.trust() }
   })
   const run = (scratch?: string) => new Deployment(steps, options, sources, fleet, scratch).run()
   return await (options.dryRun === true ? withScratchDirectory('dry-run', run) : run())

@@ -2,12 +2,22 @@
  * Defines the commands that are built from other commands (SPEC C61): `fleet`, `host`, `deploy` and `renew`. Each
  * implementation is loaded only when its command runs.
  */
+
 import { type Command, Option } from 'commander'
 import { Refusal } from '../../../src/errors.ts'
 import type { Architecture } from '../../fleet/host-archive.ts'
-import { withAction } from '../command-output.ts'
+import { defineCommand } from '../command.ts'
 import { CONTEXT_FILE } from '../fleet-selection.ts'
-import { collect, outOption, rootOption, waitOption, wholeNumber, withFleet, withSigning } from '../options.ts'
+import {
+  collect,
+  outOption,
+  rootOption,
+  settleOption,
+  waitOption,
+  wholeNumber,
+  withFleet,
+  withSigning
+} from '../options.ts'
 import type { DeployOptions } from './deploy.ts'
 import type { NewFleetOptions } from './fleet-new.ts'
 import type { AddOptions } from './host-add.ts'
@@ -16,48 +26,65 @@ import type { RemoveOptions } from './host-remove.ts'
 import type { ReplaceOptions } from './host-replace.ts'
 import type { HostOptions } from './host-setup.ts'
 import type { RenewOptions } from './renew.ts'
-import type { Invocation } from './steps.ts'
 
-export function fleetCommands(program: Command, invocation: Invocation): void {
-  const { terminal } = invocation
-  const fleet = program
-    .command('fleet')
-    .summary('create a fleet, or stop a practice fleet')
-    .description('create a fleet, or stop a practice fleet')
-  withAction<NewFleetOptions>(
-    fleet
-      .command('new')
-      .description(
-        `create a private fleet in this directory: its keys, its root, your ticket, and the context file ${CONTEXT_FILE}`
-      )
+export const fleetNewCommand = defineCommand<NewFleetOptions>({
+  name: 'fleet new',
+  summary: 'create a fleet in this directory',
+  description: `create a private fleet in this directory: its keys, its root, your ticket, and the context file ${CONTEXT_FILE}`,
+  examples: {
+    'fleet new shop': 'create the keys, the root, your ticket and the context file',
+    'fleet new shop --local 3': 'also start three peers on this machine for practice'
+  },
+  answer: { name: '', fleet: '', path: 'the context file', peers: 'their addresses', notes: '' },
+  options: (command) =>
+    command
       .argument('<name>', 'name of the fleet, and of its first group')
       .option(
         '--local <n>',
         'also start this many peers on this machine, for practice; run the command again to restart them',
         wholeNumber
-      ),
-    terminal,
-    async (options, [name]) => (await import('./fleet-new.ts')).createFleet(invocation, name!, options)
-  )
-  withAction(
-    fleet
-      .command('stop')
-      .description('stop the peers of a practice fleet, and keep their data')
-      .addOption(rootOption().hideHelp()),
-    terminal,
-    async () => {
-      const context = invocation.context()
-      if (context === undefined)
-        throw new Refusal('Usage', `no ${CONTEXT_FILE} describes the fleet, so nothing was stopped`, {
-          fix: 'unset UPSTART_ROOT, and run this command in the directory where you ran "upstart fleet new"'
-        })
-      return await (await import('./fleet-new.ts')).stopPracticeFleet(context)
-    }
-  )
-  deployCommand(program, invocation)
-  withAction<RenewOptions>(
-    withSigning(withFleet(program.command('renew')))
-      .description('sign new tickets for all current members and for you, and deliver them through the fleet')
+      )
+      .option('-v, --verbose', 'also print each step'),
+  run: async (options, [name], invocation) => (await import('./fleet-new.ts')).createFleet(invocation, name!, options)
+})
+
+export const fleetStopCommand = defineCommand({
+  name: 'fleet stop',
+  summary: 'stop a practice fleet',
+  description: 'stop the peers of a practice fleet, and keep their data',
+  examples: { 'fleet stop': 'stop the peers and keep their data' },
+  answer: { name: '', stopped: 'names of the peers that were running' },
+  options: (command) => command.addOption(rootOption().hideHelp()),
+  run: async (_, __, invocation) => {
+    const context = invocation.context
+    if (context === undefined)
+      throw new Refusal('Usage', `no ${CONTEXT_FILE} describes the fleet, so nothing was stopped`, {
+        fix: 'unset UPSTART_ROOT, and run this command in the directory where you ran "upstart fleet new"'
+      })
+    return await (await import('./fleet-new.ts')).stopPracticeFleet(context)
+  }
+})
+
+export const renewCommand = defineCommand<RenewOptions>({
+  name: 'renew',
+  summary: 'renew all tickets',
+  description: 'sign new tickets for all current members and for you, and deliver them through the fleet',
+  examples: {
+    renew: 'renew the tickets of all members, and your own',
+    'renew --operator ci.ticket': 'also renew the ticket of your CI pipeline',
+    'renew --dry-run': 'only list the tickets that would be renewed'
+  },
+  answer: {
+    expires: '',
+    members: 'ids of the current members',
+    renewed: 'for each ticket: `peer`, `name`, `number`, and `by` (how the ticket was delivered)',
+    skipped: 'revoked and departed peers: `peer`, `name`, `reason`',
+    failed: 'members that did not confirm: `peer`, `name`, `reason`',
+    notes: ''
+  },
+  role: 'admission',
+  options: (command) =>
+    withSigning(withFleet(command))
       .option('--expires <time>', 'when the new tickets expire, as a duration or a time', '90d')
       .option('--operator <file>', 'also renew the operator ticket in this file (repeatable)', collect)
       .option(
@@ -66,18 +93,37 @@ export function fleetCommands(program: Command, invocation: Invocation): void {
         collect
       )
       .option('--dry-run', 'only list the tickets that would be renewed'),
-    terminal,
-    async (options) => (await import('./renew.ts')).renew(invocation, options)
-  )
-  hostCommands(program, invocation)
-}
+  run: async (options, _, invocation) => (await import('./renew.ts')).renew(invocation, options)
+})
 
-function deployCommand(program: Command, invocation: Invocation): void {
-  withAction<DeployOptions>(
-    withSigning(withFleet(program.command('deploy')))
-      .description(
-        'check, pack, sign and inject the next version of a service, and wait for the outcome. The exit codes are the same as for "upstart wait". The command also exits with 5 if signatures are missing'
-      )
+export const deployCommand = defineCommand<DeployOptions>({
+  name: 'deploy',
+  summary: 'release the next version of a service',
+  description:
+    'check, pack, sign and inject the next version of a service, and wait for the outcome. The exit codes are the same as for "upstart wait". The command also exits with 5 if signatures are missing',
+  examples: {
+    'deploy shop': 'deploy the newest version in the directory shop',
+    'deploy shop --dry-run': 'show what would change, and which members would restart',
+    'deploy shop --undo-on-failure --for 2h': 'roll the version back if it causes the roll-out to halt'
+  },
+  answer: {
+    outcome:
+      'as for `upstart wait`, or `dry run`, `needs signatures`, `undone`, or `undoing` if the rollback is not complete',
+    version: '',
+    path: 'the upgrade file',
+    reason: '',
+    next: 'the commands to run next',
+    'remedy?': 'the advice in the text, as a list of options',
+    'obstacles?': 'as for `upstart inject`',
+    'rehearsals?': 'for each peer and service, what was `compared`, the `findings`, and what was `skipped`',
+    'services?':
+      'with --dry-run, the plan for each `class`: its `kind`, `members` (with `peers`, `changes`, `restarts` and `triedHooks`), `order`, `rehearsal`, `rollback`, and what is `unknown`',
+    'warnings?': 'the hooks that failed their trial on the connected peer without halting the roll-out',
+    'rollback?': 'the result of `upstart wait` for the rollback'
+  },
+  role: 'release',
+  options: (command) =>
+    withSigning(withFleet(command))
       .argument(
         '[directory]',
         'directory of the version to deploy; for a service directory, the newest version is deployed (default: the current directory, or the service below it with the highest version)'
@@ -92,14 +138,14 @@ function deployCommand(program: Command, invocation: Invocation): void {
       .option('--dry-run', 'only check the version and show what the peers would do; no signing key is needed')
       .option('--no-undo', 'deploy the version without a rollback')
       .option('--undo-on-failure', 'roll the version back if it causes the roll-out to halt')
-      .addOption(waitOption('30m', 'maximum time to wait for the outcome')),
-    invocation.terminal,
-    async (options, [directory]) => (await import('./deploy.ts')).deploy(invocation, directory, options)
-  )
-}
+      .option('-v, --verbose', 'also print each step, the complete report of the checks, and what each peer does')
+      .addOption(waitOption('30m', 'maximum time to wait for the outcome'))
+      .addOption(settleOption().hideHelp()),
+  run: async (options, [directory], invocation) => (await import('./deploy.ts')).deploy(invocation, directory, options)
+})
 
-const hostCommand = (host: Command, name: string, description: string, usualWait?: string): Command =>
-  withFleet(host.command(name).description(description))
+const withHosts = (command: Command, usualWait?: string): Command =>
+  withFleet(command)
     .addOption(waitOption(usualWait, 'maximum time to wait for each peer'))
     .option('--force', "stop or restart a peer without waiting for its group's turn")
 const archive = () => new Option('--archive <file>', 'install this prebuilt archive from "upstart host archive"')
@@ -126,105 +172,140 @@ const withManagedUnits = (command: Command): Command =>
     )
     .option('--hook-user <account>', "with --manage: account that runs the hooks (default: the unit's user)")
 
-function hostCommands(program: Command, invocation: Invocation): void {
-  const { terminal } = invocation
-  const host = program
-    .command('host')
-    .summary('manage hosts over ssh')
-    .description('install and manage peers over ssh, on hosts that run systemd')
-  withAction<AddOptions>(
-    withManagedUnits(
-      withPlacement(
-        withSigning(
-          hostCommand(
-            host,
-            'add',
-            'install, admit and start peers, sign the roster, and enable nightly backups; or change the settings of peers',
-            '2m'
-          )
-        )
+export const hostAddCommand = defineCommand<AddOptions>({
+  name: 'host add',
+  summary: 'install and start peers over ssh',
+  description:
+    'install, admit and start peers, sign the roster, and enable nightly backups; or change the settings of peers',
+  examples: {
+    'host add root@shop-1 root@shop-2 root@shop-3 --group shop': 'set up a group of three replicas',
+    'host add --set gateway+=Cart@1=0.0.0.0:8080': 'open a listener on all hosts, without restarting their peers',
+    'host add root@shop-1 --set http=0.0.0.0:7070': 'change a setting on one host'
+  },
+  answer: {
+    hosts: '`name`, `address`, `group`, `ssh`',
+    waiting:
+      'hosts that are not in the roster yet, because a replicated class accepts one new member at a time; the exit code is then 5',
+    restarted: 'names of the hosts whose peers were restarted for new settings',
+    notes: ''
+  },
+  changesFleet: true,
+  options: (command) =>
+    withManagedUnits(withPlacement(withSigning(withHosts(command, '2m'))))
+      .argument(
+        '[destination...]',
+        'ssh destinations; a user other than root needs passwordless sudo (default with --set: all hosts)'
       )
-        .argument(
-          '[destination...]',
-          'ssh destinations; a user other than root needs passwordless sudo (default with --set: all hosts)'
-        )
-        .option('--group <group>', 'group of the new peers (default: the name of the fleet)')
-    ),
-    terminal,
-    async (options, destinations) => (await import('./host-add.ts')).addHosts(invocation, destinations, options)
-  )
-  withAction<RemoveOptions>(
-    withSigning(
-      hostCommand(
-        host,
-        'remove',
-        'remove a peer from the fleet, revoke its ticket, and disable its service; its data is kept'
-      )
-    )
+      .option('--group <group>', 'group of the new peers (default: the name of the fleet)'),
+  run: async (options, destinations, invocation) =>
+    (await import('./host-add.ts')).addHosts(invocation, destinations, options)
+})
+
+export const hostRemoveCommand = defineCommand<RemoveOptions>({
+  name: 'host remove',
+  summary: 'take a host out of the fleet',
+  description: 'remove a peer from the fleet, revoke its ticket, and disable its service; its data is kept',
+  examples: {
+    'host remove shop-3': 'remove a running host',
+    'host remove shop-3 --failed': 'remove a host that has failed permanently'
+  },
+  answer: { name: '', peer: '', notes: '' },
+  changesFleet: true,
+  options: (command) =>
+    withSigning(withHosts(command))
       .argument('<host>', 'name of the host')
       .option('--failed', 'exclude a peer that has failed permanently, without waiting for it to leave'),
-    terminal,
-    async (options, [name]) => (await import('./host-remove.ts')).removeHost(invocation, name!, options)
-  )
-  withAction<ReplaceOptions>(
-    withPlacement(
-      hostCommand(host, 'replace', 'move a peer to another host, keeping its id and data, or restore it from a backup')
-    )
+  run: async (options, [name], invocation) => (await import('./host-remove.ts')).removeHost(invocation, name!, options)
+})
+
+export const hostReplaceCommand = defineCommand<ReplaceOptions>({
+  name: 'host replace',
+  summary: 'move a peer to another host',
+  description: 'move a peer to another host, keeping its id and data, or restore it from a backup',
+  examples: {
+    'host replace shop-3 root@shop-4': 'move the peer without losing any acknowledged write',
+    'host replace shop-3 root@shop-4 --backup backups/shop-3/Monday':
+      'restore the peer from a backup after the old host was lost'
+  },
+  answer: { host: '`name`, `address`, `group`, `ssh`', peer: '', notes: '' },
+  changesFleet: true,
+  options: (command) =>
+    withPlacement(withHosts(command))
       .argument('<host>', 'name of the old host')
       .argument('<destination>', 'ssh destination of the new host')
       .option(
         '--backup <dir>',
         'restore this backup, given as DIR or DESTINATION:/DIR (default: stop the old peer and back it up)'
       ),
-    terminal,
-    async (options, [name, destination]) =>
-      (await import('./host-replace.ts')).replaceHost(invocation, name!, destination!, options)
-  )
-  withAction<HostOptions>(
-    hostCommand(host, 'update', 'install this release of upstart-peer on one host at a time')
-      .argument('[host...]', 'names of hosts (default: all)')
-      .addOption(archive()),
-    terminal,
-    async (options, names) => (await import('./host-update.ts')).updateHosts(invocation, names, options)
-  )
-  withAction<HostOptions>(
-    hostCommand(host, 'reboot', "reboot one host at a time, each in its group's turn").argument(
-      '[host...]',
-      'names of hosts (default: all)'
-    ),
-    terminal,
-    async (options, names) => (await import('./host-reboot.ts')).rebootHosts(invocation, names, options)
-  )
-  patchCommand(host, invocation)
-  archiveCommand(host, invocation)
-}
+  run: async (options, [name, destination], invocation) =>
+    (await import('./host-replace.ts')).replaceHost(invocation, name!, destination!, options)
+})
 
-function patchCommand(host: Command, invocation: Invocation): void {
-  withAction<PatchOptions>(
-    hostCommand(
-      host,
-      'patch',
-      'install the updates of all apt packages that no recipe names, and reboot or restart services as needed, on one host at a time'
-    )
+export const hostUpdateCommand = defineCommand<HostOptions>({
+  name: 'host update',
+  summary: 'install a release of upstart-peer',
+  description: 'install this release of upstart-peer on one host at a time',
+  examples: {
+    'host update': 'install this release on all hosts',
+    'host update shop-1 --archive next.tar.gz': 'install another release on one host'
+  },
+  answer: { hosts: '`name`, `release`, `restarted`', notes: '' },
+  changesFleet: true,
+  options: (command) => withHosts(command).argument('[host...]', 'names of hosts (default: all)').addOption(archive()),
+  run: async (options, names, invocation) => (await import('./host-update.ts')).updateHosts(invocation, names, options)
+})
+
+export const hostRebootCommand = defineCommand<HostOptions>({
+  name: 'host reboot',
+  summary: 'reboot hosts, one at a time',
+  description: "reboot one host at a time, each in its group's turn",
+  examples: {
+    'host reboot': 'reboot all hosts, with the leader last',
+    'host reboot shop-1 shop-2': 'reboot only these hosts'
+  },
+  answer: { rebooted: 'names of the hosts, in the order in which they were rebooted' },
+  changesFleet: true,
+  options: (command) => withHosts(command).argument('[host...]', 'names of hosts (default: all)'),
+  run: async (options, names, invocation) => (await import('./host-reboot.ts')).rebootHosts(invocation, names, options)
+})
+
+export const hostPatchCommand = defineCommand<PatchOptions>({
+  name: 'host patch',
+  summary: 'install system updates, one host at a time',
+  description:
+    'install the updates of all apt packages that no recipe names, and reboot or restart services as needed, on one host at a time',
+  examples: {
+    'host patch': 'patch all hosts, with the leader last',
+    'host patch --dry-run': 'show the updates, and the services that still use replaced libraries'
+  },
+  answer: {
+    hosts:
+      '`name` and `state`; what was done (`installed`, `restarted`, `rebooted`); and what is left (`updates`, `forRecipes`, `keptBack`, `replaced`, `otherUnits`, `rebootNeed`, `isInterrupted`)',
+    notes: '',
+    remedy: 'the advice in the notes, as a list of options'
+  },
+  changesFleet: true,
+  options: (command) =>
+    withHosts(command)
       .argument('[host...]', 'names of hosts (default: all)')
       .option('--dry-run', 'only refresh the package lists, and show what each host would get')
       .option('--no-reboot', 'report the need for a reboot instead of rebooting'),
-    invocation.terminal,
-    async (options, names) => (await import('./host-patch.ts')).patchHosts(invocation, names, options)
-  )
-}
+  run: async (options, names, invocation) => (await import('./host-patch.ts')).patchHosts(invocation, names, options)
+})
 
-function archiveCommand(host: Command, invocation: Invocation): void {
-  const { terminal } = invocation
-  withAction<{ out: string; arch: Architecture }>(
-    host
-      .command('archive')
-      .description(
-        'build the archive that is installed on hosts; it contains this release, Node.js and the packages in the lock file'
-      )
+export const hostArchiveCommand = defineCommand<{ out: string; arch: Architecture }>({
+  name: 'host archive',
+  summary: 'build the archive that is installed on hosts',
+  description:
+    'build the archive that is installed on hosts; it contains this release, Node.js and the packages in the lock file',
+  examples: {
+    'host archive -o upstart-peer.tar.gz':
+      'build the archive in advance, for hosts or operators without internet access'
+  },
+  answer: { path: '', sha256: '' },
+  options: (command) =>
+    command
       .addOption(new Option('--arch <cpu>', 'CPU architecture of the hosts').choices(['x64', 'arm64']).default('x64'))
       .addOption(outOption('archive to write').default('upstart-peer.tar.gz')),
-    terminal,
-    async (options) => (await import('./host-setup.ts')).writeArchive(invocation, options)
-  )
-}
+  run: async (options, _, { terminal }) => (await import('./host-setup.ts')).writeArchive(terminal, options)
+})

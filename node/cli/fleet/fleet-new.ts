@@ -13,17 +13,22 @@ import { advise, formatCommand, system, upstart } from '../../../src/remedy.ts'
 import { writeWhole } from '../../files/whole-file.ts'
 import { FLEET_DIRECTORY, FleetContext, peerOfHost } from '../../fleet/context-file.ts'
 import { LocalPeer } from '../../fleet/local-peer.ts'
+import { generateKeyFiles } from '../../keys/operator-keys.ts'
 import { loadPeerKey } from '../../keys/peer-key.ts'
 import { unwritable } from '../../os/system-errors.ts'
 import { ownDirectory } from '../../store/data-directory.ts'
+import type { Invocation } from '../command.ts'
 import { type Answer, noteLines } from '../command-output.ts'
 import { CONTEXT_FILE } from '../fleet-selection.ts'
+import { newRoot } from '../keys/root.ts'
+import { admit, signRoster } from '../members/membership.ts'
 import { readTrust } from '../options.ts'
-import { type Invocation, Steps } from './steps.ts'
+import { Steps } from './steps.ts'
 
 export interface NewFleetOptions {
   local?: number
   context?: string
+  verbose?: boolean
 }
 
 const MAX_LOCAL_PEERS = 16
@@ -32,7 +37,7 @@ const IGNORED =
   '# Private keys, tickets and the data of peers stay on this machine.\n*\n!.gitignore\n!root.json\n!*.pub\n'
 
 export async function createFleet(invocation: Invocation, name: string, options: NewFleetOptions): Promise<Answer> {
-  const { local } = options
+  const { local, verbose } = options
   if (!peerNameSchema.safeParse(`${name}-${MAX_LOCAL_PEERS}`).success)
     throw new Refusal('Usage', `${name} is not a valid fleet name`, { fix: 'use letters, digits and dashes' })
   if (local !== undefined && local > MAX_LOCAL_PEERS)
@@ -40,13 +45,18 @@ export async function createFleet(invocation: Invocation, name: string, options:
       fix: advise('repair', 'simulate a larger fleet', upstart`sim lan-30 --peers ${local}`)
     })
   const file = options.context && options.context !== 'none' ? options.context : CONTEXT_FILE
-  const context = existsSync(file) ? await FleetContext.read(file) : await writeFleet(invocation, name, file)
+  const context = existsSync(file) ? await FleetContext.read(file) : await writeFleet(invocation, name, file, verbose)
   if (context.name !== name)
     throw new Refusal('Usage', `${file} already belongs to the fleet ${context.name}`, {
       fix: 'create the new fleet in another directory'
     })
   const { fleet } = await readTrust(context.root)
-  if (local !== undefined) await startPracticeFleet(invocation, context, local)
+  if (local !== undefined)
+    await startPracticeFleet(
+      new Steps({ ...invocation, context }, { root: context.root, ...context.credentials, verbose }),
+      context,
+      local
+    )
   const peers = context.addresses
   const overriding = ['ROOT', 'PEER', 'TICKET', 'IDENTITY']
     .map((one) => `UPSTART_${one}`)
@@ -76,24 +86,28 @@ export async function createFleet(invocation: Invocation, name: string, options:
  * Creates the keys, the root and the operator's ticket. The context file is written last, because its existence marks the setup
  * as complete.
  */
-async function writeFleet(invocation: Invocation, name: string, file: string): Promise<FleetContext> {
+async function writeFleet(
+  invocation: Invocation,
+  name: string,
+  file: string,
+  verbose?: boolean
+): Promise<FleetContext> {
   const directory = join(dirname(file), FLEET_DIRECTORY)
   const pathOf = (one: string): string => join(directory, one)
   await mkdir(directory, { recursive: true, mode: 0o700 }).catch(unwritable(directory))
   await writeWhole(pathOf('.gitignore'), Buffer.from(IGNORED))
   const [root, ticket] = [pathOf('root.json'), pathOf('operator.ticket')]
-  const steps = new Steps(invocation, { root })
+  const steps = new Steps(invocation, { root, verbose })
+  steps.begin(`writing the keys, the root and your ticket to ${directory}`)
   for (const key of ['root', 'release', 'operator'].map(pathOf)) {
-    if (!existsSync(key)) await steps.runBriefly(['keygen', key])
+    if (!existsSync(key)) await generateKeyFiles(key)
     else if (!existsSync(`${key}.pub`)) await writePublicKey(key)
   }
-  const holders = { root: 'root', release: 'release', operator: 'operator', admission: 'operator' }
-  const roles = Object.entries(holders).flatMap(([role, key]) => [`--${role}`, pathOf(`${key}.pub`)])
-  if (!existsSync(root)) await steps.runBriefly(['root', 'new', ...roles, '--sign', pathOf('root'), '-o', root])
+  const own = pathOf('operator.pub')
+  const holders = { root: pathOf('root.pub'), release: pathOf('release.pub'), operator: own, admission: own }
+  if (!existsSync(root)) steps.detail((await newRoot({ ...holders, sign: [pathOf('root')], out: root })).text)
   if (!existsSync(ticket))
-    await steps.runBriefly(['admit', pathOf('operator.pub'), '--operator', '-o', ticket], {
-      sign: [pathOf('operator')]
-    })
+    await admit(steps.connect, own, { root, operator: true, sign: [pathOf('operator')], out: ticket })
   const listed = (one: string): string => join(FLEET_DIRECTORY, one)
   const operator = listed('operator')
   return await FleetContext.create(file, {
@@ -111,7 +125,7 @@ async function writePublicKey(key: string): Promise<void> {
   await writeWhole(`${key}.pub`, Buffer.from(text))
 }
 
-async function startPracticeFleet(invocation: Invocation, context: FleetContext, count: number): Promise<void> {
+async function startPracticeFleet(steps: Steps, context: FleetContext, count: number): Promise<void> {
   const { name: group, root } = context
   if (context.hosts.some(({ ssh }) => ssh !== undefined))
     throw new Refusal('Usage', `the fleet ${group} has real hosts`, {
@@ -121,7 +135,6 @@ async function startPracticeFleet(invocation: Invocation, context: FleetContext,
     throw new Refusal('Usage', `the practice fleet ${group} has ${context.hosts.length} peers`, {
       fix: `start them with --local ${context.hosts.length}`
     })
-  const steps = new Steps({ ...invocation, context: () => context }, { root, ...context.credentials })
   const names = Array.from({ length: count }, (_, index) => `${group}-${index + 1}`)
   const peers = new Map(names.map((name) => [name, new LocalPeer(context.pathOf(name))]))
   // Ports change on every start, so a peer can join only through peers that are currently running.
@@ -132,8 +145,8 @@ async function startPracticeFleet(invocation: Invocation, context: FleetContext,
       ownDirectory(peer.data)
       const { peer: id } = await loadPeerKey(join(peer.data, 'peer.key'))
       if (!existsSync(peer.ticket))
-        await steps.runBriefly(['admit', id, '-o', peer.ticket], steps.signingFor('admission'))
-      steps.say(`> starting ${name} with its data in ${peer.data} and its log in ${peer.log}`)
+        await admit(steps.connect, id, { ...steps.signingFor('admission'), root, out: peer.ticket })
+      steps.begin(`starting ${name}, with its log in ${peer.log}`)
       const bootstrap = [...addresses.values()].flatMap((address) => ['--bootstrap', address])
       await peer.start(root, ['--name', name, '--group', group, ...bootstrap])
       addresses.set(name, await peer.readAddress())
@@ -148,7 +161,7 @@ async function startPracticeFleet(invocation: Invocation, context: FleetContext,
     return joined === count ? undefined : `${joined} of ${count} peers have joined`
   })
   if (obstacle !== undefined) throw new Refusal('NotJoined', obstacle, { fix: `see the logs in ${context.pathOf('')}` })
-  await steps.run(['roster', '--group', group], { peer: context.addresses, ...steps.signingFor('operator') })
+  steps.detail((await signRoster(steps.connect, { ...steps.statementFor('operator', context.addresses), group })).text)
 }
 
 export async function stopPracticeFleet(context: FleetContext): Promise<Answer> {

@@ -8,12 +8,13 @@ import { type FleetHost, peerOfHost } from '../../fleet/context-file.ts'
 import { inspectManaged, type ManageOptions, parseManaged, planGrant, writeGrants } from '../../fleet/managed-units.ts'
 import { type HostState, RemoteHost } from '../../fleet/remote-host.ts'
 import type { Status } from '../../operator/status.ts'
+import type { Invocation } from '../command.ts'
 import { type Answer, EXIT_CODES } from '../command-output.ts'
+import { signRoster } from '../members/membership.ts'
 import { HostAdmission } from './host-admission.ts'
 import { applySettings, awaitListeners, setOnAllHosts } from './host-set.ts'
 import { type HostOptions, HostSetup, isElsewhere, remoteOf } from './host-setup.ts'
 import { onAllHosts } from './host-turns.ts'
-import type { Invocation } from './steps.ts'
 
 export interface AddOptions extends HostOptions, ManageOptions {
   group?: string
@@ -83,7 +84,7 @@ export async function addHosts(
   }
   const waiting: WaitingHost[] = []
   for (const members of Map.groupBy(hosts, ({ group }) => group).values())
-    waiting.push(...(await signRoster(setup, members)))
+    waiting.push(...(await extendRoster(setup, members)))
   for (const host of hosts) await setup.startBackups(host)
   if (setup.formerAddresses.size > 0) await setup.updateBootstrap([])
 
@@ -208,7 +209,7 @@ type WaitingHost = FleetHost & { replicated: string }
  * Adds the hosts to the roster of their group. A group with a replicated class accepts only one new member at a time.
  * @returns The hosts that have to wait for a later roster.
  */
-async function signRoster(setup: HostSetup, hosts: readonly FleetHost[]): Promise<WaitingHost[]> {
+async function extendRoster(setup: HostSetup, hosts: readonly FleetHost[]): Promise<WaitingHost[]> {
   const { steps, context } = setup
   const { group } = hosts[0]!
   // A new peer may not have received the newest roster yet, so the older hosts are asked first.
@@ -228,9 +229,8 @@ async function signRoster(setup: HostSetup, hosts: readonly FleetHost[]): Promis
   const earlier =
     staying ?? status.peers.filter((one) => one.group === group && !one.left && !one.gone).map((one) => one.peer)
   const ids = [...new Set([...earlier, ...now.map(peerOfHost)])].sort()
-  steps.say(`> upstart roster --group ${group}`)
-  const args = ['roster', '--group', group, '--members', ids.join(',')]
-  const { text } = await steps.runSilently(args, { peer, ...steps.signingFor('operator') })
+  steps.say(`> signing the roster of group ${group}`)
+  const { text } = await signRoster(steps.connect, { ...steps.statementFor('operator', peer), group, members: ids })
   steps.say(`  ${text.split('\n')[0]}`)
   if (replicated === undefined) return []
   if (now.length === added.length)

@@ -13,6 +13,7 @@ import { TicketSurvey } from '../../fleet/ticket-survey.ts'
 import { readSeed } from '../../keys/operator-keys.ts'
 import { nameOf } from '../../operator/peer-status.ts'
 import { unreadable } from '../../os/system-errors.ts'
+import { admit } from '../members/membership.ts'
 import { readTrust } from '../options.ts'
 import type { HostSetup } from './host-setup.ts'
 
@@ -133,14 +134,18 @@ async function issueTicket(
   await withTemporaryDirectory(join(tmpdir(), 'upstart-ticket-'), async (directory) => {
     setup.say({ name }, `admitting peer ${state.peer}`)
     const out = join(directory, 'peer.ticket')
-    const limits = [
-      ...(ticket?.classes ?? []).flatMap((one) => ['--class', one]),
-      ...Object.entries(ticket?.labels ?? {}).flatMap(([label, value]) => ['--label', `${label}=${value}`])
-    ]
+    const label = ticket?.labels == null ? undefined : Object.entries(ticket.labels).map((pair) => pair.join('='))
+    const limits = { class: ticket?.classes ?? undefined, label }
     // A peer that has never run cannot have a revoked ticket, so there is no need to ask the fleet for the next ticket number.
-    const asked = { peer: state.hasStore ? peer : [], ...steps.signingFor('admission') }
-    const { json } = await steps.runSilently(['admit', state.peer!, ...limits, '-o', out], asked)
-    const { signatures, threshold } = json as { signatures: number; threshold: number }
+    const asked = { root: steps.options.root, peer: state.hasStore && peer.length > 0 ? peer : undefined }
+    const { json } = await admit(steps.connect, state.peer!, {
+      ...steps.signingFor('admission'),
+      ...asked,
+      ...limits,
+      out
+    })
+    const { signatures, threshold } = json
+    const flags = Object.entries(limits).flatMap(([flag, values = []]) => values.flatMap((one) => [`--${flag}`, one]))
     if (signatures < threshold)
       throw new Refusal(
         'UnderThreshold',
@@ -150,7 +155,7 @@ async function issueTicket(
             option(
               'repair',
               null,
-              step('create the ticket', upstart`admit ${state.peer!} ${limits} -o ${name}.ticket`),
+              step('create the ticket', upstart`admit ${state.peer!} ${flags} -o ${name}.ticket`),
               step('have the other key holders sign it', upstart`sign ${name}.ticket --key KEYFILE`),
               step(`copy it to ${state.ticketFile} on ${name}, and run this command again`)
             )

@@ -11,12 +11,12 @@ import { findUnit } from '../../../src/upgrade/server.ts'
 import type { FleetHost } from '../../fleet/context-file.ts'
 import { PATCH_LOG, type PatchJob, RemotePatch } from '../../fleet/remote-patch.ts'
 import { ALL_GRANTED } from '../../patching/patch-steps.ts'
+import type { Invocation } from '../command.ts'
 import type { Answer } from '../command-output.ts'
 import { toUnreachable } from '../connection.ts'
 import { describePatch, describePlan, describeStates, type HostPatch, hasWork } from './host-patch-text.ts'
 import { type HostOptions, HostSetup } from './host-setup.ts'
 import { checkEnabled, isDown, notStopped, onAllHosts, takeTurn, visitInOrder, withProgress } from './host-turns.ts'
-import type { Invocation } from './steps.ts'
 
 export interface PatchOptions extends HostOptions {
   dryRun?: boolean

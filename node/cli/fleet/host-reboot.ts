@@ -4,11 +4,11 @@ import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { option, step, upstart } from '../../../src/remedy.ts'
 import type { FleetHost } from '../../fleet/context-file.ts'
 import type { HostState } from '../../fleet/remote-host.ts'
+import type { Invocation } from '../command.ts'
 import type { Answer } from '../command-output.ts'
 import { toUnreachable } from '../connection.ts'
 import { type HostOptions, HostSetup, remoteOf } from './host-setup.ts'
 import { checkEnabled, takesTurns, takeTurn, visitInOrder } from './host-turns.ts'
-import type { Invocation } from './steps.ts'
 
 export async function rebootHosts(
   invocation: Invocation,

@@ -9,12 +9,14 @@ import { type FleetHost, peerOfHost } from '../../fleet/context-file.ts'
 import { predictLostMajority } from '../../operator/lost-majority.ts'
 import { isGone } from '../../operator/peer-status.ts'
 import type { Status } from '../../operator/status.ts'
+import type { Invocation } from '../command.ts'
 import type { Answer } from '../command-output.ts'
+import { sendLeave } from '../members/leave.ts'
+import { excludeMember, revoke, signRoster } from '../members/membership.ts'
 import { readTrust } from '../options.ts'
 import { describeNextRoster, findReplicatedClass } from './host-add.ts'
 import { type HostOptions, HostSetup, remoteOf } from './host-setup.ts'
 import { awaitGroup } from './host-turns.ts'
-import type { Invocation } from './steps.ts'
 
 export interface RemoveOptions extends HostOptions {
   failed?: boolean
@@ -43,14 +45,17 @@ export async function removeHost(invocation: Invocation, name: string, options: 
       ]
     })
   const { isPrivate } = await readTrust(options.root)
-  const admission = isPrivate ? steps.signingFor('admission') : undefined
+  const admission = isPrivate ? steps.statementFor('admission', peer) : undefined
   const status = await steps.connected(peer, (connection) => connection.status())
   const record = status.peers.find((one) => one.peer === id)
   if (options.failed === true && options.force !== true) requireMajority(status, id, host.name)
   const isRunning = record?.left !== true && !((await setup.statusOf(host).catch(toRefusal)) instanceof Refusal)
   if (isRunning && options.failed !== true) await letLeave(setup, host, status, options.force === true)
   else await exclude(setup, host, status, options.failed === true)
-  if (admission !== undefined) await steps.runBriefly(['revoke', id], { peer, ...admission })
+  if (admission !== undefined) {
+    setup.say(host, 'revoking its ticket')
+    await revoke(steps.connect, id, admission)
+  }
 
   setup.say(host, 'disabling the peer and its backups')
   const refusal = await remoteOf(host).disable().catch(toRefusal)
@@ -107,7 +112,8 @@ async function letLeave(setup: HostSetup, host: FleetHost, { peers }: Status, is
     )
   if (record.leaving !== true) {
     if (!isForced) await awaitGroup(setup, host)
-    await steps.runBriefly(['leave', id], { peer, ...steps.signingFor('operator') })
+    setup.say(host, 'leaving the fleet')
+    await sendLeave(steps.connect, steps.statementFor('operator', peer), id)
   }
   const obstacle = await steps.waitUntilClear(setup.options.for, async () => {
     const own = await setup.statusOf(host)
@@ -143,14 +149,14 @@ async function exclude(
     throw new Refusal('Unreachable', `${host.name} does not respond, so it cannot leave by itself`, {
       fix: 'start it, or pass --failed if it will never serve again'
     })
-  const options = { peer: setup.addressesWithout(id), ...steps.signingFor('operator') }
+  const options = steps.statementFor('operator', setup.addressesWithout(id))
+  setup.say(host, 'removing it from its group')
   // After an interrupted attempt, the newest roster may no longer list the peer, so the group is taken from the context file.
   const { group, number } = roster ?? rosters.find((one) => one.group === host.group) ?? {}
-  if (hasFailed && group !== undefined)
-    await steps.runBriefly(['exclude', id, '--group', group, '--roster', String(number)], options)
+  if (hasFailed && group !== undefined) await excludeMember(steps.connect, id, { ...options, group, roster: number! })
   // The next roster would otherwise readmit the other members that are excluded (SPEC P10).
   for (const member of others.filter((one) => roster!.excluded?.includes(one)))
-    await steps.runBriefly(['exclude', member, '--group', group!, '--roster', String(number! + 1)], options)
-  if (others.length > 0) await steps.runBriefly(['roster', '--group', group!, '--members', others.join(',')], options)
-  else if (group === undefined) await steps.runBriefly(['leave', id], options)
+    await excludeMember(steps.connect, member, { ...options, group: group!, roster: number! + 1 })
+  if (others.length > 0) await signRoster(steps.connect, { ...options, group: group!, members: others })
+  else if (group === undefined) await sendLeave(steps.connect, options, id)
 }

@@ -18,12 +18,12 @@ import { type FleetHost, peerOfHost } from '../../fleet/context-file.ts'
 import { type HostState, RemoteHost } from '../../fleet/remote-host.ts'
 import { awaitProgram, type Source, toSource } from '../../fleet/ssh.ts'
 import { readAbout } from '../../relocation/backup/contents.ts'
+import type { Invocation } from '../command.ts'
 import type { Answer } from '../command-output.ts'
 import { readTrust } from '../options.ts'
 import { awaitListeners } from './host-set.ts'
 import { type HostOptions, HostSetup, isElsewhere, remoteOf } from './host-setup.ts'
 import { disablePeer, restartPeer } from './host-turns.ts'
-import type { Invocation } from './steps.ts'
 
 export interface ReplaceOptions extends HostOptions {
   backup?: string

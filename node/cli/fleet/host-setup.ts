@@ -26,10 +26,11 @@ import { type HostState, RemoteHost } from '../../fleet/remote-host.ts'
 import type { Status } from '../../operator/status.ts'
 import { unreadable } from '../../os/system-errors.ts'
 import { oneLine } from '../../os/text-layout.ts'
-import { noteLines } from '../command-output.ts'
+import type { Invocation } from '../command.ts'
+import { noteLines, printMessage, type Terminal } from '../command-output.ts'
 import type { FleetOptions } from '../fleet-selection.ts'
 import { readRoot, readTrust } from '../options.ts'
-import { type Invocation, Steps } from './steps.ts'
+import { Steps } from './steps.ts'
 
 export interface HostOptions extends FleetOptions {
   archive?: string
@@ -76,7 +77,7 @@ export class HostSetup {
   }
 
   private constructor(invocation: Invocation, options: HostOptions, settings: RequestedSettings) {
-    const context = invocation.context()
+    const context = invocation.context
     if (context === undefined)
       throw new Refusal(
         'Usage',
@@ -234,11 +235,10 @@ export class HostSetup {
     const out = this.context.pathOf(`upstart-peer-${architecture}.tar.gz`)
     if (!this.#builds.has(out) && (isRebuilt || !existsSync(out))) {
       // Two builds would both write the package's `dist` directory, so they run one after the other.
-      const args = ['host', 'archive', '--arch', architecture, '-o', out]
       const earlier = Promise.all(this.#builds.values())
       this.#builds.set(
         out,
-        earlier.then(() => this.steps.runBriefly(args))
+        earlier.then(() => writeArchive(this.steps.terminal, { out, arch: architecture }))
       )
     }
     await this.#builds.get(out)
@@ -435,9 +435,9 @@ export async function isElsewhere(listed: FleetHost, { peer, bootId }: HostState
   return !(there instanceof Refusal) && there.peer === peer && there.bootId !== bootId
 }
 
-export async function writeArchive(invocation: Invocation, { out, arch }: { out: string; arch: Architecture }) {
-  const steps = new Steps(invocation, { root: '' })
-  await buildHostArchive({ out, architecture: arch, say: (step) => steps.say(`  ${step}`) })
+export async function writeArchive(terminal: Terminal, { out, arch }: { out: string; arch: Architecture }) {
+  printMessage(terminal, `> building ${out}`)
+  await buildHostArchive({ out, architecture: arch, say: (step) => printMessage(terminal, `  ${step}`) })
   const sha256 = sha256OfFile(out)
   return { json: { path: out, sha256 }, text: `${out} written for linux-${arch}; SHA-256 ${sha256}` }
 }

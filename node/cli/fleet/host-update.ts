@@ -4,10 +4,10 @@ import { Refusal } from '../../../src/errors.ts'
 import { advise, option, step } from '../../../src/remedy.ts'
 import type { FleetHost } from '../../fleet/context-file.ts'
 import { INSTALLER } from '../../fleet/remote-host.ts'
+import type { Invocation } from '../command.ts'
 import type { Answer } from '../command-output.ts'
 import { type HostOptions, HostSetup, remoteOf } from './host-setup.ts'
 import { restartPeer, visitInOrder } from './host-turns.ts'
-import type { Invocation } from './steps.ts'
 
 interface Updated {
   name: string

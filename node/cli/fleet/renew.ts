@@ -20,11 +20,12 @@ import { readSeed } from '../../keys/operator-keys.ts'
 import { type TicketReceipt, TicketSender } from '../../network/ticket-protocol.ts'
 import { nameOf } from '../../operator/peer-status.ts'
 import { ofFile } from '../../os/system-errors.ts'
+import type { Invocation } from '../command.ts'
 import { type Answer, noteLines } from '../command-output.ts'
 import type { FleetOptions } from '../fleet-selection.ts'
 import { expiry, readBounded, readSigners, readTrust } from '../options.ts'
 import { chooseSigningTime } from '../rollout/statement.ts'
-import { type Invocation, Steps } from './steps.ts'
+import { Steps } from './steps.ts'
 
 export interface RenewOptions extends FleetOptions {
   expires: string
@@ -242,7 +243,7 @@ class Renewal {
 /** Returns the hosts that can be reached over ssh, keyed by peer ID. */
 async function findHosts(invocation: Invocation, survey: TicketSurvey, destinations: readonly string[]) {
   const hosts = new Map<string, RemoteHost>()
-  for (const { name, address, ssh } of invocation.context()?.hosts ?? []) {
+  for (const { name, address, ssh } of invocation.context?.hosts ?? []) {
     const member = survey.addAddress(address)
     member.name = name
     if (ssh !== undefined) hosts.set(member.peer, new RemoteHost(ssh))

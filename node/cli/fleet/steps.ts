@@ -1,36 +1,28 @@
-/** Runs other commands of `upstart` as the steps of a larger command (SPEC C61), and prints each step to stderr as a user would type it. */
+/** What the commands that take several steps have in common (SPEC C61): connections, signing keys and progress. */
+
 import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal } from '../../../src/errors.ts'
-import { quoteWords } from '../../../src/shell-words.ts'
 import type { FleetContext, SigningRole } from '../../fleet/context-file.ts'
 import type { Status } from '../../operator/status.ts'
-import { wrapped } from '../../os/text-layout.ts'
-import { type Answer, Exit, printMessage, type Terminal } from '../command-output.ts'
+import type { Invocation } from '../command.ts'
+import { printMessage, type Terminal } from '../command-output.ts'
 import { type Connect, type Connection, toUnreachable, withConnection } from '../connection.ts'
-import type { FleetOptions, StepOptions } from '../fleet-selection.ts'
+import type { FleetOptions } from '../fleet-selection.ts'
 import type { SigningOptions } from '../options.ts'
-
-/** The services that the program provides to commands that run other commands as steps. */
-export interface Invocation {
-  terminal: Terminal
-  connect: Connect
-  /** Runs a command line with the given options, and propagates its errors. */
-  execute(args: readonly string[], options: StepOptions, terminal: Terminal): Promise<void>
-  context(): FleetContext | undefined
-}
+import { STATEMENT_DEFAULTS, type StatementOptions } from '../rollout/statement.ts'
 
 const POLL_MS = 500
 
 /**
- * Runs the steps of one command and reports their progress. Steps inherit the fleet options of that command. They never write
- * to stdout, which is reserved for the final result.
+ * Gives the steps of one command its fleet and its keys, and reports their progress. Progress goes to stderr, because stdout is
+ * reserved for the final result.
  */
 export class Steps {
   readonly #invocation: Invocation
-  readonly options: FleetOptions
+  readonly options: FleetOptions & { verbose?: boolean | undefined }
   #lastProgress = ''
 
-  constructor(invocation: Invocation, options: FleetOptions) {
+  constructor(invocation: Invocation, options: Steps['options']) {
     this.#invocation = invocation
     this.options = options
   }
@@ -39,9 +31,24 @@ export class Steps {
     return this.#invocation.terminal
   }
 
+  get context(): FleetContext | undefined {
+    return this.#invocation.context
+  }
+
   say(text: string): void {
     this.terminal.progress?.('')
     printMessage(this.terminal, text)
+  }
+
+  /** Prints a line with `--verbose`, and nothing otherwise. */
+  detail(text: string): void {
+    if (this.options.verbose === true) this.say(text)
+  }
+
+  /** Announces a step: on a terminal until the next step replaces it, or permanently with `--verbose`. */
+  begin(text: string): void {
+    if (this.options.verbose === true) this.say(`> ${text}`)
+    else this.terminal.progress?.(text)
   }
 
   /**
@@ -55,62 +62,33 @@ export class Steps {
     this.#lastProgress = state
   }
 
-  /** Runs a command and prints its result. A result with an exit code other than 0 is returned, not thrown. */
-  async run(args: readonly string[], options: StepOptions = {}): Promise<Answer> {
-    const answer = await this.runBriefly(args, options)
-    this.sayResult(answer.text)
-    return answer
-  }
-
-  /** Prints the result of a step below its command line. */
-  sayResult(text: string): void {
-    this.say(wrapped(text.replaceAll(/^/gm, '  '), this.terminal.screen?.()?.columns ?? Number.POSITIVE_INFINITY))
-  }
-
-  /**
-   * Runs a command and prints the command line but not the result. Use this method if the result suggests next actions that do
-   * not apply when the command runs as a step.
-   */
-  async runBriefly(args: readonly string[], options: StepOptions = {}): Promise<Answer> {
-    this.say(`> upstart ${quoteWords(args)}`)
-    return await this.runSilently(args, options)
-  }
-
-  async runSilently(args: readonly string[], options: StepOptions = {}): Promise<Answer> {
-    let answer: Answer | undefined
-    const terminal: Terminal = {
-      ...this.terminal,
-      out: () => undefined,
-      onAnswer: (given) => {
-        answer = given
-      }
-    }
-    try {
-      await this.#invocation.execute(args, { ...this.options, ...options }, terminal)
-    } catch (error) {
-      if (!(error instanceof Exit) || answer === undefined) throw error
-    }
-    return answer!
-  }
-
   /** Returns the signing keys for a role, from the command line or else from the context file. @throws Refusal if there are none. */
   signingFor(role: SigningRole): SigningOptions {
-    if (this.options.sign !== undefined || this.options.signWith !== undefined) return this.options
-    const sign = this.#invocation.context()?.keysOf(role) ?? []
-    if (sign.length > 0) return { sign }
+    const { sign, signWith, as } = this.options
+    if (sign !== undefined || signWith !== undefined) return { sign, signWith, as }
+    const listed = this.context?.keysOf(role) ?? []
+    if (listed.length > 0) return { sign: listed }
     throw new Refusal('Unsigned', `this command needs a key with the ${role} role, but there is none on this machine`, {
       fix: `pass --sign KEYFILE, or list the key under keys.${role} in the context file`
     })
   }
 
-  async connected<Result>(
+  /** Returns the options for a statement that is signed with the keys of a role, and sent to the first of these peers that responds. */
+  statementFor(role: SigningRole, peer: readonly string[]): StatementOptions {
+    return { ...STATEMENT_DEFAULTS, ...this.signingFor(role), root: this.options.root, peer }
+  }
+
+  readonly connect: Connect = (root, addresses) => {
+    const { ticket, identity } = this.options
+    const credentials = ticket === undefined || identity === undefined ? undefined : { ticket, key: identity }
+    return this.#invocation.connect(root, addresses, credentials)
+  }
+
+  connected<Result>(
     peer: readonly string[] | undefined,
     use: (connection: Connection) => Promise<Result>
   ): Promise<Result> {
-    const { root, ticket, identity } = this.options
-    const credentials = ticket === undefined || identity === undefined ? undefined : { ticket, key: identity }
-    const connect: Connect = (bytes, addresses) => this.#invocation.connect(bytes, addresses, credentials)
-    return await withConnection(connect, { root, peer }, use)
+    return withConnection(this.connect, { root: this.options.root, peer }, use)
   }
 
   /** Returns the status of the first peer that responds, or a refusal if none of them responds. */

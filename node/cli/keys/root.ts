@@ -36,7 +36,8 @@ import { encodeRoots, MAX_ROOTS_BYTES, openTrust, type Trust } from '../../../sr
 import { type KeyNames, keyNamesFor } from '../../keys/key-names.ts'
 import type { SignedItem } from '../../network/operator-protocol.ts'
 import { ofFile } from '../../os/system-errors.ts'
-import { type Answer, type Terminal, withAction } from '../command-output.ts'
+import { defineCommand } from '../command.ts'
+import type { Answer } from '../command-output.ts'
 import { type Connect, type ConnectionOptions, connected } from '../connection.ts'
 import {
   collect,
@@ -74,15 +75,17 @@ interface RoleOptions {
 
 interface NewOptions extends RoleOptions, SigningOptions {
   root: string
-  expires: string
+  expires?: string
   out: string
 }
 
-async function newRoot(options: NewOptions): Promise<Answer> {
+const ROOT_LIFETIME = '365d'
+
+export async function newRoot(options: NewOptions): Promise<Answer> {
   const root = await readHolders('--root', options.root)
   const roles = withoutEmpty({ root, targets: root, operator: root, admission: root, ...(await readRoles(options)) })
   const signers = await readSigners(options)
-  const bytes = signRoot({ roles, expiresMs: expiry(options.expires, Date.now()) }, signers)
+  const bytes = signRoot({ roles, expiresMs: expiry(options.expires ?? ROOT_LIFETIME, Date.now()) }, signers)
   signatureCounts(parseRoot(bytes))
   const signed = signers.length >= root.threshold
   // `openRoot` also validates the root before it is written.
@@ -416,70 +419,87 @@ const withRoles = (command: Command, defaultOf: (role: RoleName) => string): Com
       '--open',
       'admit every peer, and let all clients that reach a peer read the status and call services'
     )
-  ).option('--expires <time>', 'when the root expires, as a duration or a time', '365d')
+  ).option('--expires <time>', 'when the root expires, as a duration or a time', ROOT_LIFETIME)
 
-export function rootCommands(program: Command, terminal: Terminal, connect: Connect): void {
-  const root = program
-    .command('root')
-    .summary('show or change what each key is allowed to do')
-    .description('create, change and show the trust root of a fleet, which defines what each key may do')
-  withAction<NewOptions>(
+export const rootNewCommand = defineCommand<NewOptions>({
+  name: 'root new',
+  summary: 'write the first root.json of a fleet',
+  description:
+    'write the first root.json of a fleet; write <keys> as [THRESHOLD:]KEYFILE[,KEYFILE…], like 2:a.pub,b.pub,c.pub',
+  examples: {
+    'root new --root root.pub --release 2:alice.pub,bob.pub --operator operator.pub --sign root':
+      'create a root that requires two signatures on each upgrade'
+  },
+  answer: { path: '', fleet: '', signatures: '', threshold: '' },
+  options: (command) =>
+    withSigning(withRoles(command, (role) => (OPTIONAL_ROLES.has(role) ? 'none' : 'the keys of --root')))
+      .requiredOption('--root <keys>', 'keys that may change the root')
+      .addOption(outOption('file to write').default('root.json')),
+  run: newRoot
+})
+
+export const rootRotateCommand = defineCommand<RotateOptions>({
+  name: 'root rotate',
+  summary: 'change keys, thresholds or expiry',
+  description:
+    'write the next root.json, with new keys, thresholds or expiry; with --peer, documents signed by the old keys stay valid',
+  examples: { 'root rotate --release 2:alice.pub,carol.pub --sign root': "replace bob's key with carol's" },
+  answer: {
+    path: '',
+    version: '',
+    hash: '',
+    parent: 'hash of the old root',
+    signatures: '`present` and `threshold`, counted separately for the old and the new keys',
+    complete: 'whether it can be injected',
+    entries: 'hashes of old upgrades that stay valid',
+    statements: 'hashes of old statements that stay valid',
+    left: 'number of upgrades and statements that become invalid unless another root confirms them',
+    revoke: 'ids of holders whose keys were replaced; revoke their tickets with `upstart revoke`'
+  },
+  like: 'root new',
+  changesFleet: true,
+  options: (command) =>
     withSigning(
-      withRoles(
-        root
-          .command('new')
-          .description(
-            'write the first root.json of a fleet; write <keys> as [THRESHOLD:]KEYFILE[,KEYFILE…], like 2:a.pub,b.pub,c.pub'
-          )
-          .requiredOption('--root <keys>', 'keys that may change the root'),
-        (role) => (OPTIONAL_ROLES.has(role) ? 'none' : 'the keys of --root')
-      ).addOption(outOption('file to write').default('root.json'))
-    ),
-    terminal,
-    newRoot
-  )
-  withAction<RotateOptions>(
-    withSigning(
-      withRoles(
-        withFleet(
-          root
-            .command('rotate')
-            .description(
-              'write the next root.json, with new keys, thresholds or expiry; with --peer, documents signed by the old keys stay valid'
-            )
-        ).option('--holders <keys>', 'keys that may change the root (default: as before)'),
-        (role) => (OPTIONAL_ROLES.has(role) ? 'as before; "none" removes the role' : 'as before')
+      withRoles(withFleet(command), (role) =>
+        OPTIONAL_ROLES.has(role) ? 'as before; "none" removes the role' : 'as before'
       )
-        .option(
-          '--lapse <hash>',
-          'let this upgrade or statement lapse, so that peers no longer accept its signatures from the old keys (repeatable)',
-          collect
-        )
-        .option('--lapse-all', 'let all documents signed by the old keys lapse')
-        .option(
-          '--vouch',
-          `vouch for all documents signed so far, before you change keys; one root can list up to ${MAX_VOUCHED} upgrades and ${MAX_VOUCHED} statements, so a fleet with more needs several roots`
-        )
-        .addOption(outOption('file to write (default: VERSION.root.json)'))
-    ),
-    terminal,
-    (options) => rotate(connect, options)
-  )
-  withAction<ShowOptions>(
-    withFleet(
-      root.command('show').description("show a fleet's roots, as read from --root or from the peer given by --peer")
-    ).addOption(outOption('write all roots to one file, which --root accepts')),
-    terminal,
-    (options) => show(connect, options)
-  )
-  withAction<Partial<ConnectionOptions>>(
-    root
-      .command('verify')
-      .description('check the signatures of a root, of the next root, or of all roots in one file')
-      .argument('<file>')
-      .addOption(rootOption())
-      .addOption(peerOption()),
-    terminal,
-    (options, [file]) => verify(connect, file!, options)
-  )
-}
+    )
+      .option('--holders <keys>', 'keys that may change the root (default: as before)')
+      .option(
+        '--lapse <hash>',
+        'let this upgrade or statement lapse, so that peers no longer accept its signatures from the old keys (repeatable)',
+        collect
+      )
+      .option('--lapse-all', 'let all documents signed by the old keys lapse')
+      .option(
+        '--vouch',
+        `vouch for all documents signed so far, before you change keys; one root can list up to ${MAX_VOUCHED} upgrades and ${MAX_VOUCHED} statements, so a fleet with more needs several roots`
+      )
+      .addOption(outOption('file to write (default: VERSION.root.json)')),
+  run: (options, _, { connect }) => rotate(connect, options)
+})
+
+export const rootShowCommand = defineCommand<ShowOptions>({
+  name: 'root show',
+  summary: 'show what each key is allowed to do',
+  description: "show a fleet's roots, as read from --root or from the peer given by --peer",
+  examples: { 'root show': 'show the root file that UPSTART_ROOT points to' },
+  answer: {
+    fleet: '',
+    roots:
+      'for each root: `version`, `hash`, `expires`, the `keys` that signed it, `roles`, and the old `entries` and `statements` that it keeps valid',
+    'path?': ''
+  },
+  options: (command) => withFleet(command).addOption(outOption('write all roots to one file, which --root accepts')),
+  run: (options, _, { connect }) => show(connect, options)
+})
+
+export const rootVerifyCommand = defineCommand<Partial<ConnectionOptions>>({
+  name: 'root verify',
+  summary: 'check the signatures of a root',
+  description: 'check the signatures of a root, of the next root, or of all roots in one file',
+  examples: { 'root verify 2.root.json --root root.json': 'verify a new root before you inject it' },
+  answer: { path: '', fleet: '', version: '', hash: '', expires: '' },
+  options: (command) => command.argument('<file>').addOption(rootOption()).addOption(peerOption()),
+  run: (options, [file], { connect }) => verify(connect, file!, options)
+})

@@ -1,5 +1,5 @@
 /** Implements `keygen` and `sign`. Both commands work offline. */
-import type { Command } from 'commander'
+
 import { attempt, Refusal } from '../../../src/errors.ts'
 import { formatCount } from '../../../src/format.ts'
 import type { Signer } from '../../../src/trust/keys.ts'
@@ -21,7 +21,8 @@ import { generateKeyFiles } from '../../keys/operator-keys.ts'
 import { readPassphrase } from '../../keys/passphrase.ts'
 import { describeUnignored } from '../../keys/work-tree.ts'
 import { ofFile } from '../../os/system-errors.ts'
-import { type Answer, printMessage, type Terminal, withAction, withNotes } from '../command-output.ts'
+import { COMMON, defineCommand } from '../command.ts'
+import { type Answer, printMessage, withNotes } from '../command-output.ts'
 import {
   isDocument,
   readBounded,
@@ -87,7 +88,7 @@ function checkEarlier(trust: Trust | null, kind: DocumentKind, bytes: Uint8Array
   throw new Refusal('Lapsed', text, { fix: `${again} again, and sign the new file` })
 }
 
-async function signUpgradeFile(path: string, signers: readonly Signer[], trust: Trust | null): Promise<Signed> {
+export async function signUpgradeFile(path: string, signers: readonly Signer[], trust: Trust | null): Promise<Signed> {
   await using file = await openUpgradeFile(path)
   // The signature also covers the bundle, so the bundle in the file must match the entry.
   await file.verify()
@@ -153,37 +154,50 @@ async function sign(path: string, { key, root, ...external }: SignOptions): Prom
   )
 }
 
-export function signCommands(program: Command, terminal: Terminal): void {
-  withAction<{ encrypt?: true }>(
-    program
-      .command('keygen')
-      .description('generate a key pair: the private key FILE (mode 0600) and the public key FILE.pub')
+export const keygenCommand = defineCommand<{ encrypt?: true }>({
+  name: 'keygen',
+  summary: 'generate a key pair',
+  description: 'generate a key pair: the private key FILE (mode 0600) and the public key FILE.pub',
+  examples: {
+    'keygen alice --encrypt': 'write the private key alice, encrypted with a passphrase, and the public key alice.pub'
+  },
+  answer: { privatePath: '', publicPath: '', keyid: '', encrypted: '' },
+  options: (command) =>
+    command
       .argument('<file>')
       .option(
         '--encrypt',
         'encrypt the private key with a passphrase, which is read from UPSTART_PASSPHRASE_FILE, UPSTART_PASSPHRASE or the terminal'
       ),
-    terminal,
-    async ({ encrypt = false }, [file]) => {
-      const made = await generateKeyFiles(file!, encrypt ? await readPassphrase(file!, true) : undefined)
-      const note = encrypt ? 'encrypted' : 'keep it secret'
-      const unignored = await describeUnignored(made.privatePath)
-      if (unignored !== undefined) printMessage(terminal, `warning: ${unignored}`)
-      return {
-        json: { ...made, encrypted: encrypt },
-        text: `${made.privatePath} (${note}) and ${made.publicPath}; key ${made.keyid}`
-      }
+  run: async ({ encrypt = false }, [file], { terminal }) => {
+    const made = await generateKeyFiles(file!, encrypt ? await readPassphrase(file!, true) : undefined)
+    const note = encrypt ? 'encrypted' : 'keep it secret'
+    const unignored = await describeUnignored(made.privatePath)
+    if (unignored !== undefined) printMessage(terminal, `warning: ${unignored}`)
+    return {
+      json: { ...made, encrypted: encrypt },
+      text: `${made.privatePath} (${note}) and ${made.publicPath}; key ${made.keyid}`
     }
-  )
-  withAction<SignOptions>(
-    withSigning(
-      program
-        .command('sign')
-        .description('add signatures to an upgrade file, a statement, a ticket or a root.json')
-        .argument('<file>'),
-      '--key'
-    ).addOption(rootOption()),
-    terminal,
-    (options, [file]) => sign(file!, options)
-  )
-}
+  }
+})
+
+export const signCommand = defineCommand<SignOptions>({
+  name: 'sign',
+  summary: 'add signatures to a file',
+  description: 'add signatures to an upgrade file, a statement, a ticket or a root.json',
+  examples: {
+    'sign v1.upgrade --key bob --root root.json':
+      'sign, check the key against the root, and print how many signatures are missing'
+  },
+  answer: {
+    path: '',
+    kind: '`entry`, `statement`, `ticket` or `root`',
+    hash: '',
+    present: COMMON.signatures,
+    threshold: '',
+    'needs?': 'for a root: `present` and `threshold`, counted separately for the old and the new keys',
+    'notes?': ''
+  },
+  options: (command) => withSigning(command, '--key').argument('<file>').addOption(rootOption()),
+  run: (options, [file]) => sign(file!, options)
+})

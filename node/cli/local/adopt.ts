@@ -2,18 +2,40 @@
  * Defines `upstart adopt` (SPEC Z), which puts an existing service on this host, and the service's data, under the control of
  * the local peer. `--undo` reverses the adoption.
  */
-import { type Command, Option } from 'commander'
-import { type Terminal, withAction } from '../command-output.ts'
+
+import { Option } from 'commander'
+import { defineCommand } from '../command.ts'
 import { collect, dataOption, milliseconds, wholeNumber } from '../options.ts'
 import type { AdoptOptions } from './adopt-service.ts'
 
-export function adoptCommands(program: Command, terminal: Terminal): void {
-  withAction<AdoptOptions>(
-    program
-      .command('adopt')
-      .description(
-        'let the peer on this host take over a running service and its data; after a crash, run the command again'
-      )
+export const adoptCommand = defineCommand<AdoptOptions>({
+  name: 'adopt',
+  summary: 'take over a running service with its data',
+  description:
+    'let the peer on this host take over a running service and its data; after a crash, run the command again',
+  examples: {
+    'adopt Notes --data /var/lib/upstart-peer/data --from /var/lib/notes --unit notes.service --dry-run':
+      'print the steps without running them',
+    'adopt Notes --data /var/lib/upstart-peer/data --from /var/lib/notes --unit notes.service --at-most 30s':
+      'adopt the service unless clients would wait longer than 30 seconds',
+    'adopt Notes --data /var/lib/upstart-peer/data --undo': 'return the data to the service, including all later writes'
+  },
+  answer: {
+    class: '',
+    peer: '',
+    state: '`adopted`, `returned` (the service has its data), `planned` or `empty`',
+    'server?': 'for a server: whether it is `ready`, and the `reason` if it is not',
+    'pauseMs?': 'downtime in milliseconds',
+    'bytes?': '',
+    'changedBytes?': 'bytes copied during the downtime',
+    'notes?': '',
+    'sources?': '`path` and `name` of each `--from`',
+    'port?': '',
+    'commands?': '`stop`, `disable`, `enable`, `start`'
+  },
+  isLocal: true,
+  options: (command) =>
+    command
       .argument('<service>', 'name of the service in the fleet; the peer must be started with --adopt NAME')
       .addOption(dataOption().makeOptionMandatory())
       .option(
@@ -57,11 +79,9 @@ export function adoptCommands(program: Command, terminal: Terminal): void {
       .option('--undo', 'return the data to the service, including all later writes, and start the service')
       .option('--discard-future', 'with --undo: discard data that only later versions store')
       .option('--empty', 'start the service without data, because this host has nothing to adopt'),
-    terminal,
-    async (options, [name]) => {
-      // This is loaded on demand so that other commands start faster.
-      const { adopt } = await import('./adopt-service.ts')
-      return await adopt(name!, options, terminal)
-    }
-  )
-}
+  run: async (options, [name], { terminal }) => {
+    // This is loaded on demand so that other commands start faster.
+    const { adopt } = await import('./adopt-service.ts')
+    return await adopt(name!, options, terminal)
+  }
+})

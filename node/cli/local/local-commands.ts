@@ -11,7 +11,8 @@ import { MAX_LOCK_MS } from '../../../src/overlay/rollout/upgrade-locks.ts'
 import { formatCommand, formatRemedy, option, step, upstart } from '../../../src/remedy.ts'
 import { parseDuration } from '../../../src/schedule/duration.ts'
 import { combinedCondition, conditionsOf, type Schedule } from '../../../src/schedule/schedule.ts'
-import { type Answer, noteLines, type Terminal, withAction, withNotes } from '../command-output.ts'
+import { defineCommand } from '../command.ts'
+import { type Answer, noteLines, withNotes } from '../command-output.ts'
 import { type Connect, type Connection, type ConnectionOptions, withConnection } from '../connection.ts'
 import {
   dataOption,
@@ -148,30 +149,24 @@ async function returnToFleet({ data, from, discardChanges, sameFormat }: ReturnO
   return { json: { data, state, notes, remedy }, text: lines.join('\n') }
 }
 
-export function localPeerCommands(program: Command, terminal: Terminal, connect: Connect): void {
-  const lockCommand = (name: string, description: string): Command =>
-    withAction<LockOptions>(
-      withFleet(
-        program
-          .command(name)
-          .description(description)
-          .argument('[name]', 'name of the lock; locks with different names are independent', 'local')
-          .addOption(dataOption().makeOptionMandatory())
-      ),
-      terminal,
-      (options, [lock]) => changeLock(connect, options, lock ?? 'local')
-    )
-  lockCommand(
-    'lock',
-    'prevent the peer on this host from starting upgrades; this affects only schedules that respect locks, such as the default schedule'
-  )
-    .requiredOption('--reason <text>', 'reason, shown to operators while the peer waits')
-    .requiredOption('--for <duration>', 'duration of the lock, such as 2h (at most 7d)')
-  lockCommand('unlock', 'release a lock that "upstart lock" set')
-  withAction<ReturnOptions>(
-    program
-      .command('return')
-      .description('let the peer on this host rejoin its fleet after "upstart leave"')
+export const returnCommand = defineCommand<ReturnOptions>({
+  name: 'return',
+  summary: 'bring the peer on this host back after "leave"',
+  description: 'let the peer on this host rejoin its fleet after "upstart leave"',
+  examples: {
+    'return --data /var/lib/upstart-peer/data': 'rejoin the fleet; the peer may be running or stopped',
+    'return --data /var/lib/upstart-peer/data --from /srv/shop':
+      'also import the data that its services have written since the export'
+  },
+  answer: {
+    data: '',
+    state: '`joined`, or `stopped` if the peer is not running',
+    notes: '',
+    remedy: 'the command that signs the next roster'
+  },
+  isLocal: true,
+  options: (command) =>
+    command
       .addOption(dataOption().makeOptionMandatory())
       .option(
         '--from <dir>',
@@ -185,40 +180,57 @@ export function localPeerCommands(program: Command, terminal: Terminal, connect:
         '--same-format',
         'with --from in another fleet: confirm that its classes use the same data format as the exported versions, although their code differs'
       ),
-    terminal,
-    returnToFleet
-  )
-  const logsCommand: Command = withAction<LogsOptions>(
-    program
-      .command('logs')
-      .description('print the recent output of a service on this host or another host, and follow new output')
+  run: returnToFleet
+})
+
+export const logsCommand = defineCommand<LogsOptions>({
+  name: 'logs',
+  summary: 'show the output of a service',
+  description: 'print the recent output of a service on this host or another host, and follow new output',
+  examples: {
+    'logs Cart --host shop-2': 'follow the output on another host, over ssh',
+    'logs Cart --data /var/lib/upstart-peer/data':
+      'print the last lines, including stack traces, and follow new output',
+    'logs Cart --data /var/lib/upstart-peer/data --last 1000 --no-follow': 'print the last 1000 lines and exit'
+  },
+  answer: {
+    object: '',
+    lines:
+      '`at`, `by` (the code that printed it, or `peer`), `text`, `fields`; one JSON object per line unless `--no-follow` is given'
+  },
+  isLocal: true,
+  options: (command) =>
+    command
       .argument('<service>', 'name of the service, as "upstart status" shows it')
       .addOption(dataOption())
       .option('--host <name>', 'read the log of this host from the context file, over ssh')
       .option('--last <n>', 'number of earlier lines', wholeNumber, 40)
       .option('--follow', 'keep printing new lines (the default)')
       .option('--no-follow', 'exit after the last line'),
-    terminal,
-    async (options, [object]) => {
-      const { logs } = await import('../watching/logs.ts')
-      // UPSTART_DATA names a directory on this machine, which means nothing on another host.
-      const isForeign = options.host !== undefined && logsCommand.getOptionValueSource('data') !== 'cli'
-      return await logs(isForeign ? { ...options, data: undefined } : options, object!, terminal)
-    }
-  )
-  rehearsalCommands(program, terminal, connect)
-  readyCommand(program, terminal)
-  backupCommands(program, terminal, connect)
-  rescueCommand(program, terminal)
-}
+  run: async (options, [object], { terminal }, command) => {
+    const { logs } = await import('../watching/logs.ts')
+    // UPSTART_DATA names a directory on this machine, which means nothing on another host.
+    const isForeign = options.host !== undefined && command.getOptionValueSource('data') !== 'cli'
+    return await logs(isForeign ? { ...options, data: undefined } : options, object!, terminal)
+  }
+})
 
-function rescueCommand(program: Command, terminal: Terminal): void {
-  withAction<RescueOptions>(
-    program
-      .command('rescue')
-      .description(
-        'put back the files that were deleted while a service on this host had them open, and restart the service in its turn'
-      )
+export const rescueCommand = defineCommand<RescueOptions>({
+  name: 'rescue',
+  summary: 'put back deleted files that are still open',
+  description:
+    'put back the files that were deleted while a service on this host had them open, and restart the service in its turn',
+  examples: { 'rescue Cart --data /var/lib/upstart-peer/data': 'save a database that was deleted by mistake' },
+  answer: {
+    outcome: '`rescued`, `discarded`, `intact` or `time is over`',
+    object: '',
+    files: 'the deleted files',
+    reason: 'what the service was still waiting for',
+    'notes?': ''
+  },
+  isLocal: true,
+  options: (command) =>
+    command
       .argument('<service>', 'name of the service, as "upstart status" shows it')
       .addOption(dataOption().makeOptionMandatory())
       .option('--discard', 'give up the data in those files, and restart the service without them')
@@ -228,53 +240,85 @@ function rescueCommand(program: Command, terminal: Terminal): void {
       )
       .option('--force', "restart without the group's permit and without hooks")
       .addOption(durationOption('--for <duration>', 'how long to wait for the turn and the restart', '10m')),
-    terminal,
-    async (options, [object]) => (await import('./rescue.ts')).rescue(object!, options, terminal)
-  )
-}
+  run: async (options, [object], { terminal }) => (await import('./rescue.ts')).rescue(object!, options, terminal)
+})
 
-function rehearsalCommands(program: Command, terminal: Terminal, connect: Connect): void {
-  withAction<FindingsOptions>(
-    withSigning(
-      program
-        .command('findings')
-        .description("show what a peer's last rehearsals found, with examples that contain users' data")
-        .argument('[peer]', 'name or id of the peer, which needs the operator key (default: the peer on this host)')
-        .addOption(dataOption())
-        .addOption(rootOption())
-        .addOption(peerOption())
-    ),
-    terminal,
-    async (options, [peer]) => (await import('./rehearsal-commands.ts')).showFindings(connect, peer, options)
-  )
-  withAction<{ data: string }>(
-    program
-      .command('discard')
-      .description('delete the earlier states that the local peer keeps for a day after hand-written migrations')
+export const findingsCommand = defineCommand<FindingsOptions>({
+  name: 'findings',
+  summary: 'show examples of what a rehearsal found',
+  description: "show what a peer's last rehearsals found, with examples that contain users' data",
+  examples: {
+    'findings web-1 --sign operator': 'print the requests and values that differ on the peer web-1',
+    'findings --data /var/lib/upstart-peer/data': "do the same on the peer's host, without a key"
+  },
+  answer: {
+    rehearsals: 'for each service, what was `compared`, the `findings`, the `failures`, and what was `skipped`'
+  },
+  role: 'operator',
+  options: (command) =>
+    withSigning(command)
+      .argument('[peer]', 'name or id of the peer, which needs the operator key (default: the peer on this host)')
+      .addOption(dataOption())
+      .addOption(rootOption())
+      .addOption(peerOption()),
+  run: async (options, [peer], { connect }) =>
+    (await import('./rehearsal-commands.ts')).showFindings(connect, peer, options)
+})
+
+export const discardCommand = defineCommand<{ data: string }>({
+  name: 'discard',
+  summary: 'delete the state that a peer kept after a migration',
+  description: 'delete the earlier states that the local peer keeps for a day after hand-written migrations',
+  examples: { 'discard Cart --data /var/lib/upstart-peer/data': 'free the space before the day is over' },
+  answer: { deleted: 'the `object`, `version` and `path` of each deleted state' },
+  isLocal: true,
+  options: (command) =>
+    command
       .argument('<service>', 'name of the service, as "upstart status" shows it')
       .addOption(dataOption().makeOptionMandatory()),
-    terminal,
-    async ({ data }, [object]) => (await import('./rehearsal-commands.ts')).discardStates(data, object!)
-  )
-}
+  run: async ({ data }, [object]) => (await import('./rehearsal-commands.ts')).discardStates(data, object!)
+})
 
-function readyCommand(program: Command, terminal: Terminal): void {
-  withAction<ReadyOptions>(
-    program
-      .command('ready')
-      .description("wait until the local peer's servers are ready. Exit codes: 0 ready, 6 time is over")
-      .addOption(dataOption().makeOptionMandatory())
-      .addOption(waitOption()),
-    terminal,
-    async (options) => (await import('../watching/ready.ts')).waitUntilReady(options, terminal)
-  )
-}
+export const readyCommand = defineCommand<ReadyOptions>({
+  name: 'ready',
+  summary: 'wait until the servers on this host are ready',
+  description: "wait until the local peer's servers are ready. Exit codes: 0 ready, 6 time is over",
+  examples: {
+    'ready --data /var/lib/upstart-peer/data --for 1h': 'after a restart, wait before moving on to the next host'
+  },
+  answer: {
+    outcome: '`done` or `time is over`',
+    servers: "names of this peer's servers",
+    'reason?': 'why one of them is not ready'
+  },
+  isLocal: true,
+  options: (command) => command.addOption(dataOption().makeOptionMandatory()).addOption(waitOption()),
+  run: async (options, _, { terminal }) => (await import('../watching/ready.ts')).waitUntilReady(options, terminal)
+})
 
-function backupCommands(program: Command, terminal: Terminal, connect: Connect): void {
-  withAction<BackupOptions>(
-    program
-      .command('backup')
-      .description('copy the data of the peer on this host to a new directory, even while the peer is running')
+export const backupCommand = defineCommand<BackupOptions>({
+  name: 'backup',
+  summary: "copy a peer's data while the peer is running",
+  description: 'copy the data of the peer on this host to a new directory, even while the peer is running',
+  examples: {
+    'backup /backups/p1-monday --data /var/lib/upstart-peer/data': 'write a backup with checksums to a new directory'
+  },
+  answer: {
+    path: '',
+    at: 'time of the copy',
+    peer: '',
+    fleet: '',
+    objects: 'for each service: `version`, and `attempt` (the directory of its state)',
+    pauseMs: 'downtime in milliseconds',
+    bytes: '',
+    leftOut: 'sockets, FIFOs and devices',
+    unkept: 'descriptions of anything that the target file system could not preserve',
+    'shortfall?': 'what the backup lacks, compared with the last complete one',
+    'remedy?': ''
+  },
+  isLocal: true,
+  options: (command) =>
+    command
       .argument('<directory>', 'directory to write')
       .addOption(dataOption().makeOptionMandatory())
       .addOption(
@@ -289,13 +333,32 @@ function backupCommands(program: Command, terminal: Terminal, connect: Connect):
         'how often a timer runs this command; the peer reports a problem if a backup fails or is overdue',
         milliseconds
       ),
-    terminal,
-    async (options, [directory]) => (await import('./backup.ts')).backupCommand(directory!, options, terminal)
-  )
-  withAction<RestoreOptions>(
-    program
-      .command('restore')
-      .description("restore a stopped peer's data from a backup")
+  run: async (options, [directory], { terminal }) =>
+    (await import('./backup.ts')).backupCommand(directory!, options, terminal)
+})
+
+export const restoreCommand = defineCommand<RestoreOptions>({
+  name: 'restore',
+  summary: 'replace lost data with a backup',
+  description: "restore a stopped peer's data from a backup",
+  examples: {
+    'restore /backups/p1-monday --data /var/lib/upstart-peer/data':
+      'restore on the same host or another host, and start the peer afterwards',
+    'restore p1-monday --data /var/lib/upstart-peer/data --whole-group p2-monday p3-monday':
+      'run this on each host if every member of a group has lost its state'
+  },
+  answer: {
+    data: '',
+    peer: '',
+    at: 'time of the copy',
+    owner: 'uid of the user who owns the data',
+    objects: 'for each service: `version`, and the `groups` from which it catches up before it votes',
+    merged: "number of values taken from other members' backups",
+    notes: ''
+  },
+  isLocal: true,
+  options: (command) =>
+    command
       .argument('<backup>', 'directory that "upstart backup" wrote')
       .addOption(dataOption().makeOptionMandatory())
       .option(
@@ -313,7 +376,44 @@ function backupCommands(program: Command, terminal: Terminal, connect: Connect):
       )
       .addOption(rootOption())
       .addOption(peerOption()),
-    terminal,
-    async (options, [backup]) => (await import('./backup.ts')).restoreCommand(connect, backup!, options, terminal)
-  )
-}
+  run: async (options, [backup], { connect, terminal }) =>
+    (await import('./backup.ts')).restoreCommand(connect, backup!, options, terminal)
+})
+
+const withLockName = (command: Command): Command =>
+  withFleet(command)
+    .argument('[name]', 'name of the lock; locks with different names are independent', 'local')
+    .addOption(dataOption().makeOptionMandatory())
+
+export const lockCommand = defineCommand<LockOptions>({
+  name: 'lock',
+  summary: 'postpone upgrades on the local peer',
+  description:
+    'prevent the peer on this host from starting upgrades; this affects only schedules that respect locks, such as the default schedule',
+  examples: {
+    'lock --data /var/lib/upstart-peer/data --reason backup --for 2h':
+      'postpone upgrades for up to two hours during a backup'
+  },
+  answer: { peer: '', name: '', answer: '' },
+  isLocal: true,
+  changesFleet: true,
+  asksAnyPeer: true,
+  options: (command) =>
+    withLockName(command)
+      .requiredOption('--reason <text>', 'reason, shown to operators while the peer waits')
+      .requiredOption('--for <duration>', 'duration of the lock, such as 2h (at most 7d)'),
+  run: (options, [name], { connect }) => changeLock(connect, options, name ?? 'local')
+})
+
+export const unlockCommand = defineCommand<LockOptions>({
+  name: 'unlock',
+  summary: 'release a lock',
+  description: 'release a lock that "upstart lock" set',
+  examples: { 'unlock --data /var/lib/upstart-peer/data': 'allow upgrades again after the backup' },
+  answer: { peer: '', name: '', answer: '' },
+  isLocal: true,
+  changesFleet: true,
+  asksAnyPeer: true,
+  options: (command) => withLockName(command),
+  run: (options, [name], { connect }) => changeLock(connect, options, name ?? 'local')
+})

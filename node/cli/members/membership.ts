@@ -2,8 +2,9 @@
  * Defines the membership commands: `roster` and `exclude` for groups, `leave` (implemented in `leave.ts`), and
  * `admit` and `revoke` for the tickets of a private fleet (SPEC A2, A3).
  */
+
 import { statSync } from 'node:fs'
-import { type Command, Option } from 'commander'
+import { Option } from 'commander'
 import { explain } from '../../../src/canonical-json.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { advise, formatRemedy, option, step, upstart } from '../../../src/remedy.ts'
@@ -15,7 +16,8 @@ import { readPublicKey } from '../../keys/operator-keys.ts'
 import { listRevocations } from '../../operator/history.ts'
 import { isGone, nameOf } from '../../operator/peer-status.ts'
 import type { PeerStatus, Status } from '../../operator/status.ts'
-import { type Answer, type Terminal, withAction, withNotes } from '../command-output.ts'
+import { defineCommand } from '../command.ts'
+import { type Answer, withNotes } from '../command-output.ts'
 import { type Connect, type ConnectionOptions, withConnection } from '../connection.ts'
 import { findNamed, findPeer } from '../named-peer.ts'
 import {
@@ -37,10 +39,9 @@ import {
   type AskStatus,
   type Content,
   chooseSigningTime,
+  defineStatement,
   makeStatement,
-  type StatementOptions,
-  statementAdder,
-  statementCommand
+  type StatementOptions
 } from '../rollout/statement.ts'
 import type { LeaveOptions } from './leave-export.ts'
 
@@ -80,7 +81,7 @@ async function buildRoster({ group, members, number, peer }: RosterOptions, stat
 }
 
 /** Signs a roster. It warns if several members join or leave at once, because that blocks a replicated class (SPEC E1). */
-async function signRoster(connect: Connect, options: RosterOptions): Promise<Answer> {
+export async function signRoster(connect: Connect, options: RosterOptions): Promise<Answer> {
   let before: readonly string[] = []
   let after: readonly string[] = []
   const answer = await makeStatement(connect, options, async (askStatus) => {
@@ -103,6 +104,9 @@ async function signRoster(connect: Connect, options: RosterOptions): Promise<Ans
 /** The default fields for a roster member about which the peer has no record. */
 const UNKNOWN = { connected: false, left: false, excluded: false }
 
+export const excludeMember = (connect: Connect, name: string, options: ExcludeOptions): Promise<Answer> =>
+  makeStatement(connect, options, (status) => buildExclusion(name, options, status))
+
 async function buildExclusion(name: string, { group, roster }: ExcludeOptions, status: AskStatus): Promise<Content> {
   if (roster !== undefined) return { what: 'exclude', group, peer: await findPeer(name, status), roster }
   const { peers, rosters } = await status()
@@ -122,11 +126,13 @@ async function buildExclusion(name: string, { group, roster }: ExcludeOptions, s
 interface AdmitOptions extends ConnectionOptions, SigningOptions {
   watch?: true
   operator?: true
-  class?: string[]
-  label?: string[]
-  expires: string
+  class?: string[] | undefined
+  label?: string[] | undefined
+  expires?: string
   out: string
 }
+
+const TICKET_LIFETIME = '90d'
 
 /** Accepts either a peer ID or the path of a key file, and returns the ID. */
 async function readPeerId(text: string): Promise<string> {
@@ -178,7 +184,7 @@ const newestTicket = ({ peers, operators = [] }: Status, peer: string): number =
     ...operators.map((one) => (one.peer === peer ? one.ticket : 0))
   )
 
-async function admit(connect: Connect, name: string, options: AdmitOptions): Promise<Answer> {
+export async function admit(connect: Connect, name: string, options: AdmitOptions) {
   const first = await readTrust(options.root)
   if (!first.isPrivate) throw new Refusal('Usage', `${options.root}: the fleet is open, so peers do not need a ticket`)
   const signers = await readSigners(options)
@@ -195,7 +201,7 @@ async function admit(connect: Connect, name: string, options: AdmitOptions): Pro
     labels: options.label === undefined ? null : readLabels(options.label)
   })
   if (!body.success) throw new Refusal('Usage', `the ticket is not valid: ${explain(body.error)}`)
-  const bytes = signTicket(body.data, expiry(options.expires, now), signers)
+  const bytes = signTicket(body.data, expiry(options.expires ?? TICKET_LIFETIME, now), signers)
   const { present, threshold } = trust.signatures('admission', parseTicket(bytes))
   await writeWhole(options.out, bytes)
   const use =
@@ -215,7 +221,7 @@ async function admit(connect: Connect, name: string, options: AdmitOptions): Pro
   return withNotes({ json, text: `${options.out} written: it admits ${peer} as ${body.data.as}; ${next}` }, notes)
 }
 
-async function revoke(connect: Connect, name: string, options: StatementOptions): Promise<Answer> {
+export async function revoke(connect: Connect, name: string, options: StatementOptions): Promise<Answer> {
   return await makeStatement(connect, options, async (status, { now, note }) => {
     // Only a regular file counts as a key file. A directory, such as a data directory, may have the same name as the peer.
     const peer = statSync(name, { throwIfNoEntry: false })?.isFile()
@@ -240,103 +246,120 @@ async function revoke(connect: Connect, name: string, options: StatementOptions)
   })
 }
 
-export function membershipCommands(program: Command, terminal: Terminal, connect: Connect): void {
-  groupCommands(program, terminal, connect)
-  ticketCommands(program, terminal, connect)
-}
+export const rosterCommand = defineStatement<RosterOptions>({
+  name: 'roster',
+  summary: "sign the list of a group's members",
+  description: "sign the list of a group's members; during a rolling upgrade, these members grant each other permits",
+  examples: {
+    'roster --group shop --sign operator': 'sign a roster of the members that the peer knows'
+  },
+  options: (command) =>
+    command
+      .requiredOption('--group <group>', 'name of the group')
+      .option(
+        '--members <peers>',
+        'peers by name or id, separated by commas (default: all known members that have not left or been excluded)',
+        collect
+      )
+      .option(
+        '--number <n>',
+        'number of the roster (default: one higher than the newest roster known to the peer)',
+        wholeNumber
+      ),
+  run: (options, _, { connect }) => signRoster(connect, options)
+})
 
-function groupCommands(program: Command, terminal: Terminal, connect: Connect): void {
-  const statement = statementAdder(program, terminal, connect)
-  withAction<RosterOptions>(
-    statementCommand(
-      program,
-      'roster',
-      "sign the list of a group's members; during a rolling upgrade, these members grant each other permits"
-    ),
-    terminal,
-    (options) => signRoster(connect, options)
-  )
-    .requiredOption('--group <group>', 'name of the group')
-    .option(
-      '--members <peers>',
-      'peers by name or id, separated by commas (default: all known members that have not left or been excluded)',
-      collect
-    )
-    .option(
-      '--number <n>',
-      'number of the roster (default: one higher than the newest roster known to the peer)',
-      wholeNumber
-    )
-  statement<ExcludeOptions>(
-    'exclude',
-    'declare that a member failed permanently, so that its group does not wait for it',
-    (options, [member], status) => buildExclusion(member!, options, status)
-  )
-    .argument('<member>', 'the peer, by its name or the end of its id')
-    .requiredOption('--group <group>', 'name of the group')
-    .option(
-      '--roster <n>',
-      'exclude the member from rosters up to this number (default: the newest roster known to the peer)',
-      wholeNumber
-    )
-  withAction<LeaveOptions>(
-    statementCommand(
-      program,
-      'leave',
-      'remove a peer from its group and the fleet; it finishes any running upgrade and then exits'
-    )
+export const excludeCommand = defineStatement<ExcludeOptions>({
+  name: 'exclude',
+  summary: 'remove a member that failed permanently',
+  description: 'declare that a member failed permanently, so that its group does not wait for it',
+  examples: {
+    'exclude SCVe2Xo --group shop --sign operator': 'exclude a member whose disk is lost'
+  },
+  options: (command) =>
+    command
+      .argument('<member>', 'the peer, by its name or the end of its id')
+      .requiredOption('--group <group>', 'name of the group')
+      .option(
+        '--roster <n>',
+        'exclude the member from rosters up to this number (default: the newest roster known to the peer)',
+        wholeNumber
+      ),
+  run: (options, [member], { connect }) => excludeMember(connect, member!, options)
+})
+
+export const leaveCommand = defineStatement<LeaveOptions>({
+  name: 'leave',
+  summary: 'take a peer out of the fleet',
+  description: 'remove a peer from its group and the fleet; it finishes any running upgrade and then exits',
+  examples: {
+    'leave --sign operator': 'remove the peer given by --peer',
+    'leave --sign operator --data /var/lib/upstart-peer/data --export /srv/shop':
+      'remove the peer on this host, and export its services to run without upstart-peer'
+  },
+  answer: {
+    'roster?': 'the result for the new roster, or null',
+    'path?': 'the directory given by `--export`',
+    'objects?': 'for each exported service: `className`, `version`, and `unit` and `port`, or the number of `entries`',
+    'notes?': ''
+  },
+  options: (command) =>
+    command
       .argument('[member]', 'the peer, by its name or the end of its id (default: the peer given by --peer)')
       .option(
         '--export <dir>',
         "export the peer's services so that they run without upstart-peer, and export the state of its classes as files"
       )
       .addOption(dataOption()),
-    terminal,
-    async (options, [member]) => {
-      if (options.export === undefined) return await (await import('./leave.ts')).sendLeave(connect, options, member)
-      const { leaveWithExport } = await import('./leave-export.ts')
-      return await leaveWithExport(connect, { ...options, export: options.export }, member, terminal)
-    }
-  )
-}
+  run: async (options, [member], { connect, terminal }) => {
+    if (options.export === undefined) return await (await import('./leave.ts')).sendLeave(connect, options, member)
+    const { leaveWithExport } = await import('./leave-export.ts')
+    return await leaveWithExport(connect, { ...options, export: options.export }, member, terminal)
+  }
+})
 
-function ticketCommands(program: Command, terminal: Terminal, connect: Connect): void {
-  withAction<AdmitOptions>(
-    withSigning(
-      program
-        .command('admit')
-        .description('issue the ticket that a peer or an operator needs in a private fleet')
-        .argument('<peer>', 'id of the peer, as "upstart-peer --peer-id" prints it; for an operator, a public key file')
-        .option(
-          '--operator',
-          'admit an operator, who may read the status and history and call services, but is not a peer'
-        )
-        .addOption(
-          new Option(
-            '--watch',
-            'admit a pipeline or a person who may read the status and history, fetch upgrades and inject signed files, but may not call services'
-          ).conflicts('operator')
-        )
-        .option(
-          '--class <name>',
-          'let the peer host only this service, given by its original name (repeatable)',
-          collect
-        )
-        .option('--label <k=v>', 'restrict the peer to this label (repeatable; default: any)', collect)
-        .option('--expires <time>', 'when the ticket expires, as a duration or a time', '90d')
-        .addOption(requiredRootOption())
-        .addOption(peerOption())
-        .addOption(outOption('ticket file to write').default('ticket.json'))
-    ),
-    terminal,
-    (options, [peer]) => admit(connect, peer!, options)
-  )
-  withAction<StatementOptions>(
-    statementCommand(program, 'revoke', 'revoke all existing tickets of a peer or an operator').argument(
-      '<peer>',
-      'the peer, by its name or the end of its id; for an operator, a public key file'
-    ),
-    terminal,
-    (options, [peer]) => revoke(connect, peer!, options)
-  )
-}
+export const admitCommand = defineCommand<AdmitOptions>({
+  name: 'admit',
+  summary: 'issue a ticket for a peer or an operator',
+  description: 'issue the ticket that a peer or an operator needs in a private fleet',
+  examples: {
+    'admit 12D3KooW… --sign admission -o p1.ticket': 'admit a peer by the id that "upstart-peer --peer-id" prints',
+    'admit me.pub --operator --sign admission -o me.ticket': 'admit an operator by their public key file',
+    'admit ci.pub --watch --sign admission -o ci.ticket': 'admit a pipeline that must not call services'
+  },
+  answer: { path: '', ticket: '', signatures: '', threshold: '', 'notes?': '', 'remedy?': '' },
+  role: 'admission',
+  options: (command) =>
+    withSigning(command)
+      .argument('<peer>', 'id of the peer, as "upstart-peer --peer-id" prints it; for an operator, a public key file')
+      .option(
+        '--operator',
+        'admit an operator, who may read the status and history and call services, but is not a peer'
+      )
+      .addOption(
+        new Option(
+          '--watch',
+          'admit a pipeline or a person who may read the status and history, fetch upgrades and inject signed files, but may not call services'
+        ).conflicts('operator')
+      )
+      .option('--class <name>', 'let the peer host only this service, given by its original name (repeatable)', collect)
+      .option('--label <k=v>', 'restrict the peer to this label (repeatable; default: any)', collect)
+      .option('--expires <time>', 'when the ticket expires, as a duration or a time', TICKET_LIFETIME)
+      .addOption(requiredRootOption())
+      .addOption(peerOption())
+      .addOption(outOption('ticket file to write').default('ticket.json')),
+  run: (options, [peer], { connect }) => admit(connect, peer!, options)
+})
+
+export const revokeCommand = defineStatement<StatementOptions>({
+  name: 'revoke',
+  summary: 'revoke the tickets of a peer',
+  description: 'revoke all existing tickets of a peer or an operator',
+  examples: {
+    'revoke 12D3KooW… --sign admission': 'revoke the tickets; peers reject them within seconds'
+  },
+  role: 'admission',
+  options: (command) =>
+    command.argument('<peer>', 'the peer, by its name or the end of its id; for an operator, a public key file'),
+  run: (options, [peer], { connect }) => revoke(connect, peer!, options)
+})

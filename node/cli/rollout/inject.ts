@@ -2,7 +2,7 @@
  * Implements `inject`, which sends upgrade files, statements and roots to a fleet, and `fetch`, which
  * downloads an upgrade file.
  */
-import type { Command } from 'commander'
+
 import { findPhrase } from '../../../src/earlier-releases.ts'
 import { attempt, Refusal, toRefusal } from '../../../src/errors.ts'
 import { renewRoot } from '../../../src/overlay/protocol/alarms.ts'
@@ -15,7 +15,8 @@ import { checkKnownKinds } from '../../../src/upgrade/schedule-checks.ts'
 import { openUpgradeFile, type UpgradeFile, writeUpgradeFile } from '../../bundles/upgrade-file.ts'
 import type { Status } from '../../operator/status.ts'
 import { ofFile } from '../../os/system-errors.ts'
-import { type Answer, type Terminal, withAction, withNotes } from '../command-output.ts'
+import { defineCommand } from '../command.ts'
+import { type Answer, type Terminal, withNotes } from '../command-output.ts'
 import {
   type Connect,
   type Connection,
@@ -27,6 +28,7 @@ import {
 } from '../connection.ts'
 import { isDocument, outOption, readBounded, readRoot, withFleet } from '../options.ts'
 import { checkTakesAcceptances, findFinished, predictEffect, settledAnswer } from './command-effect.ts'
+import type { Obstacle } from './peer-obstacles.ts'
 import { describeServers } from './server-summary.ts'
 import { findEntryHash } from './statement.ts'
 
@@ -65,13 +67,14 @@ function describeFinality({ envelope: { hash, content } }: UpgradeFile, status: 
   return isFinal ? [`version ${logged.version} has no rollback, so "upstart undo" will be refused`] : []
 }
 
-async function injectUpgrade(
+/** Sends an upgrade file. @returns The result of `inject` without the obstacles, and the obstacles. */
+export async function injectUpgrade(
   connect: Connect,
   path: string,
   options: ConnectionOptions,
   terminal: Terminal
-): Promise<Answer> {
-  const { findUpgradeObstacles, withObstacles } = await import('./obstacles.ts')
+): Promise<{ sent: Answer; obstacles: Obstacle[] }> {
+  const { findUpgradeObstacles } = await import('./obstacles.ts')
   const rootBytes = await readRoot(options.root)
   await using file = await openUpgradeFile(path)
   const fetchTrust = checkOffline(() => openEntry(openTrust(rootBytes), path, file))
@@ -84,7 +87,7 @@ async function injectUpgrade(
     const status = await connection.status().catch(toRefusal)
     const notes = [...describeServers(file.envelope.content), ...describeFinality(file, status)]
     const sent = withNotes({ json: { kind: 'entry', version, hash, answer }, text: `${answer}; entry ${hash}` }, notes)
-    return withObstacles(sent, await findUpgradeObstacles(connection, file.envelope, status))
+    return { sent, obstacles: await findUpgradeObstacles(connection, file.envelope, status) }
   })
 }
 
@@ -184,7 +187,7 @@ interface FetchOptions extends ConnectionOptions {
   out?: string
 }
 
-async function fetchCommand(
+async function fetchToFile(
   connect: Connect,
   upgrade: string | undefined,
   options: FetchOptions,
@@ -205,28 +208,41 @@ async function fetchCommand(
   })
 }
 
-export function injectCommands(program: Command, terminal: Terminal, connect: Connect): void {
-  withAction<ConnectionOptions>(
-    withFleet(
-      program
-        .command('inject')
-        .description('send an upgrade file, a statement or the next root to one peer, which forwards it to all others')
-        .argument('<file>')
-    ),
-    terminal,
-    async (options, [file]) =>
-      (await isDocument(file!))
-        ? injectDocument(connect, file!, options)
-        : injectUpgrade(connect, file!, options, terminal)
-  )
-  withAction<FetchOptions>(
-    withFleet(
-      program
-        .command('fetch')
-        .description('download an upgrade file from the fleet, with its signatures')
-        .argument('[upgrade]', 'version or entry hash (default: the newest)')
-    ).addOption(outOption('upgrade file to write (default: vN.upgrade)')),
-    terminal,
-    (options, [upgrade]) => fetchCommand(connect, upgrade, options, terminal)
-  )
-}
+export const injectCommand = defineCommand<ConnectionOptions>({
+  name: 'inject',
+  summary: 'send a signed file to the fleet',
+  description: 'send an upgrade file, a statement or the next root to one peer, which forwards it to all others',
+  examples: { 'inject v2.upgrade': 'send the upgrade to one peer, which forwards it to all others' },
+  answer: {
+    kind: '`entry`, `statement` or `root`',
+    hash: '',
+    'version?': '',
+    'what?': 'kind of a statement',
+    answer: '',
+    'already?': 'true if the peer already had the statement, or if it changes nothing',
+    'injected?': 'false if the statement was not sent because it would have no effect',
+    'notes?': 'anything that prevents peers from installing it, such as a label in the schedule that no known peer has',
+    'obstacles?': '',
+    'remedy?': ''
+  },
+  changesFleet: true,
+  options: (command) => withFleet(command).argument('<file>'),
+  run: async (options, [file], { connect, terminal }) => {
+    if (await isDocument(file!)) return await injectDocument(connect, file!, options)
+    const { sent, obstacles } = await injectUpgrade(connect, file!, options, terminal)
+    return (await import('./obstacles.ts')).withObstacles(sent, obstacles)
+  }
+})
+
+export const fetchCommand = defineCommand<FetchOptions>({
+  name: 'fetch',
+  summary: 'download an upgrade file from the fleet',
+  description: 'download an upgrade file from the fleet, with its signatures',
+  examples: { 'fetch 2 -o v2.upgrade': 'download version 2, to use as --parent of the next version' },
+  answer: { path: '', version: '', hash: '' },
+  options: (command) =>
+    withFleet(command)
+      .argument('[upgrade]', 'version or entry hash (default: the newest)')
+      .addOption(outOption('upgrade file to write (default: vN.upgrade)')),
+  run: (options, [upgrade], { connect, terminal }) => fetchToFile(connect, upgrade, options, terminal)
+})

@@ -3,7 +3,6 @@
  * or label.
  */
 
-import type { Command } from 'commander'
 import { Refusal } from '../../../src/errors.ts'
 import { shortHash } from '../../../src/names.ts'
 import { advise, formatRemedy, type Remedy, upstart } from '../../../src/remedy.ts'
@@ -11,18 +10,17 @@ import { describePauseScope, isHold, noteOfHold } from '../../../src/statements/
 import { NO_NAMES, signersText } from '../../keys/key-names.ts'
 import type { PauseStatus, PeerStatus } from '../../operator/status.ts'
 import { oneLine } from '../../os/text-layout.ts'
-import type { Terminal } from '../command-output.ts'
-import type { Connect } from '../connection.ts'
 import { findPeer } from '../named-peer.ts'
 import { collect, expiry, readLabels } from '../options.ts'
 import {
   type AskStatus,
   type Content,
+  defineStatement,
   findEntryHash,
   type Making,
   type Settled,
   type StatementOptions,
-  statementAdder
+  sendStatement
 } from './statement.ts'
 import { isHeldBy, liftCommand, listInstallations } from './version-obstacles.ts'
 
@@ -219,51 +217,88 @@ function describeLifted(lifts: string, known: Known, { note, follows }: Making):
 
 const FORCE = ['--force', 'sign the pause even if no known peer has the label or service'] as const
 
-export function pauseCommands(program: Command, terminal: Terminal, connect: Connect): void {
-  const statement = statementAdder(program, terminal, connect)
-  statement<PauseOptions>(
-    'pause',
-    'keep peers from starting an upgrade until the pause is lifted or expires',
-    async (options, [upgrade = 'all'], status, making) => {
-      const target = await findTarget(upgrade, status)
-      const of = await readScope(options, status)
-      if (of !== undefined) await checkScope(of, options, status)
-      const said = { what: 'pause' as const, target, ...(of === undefined ? {} : { of }) }
-      return (await findDuplicate(said, options, making, status)) ?? said
-    }
-  )
-    .argument('[upgrade]', 'version or entry hash', 'all')
-    .option('--node <peer>', 'pause only this peer, by its name or the end of its id')
-    .option('--label <k=v>', 'pause only peers with this label (repeatable; a peer must have all the labels)', collect)
-    .option('--class <name>', 'pause only this service')
-    .option(...FORCE)
-  statement('resume', 'lift a pause; "upstart release" ends holds', async ({ peer }, [pause], status, making) => {
+export const pauseCommand = defineStatement<PauseOptions>({
+  name: 'pause',
+  duration: '7d',
+  summary: 'stop peers from starting upgrades',
+  description: 'keep peers from starting an upgrade until the pause is lifted or expires',
+  examples: {
+    'pause --sign operator --note "sale until Monday"': 'pause all upgrades on all peers',
+    'pause 2 --label region=eu --expires 2h --sign operator': 'pause version 2 in one region for two hours'
+  },
+  options: (command) =>
+    command
+      .argument('[upgrade]', 'version or entry hash', 'all')
+      .option('--node <peer>', 'pause only this peer, by its name or the end of its id')
+      .option(
+        '--label <k=v>',
+        'pause only peers with this label (repeatable; a peer must have all the labels)',
+        collect
+      )
+      .option('--class <name>', 'pause only this service')
+      .option(...FORCE),
+  run: sendStatement(async (options, [upgrade = 'all'], status, making) => {
+    const target = await findTarget(upgrade, status)
+    const of = await readScope(options, status)
+    if (of !== undefined) await checkScope(of, options, status)
+    const said = { what: 'pause' as const, target, ...(of === undefined ? {} : { of }) }
+    return (await findDuplicate(said, options, making, status)) ?? said
+  })
+})
+
+export const resumeCommand = defineStatement({
+  name: 'resume',
+  summary: 'lift a pause',
+  description: 'lift a pause; "upstart release" ends holds',
+  examples: {
+    'resume --sign operator': 'lift the only active pause; holds are not affected',
+    'resume 2 --sign operator': 'lift the pause of version 2'
+  },
+  options: (command) =>
+    command.argument(
+      '[pause]',
+      'the paused version, or the hash of the pause, which may be shortened to 8 or more characters (default: the only active pause)'
+    ),
+  run: sendStatement(async ({ peer }, [pause], status, making) => {
     const lifts = await findPause(pause, status)
     if (peer !== undefined) describeLifted(lifts, await status(), making)
     return { what: 'resume', lifts }
-  }).argument(
-    '[pause]',
-    'the paused version, or the hash of the pause, which may be shortened to 8 or more characters (default: the only active pause)'
-  )
-  statement<ForceOptions & { upgrade: string }>(
-    'hold',
-    'keep one peer, or all peers with a label, from starting upgrades until "upstart release"',
-    async (options, [whom], status, making) => {
-      const target = await findTarget(options.upgrade, status)
-      const of = await scopeNamed(whom!, status)
-      await checkScope(of, options, status)
-      const said = { what: 'pause' as const, target, of, note: noteOfHold(options.note) }
-      return (await findDuplicate(said, options, making, status)) ?? said
-    }
-  )
-    .argument('<whom>', 'a label like region=eu, or a peer, by its name or the end of its id')
-    .option('--upgrade <upgrade>', 'hold only this upgrade: version or entry hash', 'all')
-    .option(...FORCE)
-  statement('release', 'end a hold', async (_, [whom], status, making) => {
+  })
+})
+
+export const holdCommand = defineStatement<ForceOptions & { upgrade: string }>({
+  name: 'hold',
+  duration: '366d',
+  summary: 'pause upgrades on one peer, or on all peers with a label',
+  description: 'keep one peer, or all peers with a label, from starting upgrades until "upstart release"',
+  examples: {
+    'hold SCVe2Xo --sign operator': 'hold one peer, given by the end of its id',
+    'hold region=eu --sign operator': 'hold all peers with this label'
+  },
+  options: (command) =>
+    command
+      .argument('<whom>', 'a label like region=eu, or a peer, by its name or the end of its id')
+      .option('--upgrade <upgrade>', 'hold only this upgrade: version or entry hash', 'all')
+      .option(...FORCE),
+  run: sendStatement(async (options, [whom], status, making) => {
+    const target = await findTarget(options.upgrade, status)
+    const of = await scopeNamed(whom!, status)
+    await checkScope(of, options, status)
+    const said = { what: 'pause' as const, target, of, note: noteOfHold(options.note) }
+    return (await findDuplicate(said, options, making, status)) ?? said
+  })
+})
+
+export const releaseCommand = defineStatement({
+  name: 'release',
+  summary: 'end a hold',
+  description: 'end a hold',
+  examples: { 'release SCVe2Xo --sign operator': 'release the hold on this peer' },
+  options: (command) =>
+    command.alias('unhold').argument('<whom>', 'the label or peer that was passed to "upstart hold"'),
+  run: sendStatement(async (_, [whom], status, making) => {
     const lifts = await findHold(whom!, status)
     describeLifted(lifts, await status(), making)
     return { what: 'resume', lifts }
   })
-    .alias('unhold')
-    .argument('<whom>', 'the label or peer that was passed to "upstart hold"')
-}
+})

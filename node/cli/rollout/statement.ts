@@ -19,7 +19,8 @@ import { openTrust, type Trust } from '../../../src/trust/trust.ts'
 import { type AcceptanceBody, acceptanceBodySchema } from '../../../src/upgrade/peer-rehearsal.ts'
 import { type KeyNames, keyNamesFor } from '../../keys/key-names.ts'
 import type { Status } from '../../operator/status.ts'
-import { type Answer, type Terminal, withAction, withNotes } from '../command-output.ts'
+import { type CommandDefinition, defineCommand } from '../command.ts'
+import { type Answer, withNotes } from '../command-output.ts'
 import { type Connect, type Connection, type ConnectionOptions, checkDocument, connected } from '../connection.ts'
 import {
   expiry,
@@ -70,36 +71,68 @@ type ContentOf<Options> = (
   making: Making
 ) => Promise<Content | Settled>
 
-/** Returns a function that registers a statement command. Callers add arguments and further options to the command that it returns. */
-export function statementAdder(program: Command, terminal: Terminal, connect: Connect) {
-  return <Options extends StatementOptions>(name: string, description: string, content: ContentOf<Options>) =>
-    withAction<Options>(statementCommand(program, name, description), terminal, (options, args) =>
-      makeStatement(connect, options, (status, making) => content(options, args, status, making))
-    )
+/** Returns the action of a command that makes exactly one statement. */
+export const sendStatement =
+  <Options extends StatementOptions>(content: ContentOf<Options>): CommandDefinition<Options>['run'] =>
+  (options, args, { connect }) =>
+    makeStatement(connect, options, (status, making) => content(options, args, status, making))
+
+/** The output fields of every command that signs a statement. */
+export const STATEMENT_ANSWER: CommandDefinition['answer'] = {
+  what: 'kind of the statement',
+  'hash?': '',
+  statement: 'the signed statement',
+  'injected?': 'true if a peer accepted it; false if it was not sent because it would have no effect',
+  'already?':
+    'true if the command had already taken effect, so nothing was sent; for a pause, `hash` identifies the active pause',
+  'answer?': '',
+  'path?': '',
+  'signatures?': '',
+  'notes?': '',
+  'obstacles?': '',
+  'remedy?': ''
 }
 
+export const STATEMENT_DEFAULTS = { note: '', expires: '366d' }
 const STATEMENT = 'Statement:'
-/** The default durations of pauses and holds. Other statements stay in effect even after their expiry time (SPEC T7). */
-const PAUSE_DURATIONS: Readonly<Record<string, string>> = { pause: '7d', hold: '366d' }
 
-export function statementCommand(program: Command, name: string, description: string): Command {
-  const duration = PAUSE_DURATIONS[name]
-  const expires =
-    duration === undefined
-      ? new Option(
-          '--expires <time>',
-          'expiry time recorded in the signed metadata; the statement remains in effect even after this time'
-        )
-          .default('366d')
+interface StatementDefinition<Options> extends Omit<CommandDefinition<Options>, 'answer'> {
+  /** The output fields in addition to `STATEMENT_ANSWER`. */
+  answer?: CommandDefinition['answer']
+  /** The default duration of a pause or a hold. Other statements stay in effect even after their expiry time (SPEC T7). */
+  duration?: string
+}
+
+const expiresOption = (duration: string | undefined): Option =>
+  duration === undefined
+    ? new Option(
+        '--expires <time>',
+        'expiry time recorded in the signed metadata; the statement remains in effect even after this time'
+      )
+        .default(STATEMENT_DEFAULTS.expires)
+        .helpGroup(STATEMENT)
+    : new Option(
+        '--expires <time>',
+        'when the pause ends: a duration like 2h, or a time like 2030-01-31T12:00:00Z'
+      ).default(duration)
+
+/** Declares a command that signs a statement, with the options and output fields that all such commands have. */
+export function defineStatement<Options extends StatementOptions>(definition: StatementDefinition<Options>) {
+  const withShared = (command: Command): Command =>
+    withSigning(withFleet(command))
+      .addOption(outOption('write the statement to this file instead of sending it to a peer').helpGroup(STATEMENT))
+      .addOption(
+        new Option('--note <text>', 'reason, shown to operators')
+          .default(STATEMENT_DEFAULTS.note, 'none')
           .helpGroup(STATEMENT)
-      : new Option(
-          '--expires <time>',
-          'when the pause ends: a duration like 2h, or a time like 2030-01-31T12:00:00Z'
-        ).default(duration)
-  return withSigning(withFleet(program.command(name).description(description)))
-    .addOption(outOption('write the statement to this file instead of sending it to a peer').helpGroup(STATEMENT))
-    .addOption(new Option('--note <text>', 'reason, shown to operators').default('', 'none').helpGroup(STATEMENT))
-    .addOption(expires)
+      )
+      .addOption(expiresOption(definition.duration))
+  return defineCommand({
+    role: 'operator',
+    ...definition,
+    answer: { ...STATEMENT_ANSWER, ...definition.answer },
+    options: (command) => definition.options(withShared(command))
+  })
 }
 
 /**

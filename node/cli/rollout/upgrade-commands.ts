@@ -2,12 +2,9 @@
  * Defines the operator commands that apply to a single upgrade (SPEC C12): `approve`, `hasten`, `abort`, `retry`, `accept`,
  * `retire`, `forget` and `finish`. The implementations of `accept` and `finish` are loaded only when those commands run.
  */
-import type { Command } from 'commander'
 import { Refusal } from '../../../src/errors.ts'
 import { isGone } from '../../operator/peer-status.ts'
 import { leaveVersion } from '../../operator/version-remedies.ts'
-import { type Terminal, withAction } from '../command-output.ts'
-import type { Connect } from '../connection.ts'
 import { findPeer } from '../named-peer.ts'
 import { intervalOption, settleOption, waitOption } from '../options.ts'
 import type { AcceptOptions } from './accept.ts'
@@ -16,11 +13,11 @@ import { neededBy, retirementNotes } from './retirement-warnings.ts'
 import {
   type AskStatus,
   type Content,
+  defineStatement,
   findEntryHash,
   type Making,
   type StatementOptions,
-  statementAdder,
-  statementCommand
+  sendStatement
 } from './statement.ts'
 
 interface RetryOptions extends StatementOptions {
@@ -167,86 +164,151 @@ async function describeEffect(
   else if (objects.length > 0) making.follows(CONSEQUENCES[what]!({ ...shown, objects }))
 }
 
-function acceptCommand(program: Command, terminal: Terminal, connect: Connect): void {
-  withAction<AcceptOptions>(
-    statementCommand(program, 'accept', 'accept the findings of a rehearsal, and let the roll-out continue')
+export const acceptCommand = defineStatement<AcceptOptions>({
+  name: 'accept',
+  summary: 'accept the findings of a rehearsal',
+  description: 'accept the findings of a rehearsal, and let the roll-out continue',
+  examples: {
+    'accept 2 --only Shop:response:GET:/cart --wait': 'accept one intended difference, and wait for the roll-out',
+    'accept 2 --sign operator': 'accept all findings about version 2, including those that no peer has made yet'
+  },
+  answer: { 'accepted?': 'the ids of the accepted findings', 'wait?': 'with `--wait`, the result of `wait`' },
+  options: (command) =>
+    command
       .argument('<upgrade>', 'version or entry hash')
       .option('--only <id...>', 'accept only these findings, so that any other finding still halts the version')
       .option('--wait', 'then wait for the roll-out, with the exit codes of "upstart wait"')
       .addOption(waitOption())
       .addOption(intervalOption())
       .addOption(settleOption()),
-    terminal,
-    async (options, [upgrade]) => (await import('./accept.ts')).accept(connect, upgrade!, options, terminal)
-  )
-}
+  run: async (options, [upgrade], { connect, terminal }) =>
+    (await import('./accept.ts')).accept(connect, upgrade!, options, terminal)
+})
 
-export function statementCommands(program: Command, terminal: Terminal, connect: Connect): void {
-  const statement = statementAdder(program, terminal, connect)
-  const decisions = {
-    approve: 'approve an upgrade whose schedule requires manual() approval',
-    hasten:
-      'skip the conditions in the schedule of an upgrade, and its rehearsal; its constraints and pauses still apply',
-    abort:
-      'stop an upgrade and its successors permanently; peers that have already committed the upgrade are not affected'
-  }
-  for (const [what, description] of Object.entries(decisions))
-    statement(what, description, async (options, [upgrade], status, making) => {
-      const target = await findEntryHash(upgrade!, status)
-      await describeEffect(what, target, options, status, making)
-      return { what: what as keyof typeof decisions, target }
-    }).argument('<upgrade>', 'version or entry hash')
-  statement<RetryOptions>(
-    'retry',
-    'retry an upgrade on the peers on which it failed',
-    async (options, [upgrade], status, making) => {
-      const { node, discardFuture } = options
-      const target = await findEntryHash(upgrade!, status)
-      const peer = node === undefined ? null : await findPeer(node, status)
-      if (discardFuture !== true) await describeEffect('retry', target, options, status, making, peer)
-      return { what: 'retry', target, peer, ...(discardFuture === true ? { discardFuture: true } : {}) }
-    }
-  )
-    .argument('<upgrade>', 'version or entry hash')
-    .option(
-      '--node <peer>',
-      'only this peer, by its name or the end of its id (default: every peer on which it failed)'
-    )
-    .option(
-      '--discard-future',
-      'delete the state of future adapters that missed calls, and rebuild it from the current data'
-    )
-  acceptCommand(program, terminal, connect)
-  statement<RetireOptions>(
-    'retire',
-    'stop serving this version and older ones: their adapters are stopped, and calls to these versions fail',
-    (options, [upgrade], status, making) => buildRetirement(upgrade!, options, status, making)
-  )
-    .argument('<upgrade>', 'version or entry hash')
-    .option('--callers', 'let peers keep the adapters of these versions for their own outgoing calls')
-    .option(
-      '--force',
-      'retire the version even if it is still called by a known service, run by a known peer, or used by the clients of a listener'
-    )
-  statement<StatementOptions & { force?: boolean }>(
-    'forget',
-    'delete the bundle of an upgrade on all peers that do not need it themselves',
-    ({ force }, [upgrade], status) => buildDeletion(upgrade!, force, status)
-  )
-    .argument('<upgrade>', 'version or entry hash')
-    .option('--force', 'delete the bundle even if a known peer has yet to install the upgrade')
-}
+export const retryCommand = defineStatement<RetryOptions>({
+  name: 'retry',
+  summary: 'try a failed upgrade again',
+  description: 'retry an upgrade on the peers on which it failed',
+  examples: {
+    'retry 2 --sign operator': 'retry on every peer on which it failed',
+    'retry 2 --node SCVe2Xo --sign operator': 'retry on one peer'
+  },
+  options: (command) =>
+    command
+      .argument('<upgrade>', 'version or entry hash')
+      .option(
+        '--node <peer>',
+        'only this peer, by its name or the end of its id (default: every peer on which it failed)'
+      )
+      .option(
+        '--discard-future',
+        'delete the state of future adapters that missed calls, and rebuild it from the current data'
+      ),
+  run: sendStatement(async (options, [upgrade], status, making) => {
+    const { node, discardFuture } = options
+    const target = await findEntryHash(upgrade!, status)
+    const peer = node === undefined ? null : await findPeer(node, status)
+    if (discardFuture !== true) await describeEffect('retry', target, options, status, making, peer)
+    return { what: 'retry', target, peer, ...(discardFuture === true ? { discardFuture: true } : {}) }
+  })
+})
 
-export function finishCommand(program: Command, terminal: Terminal, connect: Connect): void {
-  const description =
-    'make a server upgrade final: every member runs its "finish" hook, and a rollback is no longer possible'
-  withAction<FinishOptions>(
-    statementCommand(program, 'finish', description)
+export const retireCommand = defineStatement<RetireOptions>({
+  name: 'retire',
+  summary: 'stop serving old versions',
+  description: 'stop serving this version and older ones: their adapters are stopped, and calls to these versions fail',
+  examples: {
+    'retire 1 --sign operator': 'retire version 1; this is refused while a known service calls it or a peer runs it'
+  },
+  options: (command) =>
+    command
+      .argument('<upgrade>', 'version or entry hash')
+      .option('--callers', 'let peers keep the adapters of these versions for their own outgoing calls')
+      .option(
+        '--force',
+        'retire the version even if it is still called by a known service, run by a known peer, or used by the clients of a listener'
+      ),
+  run: sendStatement((options, [upgrade], status, making) => buildRetirement(upgrade!, options, status, making))
+})
+
+export const forgetCommand = defineStatement<StatementOptions & { force?: boolean }>({
+  name: 'forget',
+  summary: 'delete the bundle of an upgrade',
+  description: 'delete the bundle of an upgrade on all peers that do not need it themselves',
+  examples: {
+    'forget 1 --sign operator':
+      'delete the bundle of version 1; this is refused while a known peer has yet to install it'
+  },
+  options: (command) =>
+    command
+      .argument('<upgrade>', 'version or entry hash')
+      .option('--force', 'delete the bundle even if a known peer has yet to install the upgrade'),
+  run: sendStatement(({ force }, [upgrade], status) => buildDeletion(upgrade!, force, status))
+})
+
+export const finishCommand = defineStatement<FinishOptions>({
+  name: 'finish',
+  summary: 'finish the upgrade of a server',
+  description: 'make a server upgrade final: every member runs its "finish" hook, and a rollback is no longer possible',
+  examples: {
+    'finish --sign operator --wait': 'give up the rollback, and wait until every member has run its "finish" hook'
+  },
+  answer: {
+    version: '',
+    'outcome?': 'with `--wait`: `done`, `waits for you` or `time is over`',
+    'done?': 'number of members that have run the hook',
+    'of?': 'number of members',
+    'reason?': ''
+  },
+  options: (command) =>
+    command
       .argument('[upgrade]', 'version or entry hash (default: the version that is waiting to be finished)')
       .option('--wait', 'wait until every member has run the hook. Exit codes: 0 done, 5 waits for you, 6 time is over')
       .addOption(waitOption().implies({ wait: true }))
       .addOption(intervalOption()),
-    terminal,
-    async (options, [upgrade]) => (await import('./finish.ts')).finish(connect, upgrade, options, terminal)
-  )
-}
+  run: async (options, [upgrade], { connect, terminal }) =>
+    (await import('./finish.ts')).finish(connect, upgrade, options, terminal)
+})
+
+const decide = (what: 'approve' | 'hasten' | 'abort') =>
+  sendStatement(async (options, [upgrade], status, making) => {
+    const target = await findEntryHash(upgrade!, status)
+    await describeEffect(what, target, options, status, making)
+    return { what, target }
+  })
+
+export const approveCommand = defineStatement({
+  name: 'approve',
+  summary: 'approve a waiting upgrade',
+  description: 'approve an upgrade whose schedule requires manual() approval',
+  examples: {
+    'approve 2 --sign operator': 'approve version 2, whose schedule contains manual()'
+  },
+  options: (command) => command.argument('<upgrade>', 'version or entry hash'),
+  run: decide('approve')
+})
+
+export const hastenCommand = defineStatement({
+  name: 'hasten',
+  summary: 'skip the conditions of a schedule',
+  description:
+    'skip the conditions in the schedule of an upgrade, and its rehearsal; its constraints and pauses still apply',
+  examples: {
+    'hasten 2 --sign operator': 'roll out an urgent fix without canaries, delays or rehearsals'
+  },
+  options: (command) => command.argument('<upgrade>', 'version or entry hash'),
+  run: decide('hasten')
+})
+
+export const abortCommand = defineStatement({
+  name: 'abort',
+  summary: 'stop an upgrade permanently',
+  description:
+    'stop an upgrade and its successors permanently; peers that have already committed the upgrade are not affected',
+  examples: {
+    'abort 2 --sign operator':
+      'stop any further peers from installing version 2; peers that already run it are not affected'
+  },
+  options: (command) => command.argument('<upgrade>', 'version or entry hash'),
+  run: decide('abort')
+})

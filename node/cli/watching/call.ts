@@ -1,11 +1,12 @@
 /** Implements `call`, which calls one method in the same way as a client outside the fleet. */
 
-import { type Command, InvalidArgumentError } from 'commander'
+import { InvalidArgumentError } from 'commander'
 import { findPhrase } from '../../../src/earlier-releases.ts'
 import { CallError, Refusal } from '../../../src/errors.ts'
 import type { CallRequest, CallTarget, Value } from '../../../src/versions/author-api.ts'
 import { fromJson, readableJson, withAllDigits } from '../../library/program/json-values.ts'
-import { type Answer, printMessage, type Terminal, withAction } from '../command-output.ts'
+import { defineCommand } from '../command.ts'
+import { type Answer, printMessage, type Terminal } from '../command-output.ts'
 import { type Connect, type ConnectionOptions, withConnection } from '../connection.ts'
 import { findPeer } from '../named-peer.ts'
 import { conflict, durationOption, wholeNumber, withFleet } from '../options.ts'
@@ -130,16 +131,26 @@ function version(text: string): number {
   return Number(text)
 }
 
-export function callCommands(program: Command, terminal: Terminal, connect: Connect): void {
-  withAction<CallOptions>(
-    withFleet(
-      program
-        .command('call')
-        .description('call a method of a service; if the output is a file or a pipe, the raw result is written')
-        .argument('<service>')
-        .argument('<method>')
-        .argument('[args...]', 'JSON values or plain strings')
-    )
+export const callCommand = defineCommand<CallOptions>({
+  name: 'call',
+  summary: 'call a method of a service',
+  description: 'call a method of a service; if the output is a file or a pipe, the raw result is written',
+  examples: {
+    'call KV get greeting --at 1': 'call the method as a version 1 client would',
+    'call KV put user/1 \'{"name":"ann"}\' --at 1 --group shop --key user/1':
+      'pass a JSON argument, and prefer the member that the key selects',
+    'call Seats book 12A ann --at 1 --group shop --key 12A --roster 3':
+      'call only the member that the key selects in roster 3'
+  },
+  answer: {
+    result: 'bytes as `{ base64 }`, large integers as strings',
+    'warning?': 'for a write without a target: `text`, `fix` and `remedy`'
+  },
+  options: (command) =>
+    withFleet(command)
+      .argument('<service>')
+      .argument('<method>')
+      .argument('[args...]', 'JSON values or plain strings')
       .requiredOption('--at <version>', 'version of the service to call', version)
       .option(
         '--to <peer>',
@@ -150,7 +161,5 @@ export function callCommands(program: Command, terminal: Terminal, connect: Conn
       .option('--roster <n>', 'call only the member that the key selects in this roster of the group', wholeNumber)
       .option('--id <id>', 'id of the call, which lets the service recognize a retry')
       .addOption(durationOption('--timeout <time>', 'time limit for the call, including all retries', '10s')),
-    terminal,
-    (options, args) => call(connect, args, options, terminal)
-  )
-}
+  run: (options, args, { connect, terminal }) => call(connect, args, options, terminal)
+})

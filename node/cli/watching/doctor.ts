@@ -1,6 +1,5 @@
 /** Implements `doctor`, which finds problems with a peer or its host and suggests a fix for each. It changes nothing. */
 
-import type { Command } from 'commander'
 import { Refusal } from '../../../src/errors.ts'
 import { advise, formatRemedy, ITS_HOST, option, step, upstart } from '../../../src/remedy.ts'
 import type { Clock } from '../../operator/doctor/clocks.ts'
@@ -10,7 +9,8 @@ import { remedyOf } from '../../operator/earlier-releases.ts'
 import { isGone } from '../../operator/peer-status.ts'
 import type { PeerStatus } from '../../operator/status.ts'
 import { wrapped } from '../../os/text-layout.ts'
-import { type Answer, failureOf, type Terminal, withAction } from '../command-output.ts'
+import { defineCommand } from '../command.ts'
+import { type Answer, failureOf } from '../command-output.ts'
 import {
   askEach,
   type Connect,
@@ -120,45 +120,52 @@ function formatFindings(findings: readonly Finding[], columns: number): string {
   return [...lines, counts.join(', ') || 'nothing to fix'].join('\n')
 }
 
-export function doctorCommands(program: Command, terminal: Terminal, connect: Connect, release: string): void {
-  withAction<DoctorOptions>(
-    program
-      .command('doctor')
-      .description('find problems with a peer and its host, and suggest fixes')
+export const doctorCommand = defineCommand<DoctorOptions>({
+  name: 'doctor',
+  summary: 'find problems with a peer and its host',
+  description: 'find problems with a peer and its host, and suggest fixes',
+  examples: {
+    'doctor --data /var/lib/upstart-peer/data': 'examine this host and the data directory of a peer',
+    'doctor --peer /ip4/10.0.0.7/tcp/4101/p2p/12D3KooW… --root root.json': 'examine a running peer'
+  },
+  answer: {
+    findings: '`about`, `grade` (`good`, `poor`, `bad`), `text`, `mend` (the fix, or null), `remedy`? (the fix as data)'
+  },
+  asksAnyPeer: true,
+  options: (command) =>
+    command
       .addOption(dataOption())
       .addOption(rootOption())
       .addOption(peerOption())
       .option('--test-notification', 'make the peer send a test message to its "notify" URL'),
-    terminal,
-    async (options): Promise<Answer> => {
-      const { data, peer } = options
-      if (data === undefined && peer === undefined)
-        throw new Refusal(
-          'Usage',
-          'no peer to examine: pass --data DIR for a peer on this host, --peer ADDRESS for a running peer, or both'
-        )
-      if (options.testNotification === true && peer === undefined)
-        throw new Refusal('Usage', 'only a running peer can send a test message', { fix: 'also pass --peer ADDRESS' })
-      const ofPeer = peer === undefined ? undefined : await findingsOfPeer(connect, options, release)
-      const ofHost =
-        data === undefined
-          ? []
-          : await (await import('../../operator/doctor/host-checks.ts')).hostFindings(data, ofPeer?.peer)
-      const { distinct } = await import('../../operator/doctor/finding.ts')
-      const live = ofPeer?.findings ?? []
-      const tested =
-        ofPeer?.peer !== undefined && options.testNotification === true ? [await sendTest(connect, options)] : []
-      // If both sides report on one subject, a problem in the live status wins, and otherwise the host's more detailed line.
-      const kept = new Set(
-        distinct([...tested, ...live.filter(isTrouble), ...ofHost, ...live.filter((one) => !isTrouble(one))])
+  run: async (options, _, { connect, terminal, release }): Promise<Answer> => {
+    const { data, peer } = options
+    if (data === undefined && peer === undefined)
+      throw new Refusal(
+        'Usage',
+        'no peer to examine: pass --data DIR for a peer on this host, --peer ADDRESS for a running peer, or both'
       )
-      const findings = [...ofHost, ...live, ...tested].filter((one) => kept.has(one))
-      const columns = terminal.columns?.() ?? Number.POSITIVE_INFINITY
-      return {
-        json: { findings },
-        text: formatFindings(findings, columns),
-        failed: findings.some(({ grade }) => grade === 'bad')
-      }
+    if (options.testNotification === true && peer === undefined)
+      throw new Refusal('Usage', 'only a running peer can send a test message', { fix: 'also pass --peer ADDRESS' })
+    const ofPeer = peer === undefined ? undefined : await findingsOfPeer(connect, options, release)
+    const ofHost =
+      data === undefined
+        ? []
+        : await (await import('../../operator/doctor/host-checks.ts')).hostFindings(data, ofPeer?.peer)
+    const { distinct } = await import('../../operator/doctor/finding.ts')
+    const live = ofPeer?.findings ?? []
+    const tested =
+      ofPeer?.peer !== undefined && options.testNotification === true ? [await sendTest(connect, options)] : []
+    // If both sides report on one subject, a problem in the live status wins, and otherwise the host's more detailed line.
+    const kept = new Set(
+      distinct([...tested, ...live.filter(isTrouble), ...ofHost, ...live.filter((one) => !isTrouble(one))])
+    )
+    const findings = [...ofHost, ...live, ...tested].filter((one) => kept.has(one))
+    const columns = terminal.columns?.() ?? Number.POSITIVE_INFINITY
+    return {
+      json: { findings },
+      text: formatFindings(findings, columns),
+      failed: findings.some(({ grade }) => grade === 'bad')
     }
-  )
-}
+  }
+})

@@ -1,7 +1,6 @@
 /** Commands that show the state of a fleet: `status`, `history`, `explain` and `wait`. */
 
 import { setTimeout as delay } from 'node:timers/promises'
-import type { Command } from 'commander'
 import { Refusal } from '../../../src/errors.ts'
 import { shortHash } from '../../../src/names.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
@@ -12,7 +11,8 @@ import { type KeyNames, keyNamesFor, signersText } from '../../keys/key-names.ts
 import type { AcceptedFindings, HistoryItem } from '../../operator/history.ts'
 import type { Status } from '../../operator/status.ts'
 import { cut, heightCut, inOneLine, wrapped } from '../../os/text-layout.ts'
-import { type Answer, Exit, failureOf, jsonLine, printable, type Terminal, withAction } from '../command-output.ts'
+import { defineCommand } from '../command.ts'
+import { type Answer, Exit, failureOf, jsonLine, printable, type Terminal } from '../command-output.ts'
 import {
   type Connect,
   type ConnectionOptions,
@@ -169,52 +169,103 @@ function itemText(
 const keysText = (keys: readonly string[], names: KeyNames): string =>
   keys.length === 0 ? '' : `; by ${signersText(keys, names)}`
 
-export function statusCommands(program: Command, terminal: Terminal, connect: Connect): void {
-  withAction<StatusOptions>(
-    withFleet(
-      program
-        .command('status')
-        .description(
-          'show how far each peer has upgraded, and why peers are waiting; to get an exit code, use "upstart wait"'
-        )
-    )
+export const statusCommand = defineCommand<StatusOptions>({
+  name: 'status',
+  summary: 'show how far each peer has upgraded',
+  description:
+    'show how far each peer has upgraded, and why peers are waiting; to get an exit code, use "upstart wait"',
+  examples: {
+    'status --watch': 'refresh until interrupted',
+    'status --verbose': 'add the traffic, the releases, the backups and the address of the dashboard',
+    'status --all': 'list all peers of a large fleet',
+    'status --json | jq .head.version': 'print the newest version that this peer knows'
+  },
+  answer: { '…': 'a `Status`: [docs/reference/api.md](api.md#status); with `--watch`, one per line' },
+  asksAnyPeer: true,
+  options: (command) =>
+    withFleet(command)
       .option('-w, --watch', 'refresh until interrupted')
       .option('-a, --all', 'list every service of every peer; without it, similar rows of a long table are collapsed')
       .option('-v, --verbose', "also show the traffic, releases, backups, alarms and each peer's complete reason")
       .addOption(intervalOption('polling interval of --watch')),
-    terminal,
-    (options) => status(connect, terminal, options)
-  )
-  withAction<ConnectionOptions & { last: number }>(
-    withFleet(
-      program
-        .command('history')
-        .description('list what a peer has seen: upgrades, operator commands, problems, crashes, turns and reboots')
-    ).option('--last <n>', 'number of recent items to show', wholeNumber, 40),
-    terminal,
-    (options) => history(connect, options, columnsOf(terminal))
-  )
-  withAction<ConnectionOptions>(
-    withFleet(
-      program
-        .command('explain')
-        .description(
-          'explain why a peer is waiting or has failed, how long this has lasted, which peers it is waiting for, and what to do'
-        )
-        .argument('[node]', 'the peer, by its name or the end of its id (default: the peer given by --peer)')
+  run: (options, _, { connect, terminal }) => status(connect, terminal, options)
+})
+
+export const historyCommand = defineCommand<ConnectionOptions & { last: number }>({
+  name: 'history',
+  summary: 'list upgrades, operator commands and past problems',
+  description: 'list what a peer has seen: upgrades, operator commands, problems, crashes, turns and reboots',
+  examples: { 'history --last 100': 'show the newest 100 items' },
+  answer: {
+    peer: '',
+    items: 'oldest first: [`HistoryItem`](api.md#history)',
+    events: 'problems, crashes and ends of roll-outs, oldest first: [`FleetEvent`](api.md#history)'
+  },
+  asksAnyPeer: true,
+  options: (command) => withFleet(command).option('--last <n>', 'number of recent items to show', wholeNumber, 40),
+  run: (options, _, { connect, terminal }) => history(connect, options, columnsOf(terminal))
+})
+
+export const explainCommand = defineCommand<ConnectionOptions>({
+  name: 'explain',
+  summary: 'show why a peer is waiting, and what to do about it',
+  description:
+    'explain why a peer is waiting or has failed, how long this has lasted, which peers it is waiting for, and what to do',
+  examples: {
+    explain: 'explain the peer given by --peer',
+    'explain web-2': 'explain another peer, given by its name or the end of its id'
+  },
+  answer: {
+    peer: '',
+    name: '',
+    group: '',
+    labels: '',
+    asked: 'id of the peer that responded',
+    at: 'time on that peer',
+    connected: 'whether the two peers are connected',
+    left: 'whether the peer left the fleet',
+    gone: 'whether it left or was excluded',
+    faults: 'problems on its host: `kind`, `grade`, `text`, `fix`',
+    problems: 'all problems that concern the peer, the worst first',
+    objects:
+      'for each service: `version`, `target` (0 if none), `phase`, `serving`, `reason` and its `kind`, `since`, `waitsFor`, the `statement` that pauses it, `failed` versions, `unwell` (symptoms), `mends` (what to do)'
+  },
+  asksAnyPeer: true,
+  options: (command) =>
+    withFleet(command).argument(
+      '[node]',
+      'the peer, by its name or the end of its id (default: the peer given by --peer)'
     ),
-    terminal,
-    async (options, [name]) => (await import('./explain.ts')).explain(connect, options, name, columnsOf(terminal))
-  )
-  withAction<WaitOptions & { peers?: number }>(
-    withFleet(
-      program
-        .command('wait')
-        .description(
-          'wait for the outcome of an upgrade. Exit codes: 0 every peer runs it, 3 rolled back, 4 aborted, 5 waits for you, 6 time is over'
-        )
-        .argument('[upgrade]', 'version or entry hash (default: the newest)')
-    )
+  run: async (options, [name], { connect, terminal }) =>
+    (await import('./explain.ts')).explain(connect, options, name, columnsOf(terminal))
+})
+
+export const waitCommand = defineCommand<WaitOptions & { peers?: number }>({
+  name: 'wait',
+  summary: 'wait for the outcome of an upgrade',
+  description:
+    'wait for the outcome of an upgrade. Exit codes: 0 every peer runs it, 3 rolled back, 4 aborted, 5 waits for you, 6 time is over',
+  examples: {
+    'wait 2 --for 30m': 'exit with 0 once every peer runs version 2, or report why that did not happen',
+    'wait 2 --json | jq -r .outcome': 'print `done`, `rolled back`, `aborted`, `waits for you` or `time is over`',
+    'wait --peers 3 --for 1m': 'wait until three peers are connected'
+  },
+  answer: {
+    outcome: '`done`, `rolled back`, `aborted`, `waits for you` or `time is over`',
+    version: '',
+    hash: '',
+    done: 'number of peers that run it',
+    of: 'number of peers that should run it',
+    reason: '',
+    remedy: 'what to do next, as [options with commands](../tasks/incidents.md#remedies-in-scripts)',
+    canaries: 'what the canaries have served: `object`, `peers`, `served`, `required`, `text`',
+    halt: 'why a guard has halted the version (`cause`, `blamesVersion`, `text`, `peers`), or null',
+    otherConcerns: 'problems of the fleet that do not concern this version'
+  },
+  asksAnyPeer: true,
+  options: (command) =>
+    withFleet(command)
+      .argument('[upgrade]', 'version or entry hash (default: the newest)')
       .addOption(waitOption())
       .addOption(intervalOption())
       .addOption(settleOption())
@@ -223,11 +274,9 @@ export function statusCommands(program: Command, terminal: Terminal, connect: Co
         'wait until this many peers are connected, instead of waiting for an upgrade',
         wholeNumber
       ),
-    terminal,
-    async ({ peers, ...options }, [upgrade]) => {
-      if (peers === undefined) return await (await import('./wait.ts')).wait(connect, upgrade, options, terminal)
-      if (upgrade !== undefined) throw new Refusal('Usage', 'specify either an upgrade or --peers, not both')
-      return await (await import('./wait-peers.ts')).waitForPeers(connect, peers, options, terminal)
-    }
-  )
-}
+  run: async ({ peers, ...options }, [upgrade], { connect, terminal }) => {
+    if (peers === undefined) return await (await import('./wait.ts')).wait(connect, upgrade, options, terminal)
+    if (upgrade !== undefined) throw new Refusal('Usage', 'specify either an upgrade or --peers, not both')
+    return await (await import('./wait-peers.ts')).waitForPeers(connect, peers, options, terminal)
+  }
+})

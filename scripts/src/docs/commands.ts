@@ -1,7 +1,9 @@
 /** Generates docs/reference/commands.md from the command definitions that the program itself uses. */
 import type { Argument, Command, Option } from 'commander'
+import { COMMON, type CommandDefinition, commandsOf } from '../../../node/cli/command.ts'
 import { programOf } from '../../../node/cli/command-line.ts'
-import { CHAPTERS, COMMON_ANSWER, commandsOf, ENTRIES, type Entry, STATEMENT_ANSWER } from '../../../node/cli/help.ts'
+import { CHAPTERS } from '../../../node/cli/command-list.ts'
+import { STATEMENT_ANSWER } from '../../../node/cli/rollout/statement.ts'
 import { code, table } from './markdown.ts'
 
 const INTRODUCTION = `# Command reference
@@ -50,13 +52,9 @@ const ownOf = ({ registeredArguments, options }: Command): (Option | Argument)[]
 const fieldText = ([field, what]: [field: string, what: string]): string =>
   `${code(field).replace('?`', '`?')}${what === '' ? '' : ` (${what})`}`
 
-const isCommon = ([field, what]: [field: string, what: string]): boolean =>
-  COMMON_ANSWER[field.replace('?', '') as keyof typeof COMMON_ANSWER] === what
+const fieldsText = (fields: readonly [string, string][]): string => fields.map(fieldText).join(', ')
 
-const fieldsText = (fields: readonly [string, string][]): string =>
-  fields.map((one) => fieldText(isCommon(one) ? [one[0], ''] : one)).join(', ')
-
-function answerText(answer: Entry['answer']): string[] {
+function answerText(answer: CommandDefinition['answer']): string[] {
   const { '…': whole } = answer
   if (whole !== undefined) return [`- \`--json\`: ${whole}`]
   const ofStatement = 'statement' in answer ? STATEMENT_ANSWER : {}
@@ -64,9 +62,13 @@ function answerText(answer: Entry['answer']): string[] {
   return fields.length === 0 ? [] : [`- \`--json\`: ${fieldsText(fields)}`]
 }
 
-function commandText(name: string, commands: ReadonlyMap<string, Command>, shared: ReadonlySet<string>): string {
+function commandText(
+  definition: CommandDefinition,
+  commands: ReadonlyMap<string, Command>,
+  shared: ReadonlySet<string>
+): string {
+  const { name, examples, answer, like, isLocal } = definition
   const command = commands.get(name)!
-  const { examples, answer, like, isLocal } = ENTRIES[name]!
   const known = like === undefined ? [] : commands.get(like)!.options.map(({ flags }) => flags)
   const lines = ownOf(command)
     .filter((one) => !('flags' in one && known.includes(one.flags)))
@@ -116,12 +118,12 @@ export function commandsPage(): string {
         ...[...shared].map((line) => rowOf('', line))
       ]
     ),
-    `- fields of \`--json\`: ${Object.entries(COMMON_ANSWER).map(fieldText).join(', ')}; a field with \`?\` may be missing`,
+    `- fields of \`--json\`: ${Object.entries(COMMON).map(fieldText).join(', ')}; a field with \`?\` may be missing`,
     `- \`--json\` of all commands with statement options: ${fieldsText(ofStatement)}`,
     '',
-    ...Object.entries(CHAPTERS).flatMap(([title, entries]) => [
+    ...Object.entries(CHAPTERS).flatMap(([title, definitions]) => [
       `## ${title}\n`,
-      ...Object.keys(entries).map((name) => commandText(name, commands, shared))
+      ...definitions.map((one) => commandText(one, commands, shared))
     ])
   ].join('\n')
 }

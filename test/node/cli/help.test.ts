@@ -5,11 +5,13 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 // esbuild must be loaded outside the temporary directory, for the reason that `in-process.ts` gives.
 import 'esbuild'
+import { commandsOf } from '../../../node/cli/command.ts'
 import { programOf, run } from '../../../node/cli/command-line.ts'
-import { FLEET_ENTRIES } from '../../../node/cli/fleet/fleet-help.ts'
-import { commandsOf, ENTRIES } from '../../../node/cli/help.ts'
+import { CHAPTERS } from '../../../node/cli/command-list.ts'
 import { openTrust } from '../../../src/trust/trust.ts'
 import { ADDRESS, FakeFleet, MEMBERS } from './fake-fleet.ts'
+
+const ENTRIES = Object.fromEntries(Object.values(CHAPTERS).flatMap((some) => some.map((one) => [one.name, one])))
 
 /** The commands that this file does not run, because they start other programs or need the data of a peer. They have their own tests. */
 const ELSEWHERE = [
@@ -33,7 +35,9 @@ const ELSEWHERE = [
   'restore',
   'rescue',
   'undo',
-  ...Object.keys(FLEET_ENTRIES)
+  'deploy',
+  'renew',
+  ...Object.keys(ENTRIES).filter((name) => /^(fleet|host) /.test(name))
 ]
 const RUNS: Readonly<Record<string, string>> = {
   keygen: 'me',
@@ -102,10 +106,6 @@ describe('the help of upstart', function () {
     }
     return JSON.parse(out)
   }
-
-  it('has exactly one entry for each command', () => {
-    assert.deepEqual(Object.keys(ENTRIES).sort(), [...commands.keys()].sort())
-  })
 
   const printed = async (...args: string[]): Promise<{ code: number; text: string }> => {
     let text = ''

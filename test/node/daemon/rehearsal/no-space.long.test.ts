@@ -27,7 +27,7 @@ describe('upstart deploy, on a host without the space for a rehearsal', function
     await site.upstart('deploy journal/v1')
     await site.until('the lack is reported', ({ peers }) => peers[0]!.rehearsalNeedsMib !== undefined)
     const said = await site.upstart('deploy journal --undo-on-failure', 5)
-    assert.match(said, /too little disk space to rehearse Journal on a .* 130 MiB.*> upstart sign/s)
+    assert.match(said, /too little disk space to rehearse Journal on a .* 130 MiB/s)
     const { head, objects } = await site.client.status()
     assert.deepEqual([head.version, objects['Journal']!.version], [2, 1])
     const command = 'accept 2 --only Journal:not-compared:space --wait'

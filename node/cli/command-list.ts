@@ -1,0 +1,130 @@
+/** Lists every command of `upstart`, in the order of `upstart help --all` and of docs/reference/commands.md. */
+
+import { checkCommand, devCommand, initCommand, packCommand, undoCommand } from './authoring/authoring-commands.ts'
+import { rehearseCommand } from './authoring/rehearse.ts'
+import type { CommandDefinition } from './command.ts'
+import { completionCommand } from './completion.ts'
+import {
+  deployCommand,
+  fleetNewCommand,
+  fleetStopCommand,
+  hostAddCommand,
+  hostArchiveCommand,
+  hostPatchCommand,
+  hostRebootCommand,
+  hostRemoveCommand,
+  hostReplaceCommand,
+  hostUpdateCommand,
+  renewCommand
+} from './fleet/fleet-commands.ts'
+import { rootNewCommand, rootRotateCommand, rootShowCommand, rootVerifyCommand } from './keys/root.ts'
+import { keygenCommand, signCommand } from './keys/sign.ts'
+import { adoptCommand } from './local/adopt.ts'
+import {
+  backupCommand,
+  discardCommand,
+  findingsCommand,
+  lockCommand,
+  logsCommand,
+  readyCommand,
+  rescueCommand,
+  restoreCommand,
+  returnCommand,
+  unlockCommand
+} from './local/local-commands.ts'
+import { admitCommand, excludeCommand, leaveCommand, revokeCommand, rosterCommand } from './members/membership.ts'
+import { fetchCommand, injectCommand } from './rollout/inject.ts'
+import { holdCommand, pauseCommand, releaseCommand, resumeCommand } from './rollout/pauses.ts'
+import { maintainCommand, restartCommand } from './rollout/turn-commands.ts'
+import {
+  abortCommand,
+  acceptCommand,
+  approveCommand,
+  finishCommand,
+  forgetCommand,
+  hastenCommand,
+  retireCommand,
+  retryCommand
+} from './rollout/upgrade-commands.ts'
+import { simCommand } from './sim-launcher.ts'
+import { callCommand } from './watching/call.ts'
+import { doctorCommand } from './watching/doctor.ts'
+import { explainCommand, historyCommand, statusCommand, waitCommand } from './watching/status.ts'
+
+/** The words that only group other commands, with their descriptions. */
+export const GROUPS: Readonly<Record<string, string>> = {
+  fleet: 'create a fleet, or stop a practice fleet',
+  host: 'install and manage peers over ssh, on hosts that run systemd',
+  root: 'create, change and show the trust root of a fleet, which defines what each key may do'
+}
+
+export const CHAPTERS: Readonly<Record<string, readonly CommandDefinition[]>> = {
+  'Set up a fleet and its hosts': [
+    fleetNewCommand,
+    fleetStopCommand,
+    renewCommand,
+    hostAddCommand,
+    hostRemoveCommand,
+    hostReplaceCommand,
+    hostUpdateCommand,
+    hostArchiveCommand
+  ],
+  'Write an upgrade': [
+    initCommand,
+    packCommand,
+    devCommand,
+    checkCommand,
+    rehearseCommand,
+    simCommand,
+    signCommand,
+    fetchCommand
+  ],
+  'Deploy and roll back': [
+    deployCommand,
+    undoCommand,
+    injectCommand,
+    approveCommand,
+    finishCommand,
+    pauseCommand,
+    resumeCommand,
+    holdCommand,
+    releaseCommand,
+    hastenCommand,
+    findingsCommand,
+    acceptCommand,
+    abortCommand,
+    retryCommand,
+    retireCommand,
+    forgetCommand
+  ],
+  'Look at a fleet': [
+    statusCommand,
+    explainCommand,
+    waitCommand,
+    doctorCommand,
+    logsCommand,
+    historyCommand,
+    callCommand
+  ],
+  'Restart, patch and reboot': [
+    restartCommand,
+    hostPatchCommand,
+    hostRebootCommand,
+    maintainCommand,
+    readyCommand,
+    lockCommand,
+    unlockCommand
+  ],
+  'Peers and groups': [rosterCommand, excludeCommand, leaveCommand, adoptCommand, returnCommand],
+  Backups: [discardCommand, backupCommand, rescueCommand, restoreCommand],
+  'Keys and trust': [
+    keygenCommand,
+    rootNewCommand,
+    rootRotateCommand,
+    rootShowCommand,
+    rootVerifyCommand,
+    admitCommand,
+    revokeCommand
+  ],
+  'The command line itself': [completionCommand]
+}
