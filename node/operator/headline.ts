@@ -7,6 +7,7 @@ import type { ObjectTally } from './rollout-timeline.ts'
 import { byUrgency } from './service-summary.ts'
 import type { Concern, Headline, Status } from './status.ts'
 import { unobservedIn } from './unobserved.ts'
+import { describeUnreadyGroup, findUnreadyGroups } from './unready-groups.ts'
 
 /** The phases in which an object is actively upgrading rather than waiting. */
 const MOVING = new Set(['fetching', 'warming', 'draining', 'transforming', 'proving', 'activating', 'returning'])
@@ -19,10 +20,14 @@ export function headlineOf(status: Omit<Status, 'concerns' | 'headline'>, [worst
   return describeProgress(status)
 }
 
-/** Says whether an operator is needed. It says "nothing needs you" only if every peer has reported on itself. */
+/** Says whether an operator is needed. It says "nothing needs you" only if every peer has reported on itself, and no service is down. */
 export function verdictOf(status: Status): string {
   const count = status.concerns?.length ?? 0
-  if (count > 0) return count === 1 ? '1 thing needs you' : `${count} things need you`
+  const [unready] = findUnreadyGroups(status)
+  const outage = unready && describeUnreadyGroup(status, unready.object, unready.group)
+  const needs = count === 1 ? '1 thing needs you' : `${count} things need you`
+  if (count > 0) return outage === undefined ? needs : `${needs}, and ${outage}`
+  if (outage !== undefined) return outage
   return unobservedIn(status).length === 0 ? 'nothing needs you' : 'no problem is known'
 }
 

@@ -1,6 +1,8 @@
 /** Finds the repairs of servers that cannot get a permit, and says when it is right to force them (SPEC X5, X23). */
-import type { PublishedCondition } from '../../src/overlay/protocol/turn.ts'
+import type { AnnexFields } from '../../src/overlay/protocol/annex.ts'
+import { mayRepairNextTo, type PublishedCondition, readUnreadiness } from '../../src/overlay/protocol/turn.ts'
 import { option, type RemedyOption, step, upstart } from '../../src/remedy.ts'
+import { peerArgument } from './peer-remedies.ts'
 import { isGone, isSwitching, nameOf } from './peer-status.ts'
 import type { PeerStatus, Status } from './status.ts'
 
@@ -10,6 +12,26 @@ export const forceRestart = (
   object: string,
   when = 'only if the cluster no longer serves, and can recover from a stop of all its unready members'
 ): RemedyOption => option('force', when, step('repair them without a permit', upstart`restart ${object} --force`))
+
+export function forceMember(status: Pick<Status, 'peers'>, object: string, peer: string, when: string): RemedyOption {
+  const command = upstart`restart ${object} --force --node ${peerArgument(status, peer)}`
+  return option('force', when, step('repair only that member without a permit', command))
+}
+
+/** In a status, a server that has failed is `unready`, although its annex does not say so to the peers of release 0.4.0. */
+export function readConditions({
+  conditions,
+  unreadiness
+}: AnnexFields): Pick<PeerStatus, 'conditions' | 'unreadiness'> {
+  if (unreadiness === undefined) return conditions === undefined ? {} : { conditions }
+  const failed = Object.keys(unreadiness).filter((object) => unreadiness[object] === 'failed')
+  return {
+    conditions: { ...Object.fromEntries(failed.map((object) => [object, 'unready'])), ...conditions },
+    unreadiness
+  }
+}
+
+export const hasFailed = (peer: PeerStatus, object: string): boolean => readUnreadiness(peer, object) === 'failed'
 
 export const runsServer = ({ log }: Fleet, { objects }: PeerStatus, object: string): boolean =>
   log.find(({ version }) => version === objects[object]?.version)?.servers?.some((one) => one.object === object) ===
@@ -45,6 +67,7 @@ export function findRepairObstacle(status: Fleet, member: PeerStatus, object: st
   const own = conditionOf(status, member, object)
   if (member.group === null || own === undefined || own === 'stopped' || isSwitching(member.objects[object]!))
     return undefined
+  const isServing = member.objects[object]!.serving
   for (const other of status.peers) {
     if (other.peer === member.peer || other.group !== member.group || isGone(other)) continue
     if (other.missed && other.turn?.stage !== 'working') return `${nameOf(other)} cannot be reached`
@@ -54,11 +77,15 @@ export function findRepairObstacle(status: Fleet, member: PeerStatus, object: st
       if (skipsPermit(status, other, name) && record.why?.kind !== 'ready')
         return `${nameOf(other)} is not ready, and runs an earlier release`
       // The other member's own repair comes first, unless each of the two is in the other's way.
-      const isInItsWay = own === 'stalled' || (condition === 'stalled' && record.serving)
+      const holdsItUp = record.serving || (hasFailed(member, object) && !hasFailed(other, name))
+      const isInItsWay = own === 'stalled' || (condition === 'stalled' && holdsItUp)
       if (!isInItsWay && awaitsRepair(status, other, name)) continue
+      const keepsPermit = other.holdsPermit === true && condition === 'stalled' && !awaitsRepair(status, other, name)
+      if (!isServing && !keepsPermit && mayRepairNextTo(hasFailed(member, object), readUnreadiness(other, name)))
+        continue
       if (condition === 'stalled') return `${nameOf(other)} has not recovered`
       if (condition === 'stopped') return `${name} of ${nameOf(other)} has no process`
-      if (condition === 'unready' && member.objects[object]!.serving) return `${nameOf(other)} is not ready`
+      if (condition === 'unready') return `${nameOf(other)} ${hasFailed(other, name) ? 'has failed' : 'is not ready'}`
     }
   }
   return undefined

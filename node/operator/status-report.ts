@@ -24,6 +24,7 @@ import { assess, withFaultFixes } from './problems/assessment.ts'
 import type { Onsets, Problem } from './problems/problem.ts'
 import { toSettings } from './problems/setting-problems.ts'
 import { readRehearsals } from './rehearsal-status.ts'
+import { readConditions } from './repairs.ts'
 import { withHaltedReasons } from './rollout-halts.ts'
 import { rolloutSteps } from './rollout-steps.ts'
 import { listRosters } from './roster-status.ts'
@@ -305,7 +306,7 @@ function peerStatus(
   const self = record.peer === peer.id
   const isConnected = self || peer.neighbours.isConnected(record.peer)
   const { duplicates, name, formerName, health, faults, finish, listeners = [], reportsAll } = peer.annexOf(record.peer)
-  const { takesTurns, repairsInTurn, takesAcceptances, conditions, turn, restarts } = peer.annexOf(record.peer)
+  const { takesTurns, repairsInTurn, takesAcceptances, turn, restarts } = peer.annexOf(record.peer)
   const { ports, previousStates, appliesMinReady, backupAt, rebootNeed, recentTurns, boot } = peer.annexOf(record.peer)
   const failed = isConnected ? undefined : failureOf(record, failure(record.peer))
   return {
@@ -344,7 +345,8 @@ function peerStatus(
     ...(takesTurns === undefined ? {} : { takesTurns }),
     ...(repairsInTurn && { repairsInTurn }),
     ...(takesAcceptances && { takesAcceptances }),
-    ...(conditions && { conditions }),
+    ...readConditions(peer.annexOf(record.peer)),
+    ...(record.permit?.holding === true && { holdsPermit: true }),
     ...(recentTurns && { recentTurns }),
     ...(boot && { boot }),
     ...(turn === undefined ? {} : { turn }),

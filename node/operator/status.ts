@@ -140,6 +140,13 @@ export interface PeerStatus {
   takesAcceptances?: boolean
   /** The servers that have no process, that run without being ready, or whose planned stop will not end without an operator. */
   conditions?: Readonly<Record<string, 'stopped' | 'unready' | 'stalled'>>
+  /**
+   * Why a running server is not ready: it has `lapsed` and may still serve, is `starting`, or has `failed`. Releases up to 0.4.0 omit
+   * this field.
+   */
+  unreadiness?: Readonly<Record<string, 'lapsed' | 'starting' | 'failed'>>
+  /** Present while the peer holds its group's permit. Releases up to 0.4.0 omit this field. */
+  holdsPermit?: true
   /** The restart, maintenance or backup that the peer is carrying out or waiting for. It stays visible while the host reboots. */
   turn?: Turn
   /** The last turns that the peer has begun, oldest first. Releases up to 0.3.0 omit this field. */

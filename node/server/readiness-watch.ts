@@ -14,6 +14,7 @@ export interface Readiness {
   readyMs?: number
   hasNoProcess?: true
   run?: string
+  startMs?: number
   /** Why the `alive` hook calls for a restart. */
   hang?: string
 }

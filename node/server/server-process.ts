@@ -257,7 +257,7 @@ export class ServerProcess implements ObjectProcess {
       this.isReady = readiness.ready
       if (readiness.ready) ports.release()
       const run = this.#channel.runId
-      this.#readiness = { ...readiness, ...(run && { run }) }
+      this.#readiness = { ...readiness, startMs: this.#channel.facts.startMs, ...(run && { run }) }
       this.#report()
       onReported?.()
     }

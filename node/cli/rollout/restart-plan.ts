@@ -2,8 +2,8 @@
  * Decides which member `upstart restart` orders to restart next (SPEC X22). It reads only the status, so a second run of the command
  * continues where the first was interrupted. The permit keeps the group safe whatever this plan does; the plan provides the order.
  *
- * Members without a process go first, and all at once. The others go one at a time, beginning with those that hold up the group. A
- * leader declines its order and moves to the end of the line. The first failure ends the procedure. A forced procedure (X23)
+ * Members without a process go first, and all at once. The others go one at a time, beginning with those that hold up the group or
+ * have failed. A leader declines its order and moves to the end of the line. The first failure ends the procedure. A forced procedure (X23)
  * concerns only the reachable members that are not ready, and orders all of them at once.
  */
 
@@ -13,8 +13,15 @@ import { advise, type Remedy, upstart } from '../../../src/remedy.ts'
 import type { RestartOrder } from '../../../src/statements/restart-order.ts'
 import { shortened } from '../../../src/waiting-times.ts'
 import { hostOf, removePeer, seeOutput } from '../../operator/peer-remedies.ts'
-import { isDown, isSwitching, nameOf, namer, namesIn } from '../../operator/peer-status.ts'
-import { findRepairObstacle, forceRestart, runsServer, skipsPermit } from '../../operator/repairs.ts'
+import { isDown, isSwitching, nameIn, nameOf, namer, namesIn } from '../../operator/peer-status.ts'
+import {
+  findRepairObstacle,
+  forceMember,
+  forceRestart,
+  hasFailed,
+  runsServer,
+  skipsPermit
+} from '../../operator/repairs.ts'
 import { findMembers } from '../../operator/server-rollback.ts'
 import type { PeerStatus, Status } from '../../operator/status.ts'
 import type { PeerLine } from '../peer-progress.ts'
@@ -66,6 +73,8 @@ export interface RestartWish {
   /** Whether to start from the beginning even if an earlier procedure was interrupted. */
   isAgain: boolean
   isForced?: boolean
+  /** The id of the only member to force. @default all members that are not ready */
+  only?: string | undefined
 }
 
 export class RestartPlan {
@@ -83,7 +92,7 @@ export class RestartPlan {
   #blockedSince: number | undefined
 
   /** @throws Refusal if the procedure cannot be carried out. Nothing has been stopped in that case. */
-  constructor(status: Status, { name, isReload, isAgain, isForced = false }: RestartWish) {
+  constructor(status: Status, { name, isReload, isAgain, isForced = false, only }: RestartWish) {
     this.object = status.log.flatMap(({ classes }) => classes).findLast((one) => one.name === name)?.object ?? name
     this.#isReload = isReload
     this.#watch = new RestartWatch(this.object)
@@ -91,7 +100,7 @@ export class RestartPlan {
     checkMembers(status, this.object, peers, isReload)
     const place = (peer: PeerStatus): string => `${peer.group ?? ''} ${nameOf(peer)}`
     this.#isForced = isForced
-    this.#members = (isForced ? selectForced(status, this.object, peers, isReload) : peers)
+    this.#members = (isForced ? selectForced(status, this.object, peers, isReload, only) : peers)
       .toSorted((a, b) => place(a).localeCompare(place(b), 'en', { numeric: true }))
       .map((peer) => ({ status: peer, isDone: false, declines: 0, recoveries: 0 }))
     const now = Date.parse(status.at)
@@ -219,7 +228,12 @@ export class RestartPlan {
     this.#blockedSince = cause === undefined || others.includes(undefined) ? undefined : (this.#blockedSince ?? now)
     if (now < (this.#blockedSince ?? now) + shortened(BLOCKED_MS)) return undefined
     const reason = `${nameOf(active[0]!.status)} cannot get a permit, because ${cause}`
-    return { outcome: 'waits for you', reason, peer: active[0]!.status.peer, remedy: [forceRestart(this.object)] }
+    const { peer } = active[0]!.status
+    const remedy = [
+      forceMember(status, this.object, peer, 'if the cluster can do without it'),
+      forceRestart(this.object)
+    ]
+    return { outcome: 'waits for you', reason, peer, remedy }
   }
 
   #findFault(status: Status): PlanStep['end'] {
@@ -268,10 +282,20 @@ export class RestartPlan {
     const down = active.some(isAway) ? [] : reachable.filter(isStopped)
     if (down.length > 0) return down.map((member) => this.#order(member, { onlyIfDown: true, unlessLeader: false }))
     const hasRelapsed = ({ isDone, status }: Member): boolean => isDone && !status.objects[this.object]!.serving
-    if (active.length > 0 || this.#members.some(hasRelapsed)) return []
+    const isFailed = ({ status }: Member): boolean => hasFailed(status, this.object)
+    const failed = reachable.find(isFailed)
+    // A member that fails during the procedure keeps the one that has its order from getting the permit.
+    const isOvertaken = (member: Member): boolean =>
+      failed !== undefined && !isFailed(member) && member.status.turn?.stage === 'waiting'
+    if (!active.every(isOvertaken) || this.#members.some(hasRelapsed)) return []
     if (reachable.some((member) => skipsPermit(fleet, member.status, this.object))) return []
+    const stalled = reachable.filter((member) => conditionOf(member) === 'stalled')
     const ailing =
-      reachable.find((member) => conditionOf(member) === 'stalled') ?? reachable.find((member) => this.#isDown(member))
+      stalled.find(({ status }) => status.holdsPermit) ??
+      stalled[0] ??
+      failed ??
+      reachable.find(({ status }) => status.unreadiness?.[this.object] === 'starting') ??
+      reachable.find((member) => this.#isDown(member))
     if (ailing !== undefined)
       return [this.#order(ailing, { onlyIfDown: conditionOf(ailing) !== 'stalled', unlessLeader: false })]
     // A member that keeps crashing goes first, so that no healthy member stops for a restart that cannot succeed.
@@ -332,9 +356,19 @@ export class RestartPlan {
   }
 }
 
-function selectForced(status: Status, object: string, members: readonly PeerStatus[], isReload: boolean): PeerStatus[] {
+function selectForced(
+  status: Status,
+  object: string,
+  members: readonly PeerStatus[],
+  isReload: boolean,
+  only: string | undefined
+): PeerStatus[] {
   if (isReload) throw new Refusal('Usage', 'a reload cannot be forced', { fix: 'omit --reload or --force' })
-  const reachable = members.filter(({ missed }) => !missed)
+  const reachable = members.filter(({ peer, missed }) => !missed && peer === (only ?? peer))
+  if (only !== undefined && reachable.length === 0)
+    throw new Refusal('Usage', `${nameIn(status, only)} cannot be reached, or does not run ${object}`, {
+      fix: advise('inspect', 'see the members', upstart`status`)
+    })
   const unready = reachable.filter((one) => {
     const { serving, crashes } = one.objects[object]!
     return !serving || (crashes !== undefined && !runsServer(status, one, object))
@@ -343,9 +377,13 @@ function selectForced(status: Status, object: string, members: readonly PeerStat
   // A ready server is never forced to stop together with another member.
   const stalled = reachable.find(({ conditions }) => conditions?.[object] === 'stalled')
   if (stalled !== undefined) return [stalled]
-  throw new Refusal('Usage', `nothing was stopped, because ${object} is ready on all reachable members`, {
-    fix: advise('repair', 'restart them one at a time', upstart`restart ${object}`)
-  })
+  throw new Refusal(
+    'Usage',
+    `nothing was stopped, because ${object} is ready on ${only === undefined ? 'all reachable members' : nameIn(status, only)}`,
+    {
+      fix: advise('repair', 'restart the members one at a time', upstart`restart ${object}`)
+    }
+  )
 }
 
 function checkMembers(status: Status, object: string, members: readonly PeerStatus[], isReload: boolean): void {

@@ -29,6 +29,7 @@ import {
   toUnreachable,
   withConnection
 } from '../connection.ts'
+import { findPeer } from '../named-peer.ts'
 import { readSigners, type SigningOptions } from '../options.ts'
 import { openPeerProgress } from '../peer-progress.ts'
 import { type PlannedOrder, type PlanStep, RestartPlan } from './restart-plan.ts'
@@ -38,6 +39,7 @@ export interface RestartOptions extends ConnectionOptions, SigningOptions {
   reload?: boolean
   again?: boolean
   force?: boolean
+  node?: string
   note?: string
   for: number
   interval: number
@@ -61,6 +63,8 @@ export async function restart(
   const { note = '' } = options
   if (note.length > MAX_NOTE)
     throw new Refusal('Usage', `--note has more than ${MAX_NOTE} characters`, { fix: 'shorten it' })
+  if (options.node !== undefined && options.force !== true)
+    throw new Refusal('Usage', '--node limits only a forced restart', { fix: 'add --force, or omit --node' })
   const signers = await readSigners(options)
   if (signers.length === 0)
     throw new Refusal('Unsigned', 'a restart needs the operator key', { fix: 'pass --sign KEYFILE' })
@@ -70,7 +74,8 @@ export async function restart(
       name,
       isReload: options.reload === true,
       isAgain: options.again === true,
-      isForced: options.force === true
+      isForced: options.force === true,
+      only: options.node === undefined ? undefined : await findPeer(options.node, async () => status)
     })
     if (plan.isContinued) {
       const age = formatDuration(Math.max(0, Date.parse(status.at) - plan.run))
@@ -194,7 +199,7 @@ async function sendDirectly(
 function describeEnding(
   plan: RestartPlan,
   { outcome, reason, peer, remedy: ofCause = [] }: Ending,
-  { reload, force }: RestartOptions
+  { reload, force, node }: RestartOptions
 ): Answer {
   const { object, done, size: of, isContinued: continued } = plan
   const json = {
@@ -208,10 +213,8 @@ function describeEnding(
   }
   const share = `${object} was ${reload === true ? 'reloaded' : 'restarted'} on ${done.length} of ${formatCount(of, 'member')}`
   if (outcome === 'done') return { json, text: share }
-  const again = step(
-    'run',
-    upstart`restart ${object} ${reload === true ? ['--reload'] : force === true ? ['--force'] : []}`
-  )
+  const forcing = force === true ? ['--force', ...(node === undefined ? [] : ['--node', node])] : []
+  const again = step('run', upstart`restart ${object} ${reload === true ? ['--reload'] : forcing}`)
   const remedy = [
     ...ofCause,
     option('retry', outcome === 'time is over' ? 'to continue' : 'once the cause is corrected', again)

@@ -33,6 +33,7 @@ export const restartCommand = defineCommand<RestartOptions>({
         '--force',
         'make all members that are not ready install their pending repair, or restart, at once and without a permit'
       )
+      .option('--node <peer>', 'with --force: only this member, by its name or the end of its id')
       .option('--again', 'start from the beginning, even if an earlier restart was interrupted')
       .option('--note <text>', 'reason, shown to operators')
       .addOption(waitOption('30m', 'maximum time to wait for one member'))

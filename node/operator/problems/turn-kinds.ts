@@ -2,11 +2,12 @@
 
 import { advise, option, step, upstart } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
-import { hostOf, removePeer, seeExplanation } from '../peer-remedies.ts'
-import { isDown, isGone, nameIn, namesIn } from '../peer-status.ts'
-import { awaitsRepair, findRepairObstacle, forceRestart } from '../repairs.ts'
-import type { Status } from '../status.ts'
+import { hostOf, removePeer, reviveStep, seeExplanation, seeOutput } from '../peer-remedies.ts'
+import { isDown, isGone, nameIn, nameOf, namesIn } from '../peer-status.ts'
+import { awaitsRepair, findRepairObstacle, forceMember, forceRestart, hasFailed } from '../repairs.ts'
+import type { PeerStatus, Status } from '../status.ts'
 import { isAwayAsPlanned, isOverdue } from '../turns.ts'
+import { describeUnreadyGroup, findUnreadyGroups } from '../unready-groups.ts'
 import { leaveVersion } from '../version-remedies.ts'
 import { derivedKind } from './kind-definition.ts'
 import type { Problem } from './problem.ts'
@@ -23,16 +24,44 @@ const listConditions = ({ peers }: Pick<Status, 'peers'>) =>
       }))
     )
 
+/** Returns the member that keeps a drained member from stopping. One that has failed is the more likely cause. */
+function findOtherDown({ peers }: Pick<Status, 'peers'>, { peer, group }: PeerStatus, object: string) {
+  const others = peers.filter((one) => one.peer !== peer && group !== null && one.group === group && !isGone(one))
+  const down = others.filter(({ missed, objects }) => missed || objects[object]?.serving === false)
+  return down.find((one) => one.missed || hasFailed(one, object)) ?? down[0]
+}
+
 export const TURN_KINDS = {
+  /** A member that is down with a fault has a problem of another kind. */
+  'none-ready': derivedKind({
+    title: 'no member of a service is ready',
+    concern: 'held',
+    find: ({ status }) =>
+      findUnreadyGroups(status).flatMap(({ object, group, members, isLasting }) => {
+        const excused = members.filter(({ unreadiness }) => unreadiness?.[object] === 'lapsed')
+        if (!isLasting || excused.length === 0 || members.some(({ objects }) => isDown(objects[object]!))) return []
+        const subject = { object, ...(group !== null && { name: group }) }
+        const detail = excused[0]!.objects[object]!.reason
+        return [{ subject, severity: 'poor', facts: {}, peers: excused.map(({ peer }) => peer), detail }]
+      }),
+    text: ({ subject }, { status, peers }) =>
+      `${describeUnreadyGroup(status, subject.object!, subject.name ?? null)}, although ${namesIn(status, peers)} did not stop`,
+    remedy: ({ subject }, { status, peers: [first] }) => [
+      seeOutput(status, subject.object!, first),
+      forceMember(status, subject.object!, first!, 'if that server hangs')
+    ],
+    example: { subject: { object: 'Cart' }, severity: 'poor', facts: {}, peers: ['PEER'], detail: 'no leader' }
+  }),
+
   'repair-blocked': derivedKind({
     title: 'the repair of a server cannot get a permit',
     concern: 'held',
     find: ({ status }) =>
       listConditions(status).flatMap(({ host, object, condition }) => {
         // A restart that has failed gives the remaining members no order.
-        const hasFailed = ({ group, turn }: (typeof status.peers)[number]): boolean =>
-          group === host.group && turn?.hasFailed === true
-        const isDue = awaitsRepair(status, host, object) || (condition !== undefined && status.peers.some(hasFailed))
+        const hasFailedTurn = ({ group, turn }: PeerStatus): boolean => group === host.group && turn?.hasFailed === true
+        const isDue =
+          awaitsRepair(status, host, object) || (condition !== undefined && status.peers.some(hasFailedTurn))
         const detail = isDue ? findRepairObstacle(status, host, object) : undefined
         return detail === undefined
           ? []
@@ -41,46 +70,68 @@ export const TURN_KINDS = {
     groupBy: ({ subject }) => subject.object!,
     text: ({ subject }, { status, peers }) =>
       `${subject.object} may still be serving on ${namesIn(status, peers)}, and cannot get a permit for its repair`,
-    remedy: ({ subject }) => [
-      seeExplanation(subject.peer!, 'if clients are still served, bring the other member back first'),
-      forceRestart(subject.object!)
-    ],
+    remedy: ({ subject }, { status, peers }) => {
+      const object = subject.object!
+      const failed = status.peers.find((one) => peers.includes(one.peer) && hasFailed(one, object))
+      const first = failed?.peer ?? subject.peer!
+      return [
+        seeExplanation(subject.peer!, 'if clients are still served, bring the other member back first'),
+        forceMember(status, object, first, `if the cluster can do without ${nameIn(status, first)}`),
+        forceRestart(object)
+      ]
+    },
     example: { subject: { peer: 'PEER', object: 'Cart' }, severity: 'bad', facts: {}, detail: 'db2 cannot be reached' }
   }),
 
   /** A server that is down with a fault, or is still drained, has a problem of another kind. */
-  'stalled-stop': derivedKind<{ isDraining: boolean; isOnHost: boolean }>({
+  'stalled-stop': derivedKind<{ isDraining: boolean; isOnHost: boolean; other?: string }>({
     title: 'a planned stop needs an operator',
     concern: 'held',
     find: ({ status }) =>
-      listConditions(status).flatMap(({ host: { peer, turn, faults = [] }, object, record, condition }) => {
+      listConditions(status).flatMap(({ host, object, record, condition }) => {
+        const { peer, turn, faults = [] } = host
         const isUpgrading = record.phase === 'warming' && record.why !== undefined
         const isDraining = isUpgrading || turn?.stage === 'handing over'
         const isCovered =
           isDown(record) || record.crashes !== undefined || faults.some(({ kind }) => kind === 'unreversed')
         if (condition !== 'stalled' || (isCovered && !isDraining)) return []
         const subject = { peer, object, version: isUpgrading ? record.target : record.version }
+        const other = isDraining ? findOtherDown(status, host, object)?.peer : undefined
         const facts = {
           isDraining,
+          ...(other !== undefined && { other }),
           isOnHost: turn?.stage === 'handing over' && turn.order === undefined && turn.purpose !== 'restart'
         }
         return [{ subject, severity: 'poor', facts, detail: (isUpgrading ? undefined : turn?.reason) ?? record.reason }]
       }),
-    text: ({ subject, facts }, { status }) =>
-      `${subject.object} of ${nameIn(status, subject.peer!)} ${facts.isDraining ? 'has not been allowed to stop in time' : 'has not recovered from a planned stop'}, and holds up its group`,
-    remedy: ({ subject: { peer, object, version }, facts }, { status }) => [
-      ...(facts.isOnHost
-        ? advise('proceed', 'interrupt the command that waits for its turn', null, hostOf(status, peer!))
-        : []),
-      ...leaveVersion(
-        status,
-        version!,
-        facts.isDraining ? 'if "beforeStop" or "drain.within" is wrong' : 'if the version is faulty'
-      ),
-      facts.isDraining
-        ? forceRestart(object!, 'if the drained or unready members may stop all the same')
-        : option('repair', 'once a cause on its host is corrected', step('restart it', upstart`restart ${object!}`))
-    ],
+    text: ({ subject, facts: { isDraining, other } }, { status }) => {
+      const member = `${subject.object} of ${nameIn(status, subject.peer!)}`
+      if (other !== undefined) return `${member} is drained, and cannot stop while ${nameIn(status, other)} is down`
+      return `${member} ${isDraining ? 'has not been allowed to stop in time' : 'has not recovered from a planned stop'}, and holds up its group`
+    },
+    remedy: ({ subject: { peer, object, version }, facts }, { status }) => {
+      const other = status.peers.find((one) => one.peer === facts.other)
+      if (other !== undefined)
+        return [
+          other.missed
+            ? option('repair', null, reviveStep(other.unreached?.cause, hostOf(status, other.peer)))
+            : forceMember(status, object!, other.peer, `if ${nameOf(other)} does not recover`),
+          forceMember(status, object!, peer!, `if ${nameIn(status, peer!)} may stop all the same`)
+        ]
+      return [
+        ...(facts.isOnHost
+          ? advise('proceed', 'interrupt the command that waits for its turn', null, hostOf(status, peer!))
+          : []),
+        ...leaveVersion(
+          status,
+          version!,
+          facts.isDraining ? 'if "beforeStop" or "drain.within" is wrong' : 'if the version is faulty'
+        ),
+        facts.isDraining
+          ? forceRestart(object!, 'if the drained or unready members may stop all the same')
+          : option('repair', 'once a cause on its host is corrected', step('restart it', upstart`restart ${object!}`))
+      ]
+    },
     example: {
       subject: { peer: 'PEER', object: 'Cart', version: 2 },
       severity: 'poor',

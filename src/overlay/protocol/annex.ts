@@ -12,7 +12,7 @@ import { MAX_ACCEPTANCE_BYTES, MAX_ACCEPTANCES } from '../../upgrade/peer-rehear
 import { reportFields } from './annex-reports.ts'
 import { addressesSchema, byObjectSchema, lenient } from './record.ts'
 import { fitTraffic, trafficSchema } from './traffic-report.ts'
-import { conditionSchema, MAX_RESTART_RESULTS, restartResultSchema, turnSchema } from './turn.ts'
+import { conditionSchema, MAX_RESTART_RESULTS, restartResultSchema, turnSchema, unreadinessSchema } from './turn.ts'
 
 export * from './annex-reports.ts'
 
@@ -45,6 +45,7 @@ const safetyFields = {
   /** The last released permit attempt of each group member whose own record shows a lower number (SPEC P15). */
   releasedAttempts: lenient(z.record(peerIdSchema, count)),
   conditions: lenient(byObjectSchema(conditionSchema)),
+  unreadiness: lenient(byObjectSchema(unreadinessSchema)),
   /** The turn that the peer holds or waits for, and the results from which `upstart restart` continues (SPEC X21, X22). */
   turn: lenient(turnSchema),
   restarts: lenient(z.array(restartResultSchema).max(MAX_RESTART_RESULTS))

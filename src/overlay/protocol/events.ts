@@ -326,6 +326,8 @@ export type Event =
       hasNoProcess?: boolean
       /** Identifies the present run of the server's unit, also across reboots. */
       run?: string
+      /** The recipe's time for a start, in milliseconds. */
+      startMs?: number
       /** Why the `alive` hook calls for a restart. The event is also sent when this changes. */
       hang?: string
     }

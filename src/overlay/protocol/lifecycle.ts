@@ -106,6 +106,8 @@ export interface ObjectState {
    * the outage has ended all the same, and that the status says so. `run` is the run of the server's unit that was drained.
    */
   handedOver?: { version: number; entry: string; run?: string; hasAgreed?: true; isReported?: true }
+  /** The last run of the server's unit that has been ready. A unit outlives its peer, which has to know whether it has failed (X5). */
+  readyRun?: string | undefined
   /** The hashes of the entries whose versions have run on the data and restrict downgrades, oldest first (X8). */
   restricted?: string[]
   /** The last rollback of a server that this object applied to its existing data (X8). */

@@ -65,7 +65,7 @@ export const turnSchema = z.object({
 export type Turn = Readonly<z.infer<typeof turnSchema>>
 
 /** A turn that takes longer than this is a problem, and no longer explains why its host is down. */
-const LONGEST_TURN_MS = 30 * 60_000
+export const LONGEST_TURN_MS = 30 * 60_000
 
 export const isTurnOverdue = (turn: Turn | undefined, unixMs: number): boolean =>
   hasBegun(turn) && unixMs - turn!.since * 1000 >= shortened(LONGEST_TURN_MS)
@@ -123,8 +123,32 @@ export interface LocalTurnState {
 /**
  * What is wrong with a server (SPEC X5):
  * - `stopped`: It has no process.
- * - `unready`: It runs, has not been ready for a while, and its peer is in no outage.
+ * - `unready`: It runs, has not been ready for a while, and its peer is in no outage. Release 0.4.0 lets a repair stop next to such
+ *   a member, so later releases say this only of a server that has not failed.
  * - `stalled`: It is in an outage that will not end without an operator.
  */
 export const conditionSchema = z.enum(['stopped', 'unready', 'stalled'])
 export type PublishedCondition = z.infer<typeof conditionSchema>
+
+/**
+ * Why a server that has a process is not ready (SPEC X5):
+ * - `lapsed`: It is merely unready. Its process has been ready before, and has not failed `alive` since. It may well be serving.
+ * - `failed`: Its process has never been ready, or has failed `alive` since it was.
+ * - `starting`: It counts as failed, but is still within its time for a start.
+ */
+export const unreadinessSchema = z.enum(['lapsed', 'starting', 'failed'])
+export type Unreadiness = z.infer<typeof unreadinessSchema>
+
+/** The fields in which a peer publishes what is wrong with its servers. */
+interface Conditions {
+  readonly conditions?: Readonly<Record<string, PublishedCondition>> | undefined
+  readonly unreadiness?: Readonly<Record<string, Unreadiness>> | undefined
+}
+
+/** Release 0.4.0 does not say whether an unready server has failed, so it counts as failed. */
+export const readUnreadiness = ({ conditions, unreadiness }: Conditions, object: string): Unreadiness | undefined =>
+  unreadiness?.[object] ?? (conditions?.[object] === 'unready' ? 'failed' : undefined)
+
+/** Whether a repair may stop a server although another member is not ready. The member that has failed goes first. */
+export const mayRepairNextTo = (hasFailed: boolean, other: Unreadiness | undefined): boolean =>
+  other === 'lapsed' || (hasFailed && other !== undefined)

@@ -6,9 +6,9 @@ import type { LineageVersion } from '../../upgrade/version-schema.ts'
 import { changedFields } from '../protocol/annex.ts'
 import type { ObjectState } from '../protocol/lifecycle.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
-import type { PublishedCondition } from '../protocol/turn.ts'
+import type { PublishedCondition, Unreadiness } from '../protocol/turn.ts'
 import { HostedObject } from './object-upgrade.ts'
-import { conditionOf, needsRepair } from './outage-work.ts'
+import { conditionOf, needsRepair, repairOf } from './outage-work.ts'
 import type { ObjectHost } from './rollout-components.ts'
 import { TurnRequests } from './turn-requests.ts'
 
@@ -96,30 +96,47 @@ export class HostedObjects {
     return permit.decide({
       unavailable: claim?.limit ?? null,
       begun: outage.keepsPermit,
-      isRepair: claim?.isRepair === true
+      repair: repairOf(claim)
     })
   }
 
   #publish(now: number): void {
     const [{ outage }, { annex }] = [this.#host, this.#context]
     let conditions: Record<string, PublishedCondition> | undefined
+    let unreadiness: Record<string, Unreadiness> | undefined
     for (const object of this.all) {
-      const condition = this.#describe(object, now)
+      if (object.server?.recipe === undefined) continue
+      const cause = this.#describeUnreadiness(object, now)
+      const condition = this.#describeCondition(object, cause, now)
+      if (cause !== undefined) unreadiness = { ...unreadiness, [object.state.object]: cause }
       if (condition !== undefined) conditions = { ...conditions, [object.state.object]: condition }
     }
-    if ((conditions ?? annex.conditions ?? this.turns) === undefined) return
+    if ((conditions ?? unreadiness ?? annex.conditions ?? annex.unreadiness ?? this.turns) === undefined) return
     const { results } = outage.stored
-    const fields = { conditions, turn: this.turns?.published, restarts: results.length === 0 ? undefined : results }
-    const published = { conditions: annex.conditions, turn: annex.turn, restarts: annex.restarts }
-    if (JSON.stringify(fields) !== JSON.stringify(published)) this.#context.annex = changedFields(annex, fields)
+    const restarts = results.length === 0 ? undefined : results
+    const fields = { conditions, unreadiness, turn: this.turns?.published, restarts }
+    const published = Object.keys(fields).map((name) => annex[name as keyof typeof fields])
+    if (JSON.stringify(Object.values(fields)) !== JSON.stringify(published))
+      this.#context.annex = changedFields(annex, fields)
   }
 
-  #describe(object: HostedObject, now: number): PublishedCondition | undefined {
+  /** A member in an outage is down as planned, so no repair may ignore it, unless the outage has stalled because its server failed. */
+  #describeUnreadiness(object: HostedObject, now: number): Unreadiness | undefined {
+    const { record, stall } = this.#host.outage
+    const { unreadiness } = object.server!
+    if (record === undefined) return unreadiness === 'lapsed' && !needsRepair(object, now) ? undefined : unreadiness
+    return unreadiness === 'failed' && record.stage === 'recovering' && stall !== undefined ? 'failed' : undefined
+  }
+
+  #describeCondition(
+    object: HostedObject,
+    cause: Unreadiness | undefined,
+    now: number
+  ): PublishedCondition | undefined {
     const { outage } = this.#host
-    if (object.server?.recipe === undefined) return undefined
     if (outage.affects(object) && outage.stall !== undefined) return 'stalled'
     if (conditionOf(object, now) === 'stopped') return 'stopped'
-    return outage.record === undefined && object.isServing && needsRepair(object, now) ? 'unready' : undefined
+    return cause === 'lapsed' ? 'unready' : undefined
   }
 
   #countBusy(): number {

@@ -205,6 +205,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
       case 'warm':
         return this.#onWarm(this.server?.assessment.review(event) ?? event, now)
       case 'leader':
+        this.server?.excuse.onLeaderHook(event, now)
         return this.server?.order?.onLeaderHook(event, now)
       case 'finish':
         return this.server?.finish?.onDone(event, now)
@@ -719,7 +720,10 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   // ---- callbacks for `Decision`, `FutureSos` and `Outage`
 
   get isUp(): boolean {
-    return this.isServing && (this.server?.isReady(this.#current.crashes > 0) ?? true)
+    return this.isServing && (this.server?.isReady ?? true)
+  }
+  get isUnstable(): boolean {
+    return this.#current.crashes > 0
   }
   get isServing(): boolean {
     return this.service === 'serving'

@@ -4,6 +4,7 @@ import type { Reason } from '../../schedule/verdict.ts'
 import { shortened } from '../../waiting-times.ts'
 import type { HookCommand } from '../protocol/events.ts'
 import type { ObjectState } from '../protocol/lifecycle.ts'
+import type { Unreadiness } from '../protocol/turn.ts'
 import type { OutageRecord, WorkKind } from './outage-record.ts'
 import type { ServerReadiness } from './server-readiness.ts'
 
@@ -16,6 +17,8 @@ interface OutageServer {
   readonly readiness: ServerReadiness | undefined
   readonly isUnit: boolean
   readonly hold: Reason | undefined
+  readonly unreadiness: Unreadiness | undefined
+  readonly isLeftToStart: boolean
   /** Called while the server is ready. Returns whether the other members may follow it. */
   settle(now: number): boolean
 }
@@ -51,8 +54,25 @@ export function conditionOf(object: OutageObject, now: number): 'stopped' | 'unr
   return (server.isUnit ? server.readiness.last?.hasNoProcess : service === 'failing') ? 'stopped' : 'unready'
 }
 
-export const needsRepair = (object: OutageObject, now: number): boolean =>
-  !object.isUp && (hasLasted(object, now) || conditionOf(object, now) === 'stopped')
+export function needsRepair(object: OutageObject, now: number): boolean {
+  if (object.isUp || object.server?.isLeftToStart === true) return false
+  return hasLasted(object, now) || conditionOf(object, now) === 'stopped'
+}
+
+/**
+ * Which other members a claim may ignore although they are not ready (X5):
+ * - `none`: The work is no repair.
+ * - `lapsed`: It repairs a server that is merely unready, and ignores the members that are merely unready too.
+ * - `failed`: It repairs a server that has failed, and also ignores the members that have failed.
+ */
+export type Repair = 'none' | 'lapsed' | 'failed'
+
+export function repairOf(claim: Claim | undefined): Repair {
+  if (claim?.isRepair !== true) return 'none'
+  const hasFailed = ({ server }: OutageObject): boolean =>
+    server?.unreadiness === 'failed' || server?.unreadiness === 'starting'
+  return claim.objects.every(hasFailed) ? 'failed' : 'lapsed'
+}
 
 /** What work asks for at one moment. */
 export interface Claim {

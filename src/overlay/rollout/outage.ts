@@ -8,7 +8,8 @@
  *
  * 1. Only the record keeps a permit. It is durable before the first hook, and survives restarts of the peer. No timeout ends it.
  * 2. A running server is drained or stopped only under a confirmed permit, and only after the members that are down have been
- *    counted again. The exceptions are forced work, and a member that has nobody to ask.
+ *    counted again. The exceptions are forced work, and a member that has nobody to ask. A member that may no longer stop reverses
+ *    its drain, so that a degraded group never gets worse.
  * 3. The outage ends only when no server is drained, and its objects have been ready for their minimum time.
  * 4. An outage without a confirmed permit shows its objects as down, so that no other member begins in the meantime (P8).
  */
@@ -37,7 +38,7 @@ import {
   type StoredOutage,
   type Trial
 } from './outage-record.ts'
-import { type Claim, conditionOf, hookOf, type OutageObject, type Work } from './outage-work.ts'
+import { type Claim, conditionOf, hookOf, LASTING_MS, type OutageObject, repairOf, type Work } from './outage-work.ts'
 import type { OwnPermit } from './own-permit.ts'
 
 /** The delays before a hook runs again after it has responded with "not yet", and after it has failed. */
@@ -50,6 +51,8 @@ const DEFAULT_STAY_MS = 5_000
 const SETTLE_MS = 1_000
 /** An object that has lost its readiness this often is not expected to stay ready, until it has done so for this long. */
 const [MAX_LAPSES, CALM_MS] = [3, 60_000]
+/** If other members lose their readiness during this many hand-overs for the same work, the hand-over itself may be the cause. */
+const MAX_YIELDS = 3
 const NEVER = Number.POSITIVE_INFINITY
 const EMPTY: StoredOutage = { results: [] }
 
@@ -76,6 +79,8 @@ interface StageMemory {
   /** In `handing over`: the work, and how many of its hooks have agreed. */
   work?: Work
   agreed: number
+  /** In `handing over`: since when the drained member has not been allowed to stop. */
+  blockedSince?: number | undefined
   /** In `reversing`: the permit that a restart is waiting for. */
   wish?: Claim | undefined
   /** In `recovering`: since when all objects have been up, the servers that a final probe has confirmed, and the setbacks so far. */
@@ -105,6 +110,8 @@ export class Outage {
   #hasFault = false
   /** The last work to which `beforeStop` has not agreed. It lets the other members go first. */
   #refused: { id: string; reason: Reason; until: number } | undefined
+  /** How often the last work has reversed its drain for members that were merely unready. */
+  #yields: { id: string; count: number } | undefined
 
   /** @param stored the value that an earlier run stored under the key `OUTAGE` */
   constructor(host: OutageHost, stored: unknown) {
@@ -174,11 +181,11 @@ export class Outage {
 
   /** Returns what entitles the work to stop its objects now, or why it has to wait for the permit. */
   admit(claim: Claim, now: number): TurnBasis | Reason {
-    const { limit, isRepair = false } = claim
+    const { limit } = claim
     if (claim.isForced === true) return 'forced'
     if (this.#isStopped(claim, now)) return 'down'
     if (limit === null) return 'alone'
-    return this.#host.permit.findObstacle(limit, isRepair, this.keepsPermit, now) ?? 'permit'
+    return this.#host.permit.findObstacle(limit, repairOf(claim), this.keepsPermit, now) ?? 'permit'
   }
 
   #isStopped({ objects, isAlwaysCounted }: Claim, now: number): boolean {
@@ -292,19 +299,13 @@ export class Outage {
       this.#start(work, claim, now)
       return NEVER
     }
-    if (typeof admission !== 'string') {
-      if (!this.objects.some(isDrained)) return this.#cancel('withdrawn', '')
-      // An agreement may be outdated by the time the other member is back.
-      memory.agreed = work.hooks.findIndex(({ hook }) => hook.command === 'hand-over')
-      memory.reason = admission
-    }
+    if (typeof admission !== 'string') return this.#yield(admission, claim, memory, now)
+    if (memory.blockedSince !== undefined) memory.blockedSince = memory.stall = undefined
     const isOverdue = now >= since + limitMs
     if (isOverdue) {
       memory.stall = `it has not been able to stop for ${formatDuration(limitMs)}, and ${memory.reason?.sentence ?? 'runs its hooks'}`
-      if (this.objects.filter(isDrained).every((one) => this.canReverse(one)))
-        return this.#cancel('overdue', memory.stall, claim)
+      if (this.#isReversible) return this.#cancel('overdue', memory.stall, claim)
     } else if (this.#refused?.id === claim.id && retryAt > 0) memory.stall = this.#refused.reason.sentence
-    if (typeof admission !== 'string') return isOverdue ? NEVER : since + limitMs
     if (now < retryAt) return isOverdue ? retryAt : Math.min(retryAt, since + limitMs)
     const { hook, entry } = next!
     const object = this.objects.find((one) => nameOf(one) === hook.object)!
@@ -314,6 +315,33 @@ export class Outage {
     if (hook.command === 'hand-over' && (!this.canReverse(object) || this.canReverse(object, mark)))
       this.#markDrained(object, mark)
     return this.run(object, hook)
+  }
+
+  /**
+   * Ends the hand-over of a member that may no longer stop. The member that is down may need the permit for its repair. A hand-over
+   * can cause an election, so the member first waits for a short while, unless the other member is known to have failed.
+   */
+  #yield(obstacle: Reason, claim: Claim, memory: StageMemory, now: number): number {
+    if (!this.objects.some(isDrained)) return this.#cancel('withdrawn', '')
+    // An agreement may be outdated by the time the other member is back.
+    memory.agreed = memory.work!.hooks.findIndex(({ hook }) => hook.command === 'hand-over')
+    memory.reason = obstacle
+    memory.blockedSince ??= now
+    const hasOtherFailed = obstacle.peers?.some((peer) => this.#host.permit.hasFailed(peer)) === true
+    const dueAt = memory.blockedSince + shortened(LASTING_MS)
+    if (!hasOtherFailed && now < dueAt) return dueAt
+    if (!this.#isReversible) {
+      memory.stall = `it is drained, and ${obstacle.sentence}`
+      return NEVER
+    }
+    const earlier = this.#yields?.id === claim.id ? this.#yields.count : 0
+    this.#yields = hasOtherFailed ? undefined : { id: claim.id, count: earlier + 1 }
+    if ((this.#yields?.count ?? 0) < MAX_YIELDS) return this.#cancel('withdrawn', '')
+    return this.#cancel('overdue', 'other members lose their readiness whenever its "beforeStop" hook runs', claim)
+  }
+
+  get #isReversible(): boolean {
+    return this.objects.filter(isDrained).every((one) => this.canReverse(one))
   }
 
   #onHandOverHook(object: OutageObject, event: Done, memory: StageMemory, now: number): void {
@@ -357,7 +385,7 @@ export class Outage {
       ...{ stage: 'working', work: claim.kind, objects: [...new Set([...earlier.objects, ...taken])] }
     })
     this.#hasFault = false
-    this.#refused = undefined
+    this.#refused = this.#yields = undefined
     work.start(now)
   }
 

@@ -14,8 +14,10 @@ import { changedFields } from '../protocol/annex.ts'
 import { BEGUN } from '../protocol/lifecycle.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { hasLeft, type PeerRecord, type PermitRecord } from '../protocol/record.ts'
+import { mayRepairNextTo, readUnreadiness } from '../protocol/turn.ts'
 import { findEndedAttempt, listForgottenReleases } from './forgotten-attempts.ts'
 import { GrantReports } from './grant-reports.ts'
+import type { Repair } from './outage-work.ts'
 import {
   decidePermits,
   endAttempt,
@@ -38,9 +40,8 @@ export const UNCONFIRMED = 'waits until members of its group confirm the permit 
 const NO_GROUP =
   'the schedule upgrades groups member by member and the fleet has rosters, but this peer has no group; start the peer with --group'
 
-type GroupView = { down(peer: string, isRepair?: boolean): string | undefined } & PermitView
-/** For a repair, members that are merely unready do not count as down (X5). */
-type Wish = PermitWish & { readonly isRepair: boolean }
+type GroupView = { down(peer: string, repair?: Repair): string | undefined } & PermitView
+type Wish = PermitWish & { readonly repair: Repair }
 
 export class OwnPermit {
   state: PermitState
@@ -131,9 +132,9 @@ export class OwnPermit {
    * Returns why this peer has no permit yet, or must not use it now because members have gone down since it was granted.
    * @param isKept whether an outage keeps the permit, which then counts whatever limit it was granted for
    */
-  findObstacle(limit: number, isRepair: boolean, isKept: boolean, now: number): Reason | undefined {
+  findObstacle(limit: number, repair: Repair, isKept: boolean, now: number): Reason | undefined {
     if (this.#permitView === undefined) return { kind: 'permit', sentence: NO_GROUP, peers: [] }
-    const [{ state }, view] = [this, this.#viewFor(isRepair)]
+    const [{ state }, view] = [this, this.#viewFor(repair)]
     if (!(isKept || (state.holding && state.unavailable <= limit)) || this.#context.duplicates !== undefined)
       return { kind: 'permit', sentence: explainPermit(state, view, limit), peers: permitBlockers(state, view, limit) }
     // A permit for a higher limit does not exclude other holders, so the holder with the lowest id goes first.
@@ -146,9 +147,17 @@ export class OwnPermit {
     return this.mayResume(now) === true ? undefined : { kind: 'permit', sentence: UNCONFIRMED }
   }
 
-  #viewFor(isRepair: boolean): PermitView {
+  #viewFor(repair: Repair): PermitView {
     const view = this.#permitView!
-    return isRepair ? { ...view, down: (peer) => view.down(peer, true) } : view
+    return repair === 'none' ? view : { ...view, down: (peer) => view.down(peer, repair) }
+  }
+
+  /** Whether a member is known to be more than merely unready: it cannot be reached, has no process, or has failed. */
+  hasFailed(peer: string): boolean {
+    const annex = this.#view.annexes.get(peer)?.annex
+    const isStopped = Object.values(annex?.conditions ?? {}).includes('stopped')
+    const isFailing = Object.values(annex?.unreadiness ?? {}).some((one) => one !== 'lapsed')
+    return !this.#context.isConnected(peer) || isStopped || isFailing
   }
 
   /** Returns the other members of the newest roster that are not excluded, or undefined if there is no roster. */
@@ -195,9 +204,9 @@ export class OwnPermit {
     const { unavailable, begun } = wish
     const inputs = [this.state, unavailable, begun, this.#view.changes, statements.size, reports.changes, connected]
     // A repair also reads the annexes.
-    if (!wish.isRepair && this.#settled?.every((input, at) => input === inputs[at])) return false
-    this.#settled = wish.isRepair ? undefined : inputs
-    const view = this.#viewFor(wish.isRepair)
+    if (wish.repair === 'none' && this.#settled?.every((input, at) => input === inputs[at])) return false
+    this.#settled = wish.repair === 'none' ? inputs : undefined
+    const view = this.#viewFor(wish.repair)
     const decided = decidePermits(this.#exchangeForgottenAttempts(wish), view, wish)
     this.#persist(skipEarlierRosters(decided, view, wish))
     return this.state !== before
@@ -272,15 +281,17 @@ function permitView(
       return context.duplicates === undefined ? undefined : describeDuplicates(context.duplicates)
     },
     excluded: (peer, roster) => statements.excluded(group, peer, roster),
-    down: (peer: string, isRepair = false) => {
+    down: (peer: string, repair: Repair = 'none') => {
       const record = view.get(peer)
       if (record === undefined) return PHRASES.noRecord
       if (hasLeft(record)) return 'has left'
       if (!context.isConnected(peer) || reports.isOutdated(peer)) return PHRASES.unreachable
-      // A member is merely unready if it says that it runs and is in no outage. Release 0.3.0 never says so.
-      const conditions = isRepair ? view.annexes.get(peer)?.annex.conditions : undefined
+      // Release 0.3.0 never says why it is not ready, so it always counts as down.
+      const annex = repair === 'none' ? undefined : view.annexes.get(peer)?.annex
+      const isIgnored = (name: string): boolean =>
+        annex !== undefined && mayRepairNextTo(repair === 'failed', readUnreadiness(annex, name))
       const stopped = Object.entries(record.objects).find(
-        ([name, { serving, phase }]) => !serving && (conditions?.[name] !== 'unready' || BEGUN.has(phase))
+        ([name, { serving, phase }]) => !serving && (!isIgnored(name) || BEGUN.has(phase))
       )?.[1]
       if (stopped !== undefined) return `does not serve (${stopped.phase})`
       // A stopped member upgrades without a permit, so a permit alone would not protect its minimum ready time.

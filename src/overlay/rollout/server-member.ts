@@ -11,13 +11,14 @@ import { findDowngrade, findServer, findUnit } from '../../upgrade/server.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
 import { propertiesOf, type WaitProperties } from '../../wait-kinds.ts'
 import { BEGUN, type ObjectState } from '../protocol/lifecycle.ts'
-import { explainsAbsence, isTurnOverdue } from '../protocol/turn.ts'
+import type { Unreadiness } from '../protocol/turn.ts'
 import type { FutureSosOwner } from './future-sos.ts'
 import type { Trial } from './outage-record.ts'
 import type { OutageObject } from './outage-work.ts'
 import type { FellowMember } from './rollout-components.ts'
 import { ServerAssessment } from './server-assessment.ts'
 import { forbidDowngrade, listRestricted } from './server-downgrade.ts'
+import { ServerExcuse } from './server-excuse.ts'
 import { ServerFinish } from './server-finish.ts'
 import { describeOwnKill, findKillHalt, withoutRetriedKill } from './server-kill.ts'
 import { ServerOrder } from './server-order.ts'
@@ -27,6 +28,8 @@ type Owner = FutureSosOwner &
   OutageObject & {
     readonly decision: { endPostponement(): void }
     readonly isReplaced: boolean
+    /** Whether the process keeps crashing. */
+    readonly isUnstable: boolean
     readonly waitProperties: WaitProperties
     onFirstReady(now: number): void
   }
@@ -41,12 +44,14 @@ export class ServerMember {
   /** The order of the members for the version that this member is about to install. */
   order: ServerOrder | undefined
   readonly assessment: ServerAssessment
+  readonly excuse: ServerExcuse
   readonly #owner: Owner
   #hasExitedSinceReplaced = false
 
   constructor(owner: Owner) {
     this.#owner = owner
     this.assessment = new ServerAssessment(owner)
+    this.excuse = new ServerExcuse(owner)
   }
 
   /** Called when the peer starts, and after each commit. */
@@ -58,7 +63,7 @@ export class ServerMember {
     this.order = undefined
     this.#hasExitedSinceReplaced = false
     this.recipe = findServer(current?.upgrade)
-    this.readiness = this.recipe && new ServerReadiness(this.#owner.isUp ? this.readiness : undefined)
+    this.readiness = this.recipe && new ServerReadiness(this.isUnit, this.readiness, this.#owner.isUp)
     this.finish = this.recipe?.finish === true ? new ServerFinish(this.#owner, current!) : undefined
   }
 
@@ -78,9 +83,25 @@ export class ServerMember {
    * systemd may restart a unit so fast that it is never seen stopped, while each crash cancels the steps towards its replacement.
    * Such a unit counts as unready, which makes the replacement a repair (X5).
    */
-  isReady(isUnstable: boolean): boolean {
-    if (this.isUnit && isUnstable && this.#hasExitedSinceReplaced) return false
+  get isReady(): boolean {
+    if (this.isUnit && this.#owner.isUnstable && this.#hasExitedSinceReplaced) return false
     return this.readiness === undefined || this.readiness.last?.ready === true
+  }
+
+  /** What it means that a running server is not ready (X5). The value is undefined if it is ready, or is not known to run. */
+  get unreadiness(): Unreadiness | undefined {
+    const { isUp, service, isUnstable } = this.#owner
+    if (this.readiness === undefined || isUp || service !== 'serving') return undefined
+    const { unreadiness, last } = this.readiness
+    if (last?.hasNoProcess === true) return undefined
+    // Each crash begins a new start, so a server that keeps crashing would be left to start for good.
+    return isUnstable && (unreadiness === 'starting' || last?.ready === true) ? 'failed' : unreadiness
+  }
+
+  /** A repair would throw away what the server has done since its start. A member that is in an outage is down as planned anyway. */
+  get isLeftToStart(): boolean {
+    const { outage, turnLimit } = this.#owner.host
+    return this.unreadiness === 'starting' && turnLimit !== null && !outage.affects(this.#owner)
   }
 
   /** Why a ready member holds up the roll-out of its version, or undefined if it does not. */
@@ -153,7 +174,10 @@ export class ServerMember {
     // The planned stop of any member may cause an election.
     const isPlanned = outage.record !== undefined || owner.host.permit.state.grants.length > 0
     if (readiness.last?.ready === true && !event.ready && !isPlanned) readiness.onLapse(event.reason, now)
-    readiness.onProbed(event, now)
+    readiness.onProbed(event, owner.state.readyRun, now)
+    // A run that has failed `alive` stays failed until it is ready again, also if the peer restarts in the meantime.
+    const readyRun = event.ready ? event.run : event.hang === undefined ? owner.state.readyRun : undefined
+    if (readyRun !== owner.state.readyRun) owner.persistState({ ...owner.state, readyRun })
     if (event.overdue && owner.isServing && !isOld) outage.onFault(owner, `it is not ready: ${event.reason}`)
     // A unit can restart unseen, as it does in a reboot.
     const isNewRun = event.run !== undefined && event.run !== (owner.state.handedOver?.run ?? event.run)
@@ -170,26 +194,13 @@ export class ServerMember {
 
   /** Forgets a kill that has been retried, and advances `finish` and the readiness. Returns the time of the next run. */
   advance(now: number): number {
-    const [owner, { context, outage }] = [this.#owner, this.#owner.host]
+    const [owner, { context }] = [this.#owner, this.#owner.host]
     const state = withoutRetriedKill(owner)
     if (state !== owner.state) owner.persistState(state)
-    // Two members that are both in an outage would otherwise excuse each other for good.
-    const isExcused = (): boolean => !outage.affects(owner) && this.#isOtherStopped()
-    const lookAt = context.group === null ? undefined : this.readiness?.excuse(isExcused, now)
+    const findExcuse = (isOverdue: boolean) => this.excuse.judge(this.recipe?.leader === true, isOverdue, now)
+    const lookAt = context.group === null ? undefined : this.readiness?.excuse(findExcuse, now)
     const finishAt = this.finish?.advance(owner.isUp, !BEGUN.has(state.phase.name), now)
     return Math.min(lookAt ?? Number.POSITIVE_INFINITY, finishAt ?? Number.POSITIVE_INFINITY)
-  }
-
-  /** Whether another member is down for a planned stop that has neither failed nor become overdue. */
-  #isOtherStopped(): boolean {
-    const { host, state } = this.#owner
-    return host.fellowMembers(state.object).some(({ record, annex: { turn }, isConnected }) => {
-      const [other, unixMs] = [record?.objects[state.object], host.context.unixTime()]
-      if (other === undefined || isTurnOverdue(turn, unixMs)) return false
-      if (!isConnected) return explainsAbsence(turn, unixMs)
-      const isSwitching = record!.permit?.holding === true && (other.why?.kind === 'ready' || BEGUN.has(other.phase))
-      return !other.serving && (turn?.stage === 'working' || isSwitching)
-    })
   }
 
   /** Ends the trial of a ready server once that is due. Returns whether the other members may follow. */
@@ -228,6 +239,8 @@ export class ServerMember {
     if (forbidden !== undefined) return { kind: 'downgrade', sentence: `refuses the rollback: ${forbidden}` }
     const unfinished = findKillHalt(this.#owner, target) ?? this.finish?.obstacle()
     if (unfinished !== undefined || isRepair) return unfinished
+    if (this.isLeftToStart && target.entry.manifest.replaces !== undefined)
+      return { kind: 'ready', sentence: 'waits until its server has started' }
     if (this.trial !== undefined && !this.#owner.isReplaced)
       return this.hold ?? { kind: 'ready', sentence: 'waits until its last upgrade is complete' }
     const peers = this.#findMembersBehind()

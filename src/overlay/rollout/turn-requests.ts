@@ -203,6 +203,8 @@ export class TurnRequests {
     if (request.object === undefined) return undefined
     const object = this.#objects.get(request.object)!
     if (isForced && order && object.state.phase.name === 'fetching' && object.isReplaced) return 'downloads its repair'
+    if (!isForced && !request.isRescue && object.server?.isLeftToStart === true)
+      return `waits until ${request.object} has started`
     const obstacle = object.obstacle(0)
     if (obstacle !== undefined || order === undefined) return obstacle
     if (object.server?.recipe !== undefined && checked !== object.state.current!.version) {

@@ -128,6 +128,45 @@ describe('the plan of a restart (SPEC X22)', () => {
     assert.deepEqual([firstOrders(undefined), firstOrders(undefined, true)], ['', 'b,c'])
   })
 
+  /** All members are not ready, for these causes. */
+  function degraded(...causes: ('lapsed' | 'starting' | 'failed')[]): Group {
+    const group = new Group()
+    group.servers = [{ object: 'Db' }]
+    for (const [at, peer] of group.peers.entries()) {
+      peer.objects['Db']!.serving = false
+      Object.assign(peer, { repairsInTurn: true, conditions: { Db: 'unready' }, unreadiness: { Db: causes[at] } })
+    }
+    return group
+  }
+  const orderedBy = (group: Group, plan: RestartPlan) => group.step(plan).orders.map(({ peer }) => peer.slice(-1))
+
+  it('X5: the member that has failed goes first, and then one that is starting', () => {
+    const groups = [degraded('lapsed', 'starting', 'failed'), degraded('lapsed', 'starting', 'lapsed')]
+    assert.deepEqual(
+      groups.map((group) => orderedBy(group, new RestartPlan(group.status, WISH))),
+      [['c'], ['b']]
+    )
+  })
+
+  it('X5: a member that fails during the procedure overtakes one that is waiting for the permit', () => {
+    const group = degraded('lapsed', 'lapsed', 'lapsed')
+    const plan = new RestartPlan(group.status, WISH)
+    assert.deepEqual(orderedBy(group, plan), ['a'])
+    group.peers[0]!.turn = { purpose: 'restart', stage: 'waiting', since: 1 }
+    assert.deepEqual(orderedBy(group, plan), [])
+    group.peers[2]!.unreadiness = { Db: 'failed' }
+    assert.deepEqual([orderedBy(group, plan), orderedBy(group, plan)], [['c'], []])
+  })
+
+  it('X23: a forced restart can be limited to one member, which must be reachable and not ready', () => {
+    const group = degraded('lapsed', 'lapsed', 'failed')
+    const forced = (only: string) => orderedBy(group, new RestartPlan(group.status, { ...WISH, isForced: true, only }))
+    assert.deepEqual(forced('peer-b'), ['b'])
+    group.peers[0]!.objects['Db']!.serving = true
+    group.peers[1]!.missed = true
+    for (const only of ['peer-a', 'peer-b', 'peer-x']) assert.throws(() => forced(only), { name: 'Usage' })
+  })
+
   it('X22: members that become unready during a restart do not follow it', () => {
     const group = new Group()
     const plan = new RestartPlan(group.status, WISH)

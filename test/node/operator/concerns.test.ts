@@ -1,7 +1,7 @@
 /** Tests the concerns and the headline that are derived from the status of one peer. */
 import assert from 'node:assert/strict'
 import { healthOf } from '../../../node/operator/fleet-health.ts'
-import { headlineOf } from '../../../node/operator/headline.ts'
+import { headlineOf, verdictOf } from '../../../node/operator/headline.ts'
 import { withProblems } from '../../../node/operator/problems/earlier-releases.ts'
 import type { Concern, PeerStatus, Status } from '../../../node/operator/status.ts'
 import { FakeFleet } from '../cli/fake-fleet.ts'
@@ -98,11 +98,46 @@ describe('concerns', () => {
       Object.assign(peer, { group: 'db', conditions: { IntSet: at === 0 ? 'stalled' : 'unready' } })
       Object.assign(records()[at]!, { phase: 'waiting', target: 3, serving: at === 0 })
     }
+    status.peers[0]!.holdsPermit = true
+    status.peers[1]!.unreadiness = { IntSet: 'lapsed' }
     const blocked = () => withProblems(status).fleetProblems!.filter(({ kind }) => kind === 'repair-blocked')
     assert.equal(blocked().length, 2)
     // The holder's own repair does not wait for a member that is merely unready.
     records()[0]!.serving = false
     assert.equal(blocked().length, 0)
+    // It does wait for one that has failed, and only that one is to be forced.
+    status.peers[1]!.unreadiness = { IntSet: 'failed' }
+    assert.equal(blocked().length, 2)
+    const { fix } = withProblems(status).concerns!.find(({ fix }) => fix.includes('--node'))!
+    assert.match(
+      fix,
+      new RegExp(`restart IntSet --force --node ${status.peers[1]!.name ?? status.peers[1]!.peer.slice(-8)}`)
+    )
+  })
+
+  it('a member that is drained and cannot stop is reported together with the member that is down', () => {
+    const [drained, hung] = status.peers.map((peer, at) => Object.assign(peer, { group: 'db', name: `db-${at + 1}` }))
+    drained!.conditions = { IntSet: 'stalled' }
+    drained!.turn = { purpose: 'maintenance', stage: 'handing over', since: Date.parse(status.at) / 1000 }
+    Object.assign(hung!.objects['IntSet']!, { serving: false, why: { kind: 'ready', peers: [] } })
+    const { text, remedy } = withProblems(status).fleetProblems![0]!
+    assert.match(text, /db-1 .* is drained, and cannot stop while db-2 /)
+    assert.match(JSON.stringify(remedy![0]), /"--force","--node","db-2"/)
+  })
+
+  it('the verdict says at once that no member of a server is ready, and a lasting outage is a problem although all are excused', () => {
+    status.log[1]!.servers = [{ object: 'IntSet' }] as never
+    const look = (ageS: number) => {
+      const since = Date.parse(status.at) / 1000 - ageS
+      for (const record of records())
+        Object.assign(record, { serving: false, why: { kind: 'ready', peers: [] }, since })
+      const assessed = withProblems(status)
+      return [verdictOf(assessed), assessed.fleetProblems!.map(({ kind }) => kind)]
+    }
+    assert.deepEqual(look(600), ['no member of IntSet is ready', []], 'members that start have stopped as planned')
+    status.peers[1]!.unreadiness = { IntSet: 'lapsed' }
+    assert.deepEqual(look(10), ['no member of IntSet is ready', []])
+    assert.deepEqual(look(50), ['1 thing needs you, and no member of IntSet is ready', ['none-ready']])
   })
 
   it('restarts of an earlier version, and restarts on a departed peer, are ignored', () => {

@@ -17,11 +17,18 @@ type Recipe = Omit<ServerConstraint, 'kind'> & { afterAbort?: true }
  * permit, and with `denies` it gives no grant.
  */
 type Fellow = Partial<ObjectRecord> &
-  Pick<Annex, 'finish' | 'rolledBack' | 'stayedReady' | 'turn' | 'conditions'> & {
+  Pick<Annex, 'finish' | 'rolledBack' | 'stayedReady' | 'turn' | 'conditions' | 'unreadiness'> & {
     head?: number
     holds?: true
     denies?: true
   }
+
+/** What a member says whose server is merely unready. */
+export const LAPSED = {
+  serving: false,
+  conditions: { [OBJECT]: 'unready' },
+  unreadiness: { [OBJECT]: 'lapsed' }
+} satisfies Fellow
 
 export const because = (kind: string): Fellow => ({ phase: 'waiting', why: { kind, peers: [] } })
 
@@ -139,7 +146,7 @@ export class ClusterMember extends LonePeer {
   exchange(): void {
     for (const [
       peer,
-      { head: known, finish, rolledBack, stayedReady, turn, conditions, holds, denies, ...said }
+      { head: known, finish, rolledBack, stayedReady, turn, conditions, unreadiness, holds, denies, ...said }
     ] of this.#fellows) {
       const { asking, askedUnder } = this.peer.permit
       const grant = { holder: 'peer-a', attempt: asking, roster: askedUnder, unavailable: 1, own: true }
@@ -162,7 +169,7 @@ export class ClusterMember extends LonePeer {
       this.hear(peer, { group: GROUP, counter, head, permit, objects }, peer)
       const annex = this.world
         .authorityOf(() => undefined)
-        .sealAnnex({ peer, incarnation: 1, counter, finish, rolledBack, stayedReady, turn, conditions })
+        .sealAnnex({ peer, incarnation: 1, counter, finish, rolledBack, stayedReady, turn, conditions, unreadiness })
       const delta = { kind: 'delta' as const, entries: [], statements: [], records: [], annexes: [annex], more: false }
       this.step({ type: 'message', from: peer, message: delta })
     }

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { OUTAGE, STAGES, type Stage } from '../../../../src/overlay/rollout/outage-record.ts'
 import type { Constraint, Schedule } from '../../../../src/schedule/schedule.ts'
 import { LonePeer, OBJECT } from '../lone-peer.ts'
-import { B, C, ClusterMember } from './cluster-member.ts'
+import { B, C, ClusterMember, LAPSED } from './cluster-member.ts'
 import {
   conditionOf,
   crash,
@@ -18,7 +18,6 @@ import {
   turnOf
 } from './turn-steps.ts'
 
-const UNREADY = { serving: false, conditions: { [OBJECT]: 'unready' } } as const
 const DRAINS = { beforeStop: true, afterAbort: true } as const
 const UNIT = 'db.service'
 
@@ -50,10 +49,10 @@ const reportOverdue = (member: ClusterMember, more = {}) =>
 describe('an outage: running is not down (SPEC X5, X23)', () => {
   it('X5: a repair gets the permit although others are merely unready, runs no hook, and keeps the permit until it is ready', () => {
     const member = unready()
-    member.fellows({ ...UNREADY, denies: true })
+    member.fellows({ ...LAPSED, denies: true })
     orderChecked(member, { onlyIfDown: true, unlessLeader: true })
     assert.deepEqual([member.pending, conditionOf(member)], [[], 'unready'])
-    member.fellows(UNREADY)
+    member.fellows(LAPSED)
     member.answerAll('drain', 'start')
     member.passes(3_600_000)
     assert.deepEqual([member.holdsPermit, conditionOf(member)], [true, undefined])
@@ -65,12 +64,12 @@ describe('an outage: running is not down (SPEC X5, X23)', () => {
     'does not say that it runs': (one) => one.fellows({ serving: false }, [B]),
     'has no process': (one) => one.fellows({ serving: false, conditions: { [OBJECT]: 'stopped' } }, [B]),
     'is in an outage': (one) => one.fellows({ serving: false, conditions: { [OBJECT]: 'stalled' } }, [B]),
-    'has begun to stop': (one) => one.fellows({ ...UNREADY, phase: 'draining' }, [B]),
+    'has begun to stop': (one) => one.fellows({ ...LAPSED, phase: 'draining' }, [B]),
     'is not connected': (one) => one.step({ type: 'disconnected', peer: B })
   }))
     it(`X5: a repair waits for a member that ${what}`, () => {
       const member = unready()
-      member.fellows(UNREADY)
+      member.fellows(LAPSED)
       prepare(member)
       orderChecked(member)
       assert.deepEqual([member.pending, member.peer.permit.asking], [[], 0])
@@ -88,7 +87,7 @@ describe('an outage: running is not down (SPEC X5, X23)', () => {
 
   it('X5: maintenance and the restart of a ready member are no repairs', () => {
     const [maintained, ready] = [unready(), new ClusterMember()]
-    for (const member of [maintained, ready]) member.fellows(UNREADY)
+    for (const member of [maintained, ready]) member.fellows(LAPSED)
     request(maintained)
     orderChecked(ready)
     assert.deepEqual([maintained, ready].map(stageOf), ['waiting', 'waiting'])
@@ -222,11 +221,11 @@ describe('an outage: a failing "alive" hook (SPEC X2)', () => {
 
   it('X2: a server that hangs restarts as a repair, and only with the permit', () => {
     const member = unready()
-    member.fellows({ ...UNREADY, denies: true })
+    member.fellows({ ...LAPSED, denies: true })
     hang(member, false)
     member.passes(3_600_000)
     assert.deepEqual([member.pending, turnOf(member)?.stage], [[], 'waiting'])
-    member.fellows(UNREADY)
+    member.fellows(LAPSED)
     member.answerAll('drain', 'start')
     assert.equal(member.peer.turn?.unordered?.cause, 'hang')
     const { attempt } = member.peer.permit

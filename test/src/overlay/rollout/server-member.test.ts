@@ -1,7 +1,7 @@
 /** When a member of a cluster stops, and how long it counts as down. */
 import assert from 'node:assert/strict'
 import { OBJECT } from '../lone-peer.ts'
-import { B, because, C, ClusterMember } from './cluster-member.ts'
+import { B, because, C, ClusterMember, LAPSED } from './cluster-member.ts'
 
 describe('overlay/rollout: a server is down until it is ready', () => {
   it('X4: it keeps its permit and does not serve until it is ready, however long that takes', () => {
@@ -168,7 +168,7 @@ describe('overlay/rollout: the repair of a server', () => {
   it('X5: it takes a replacing version with the permit but without hooks, once it has not been ready for 10 s', () => {
     const member = new ClusterMember()
     const bad = member.upgrade()
-    member.fellows({ version: 2, serving: false, conditions: { [OBJECT]: 'unready' } })
+    member.fellows({ version: 2, ...LAPSED })
     member.probe(false)
     member.release({ leader: true, beforeStop: true }, [bad])
     member.prepare()
@@ -197,7 +197,7 @@ describe('overlay/rollout: the repair of a server', () => {
     const member = new ClusterMember()
     const bad = member.release()
     member.install()
-    member.fellows({ serving: false, conditions: { [OBJECT]: 'unready' } }, [B])
+    member.fellows(LAPSED, [B])
     member.release({}, [bad])
     member.probe(true)
     member.answer('warm')

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { OBJECT } from '../lone-peer.ts'
-import { B, C, ClusterMember } from './cluster-member.ts'
+import { B, C, ClusterMember, LAPSED } from './cluster-member.ts'
 import { crashRepeatedly } from './turn-steps.ts'
 
 const [FIRST_MS, OTHERS_MS] = [60_000, 10_000]
@@ -141,7 +141,7 @@ describe('overlay/rollout: the minimum ready time of a server', () => {
 
   it('X5: a member that loses its quorum within the time is repaired like any other', () => {
     const { member, entry } = upgraded()
-    member.fellows({ serving: false, conditions: { [OBJECT]: 'unready' } })
+    member.fellows(LAPSED)
     member.probe(false)
     member.release({}, [entry])
     member.prepare()

@@ -1,0 +1,41 @@
+/**
+ * Finds the services of which no member is ready. A planned stop may excuse each of those members, so that none of them has a
+ * fault, but it never makes an outage look healthy (SPEC X4).
+ */
+import { shortened } from '../../src/waiting-times.ts'
+import { isGone } from './peer-status.ts'
+import { runsServer } from './repairs.ts'
+import type { PeerStatus, Status } from './status.ts'
+
+/** The peer holds the calls of a class or a program during a short stop, and an election takes less time too. */
+const LASTING_MS = 45_000
+
+export interface UnreadyGroup {
+  object: string
+  /** This is null for the peers that belong to no group. */
+  group: string | null
+  /** The members that can be reached. */
+  members: PeerStatus[]
+  isLasting: boolean
+}
+
+export function findUnreadyGroups(status: Pick<Status, 'peers' | 'log' | 'at'>): UnreadyGroup[] {
+  const present = status.peers.filter((peer) => !isGone(peer) && !peer.missed)
+  return [...Map.groupBy(present, ({ group }) => group)].flatMap(([group, peers]) =>
+    [...new Set(peers.flatMap(({ objects }) => Object.keys(objects)))].flatMap((object) => {
+      const members = peers.filter(({ objects }) => (objects[object]?.version ?? 0) > 0)
+      const records = members.map(({ objects }) => objects[object]!)
+      if (members.length === 0 || records.some(({ serving }) => serving)) return []
+      const sinceMs = 1000 * Math.max(...records.map(({ since = 0 }) => since))
+      const isLasting = Date.parse(status.at) - sinceMs >= shortened(LASTING_MS)
+      return isLasting || runsServer(status, members[0]!, object) ? [{ object, group, members, isLasting }] : []
+    })
+  )
+}
+
+export function describeUnreadyGroup({ peers }: Pick<Status, 'peers'>, object: string, group: string | null): string {
+  const isOnlyGroup = peers.every((peer) => isGone(peer) || peer.group === group || !(object in peer.objects))
+  const isComplete = peers.every((peer) => !peer.missed || peer.group !== group)
+  const where = isOnlyGroup ? '' : group === null ? ' outside of the groups' : ` in group ${group}`
+  return `no ${isComplete ? '' : 'reachable '}member of ${object}${where} is ready`
+}
