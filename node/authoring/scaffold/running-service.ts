@@ -48,6 +48,8 @@ export interface HostSetup {
   settings: Record<'label' | 'allow' | 'adopt' | 'proxy', readonly string[]>
   /** The options for `upstart adopt`, or undefined if the service has no data. */
   adopt: string[] | undefined
+  /** Whether nothing listens on the service's port on this machine. */
+  isPortFree?: boolean
   /** What the operator has to know about these settings. */
   notes?: readonly string[]
 }

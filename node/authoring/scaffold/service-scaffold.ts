@@ -73,7 +73,14 @@ export function describeSetup(service: RunningService, version: number): HostSet
     specific.length > 0 &&
       `the service listens on ${specific.join(', ')}, and the peer takes over those addresses. Change the service's command or settings so that it listens on 127.0.0.1 or on all addresses`
   ].filter((note) => note !== false)
-  return { name, isServer: false, settings, adopt: from.length === 0 ? undefined : adopt, notes }
+  return {
+    name,
+    isServer: false,
+    settings,
+    adopt: from.length === 0 ? undefined : adopt,
+    isPortFree: addresses.length === 0,
+    notes
+  }
 }
 
 /** Matches shell syntax beyond a simple command with arguments. */

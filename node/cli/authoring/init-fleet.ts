@@ -56,6 +56,7 @@ export function listHostCommands(setup: HostSetup, installed: InstalledPeer | un
   const { label, allow, adopt, proxy } = setup.settings
   const adoptAt = (data: string): string[] =>
     setup.adopt === undefined ? [] : [formatCommand(upstart`adopt ${setup.name} --data ${data} ${setup.adopt}`)]
+  if (!setup.isServer && [label, allow, adopt, proxy].flat().length === 0) return { peer: [], adopt: [] }
   if (installed === undefined) {
     const flags = [...(setup.isServer ? ['--group GROUP'] : []), ...flagsOf({ label, allow, adopt, proxy })]
     return { peer: [`upstart-peer --data PEER --root root.json ${flags.join(' ')}`], adopt: adoptAt('PEER') }

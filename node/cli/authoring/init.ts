@@ -24,7 +24,6 @@ import { type Answer, noteLines, type Terminal } from '../command-output.ts'
 import type { Connect } from '../connection.ts'
 import { findUpwards } from '../fleet-selection.ts'
 import { conflict } from '../options.ts'
-import { adviseDeploy } from './init-advice.ts'
 import { beginAgain } from './init-again.ts'
 import { initClient } from './init-client.ts'
 import { findHistory, findInstalledPeer, listHostCommands } from './init-fleet.ts'
@@ -92,6 +91,10 @@ const formatCheckCommand = (directory: string, parents: Parents): string =>
 const formatPackCommand = ({ directory, version }: VersionPlace, parents: Parents, key = 'KEYFILE'): string =>
   formatCommand(upstart`pack ${directory} ${flagsOf(parents)} --sign ${key} -o v${version}.upgrade`)
 
+/** With a context file, a single `deploy` does the work of `check`, `pack` and `inject`. */
+const deployOr = ({ hasContext }: InitOptions, directory: string, commands: string[]): string[] =>
+  hasContext === true ? [formatCommand(upstart`deploy ${directory}`)] : commands
+
 async function writeNext(groundwork: Groundwork, options: InitOptions): Promise<Answer> {
   const { version, previous, sources, isCheckable, ...planned } = await planNextVersion(groundwork, options)
   const { directory } = previous
@@ -103,12 +106,12 @@ async function writeNext(groundwork: Groundwork, options: InitOptions): Promise<
     version,
     ...planned,
     files,
-    next: [...check, formatPackCommand({ directory, version }, groundwork)]
+    next: deployOr(options, directory, [...check, formatPackCommand({ directory, version }, groundwork)])
   })
 }
 
 /** Writes a new version that rolls back the newest version. */
-async function writeUndo(groundwork: Groundwork): Promise<Answer> {
+async function writeUndo(groundwork: Groundwork, options: InitOptions): Promise<Answer> {
   const { service, directories, status } = groundwork
   const chain = await readParents(groundwork.paths)
   const entry = chain.at(-1)!
@@ -157,11 +160,11 @@ async function writeUndo(groundwork: Groundwork): Promise<Answer> {
     version: version + 1,
     classes: found.classes.map(({ name }) => name),
     files,
-    next: [
+    next: deployOr(options, directory, [
       formatCheckCommand(directory, groundwork),
       formatPackCommand({ directory, version: version + 1 }, groundwork),
       formatCommand(upstart`inject v${version + 1}.upgrade`)
-    ],
+    ]),
     replaces: [version],
     notes: [
       ...groundwork.notes,
@@ -173,7 +176,8 @@ async function writeUndo(groundwork: Groundwork): Promise<Answer> {
 }
 
 /** Writes a copy of a rolled-back version as the next version (`--again`). */
-async function writeAgain(groundwork: Groundwork, { again }: InitOptions): Promise<Answer> {
+async function writeAgain(groundwork: Groundwork, options: InitOptions): Promise<Answer> {
+  const { again } = options
   const { service, paths, status, notes } = groundwork
   const names = status?.log.find(({ version }) => version === again)?.classes.map(({ name }) => name) ?? []
   const replacement = replacementFor(status, names)
@@ -183,7 +187,7 @@ async function writeAgain(groundwork: Groundwork, { again }: InitOptions): Promi
   const begun = await beginAgain(service, await readParents(paths), again!)
   return buildAnswer({
     ...begun,
-    next: [formatPackCommand(begun, groundwork)],
+    next: deployOr(options, begun.directory, [formatPackCommand(begun, groundwork)]),
     replaces: [],
     notes: [...notes, ...begun.notes]
   })
@@ -203,15 +207,17 @@ interface Written {
   data?: readonly ServiceData[]
 }
 
-function buildAnswer(written: Written): Answer {
-  const { directory, version, classes, files, next, notes } = written
+/** @param steps the commands that the text shows. Only a procedure by hand, such as an adoption, has more than one. */
+function buildAnswer(written: Written, steps = written.next): Answer {
+  const { directory, version, classes, files, notes } = written
   const lines = [
     `${directory}: version ${version}, ${classes.join(', ')}`,
     ...files.map((name) => `  ${name}`),
     ...noteLines(notes),
-    'edit the sources, then run:'
+    ...(written.data === undefined ? ['edit the sources, then run:'] : []),
+    ...steps.map((command, at) => `${at === 0 ? 'next' : 'then'}: ${command}`)
   ]
-  return { json: { data: [], ...written }, text: lines.join('\n'), next }
+  return { json: { data: [], ...written }, text: lines.join('\n') }
 }
 
 async function writeFirst(
@@ -233,19 +239,15 @@ async function writeFirst(
     options.replicated === true ? firstReplicated(names) : firstVersion(names)
   )
   await ensurePackage(service)
-  return buildAnswer({
-    directory,
-    version: 1,
-    classes: names,
-    files,
-    next: firstCommands(directory, options),
-    replaces: [],
-    notes: []
-  })
+  const written = { directory, version: 1, classes: names, files, replaces: [], notes: [] }
+  const hasFleet = options.root !== undefined || findInstalledPeer() !== undefined
+  const steps = hasFleet ? undefined : [formatCommand(upstart`fleet new NAME --local 3`)]
+  return buildAnswer({ ...written, next: firstCommands(directory, options) }, steps)
 }
 
 /** Returns the commands that pack and inject a version. If no fleet is known, they also create a root. */
-function firstCommands(directory: string, { root }: InitOptions, version = 1, parents: readonly string[] = []) {
+function firstCommands(directory: string, options: InitOptions, version = 1, parents: readonly string[] = []) {
+  const { root } = options
   const installed = root === undefined ? findInstalledPeer()?.root : undefined
   const hasFleet = root !== undefined || installed !== undefined || parents.length > 0
   const trust = [
@@ -253,12 +255,12 @@ function firstCommands(directory: string, { root }: InitOptions, version = 1, pa
     formatCommand(upstart`root new --open --root me.pub --sign me`),
     'export UPSTART_ROOT=root.json'
   ]
-  return [
+  return deployOr(options, directory, [
     ...(hasFleet ? [] : trust),
     ...(installed === undefined ? [] : [`export UPSTART_ROOT=${installed}`]),
     formatPackCommand({ directory, version }, { paths: parents, rivals: [] }, hasFleet ? 'KEYFILE' : 'me'),
     formatCommand(upstart`inject v${version}.upgrade`)
-  ]
+  ])
 }
 
 /** Writes the first version of an existing service or server. Its number follows the fleet's newest version. */
@@ -336,12 +338,17 @@ async function describeService(
 ): Promise<DescribedServer> {
   const { service, notes } = await readService(options, join(directory, FILES), terminal)
   const setup = describeSetup(service, version)
-  return { service, sources: await serviceSources(service, version), notes, setup }
+  const described = { service, sources: await serviceSources(service, version), notes, setup }
+  if (options.hasContext !== true || setup.isPortFree !== true || (options.pid ?? options.unit) !== undefined)
+    return described
+  // There is no sign of a running service, so there is nothing to adopt. `deploy` says how to open a listener.
+  const settings = { ...setup.settings, adopt: [], proxy: [] }
+  return { ...described, setup: { ...setup, settings, adopt: undefined, notes: [] } }
 }
 
 /**
  * Writes the sources and copies the service's files.
- * @param commands The commands that pack and inject the version. The last command must be `inject`.
+ * @param commands The commands that pack and inject the version. The last command must be `inject` or `deploy`.
  */
 async function writeService(
   upgrades: string,
@@ -413,7 +420,7 @@ function checkOneTask(options: InitOptions): void {
     throw new Refusal('Usage', '--again always copies every service in the version', { fix: 'omit --class' })
 }
 
-async function writeVersion(
+export async function init(
   connect: Connect,
   named: string | undefined,
   options: InitOptions,
@@ -448,14 +455,4 @@ async function writeVersion(
   if (options.parent === undefined) return await writeFirst(connect, service, options, terminal)
   const directories = new ServiceDirectories(service, options.contextFile)
   return await write({ ...(await historyOfFiles(connect, options.parent, options)), service, directories }, options)
-}
-
-export async function init(
-  connect: Connect,
-  service: string | undefined,
-  options: InitOptions,
-  terminal: Terminal
-): Promise<Answer> {
-  const answer = await writeVersion(connect, service, options, terminal)
-  return options.hasContext === true ? adviseDeploy(answer) : answer
 }

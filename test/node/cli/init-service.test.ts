@@ -1,6 +1,8 @@
 /** Tests that `init` generates version 1 from an existing service. */
+
 import assert from 'node:assert/strict'
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
+import { once } from 'node:events'
 import { existsSync } from 'node:fs'
 import {
   chmod,
@@ -15,6 +17,7 @@ import {
   symlink,
   writeFile
 } from 'node:fs/promises'
+import { type AddressInfo, createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { run } from '../../../node/cli/command-line.ts'
@@ -86,6 +89,19 @@ describe('upstart init of an existing service', function () {
     assert.ok(existsSync(join(directory, 'up/v2/service/lib/a b.js')))
     const again = await upstart('pack', 'up/v2', '--root', 'root.json', '--parent', 'v1.upgrade')
     assert.equal(again.code, 0, again.error)
+  })
+
+  it('prints one next step for a service that does not run yet, and the adoption for one that does', async () => {
+    await upstart('fleet', 'new', 'shop')
+    const server = createServer().listen(0, '127.0.0.1')
+    await once(server, 'listening')
+    const { port } = server.address() as AddressInfo
+    const options = `--service my-notes --port ${port} --writes data --each-host --include .env`.split(' ')
+    const advice = async (name: string) =>
+      (await upstart('init', name, ...options, '--command', 'node server.js')).out.match(/^(next|then): \S+ \S+/gm)
+    const adoption = await advice('running').finally(() => server.close())
+    assert.deepEqual(adoption, ['next: upstart-peer --data', 'then: upstart deploy', 'then: upstart adopt'])
+    assert.deepEqual(await advice('new'), ['next: upstart deploy'])
   })
 
   it('reports a private key in a package, and pack refuses it unless the author includes it', async () => {
