@@ -1,5 +1,6 @@
 /** The problems of planned stops that do not end or cannot begin, and the rule that a planned stop is no problem (SPEC X21). */
 
+import { hasBegun } from '../../../src/overlay/protocol/turn.ts'
 import { advise, option, step, upstart } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { hostOf, removePeer, reviveStep, seeExplanation, seeOutput } from '../peer-remedies.ts'
@@ -59,7 +60,8 @@ export const TURN_KINDS = {
     find: ({ status }) =>
       listConditions(status).flatMap(({ host, object, condition }) => {
         // A restart that has failed gives the remaining members no order.
-        const hasFailedTurn = ({ group, turn }: PeerStatus): boolean => group === host.group && turn?.hasFailed === true
+        const hasFailedTurn = ({ group, turn }: PeerStatus): boolean =>
+          group === host.group && turn?.hasFailed === true && hasBegun(turn)
         const isDue =
           awaitsRepair(status, host, object) || (condition !== undefined && status.peers.some(hasFailedTurn))
         const detail = isDue ? findRepairObstacle(status, host, object) : undefined

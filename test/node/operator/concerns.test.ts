@@ -118,9 +118,17 @@ describe('concerns', () => {
   it('a member that is drained and cannot stop is reported together with the member that is down', () => {
     const [drained, hung] = status.peers.map((peer, at) => Object.assign(peer, { group: 'db', name: `db-${at + 1}` }))
     drained!.conditions = { IntSet: 'stalled' }
-    drained!.turn = { purpose: 'maintenance', stage: 'handing over', since: Date.parse(status.at) / 1000 }
+    drained!.turn = {
+      purpose: 'maintenance',
+      stage: 'handing over',
+      since: Date.parse(status.at) / 1000,
+      hasFailed: true
+    }
+    hung!.conditions = { IntSet: 'unready' }
     Object.assign(hung!.objects['IntSet']!, { serving: false, why: { kind: 'ready', peers: [] } })
-    const { text, remedy } = withProblems(status).fleetProblems![0]!
+    const problems = withProblems(status).fleetProblems!
+    assert.equal(problems.length, 1)
+    const { text, remedy } = problems[0]!
     assert.match(text, /db-1 .* is drained, and cannot stop while db-2 /)
     assert.match(JSON.stringify(remedy![0]), /"--force","--node","db-2"/)
   })
