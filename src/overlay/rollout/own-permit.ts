@@ -96,6 +96,7 @@ export class OwnPermit {
    * returns the time at which the object will roll back if no confirmation has arrived.
    */
   mayResume(now: number): boolean | number {
+    if (this.#isCancelled) return false
     if (this.#confirmationDeadline === undefined || this.#permitView === undefined) return true
     const isProven =
       provesPermit(this.state, this.#permitView) ?? (now >= this.#confirmationDeadline ? false : undefined)
@@ -123,6 +124,12 @@ export class OwnPermit {
     this.#context.outbox.persist('permit', state)
   }
 
+  /** Whether an exclusion covers this peer's attempt. The members have dropped their grants, and no later roster restores them (P10). */
+  get #isCancelled(): boolean {
+    const { asking, askedUnder } = this.state
+    return asking > 0 && this.#permitView?.excluded(this.#context.self, askedUnder) === true
+  }
+
   /** Whether the members will never confirm the permit that this peer held when it started. */
   get isRefuted(): boolean {
     return this.#confirmationDeadline !== undefined && provesPermit(this.state, this.#permitView!) === false
@@ -135,7 +142,8 @@ export class OwnPermit {
   findObstacle(limit: number, repair: Repair, isKept: boolean, now: number): Reason | undefined {
     if (this.#permitView === undefined) return { kind: 'permit', sentence: NO_GROUP, peers: [] }
     const [{ state }, view] = [this, this.#viewFor(repair)]
-    if (!(isKept || (state.holding && state.unavailable <= limit)) || this.#context.duplicates !== undefined)
+    const isHeld = (isKept || (state.holding && state.unavailable <= limit)) && !this.#isCancelled
+    if (!isHeld || this.#context.duplicates !== undefined)
       return { kind: 'permit', sentence: explainPermit(state, view, limit), peers: permitBlockers(state, view, limit) }
     // A permit for a higher limit does not exclude other holders, so the holder with the lowest id goes first.
     const isAhead = (peer: string) => state.unavailable > limit && peer < view.self && view.record(peer)?.holding
@@ -192,6 +200,10 @@ export class OwnPermit {
   decide(wish: Wish): boolean {
     if (this.#permitView === undefined) return false
     const [{ state: before, reports }, { statements, connected, duplicates, self }] = [this, this.#context]
+    if (this.#isCancelled) {
+      this.#persist(endAttempt(before, self))
+      return true
+    }
     if (duplicates !== undefined) {
       if (before.asking !== 0 && !wish.begun) this.#persist(endAttempt(before, self))
       return this.state !== before

@@ -2,6 +2,8 @@ import assert from 'node:assert/strict'
 import { noPermits, type PermitState, permitRecord } from '../../../../src/overlay/rollout/permits.ts'
 import { LonePeer } from '../lone-peer.ts'
 import { PeerNetwork } from '../peer-network.ts'
+import { ClusterMember } from './cluster-member.ts'
+import { orderChecked, request, stageOf } from './turn-steps.ts'
 
 const permitOf = ({ durable }: LonePeer): PermitState => durable.get('permit') as PermitState
 
@@ -49,5 +51,59 @@ describe('a member that joins after others have gone (SPEC P6)', () => {
     lone.hear('peer-c', { group: 'g', permit })
     assert.equal(permitOf(lone).active, 3)
     assert.deepEqual(permitOf(lone).grants, [{ ...grant, own: false }])
+  })
+})
+
+describe('a member that is excluded while it holds the permit (SPEC P10)', () => {
+  const exclude = (member: ClusterMember, roster = 1): void => {
+    member.state({ what: 'exclude', group: 'cluster', peer: 'peer-a', roster })
+  }
+
+  for (const isListedFirst of [false, true])
+    it(`P10: its next maintenance needs a new permit, if it learns of the new roster ${isListedFirst ? 'first' : 'last'}`, () => {
+      const member = new ClusterMember()
+      request(member)
+      const old = member.peer.permit.asking
+      request(member, null)
+      // A server that does not stay ready lets the next work take over the outage.
+      member.probe(false)
+      member.probe(true)
+      member.fellows({ holds: true, denies: true })
+      if (isListedFirst) member.changeRoster()
+      exclude(member)
+      if (!isListedFirst) member.changeRoster()
+      request(member, { id: 'second' })
+      assert.deepEqual([stageOf(member), member.holdsPermit], ['recovering', false])
+      member.fellows({})
+      member.exchange()
+      assert.deepEqual([stageOf(member), member.holdsPermit], ['working', true])
+      assert.ok(member.peer.permit.asking > old)
+    })
+
+  it('P10: it counts as down while its command still runs, so that the others wait once it is readmitted', () => {
+    const member = new ClusterMember()
+    request(member)
+    assert.equal(member.shown.serving, true)
+    exclude(member)
+    member.changeRoster()
+    assert.deepEqual([stageOf(member), member.holdsPermit, member.shown.serving], ['working', false, false])
+  })
+
+  it('P10: it does not stop a server whose hand-over had begun', () => {
+    const member = new ClusterMember({ beforeStop: true, afterAbort: true })
+    orderChecked(member)
+    member.fellows({ denies: true })
+    exclude(member)
+    member.changeRoster()
+    member.answer('hand-over')
+    assert.ok(!member.pending.includes('drain'), member.pending.join())
+  })
+
+  it('P10: an exclusion from an earlier roster does not end a later permit', () => {
+    const member = new ClusterMember()
+    member.changeRoster()
+    request(member)
+    exclude(member, 1)
+    assert.equal(member.holdsPermit, true)
   })
 })
