@@ -12,6 +12,7 @@ import {
   step,
   upstart
 } from '../../src/remedy.ts'
+import { predictLostMajority, remedyForLostMajority } from './lost-majority.ts'
 import { isGone } from './peer-status.ts'
 import type { Status } from './status.ts'
 
@@ -109,12 +110,12 @@ export function removePeer(
   peer: string,
   when = 'if it does not come back'
 ): RemedyOption {
-  const { group, members = [], excluded = [] } = rosters.find((roster) => roster.members.includes(peer)) ?? {}
-  const lost = new Set([peer, ...excluded, ...peers.flatMap((one) => (one.missed || isGone(one) ? one.peer : []))])
-  const left = members.filter((member) => !lost.has(member)).length
+  const group = rosters.find((roster) => roster.members.includes(peer))?.group
+  const lost = group === undefined ? undefined : predictLostMajority({ rosters, peers }, group, { failed: [peer] })
   // The next roster needs a majority of this one, so an exclusion would leave the other members without permits for good.
-  if (members.length > 1 && left <= members.length / 2) {
-    const need = `its group needs ${Math.floor(members.length / 2) + 1} of its ${members.length} members`
+  if (lost?.absent.includes(peer) === false) return { ...remedyForLostMajority({ peers }, group!, lost)[0]!, when }
+  if (lost !== undefined) {
+    const need = `its group needs ${lost.needed} of its ${lost.remaining + lost.absent.length} members`
     return option('repair', when, step(`restore its peer from a backup, because ${need}`))
   }
   // The end of an id selects only a peer whose record is known.

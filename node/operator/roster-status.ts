@@ -15,7 +15,8 @@ export function listRosters(peer: Peer): RosterStatus[] {
     const { members = [], disputed = false } = peer.statements.roster(group, number) ?? {}
     const excluded = members.filter((member) => peer.statements.excluded(group, member, number))
     const awaited = group === own ? listAwaited(peer, group, number) : []
-    const lostMajority = findBlockingRoster(peer, group, findActive(peer, group, members, group === own) || number)
+    const active = findActive(peer, group, members, group === own) || number
+    const lostMajority = findBlockingRoster(peer, group, active, group === own)
     const obstacles = { ...(awaited.length > 0 && { awaited }), ...(lostMajority && { lostMajority }) }
     return { group, number, members: [...members], disputed, excluded, ...obstacles }
   })
@@ -32,7 +33,7 @@ function findActive({ view }: Peer, group: string, members: readonly string[], i
 }
 
 /** Each roster takes effect only with a majority of the one before it, so all rosters from the active one on count. */
-function findBlockingRoster(peer: Peer, group: string, active: number): LostMajority | undefined {
+function findBlockingRoster(peer: Peer, group: string, active: number, isOwn: boolean): LostMajority | undefined {
   const { statements, view, neighbours } = peer
   for (let number = active; number <= statements.newestRoster(group); number++) {
     const roster = statements.roster(group, number)
@@ -42,7 +43,9 @@ function findBlockingRoster(peer: Peer, group: string, active: number): LostMajo
       const permit = view.get(member)?.permit
       const hasAdoptedNext = permit?.group === group && permit.adopted > number && permit.active >= number
       const isBack = member === peer.id || neighbours.isConnected(member) || hasAdoptedNext
-      return statements.excluded(group, member, number) && !isBack
+      // Nobody may miss a member that a later roster has dropped, although that roster cannot take effect without it.
+      const isDropped = isOwn && statements.currentRoster(group)?.members.includes(member) === false
+      return (statements.excluded(group, member, number) || isDropped) && !isBack
     }
     const lost = findLostMajority(number, roster.members, roster.members.filter(isAbsent))
     if (lost !== undefined) return lost

@@ -306,7 +306,7 @@ function peerStatus(
   const self = record.peer === peer.id
   const isConnected = self || peer.neighbours.isConnected(record.peer)
   const { duplicates, name, formerName, health, faults, finish, listeners = [], reportsAll } = peer.annexOf(record.peer)
-  const { takesTurns, repairsInTurn, takesAcceptances, turn, restarts } = peer.annexOf(record.peer)
+  const { takesTurns, repairsInTurn, takesAcceptances, turn, restarts, voting } = peer.annexOf(record.peer)
   const { ports, previousStates, appliesMinReady, backupAt, rebootNeed, recentTurns, boot } = peer.annexOf(record.peer)
   const failed = isConnected ? undefined : failureOf(record, failure(record.peer))
   return {
@@ -347,6 +347,7 @@ function peerStatus(
     ...(takesAcceptances && { takesAcceptances }),
     ...readConditions(peer.annexOf(record.peer)),
     ...(record.permit?.holding === true && { holdsPermit: true }),
+    ...(voting && { voting }),
     ...(recentTurns && { recentTurns }),
     ...(boot && { boot }),
     ...(turn === undefined ? {} : { turn }),

@@ -7,7 +7,7 @@ import type {
   ReportedListener,
   ReportedPreviousState
 } from '../../src/overlay/protocol/annex.ts'
-import type { ReportedPort, ReportedTurn } from '../../src/overlay/protocol/annex-reports.ts'
+import type { ReportedPort, ReportedTurn, VotingReport } from '../../src/overlay/protocol/annex-reports.ts'
 import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
 import type { RestartResult, Turn } from '../../src/overlay/protocol/turn.ts'
 import type { Remedy } from '../../src/remedy.ts'
@@ -147,6 +147,8 @@ export interface PeerStatus {
   unreadiness?: Readonly<Record<string, 'lapsed' | 'starting' | 'failed'>>
   /** Present while the peer holds its group's permit. Releases up to 0.4.0 omit this field. */
   holdsPermit?: true
+  /** For each replicated class, whether the peer votes. Releases up to 0.4.0 omit this field. */
+  voting?: Readonly<Record<string, VotingReport>>
   /** The restart, maintenance or backup that the peer is carrying out or waiting for. It stays visible while the host reboots. */
   turn?: Turn
   /** The last turns that the peer has begun, oldest first. Releases up to 0.3.0 omit this field. */
@@ -266,7 +268,7 @@ export interface RosterStatus {
   excluded?: string[]
   /** The former members that are gone, but for which the queried peer's own group still waits. It is omitted if there are none. */
   awaited?: string[]
-  /** This is omitted unless exclusions have left the group without a majority. */
+  /** This is omitted unless too many members are excluded, or were dropped while they were absent. */
   lostMajority?: LostMajority
 }
 
@@ -275,7 +277,7 @@ export interface LostMajority {
   roster: number
   remaining: number
   needed: number
-  /** Its excluded members that have not come back. */
+  /** Its members that are excluded or dropped, and have not come back. */
   absent: string[]
 }
 

@@ -185,7 +185,7 @@ export const hostAddCommand = defineCommand<AddOptions>({
   answer: {
     hosts: '`name`, `address`, `group`, `ssh`',
     waiting:
-      'hosts that are not in the roster yet, because a replicated class accepts one new member at a time; the exit code is then 5',
+      'hosts that are not in the roster yet, because a replicated class cannot take them now; the exit code is then 5',
     restarted: 'names of the hosts whose peers were restarted for new settings',
     notes: ''
   },

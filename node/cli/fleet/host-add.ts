@@ -1,16 +1,14 @@
 /** `host add`: installs, admits and starts peers over ssh, and adds them to the roster of their group. */
 
-import { Refusal } from '../../../src/errors.ts'
-import { formatCommand, option, step, upstart } from '../../../src/remedy.ts'
+import { Refusal, toRefusal } from '../../../src/errors.ts'
+import { option, step, upstart } from '../../../src/remedy.ts'
 import type { Grant } from '../../agent/grants.ts'
-import { isReplicated } from '../../authoring/scaffold/replicated-scaffold.ts'
 import { type FleetHost, peerOfHost } from '../../fleet/context-file.ts'
 import { inspectManaged, type ManageOptions, parseManaged, planGrant, writeGrants } from '../../fleet/managed-units.ts'
 import { type HostState, RemoteHost } from '../../fleet/remote-host.ts'
-import type { Status } from '../../operator/status.ts'
 import type { Invocation } from '../command.ts'
 import { type Answer, EXIT_CODES } from '../command-output.ts'
-import { signRoster } from '../members/membership.ts'
+import { changeMembers } from '../members/roster-change.ts'
 import { HostAdmission } from './host-admission.ts'
 import { applySettings, awaitListeners, setOnAllHosts } from './host-set.ts'
 import { type HostOptions, HostSetup, isElsewhere, remoteOf } from './host-setup.ts'
@@ -19,9 +17,6 @@ import { onAllHosts } from './host-turns.ts'
 export interface AddOptions extends HostOptions, ManageOptions {
   group?: string
 }
-
-export const describeNextRoster = (className: string): string =>
-  `the log of every member shows "the next roster may come" (${formatCommand(upstart`logs ${className} --host MEMBER`)})`
 
 interface Candidate {
   remote: RemoteHost
@@ -82,7 +77,7 @@ export async function addHosts(
     setup.checkSandbox(host, state, await setup.awaitPeer(host, false))
     if (!state.isActive) await awaitListeners(setup, host)
   }
-  const waiting: WaitingHost[] = []
+  const waiting: FleetHost[] = []
   for (const members of Map.groupBy(hosts, ({ group }) => group).values())
     waiting.push(...(await extendRoster(setup, members)))
   for (const host of hosts) await setup.startBackups(host)
@@ -92,7 +87,7 @@ export async function addHosts(
   const json = { hosts, waiting: waiting.map(({ name }) => name), restarted, notes: setup.notes }
   const done = `fleet ${context.name}: peers run on ${names(hosts)}, with nightly backups`
   if (waiting.length === 0) return { json, text: setup.withNotes([done]) }
-  const next = `the roster does not list ${names(waiting)} yet, because a replicated class accepts only one new member at a time; run this command again when ${describeNextRoster(waiting[0]!.replicated)}`
+  const next = `the roster does not list ${names(waiting)} yet`
   return { json, text: setup.withNotes([done, next]), code: EXIT_CODES['waits for you'] }
 }
 
@@ -202,14 +197,11 @@ async function start(setup: HostSetup, host: FleetHost, state: HostState): Promi
   await remote.start()
 }
 
-/** A host that has to wait for a later roster, with the replicated class that makes it wait. */
-type WaitingHost = FleetHost & { replicated: string }
-
 /**
- * Adds the hosts to the roster of their group. A group with a replicated class accepts only one new member at a time.
+ * Adds the hosts to the roster of their group.
  * @returns The hosts that have to wait for a later roster.
  */
-async function extendRoster(setup: HostSetup, hosts: readonly FleetHost[]): Promise<WaitingHost[]> {
+async function extendRoster(setup: HostSetup, hosts: readonly FleetHost[]): Promise<FleetHost[]> {
   const { steps, context } = setup
   const { group } = hosts[0]!
   // A new peer may not have received the newest roster yet, so the older hosts are asked first.
@@ -224,33 +216,20 @@ async function extendRoster(setup: HostSetup, hosts: readonly FleetHost[]): Prom
   const staying = members?.filter((member) => !excluded.includes(member))
   const added = hosts.filter((host) => staying?.includes(peerOfHost(host)) !== true)
   if (added.length === 0) return []
-  const replicated = members === undefined ? undefined : await findReplicatedClass(setup, peer, status)
-  const now = replicated === undefined ? added : added.slice(0, 1)
   const earlier =
     staying ?? status.peers.filter((one) => one.group === group && !one.left && !one.gone).map((one) => one.peer)
-  const ids = [...new Set([...earlier, ...now.map(peerOfHost)])].sort()
+  const ids = [...new Set([...earlier, ...added.map(peerOfHost)])].sort()
   steps.say(`> signing the roster of group ${group}`)
-  const { text } = await signRoster(steps.connect, { ...steps.statementFor('operator', peer), group, members: ids })
-  steps.say(`  ${text.split('\n')[0]}`)
-  if (replicated === undefined) return []
-  if (now.length === added.length)
-    setup.notes.push(
-      `the group has a replicated class, so do not add or remove another member until ${describeNextRoster(replicated)}`
-    )
-  return added.slice(now.length).map((host) => ({ ...host, replicated }))
-}
-
-export function findReplicatedClass(
-  { steps }: HostSetup,
-  peers: readonly string[],
-  { log }: Status
-): Promise<string | undefined> {
-  return steps.connected(peers, async (connection) => {
-    for (const { hash } of log.toReversed()) {
-      const { classes } = (await connection.upgrade(hash)).envelope.content
-      const found = classes.find((one) => isReplicated(one.interface))
-      if (found !== undefined) return found.to
-    }
-    return undefined
-  })
+  const change = { group, members: ids, limitMs: setup.options.for, report: (text: string) => steps.report(text) }
+  const changed = await changeMembers(steps.connect, steps.statementFor('operator', peer), change).catch(toRefusal)
+  if (changed instanceof Refusal) {
+    if (changed.code !== 'StillNeeded') throw changed
+    // The new peers run already, so they still need their backups.
+    setup.notes.push(changed.message)
+    return added
+  }
+  const { answers, listed, unfinished, caution } = changed
+  for (const { text } of answers) steps.say(`  ${text.split('\n')[0]}`)
+  setup.notes.push(...[unfinished ?? caution ?? []].flat())
+  return added.filter((host) => !listed.includes(peerOfHost(host)))
 }

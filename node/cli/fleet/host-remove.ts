@@ -6,15 +6,15 @@
 import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { option, step, upstart } from '../../../src/remedy.ts'
 import { type FleetHost, peerOfHost } from '../../fleet/context-file.ts'
-import { predictLostMajority } from '../../operator/lost-majority.ts'
+import { describeLostMajority, predictLostMajority, remedyForLostMajority } from '../../operator/lost-majority.ts'
 import { isGone } from '../../operator/peer-status.ts'
 import type { Status } from '../../operator/status.ts'
 import type { Invocation } from '../command.ts'
 import type { Answer } from '../command-output.ts'
 import { sendLeave } from '../members/leave.ts'
-import { excludeMember, revoke, signRoster } from '../members/membership.ts'
+import { excludeMember, revoke } from '../members/membership.ts'
+import { changeMembers } from '../members/roster-change.ts'
 import { readTrust } from '../options.ts'
-import { describeNextRoster, findReplicatedClass } from './host-add.ts'
 import { type HostOptions, HostSetup, remoteOf } from './host-setup.ts'
 import { awaitGroup } from './host-turns.ts'
 
@@ -61,11 +61,6 @@ export async function removeHost(invocation: Invocation, name: string, options: 
   const refusal = await remoteOf(host).disable().catch(toRefusal)
   if (refusal !== undefined && options.failed !== true) throw refusal
   if (refusal !== undefined) notes.push(`the peer was not disabled on its host: ${refusal.problem}`)
-  const replicated = await findReplicatedClass(setup, peer, status)
-  if (replicated !== undefined)
-    notes.push(
-      `the fleet has a replicated class, so do not add or remove another member until ${describeNextRoster(replicated)}`
-    )
   await context.saveHosts({ ...host, removed: true })
   await setup.updateBootstrap([])
   return {
@@ -78,9 +73,18 @@ export async function removeHost(invocation: Invocation, name: string, options: 
 
 /** @throws Refusal `StillNeeded` if the other members could never get a permit again without the peer (SPEC P13). */
 export function requireMajority(status: Status, id: string, name: string): void {
-  const { group, members = [] } = status.rosters.find((roster) => roster.members.includes(id)) ?? {}
-  const lost = group === undefined || members.length === 1 ? undefined : predictLostMajority(status, group, id)
+  const { group, number } = status.rosters.find((roster) => roster.members.includes(id)) ?? {}
+  const lost = group === undefined ? undefined : predictLostMajority(status, group, { failed: [id] })
   if (lost === undefined) return
+  const force = option(
+    'force',
+    'to give up the group',
+    step('remove it anyway', upstart`host remove ${name} --failed --force`)
+  )
+  if (lost.roster !== number || lost.absent.length > 1) {
+    const problem = `${name} was not removed, because ${describeLostMajority(group!, lost)}`
+    throw new Refusal('StillNeeded', problem, { fix: [...remedyForLostMajority(status, group!, lost), force] })
+  }
   const problem = `without ${name}, group ${group} could neither grant permits nor change its roster, because it needs ${lost.needed} members of roster ${lost.roster}`
   throw new Refusal('StillNeeded', problem, {
     fix: [
@@ -89,7 +93,7 @@ export function requireMajority(status: Status, id: string, name: string): void 
         null,
         step('restore its peer on any host', upstart`host replace ${name} DESTINATION --backup DIR`)
       ),
-      option('force', 'to give up the group', step('remove it anyway', upstart`host remove ${name} --failed --force`))
+      force
     ]
   })
 }
@@ -113,7 +117,8 @@ async function letLeave(setup: HostSetup, host: FleetHost, { peers }: Status, is
   if (record.leaving !== true) {
     if (!isForced) await awaitGroup(setup, host)
     setup.say(host, 'leaving the fleet')
-    await sendLeave(steps.connect, steps.statementFor('operator', peer), id)
+    const { caution } = await sendLeave(steps.connect, { ...steps.statementFor('operator', peer), force: isForced }, id)
+    if (caution !== undefined) setup.notes.push(caution)
   }
   const obstacle = await steps.waitUntilClear(setup.options.for, async () => {
     const own = await setup.statusOf(host)
@@ -154,9 +159,9 @@ async function exclude(
   // After an interrupted attempt, the newest roster may no longer list the peer, so the group is taken from the context file.
   const { group, number } = roster ?? rosters.find((one) => one.group === host.group) ?? {}
   if (hasFailed && group !== undefined) await excludeMember(steps.connect, id, { ...options, group, roster: number! })
-  // The next roster would otherwise readmit the other members that are excluded (SPEC P10).
-  for (const member of others.filter((one) => roster!.excluded?.includes(one)))
-    await excludeMember(steps.connect, member, { ...options, group: group!, roster: number! + 1 })
-  if (others.length > 0) await signRoster(steps.connect, { ...options, group: group!, members: others })
-  else if (group === undefined) await sendLeave(steps.connect, options, id)
+  if (others.length > 0) {
+    const change = { group: group!, members: others, keepsExclusions: true, force: setup.options.force }
+    const { caution } = await changeMembers(steps.connect, options, change)
+    if (caution !== undefined) setup.notes.push(caution)
+  } else if (group === undefined) await sendLeave(steps.connect, options, id)
 }

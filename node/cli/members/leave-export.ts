@@ -36,6 +36,7 @@ const ALIVE_CHECK_MS = 20_000
 export interface LeaveOptions extends StatementOptions {
   export?: string
   data?: string
+  force?: boolean
 }
 
 /** What the fleet knew about the peer when it left. */

@@ -1,13 +1,15 @@
 /** Implements `leave`, which removes a peer from its fleet. */
 import { Refusal } from '../../../src/errors.ts'
 import { advise, formatRemedy, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
+import { predictLostMajority } from '../../operator/lost-majority.ts'
 import { hostOf } from '../../operator/peer-remedies.ts'
 import { nameOf, namesIn } from '../../operator/peer-status.ts'
-import type { Status } from '../../operator/status.ts'
+import type { RosterStatus, Status } from '../../operator/status.ts'
 import type { Answer } from '../command-output.ts'
 import { type Connect, fetchStatus } from '../connection.ts'
 import { findPeer } from '../named-peer.ts'
 import { makeStatement, type StatementOptions } from '../rollout/statement.ts'
+import { changeMembers } from './roster-change.ts'
 
 const adviseOnReturn = (status: Status, peer: string): Remedy => [
   option('repair', 'to bring it back', step('run', upstart`return`, hostOf(status, peer)))
@@ -27,26 +29,21 @@ function leavingIn(status: Status, peer: string): Status['rosters'][number] | un
   return status.rosters.find(({ members }) => members.includes(peer) && members.length > 1)
 }
 
-/**
- * Returns the exclusions to repeat for the next roster, which would otherwise readmit those members (SPEC P10). That roster cannot
- * simply omit them, because it may make only one change (SPEC E1).
- * @throws Refusal `Usage` if that roster would have no majority, so that no later roster could take effect (SPEC P6).
- */
-function listLastingExclusions(status: Status, roster: Status['rosters'][number], leaver: string): string[] {
-  const { group, members } = roster
-  const excluded = roster.excluded?.filter((one) => one !== leaver) ?? []
-  if (2 * excluded.length < members.length - 1) return excluded
-  const drop = upstart`roster --group ${group} --members ${members.filter((one) => one !== excluded[0]).join(',')}`
-  throw new Refusal(
-    'Usage',
-    `group ${group} would be left without a majority, because its roster still lists the excluded ${namesIn(status, excluded)}`,
-    { fix: advise('repair', 'first sign a roster with one excluded member fewer', drop) }
-  )
+/** @throws Refusal if the present roster or the next one would have no majority, so that no later roster could take effect (SPEC P6). */
+function requireMajority(status: Status, { group, members, excluded = [] }: RosterStatus, leaving: string): void {
+  const lost = predictLostMajority(status, group, { leaving })
+  if (lost === undefined) return
+  const problem = `group ${group} would be left without a majority, because it cannot count on ${namesIn(status, lost.absent)}`
+  const dropped = excluded.find((one) => one !== leaving)
+  const drop = upstart`roster --group ${group} --members ${members.filter((one) => one !== dropped).join(',')}`
+  const canDrop = dropped !== undefined && predictLostMajority(status, group, { failed: [] }) === undefined
+  const repair = canDrop
+    ? advise('repair', 'first sign a roster with one excluded member fewer', drop)
+    : advise('repair', `first bring back ${namesIn(status, lost.absent)}`)
+  throw new Refusal('Usage', problem, {
+    fix: [...repair, option('force', 'to give up the group', step('pass --force'))]
+  })
 }
-
-/** A replicated class tolerates only one membership change at a time (SPEC E1). */
-const BEFORE_THE_NEXT =
-  'if the group has a replicated class, no other member may leave until the log of each remaining member shows "the next roster may come"'
 
 /**
  * Signs a roster without the peer if necessary, and then the `leave` statement.
@@ -55,10 +52,10 @@ const BEFORE_THE_NEXT =
  */
 export async function sendLeave(
   connect: Connect,
-  options: StatementOptions,
+  options: StatementOptions & { force?: boolean },
   name?: string,
   isExport = false
-): Promise<Answer> {
+): Promise<Answer & { caution?: string | undefined }> {
   if (options.out !== undefined) {
     if (name === undefined)
       throw new Refusal(
@@ -70,18 +67,12 @@ export async function sendLeave(
   const status = await fetchStatus(connect, options)
   const peer = name === undefined ? status.peer : await findPeer(name, async () => status)
   const roster = leavingIn(status, peer)
-  const answers: Answer[] = []
+  const { force } = options
+  if (roster !== undefined && force !== true) requireMajority(status, roster, peer)
   // The roster is sent first, because a leaving peer waits for a roster that no longer lists it.
-  if (roster !== undefined) {
-    const { group, number, members } = roster
-    for (const member of listLastingExclusions(status, roster, peer)) {
-      const exclusion = { what: 'exclude' as const, group, peer: member, roster: number + 1 }
-      answers.push(await makeStatement(connect, options, async () => exclusion))
-    }
-    const others = members.filter((one) => one !== peer)
-    const next = { what: 'roster' as const, group, number: number + 1, members: others }
-    answers.push(await makeStatement(connect, options, async () => next))
-  }
+  const members = roster?.members.filter((one) => one !== peer) ?? []
+  const change = roster && { group: roster.group, members, keepsExclusions: true, force }
+  const { answers = [], caution } = change === undefined ? {} : await changeMembers(connect, options, change)
   const left = await makeStatement(connect, options, async () => ({ what: 'leave', peer })).catch((error: unknown) => {
     if (!(error instanceof Refusal) || roster === undefined) throw error
     const text = `roster ${roster.number + 1} without the peer was accepted, but the command to leave was not: ${error.problem}`
@@ -90,9 +81,9 @@ export async function sendLeave(
   const { text, remedy } = consequenceFor(status, peer, roster)
   // Several statements may have the same warning.
   const lines = new Set([...answers, left].flatMap((one) => one.text.split('\n')))
-  if (roster !== undefined) lines.add(BEFORE_THE_NEXT)
+  if (caution !== undefined) lines.add(caution)
   if (!isExport) lines.add(remedy.length === 0 ? text : `${text}; ${formatRemedy(remedy)}`)
-  return { json: { ...left.json, roster: answers.at(-1)?.json ?? null, remedy }, text: [...lines].join('\n') }
+  return { json: { ...left.json, roster: answers.at(-1)?.json ?? null, remedy }, text: [...lines].join('\n'), caution }
 }
 
 function consequenceFor(

@@ -17,8 +17,8 @@ import { listRevocations } from '../../operator/history.ts'
 import { isGone, nameOf } from '../../operator/peer-status.ts'
 import type { PeerStatus, Status } from '../../operator/status.ts'
 import { defineCommand } from '../command.ts'
-import { type Answer, withNotes } from '../command-output.ts'
-import { type Connect, type ConnectionOptions, withConnection } from '../connection.ts'
+import { type Answer, EXIT_CODES, type Terminal, withNotes } from '../command-output.ts'
+import { type Connect, type ConnectionOptions, fetchStatus, withConnection } from '../connection.ts'
 import { findNamed, findPeer } from '../named-peer.ts'
 import {
   collect,
@@ -44,11 +44,13 @@ import {
   type StatementOptions
 } from '../rollout/statement.ts'
 import type { LeaveOptions } from './leave-export.ts'
+import { changeMembers } from './roster-change.ts'
 
 interface RosterOptions extends StatementOptions {
   group: string
   members?: string[]
   number?: number
+  force?: boolean
 }
 
 interface ExcludeOptions extends StatementOptions {
@@ -57,7 +59,10 @@ interface ExcludeOptions extends StatementOptions {
 }
 
 /** Builds a roster statement. By default it lists the members that the peer knows, and its number follows the newest known roster. */
-async function buildRoster({ group, members, number, peer }: RosterOptions, status: AskStatus): Promise<Content> {
+async function buildRoster(
+  { group, members, number, peer }: RosterOptions,
+  status: AskStatus
+): Promise<Extract<Content, { what: 'roster' }>> {
   const named = members?.flatMap((one) => one.split(',').map((part) => part.trim()))
   const given = named && (await Promise.all(named.map((one) => findPeer(one, status))))
   if (given !== undefined && (number !== undefined || peer === undefined))
@@ -80,25 +85,23 @@ async function buildRoster({ group, members, number, peer }: RosterOptions, stat
   return { what: 'roster', group, number: number ?? newest + 1, members: listed }
 }
 
-/** Signs a roster. It warns if several members join or leave at once, because that blocks a replicated class (SPEC E1). */
-export async function signRoster(connect: Connect, options: RosterOptions): Promise<Answer> {
-  let before: readonly string[] = []
-  let after: readonly string[] = []
-  const answer = await makeStatement(connect, options, async (askStatus) => {
-    const content = await buildRoster(options, async () => {
-      const status = await askStatus()
-      before = status.rosters.find(({ group }) => group === options.group)?.members ?? []
-      return status
-    })
-    if (content.what === 'roster') after = content.members
-    return content
-  })
-  const added = after.filter((one) => !before.includes(one))
-  const left = before.filter((one) => !after.includes(one))
-  if (before.length === 0 || (added.length < 2 && left.length < 2)) return answer
-  const change = [added.length > 0 && `adds ${added.length}`, left.length > 0 && `leaves out ${left.length}`]
-  const warning = `warning: this roster ${change.filter(Boolean).join(' and ')} members at once; if the group has a replicated class, sign a separate roster for each change (--members), and wait for "the next roster may come" in the members' logs`
-  return { ...answer, text: `${answer.text}\n${warning}` }
+export async function signRoster(connect: Connect, options: RosterOptions, terminal?: Terminal): Promise<Answer> {
+  if (options.peer === undefined) return await makeStatement(connect, options, (ask) => buildRoster(options, ask))
+  const { group, force } = options
+  const status = await fetchStatus(connect, options)
+  const content = await buildRoster(options, async () => status)
+  const newest = status.rosters.find((one) => one.group === group)?.number ?? 0
+  // Only the next roster has a known predecessor.
+  if (content.number !== newest + 1) return await makeStatement(connect, options, async () => content)
+  const isSingle = (options.out ?? options.number) !== undefined
+  const change = { group, members: content.members, isSingle, force, report: terminal?.progress }
+  const { answers, unfinished, caution } = await changeMembers(connect, options, change).finally(() =>
+    terminal?.progress?.('')
+  )
+  const lines = new Set([...answers.flatMap(({ text }) => text.split('\n')), unfinished ?? caution ?? []].flat())
+  const answer = { ...answers.at(-1)!, text: [...lines].join('\n') }
+  if (unfinished === undefined) return answer
+  return { ...answer, json: { ...answer.json, unfinished }, code: EXIT_CODES['waits for you'] }
 }
 
 /** The default fields for a roster member about which the peer has no record. */
@@ -253,6 +256,10 @@ export const rosterCommand = defineStatement<RosterOptions>({
   examples: {
     'roster --group shop --sign operator': 'sign a roster of the members that the peer knows'
   },
+  answer: {
+    'unfinished?':
+      'why a group with a replicated class needs further rosters that were not signed; the exit code is then 5'
+  },
   options: (command) =>
     command
       .requiredOption('--group <group>', 'name of the group')
@@ -265,8 +272,9 @@ export const rosterCommand = defineStatement<RosterOptions>({
         '--number <n>',
         'number of the roster (default: one higher than the newest roster known to the peer)',
         wholeNumber
-      ),
-  run: (options, _, { connect }) => signRoster(connect, options)
+      )
+      .option('--force', 'sign one roster, even if a replicated class may then stop serving or lose writes'),
+  run: (options, _, { connect, terminal }) => signRoster(connect, options, terminal)
 })
 
 export const excludeCommand = defineStatement<ExcludeOptions>({
@@ -310,6 +318,7 @@ export const leaveCommand = defineStatement<LeaveOptions>({
         '--export <dir>',
         "export the peer's services so that they run without upstart-peer, and export the state of its classes as files"
       )
+      .option('--force', 'remove the peer even if its group would be left without a majority')
       .addOption(dataOption()),
   run: async (options, [member], { connect, terminal }) => {
     if (options.export === undefined) return await (await import('./leave.ts')).sendLeave(connect, options, member)

@@ -108,7 +108,9 @@ async function injectRoot(
   })
 }
 
-async function injectDocument(connect: Connect, path: string, options: ConnectionOptions): Promise<Answer> {
+type InjectOptions = ConnectionOptions & { force?: boolean }
+
+async function injectDocument(connect: Connect, path: string, options: InjectOptions): Promise<Answer> {
   const { findObstacles, withObstacles } = await import('./obstacles.ts')
   const rootBytes = await readRoot(options.root)
   const bytes = await readBounded(path, MAX_ENTRY_BYTES, 'specify an upgrade file, a statement or the next root')
@@ -133,6 +135,8 @@ async function injectDocument(connect: Connect, path: string, options: Connectio
       const unsent = { ...settled, json: { kind, hash, answer: settled.text, ...json } }
       return json['already'] === true ? withObstacles(unsent, await findObstacles(connection, content, status)) : unsent
     }
+    if (content.what === 'roster' && options.force !== true && !(status instanceof Refusal))
+      await (await import('../members/roster-change.ts')).checkRoster(connection, status, content)
     const answer = await connection[kind === 'acceptance' ? 'injectAcceptance' : 'injectStatement'](bytes)
     const already = findPhrase(answer, 'alreadyKnown') ? { already: true } : {}
     const finished = status instanceof Refusal ? undefined : findFinished(content, status)
@@ -208,7 +212,7 @@ async function fetchToFile(
   })
 }
 
-export const injectCommand = defineCommand<ConnectionOptions>({
+export const injectCommand = defineCommand<InjectOptions>({
   name: 'inject',
   summary: 'send a signed file to the fleet',
   description: 'send an upgrade file, a statement or the next root to one peer, which forwards it to all others',
@@ -226,7 +230,10 @@ export const injectCommand = defineCommand<ConnectionOptions>({
     'remedy?': ''
   },
   changesFleet: true,
-  options: (command) => withFleet(command).argument('<file>'),
+  options: (command) =>
+    withFleet(command)
+      .argument('<file>')
+      .option('--force', 'send a roster even if a replicated class may then stop serving or lose writes'),
   run: async (options, [file], { connect, terminal }) => {
     if (await isDocument(file!)) return await injectDocument(connect, file!, options)
     const { sent, obstacles } = await injectUpgrade(connect, file!, options, terminal)

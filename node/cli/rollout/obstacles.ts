@@ -240,7 +240,7 @@ function findAgainstExclusion(
     ...one,
     remedy: one.remedy.map((way) => (way.action === 'remove-peer' ? removePeer(after, one.peers[0]!) : way))
   }))
-  return [...warnOfLostMajority(status, group, predictLostMajority(status, group, peer)), ...revised]
+  return [...warnOfLostMajority(status, group, predictLostMajority(status, group, { failed: [peer] })), ...revised]
 }
 
 function findAgainstRoster({ group, members }: Command<'roster'>, status: Status): Obstacle[] {

@@ -24,6 +24,7 @@ import { LostPeers } from './lost-peers.ts'
 import { publishTurns } from './recent-turns.ts'
 import { SERVER_KILLS, type ServerKills, ServerTroubles } from './server-troubles.ts'
 import { findUnitProblems } from './unit-problems.ts'
+import { publishVoting } from './voting-reports.ts'
 
 /** A peer whose objects write publishes a new mark after this many report intervals. */
 const INTERVALS_PER_MARK = 3
@@ -39,7 +40,7 @@ const NEARLY_FULL_PERCENT = 90
 const REBOOT_NEED_MS = 60_000
 
 type Below = Pick<Resources, 'snapshot' | 'store' | 'options' | 'bundles'> &
-  Pick<RunningCore, 'core' | 'upcalls' | 'now'> &
+  Pick<RunningCore, 'core' | 'upcalls' | 'now' | 'changes'> &
   Pick<Monitors, 'annex' | 'problems'> &
   Pick<ObjectsAndCalls, 'objects' | 'stateGuard'> &
   ClientReportsInit & { host: ServerHost }
@@ -59,6 +60,7 @@ export function connectReports(below: Below): LostPeers {
 
   connectClientReports(below)
   publishTurns(below)
+  publishVoting(below)
 
   const lostPeers = new LostPeers({ core, stored: (snapshot.get(LOST_PEERS) ?? []) as LostPeer[], now })
   upcalls.on('settled', () => lostPeers.onSettled())

@@ -2,6 +2,7 @@
 import { CallError } from '../../../src/errors.ts'
 import type { Entry, Page, PageQuery } from './acceptor.ts'
 import { atTime, type Ballot, NO_BALLOT, timeOf } from './ballot.ts'
+import { majorityOf } from './quorum.ts'
 
 /**
  * The longest time that a proposal can be in flight. Rows that were older than this when a catch-up round ran need not be
@@ -52,7 +53,7 @@ export class CatchUp<E extends Entry> {
     const failures: [peer: string, failure: unknown][] = []
     for (const other of this.#port.others()) {
       try {
-        count += await this.#fetch(other, agree)
+        count += (await this.#fetch(other, agree)).count
       } catch (failure) {
         failures.push([other, failure])
       }
@@ -62,7 +63,23 @@ export class CatchUp<E extends Entry> {
     throw new CallError('Unavailable', `could not catch up with ${reasons.join('; ')}`, { cause: failures[0]![1] })
   }
 
-  async #fetch(other: string, agree: (cell: string) => Promise<unknown>): Promise<number> {
+  /**
+   * Like `round`, but succeeds once this member and the voting members that it has read are a majority. Every acknowledged write is
+   * on one of them (E1).
+   * @throws CallError Unavailable
+   */
+  async roundWithMajority(agree: (cell: string) => Promise<unknown>): Promise<void> {
+    const others = this.#port.others()
+    const fetched: PromiseSettledResult<{ isWhole: boolean }>[] = []
+    // Concurrent rounds for the same key would outbid each other.
+    for (const other of others) fetched.push(...(await Promise.allSettled([this.#fetch(other, agree)])))
+    const read = 1 + fetched.filter((one) => one.status === 'fulfilled' && one.value.isWhole).length
+    if (read >= majorityOf(others.length + 1)) return
+    const cause = fetched.find((one) => one.status === 'rejected')?.reason
+    throw new CallError('Unavailable', 'could not catch up with a majority of the group', { cause })
+  }
+
+  async #fetch(other: string, agree: (cell: string) => Promise<unknown>): Promise<{ count: number; isWhole: boolean }> {
     let count = 0
     let seen: Ballot | undefined
     let isWhole = true
@@ -76,6 +93,6 @@ export class CatchUp<E extends Entry> {
       count += missed.length
     }
     if (isWhole && seen !== undefined && seen !== NO_BALLOT) this.#since.set(other, atTime(timeOf(seen) - SLACK_MS))
-    return count
+    return { count, isWhole }
   }
 }

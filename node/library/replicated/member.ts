@@ -355,6 +355,11 @@ export class Member<E extends Entry> {
     await this.#catchUp.round(agree)
   }
 
+  async catchUpWithMajority(agree: (cell: string) => Promise<unknown>): Promise<void> {
+    this.#mustVote()
+    await this.#catchUp.roundWithMajority(agree)
+  }
+
   /** Removes expired data from this member's rows (E11). The first run also adds recent rows to the arrival log (E14). */
   async tidy(): Promise<void> {
     const now = this.#clock.now()

@@ -64,7 +64,7 @@ interface Keeper {
   replicaVote(message: Message<StoredEntry>): Promise<Vote<StoredEntry>>
   replicaLook(question: Question): Promise<unknown>
   replicaStore(write: Write<StoredEntry>): Vote<StoredEntry> | Promise<Vote<StoredEntry>>
-  replicaRound(): Promise<void>
+  replicaRound(isForPeer?: true): Promise<void>
 }
 
 /**
@@ -129,7 +129,8 @@ export abstract class Replicated<State = any> implements HostedObject {
       replicaVote: (message) => member.receive(message),
       replicaLook: async (question) => member.answer(question),
       replicaStore: (write) => member.write(write),
-      replicaRound: async () => {
+      replicaRound: async (isForPeer) => {
+        if (isForPeer) return await member.catchUpWithMajority((cell) => register.agree(cell))
         const isStarting = !member.votes
         await member.join()
         // Operators wait for these two messages, and bundles of earlier releases log them too, so do not reword them.
@@ -233,9 +234,12 @@ export abstract class Replicated<State = any> implements HostedObject {
     return this.#keeper.replicaStore(write)
   }
 
-  /** Internal. The object calls this method on itself to join the group and to catch up on missed changes. */
-  replicaRound(): Promise<void> {
-    return this.#keeper.replicaRound()
+  /**
+   * Internal. The object calls this method on itself to join the group and to catch up on missed changes. Its peer calls it with
+   * `true` to learn whether the next roster may be signed.
+   */
+  replicaRound(isForPeer?: true): Promise<void> {
+    return isForPeer === true ? this.#keeper.replicaRound(true) : this.#keeper.replicaRound()
   }
 
   #send(peer: string, message: Message<StoredEntry>): Promise<Vote<StoredEntry>> {

@@ -5,8 +5,7 @@ import { ROOT_WARNING_MS } from '../../../src/overlay/gossip/roots.ts'
 import { advise, ITS_HOST, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { shortened } from '../../../src/waiting-times.ts'
-import { describeLostMajority, findLostMajority, remedyForLostMajority } from '../lost-majority.ts'
-import { hostOf, placeOn, removePeer, reviveStep, seeExplanation, signRoster } from '../peer-remedies.ts'
+import { hostOf, placeOn, removePeer, reviveStep, seeExplanation } from '../peer-remedies.ts'
 import { isGone, nameIn, namesIn } from '../peer-status.ts'
 import type { ExpiringTicket } from '../status.ts'
 import { replaceVersion } from '../version-remedies.ts'
@@ -92,35 +91,6 @@ export const FLEET_KINDS = {
     example: { subject: { version: 2 }, severity: 'bad', facts: {} }
   }),
 
-  'no-majority': derivedKind<{ group: string; roster: number; remaining: number; needed: number; isLost: boolean }>({
-    title: 'exclusions have left the group without a majority',
-    concern: 'held',
-    find: ({ status }) =>
-      status.rosters.flatMap(({ group, number, members, excluded = [], disputed, lostMajority }) => {
-        // An excluded member that has come back lets the next roster take effect, but it grants no permit before that.
-        const short = lostMajority ?? (disputed === true ? undefined : findLostMajority(number, members, excluded))
-        if (short === undefined) return []
-        const { roster, remaining, needed } = short
-        const facts = { group, roster, remaining, needed, isLost: lostMajority !== undefined }
-        const present = status.peers.filter((one) => one.group === group && !isGone(one))
-        return present.map(({ peer }) => ({ subject: { peer }, severity: 'poor', facts }))
-      }),
-    groupBy: ({ facts }) => facts.group,
-    text: ({ facts }) =>
-      facts.isLost
-        ? describeLostMajority(facts.group, facts)
-        : `group ${facts.group} cannot grant permits, because too many members of roster ${facts.roster} are excluded`,
-    remedy: ({ facts: { group } }, { status }) => {
-      const lost = status.rosters.find((one) => one.group === group)?.lostMajority
-      return lost === undefined ? [signRoster(group, null)] : remedyForLostMajority(status, group, lost)
-    },
-    example: {
-      subject: { peer: 'PEER' },
-      severity: 'poor',
-      facts: { group: 'db', roster: 1, remaining: 1, needed: 2, isLost: true }
-    }
-  }),
-
   unreachable: derivedKind<{ hostsObjects: boolean; dial: string | undefined }>({
     title: 'the peer cannot be reached',
     concern: (_, description) => (isCutOff(description) ? 'isolated' : 'peer'),
@@ -189,9 +159,11 @@ export const FLEET_KINDS = {
         step('restart the peer with --bootstrap and the address of another member', null, hostOf(status, status.peer))
       ),
       option(
-        'remove-peer',
+        'repair',
         'if the other members are gone permanently',
-        step('sign a roster without them', upstart`roster --group ${facts.group} --members ${status.peer}`)
+        step(
+          `restore their peers from backups, because group ${facts.group} cannot change its roster without a majority`
+        )
       )
     ],
     example: { subject: {}, severity: 'bad', facts: { group: 'db', others: 2 }, peers: ['PEER'] }

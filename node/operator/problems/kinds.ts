@@ -6,6 +6,7 @@
 import { CLIENT_KINDS } from './client-kinds.ts'
 import { DECISION_KINDS } from './decision-kinds.ts'
 import { FLEET_KINDS } from './fleet-kinds.ts'
+import { GROUP_KINDS } from './group-kinds.ts'
 import { HOST_KINDS } from './host-kinds.ts'
 import type { DerivedRow, ReportedRow } from './kind-definition.ts'
 import { OPERATION_KINDS } from './operation-kinds.ts'
@@ -19,6 +20,7 @@ import { VERSION_KINDS } from './version-kinds.ts'
 const KINDS = {
   ...VERSION_KINDS,
   ...REHEARSAL_KINDS,
+  ...GROUP_KINDS,
   ...FLEET_KINDS,
   ...HOST_KINDS,
   ...TURN_KINDS,

@@ -105,6 +105,16 @@ const previousStateSchema = z.object({ object: nameSchema, version: versionSchem
 const markSchema = z.int().min(0).max(Date.UTC(9999, 0))
 const diskMarkSchema = z.object({ mark: markSchema, gaps: z.array(z.tuple([markSchema, markSchema])).max(MAX_GAPS) })
 
+/** A member of a replicated class. It is `recovering` if it has state but does not vote, or if it has not been asked yet. */
+const votingSchema = z.object({
+  state: z.enum(['empty', 'recovering', 'voting']),
+  /** The newest roster under which it has caught up with a majority. */
+  caughtUp: count.optional(),
+  /** The roster lists it, but it has not been able to vote for a while. */
+  isStuck: z.literal(true).optional()
+})
+
+export type VotingReport = Readonly<z.infer<typeof votingSchema>>
 export type DiskMark = Readonly<z.infer<typeof diskMarkSchema>>
 export type ReportedPreviousState = Readonly<z.infer<typeof previousStateSchema>>
 export type ObjectHealth = Readonly<z.infer<typeof objectHealthSchema>>
@@ -119,6 +129,7 @@ export type LostPeer = Readonly<z.infer<typeof lostPeerSchema>>
 /** The reports, with the most important first. A list or a map that does not fit loses single items, and any other value is omitted. */
 export const reportFields = {
   oldCalls: lenient(z.array(oldCallSchema).max(MAX_OLD_CALLS)),
+  voting: lenient(byObjectSchema(votingSchema)),
   faults: lenient(z.array(faultSchema).max(MAX_FAULTS)),
   lost: lenient(z.array(lostPeerSchema).max(MAX_LOST)),
   disk: lenient(diskMarkSchema),

@@ -180,7 +180,12 @@ describe('upstart', function () {
     const warned = async (...members: string[]) =>
       /warning: .*/.exec((await upstart('roster', '--group', 'g', '--members', members.join(), ...rest)).out)?.[0]
     assert.equal(await warned(...MEMBERS), undefined)
-    assert.match((await warned(...MEMBERS, `12D3KooW${'a'.repeat(44)}`))!, /adds 2 .*--members/)
+    const three = [...MEMBERS, `12D3KooW${'a'.repeat(44)}`]
+    assert.equal(await warned(...three), undefined)
+    const { log } = fleet.status
+    fleet.status.log = [{ ...log[0]!, classes: [{ name: 'Kv', object: 'Kv', calls: { Kv: 1 } }] }]
+    assert.match((await warned(...three))!, /several members at once; if Kv .*--members/)
+    fleet.status.log = log
   })
 
   it('a statement can be written to a file, signed by others, and injected later', async () => {
@@ -258,6 +263,7 @@ describe('upstart', function () {
     fleet.status.rosters = [{ group: 'g', number: 4, members: [...MEMBERS, lost], excluded: [lost] }]
     await refused('Usage', ...line)
     fleet.status.rosters[0]!.members.push(other)
+    fleet.status.peers.push({ ...fleet.status.peers[1]!, peer: other })
     assert.equal((await json(...line)).roster.statement.number, 5)
     const [exclusion, ...later] = fleet.injected.slice(before).map((one) => JSON.parse(one))
     assert.deepEqual([exclusion.what, exclusion.peer, exclusion.roster], ['exclude', lost, 5])
@@ -265,6 +271,7 @@ describe('upstart', function () {
       later.map(({ what }) => what),
       ['roster', 'leave']
     )
+    fleet.status.peers.pop()
     fleet.status.rosters = rosters
     fleet.status.peers[1]!.left = left
   })

@@ -1,14 +1,23 @@
 import assert from 'node:assert/strict'
+import { mkdtempSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { EXIT_CODES } from '../../../node/cli/command-output.ts'
 import { requireMajority } from '../../../node/cli/fleet/host-remove.ts'
 import { findObstacles } from '../../../node/cli/rollout/obstacles.ts'
 import { findRosterObstacles } from '../../../node/cli/rollout/peer-obstacles.ts'
+import { predictLostMajority } from '../../../node/operator/lost-majority.ts'
 import { continuesByItself } from '../../../node/operator/outlook.ts'
+import { removePeer } from '../../../node/operator/peer-remedies.ts'
 import { assess } from '../../../node/operator/problems/assessment.ts'
 import { listRosters } from '../../../node/operator/roster-status.ts'
-import type { Status } from '../../../node/operator/status.ts'
+import type { PeerStatus, Status } from '../../../node/operator/status.ts'
 import { formatRemedy } from '../../../src/remedy.ts'
+import { removeDirectory } from '../../harness/removal.ts'
 import { LonePeer } from '../../src/overlay/lone-peer.ts'
-import { FakeFleet } from '../cli/fake-fleet.ts'
+import { testFleet } from '../../src/upgrade/fleet.ts'
+import { ADDRESS, FakeFleet } from '../cli/fake-fleet.ts'
+import { runUpstart } from '../cli/run-upstart.ts'
 
 const group = 'g'
 
@@ -57,6 +66,12 @@ describe('a group whose exclusions leave no majority (SPEC P13)', () => {
       assert.deepEqual(lost(), half)
     })
 
+    it('lacks its majority if the next roster drops absent members that were never excluded', () => {
+      sign(2)
+      report('peer-b', 2)
+      assert.deepEqual(lost(), half)
+    })
+
     it('needs no member again that has adopted the next roster before its exclusion', () => {
       sign(2)
       report('peer-d', 2)
@@ -66,7 +81,8 @@ describe('a group whose exclusions leave no majority (SPEC P13)', () => {
   })
 
   describe('the advice', () => {
-    const REMEDY = /bring back .*peer\.key.*; then sign the next roster: upstart roster --group g$/
+    const REMEDY =
+      /bring back .*peer\.key.*loses that peer's data; then sign the next roster: upstart roster --group g$/
     let status: Status
     let [own, other] = ['', '']
 
@@ -77,6 +93,12 @@ describe('a group whose exclusions leave no majority (SPEC P13)', () => {
       status.rosters = [{ group, number: 1, members: [own, other], excluded: [], disputed: false }]
     })
 
+    const addThird = (): PeerStatus => {
+      const third = { ...status.peers[0]!, peer: 'third', self: false }
+      status.rosters[0]!.members.push(third.peer)
+      status.peers.push(third)
+      return third
+    }
     const loseOther = (): void => {
       Object.assign(status.peers[1]!, { excluded: true, connected: false, gone: true })
       const lostMajority = { roster: 1, remaining: 1, needed: 2, absent: [other] }
@@ -107,7 +129,7 @@ describe('a group whose exclusions leave no majority (SPEC P13)', () => {
 
     it('is a warning of the exclusion itself, of the next roster and of a deployment', async () => {
       const text =
-        'group g can neither grant permits nor change its roster, because it needs 2 members of roster 1, and exclusions leave 1'
+        'group g can neither grant permits nor change its roster, because it needs 2 members of roster 1, but has only 1'
       status.peers[1]!.connected = false
       assert.deepEqual(await warn({ what: 'exclude', group, peer: other, roster: 1 }), [text])
       loseOther()
@@ -116,13 +138,55 @@ describe('a group whose exclusions leave no majority (SPEC P13)', () => {
     })
 
     it('is a refusal of "host remove --failed", which would also revoke the ticket that the return needs', () => {
-      status.peers[1]!.connected = false
+      // The connection of a peer that died seconds ago may not have broken yet.
+      assert.equal(status.peers[1]!.connected, true)
       assert.throws(
         () => requireMajority(status, other, 'shop-2'),
         /without shop-2, group g could neither.*host replace shop-2/
       )
-      status.rosters[0]!.members.push('third')
+      addThird()
       requireMajority(status, other, 'shop-2')
+    })
+
+    it('does not count another member whose connection has just broken, in any command or remedy', async () => {
+      addThird().connected = false
+      assert.throws(() => requireMajority(status, other, 'shop-2'), /needs 2 members of roster 1, but has only 1/)
+      assert.equal((await warn({ what: 'exclude', group, peer: other, roster: 1 })).length, 1)
+      assert.equal(removePeer(status, other).action, 'repair')
+      assert.deepEqual(predictLostMajority(status, group, { leaving: other })?.absent, ['third'])
+    })
+
+    it('names the absent member of an earlier roster, and not the host that is to be removed', () => {
+      addThird()
+      const lostMajority = { roster: 1, remaining: 1, needed: 2, absent: ['formerone'] }
+      Object.assign(status.rosters[0]!, { number: 2, lostMajority })
+      assert.throws(
+        () => requireMajority(status, other, 'shop-2'),
+        ({ message }: Error) => /bring back \S*ormerone/.test(message) && !message.includes('host replace shop-2')
+      )
+      assert.match(formatRemedy([removePeer(status, other)]), /bring back \S*ormerone/)
+    })
+
+    it('ends "wait" if a version needs a permit of the group', async () => {
+      loseOther()
+      status.log.push({ ...status.log[0]!, version: 2, hash: 'b'.repeat(64) })
+      Object.assign(status.peers[0]!.objects['IntSet']!, { since: 1, why: { kind: 'permit', peers: [] } })
+      const fleet = Object.assign(new FakeFleet(), { status: { ...status, ...assess(status, []) } })
+      // The state has to last, by the peer's clock.
+      Object.defineProperty(fleet.status, 'at', { get: () => new Date().toISOString() })
+      const directory = mkdtempSync(join(tmpdir(), 'upstart-majority-'))
+      try {
+        writeFileSync(join(directory, 'root.json'), testFleet().rootBytes)
+        const where = ['--root', join(directory, 'root.json'), '--peer', ADDRESS]
+        const { code, out } = await runUpstart(
+          ['wait', '2', '--for', '5s', '--settle', '1ms', '--json', ...where],
+          fleet.connect
+        )
+        assert.equal(code, EXIT_CODES['waits for you'], out)
+        assert.match(out, /neither grant permits nor change its roster.*bring back/s)
+      } finally {
+        removeDirectory(directory)
+      }
     })
 
     it('after the exclusion of one of three members is not to exclude a second one', async () => {
@@ -132,7 +196,9 @@ describe('a group whose exclusions leave no majority (SPEC P13)', () => {
       Object.assign(status, assess(status, []))
       assert.match(status.fleetProblems![0]!.fix, /upstart exclude/)
       const source = { status: async () => status, upgrade: () => assert.fail('no upgrade is involved') }
-      const [obstacle] = await findObstacles(source, { what: 'exclude', group, peer: 'third', roster: 1 }, status)
+      const obstacle = (await findObstacles(source, { what: 'exclude', group, peer: 'third', roster: 1 }, status)).at(
+        -1
+      )
       assert.match(formatRemedy(obstacle!.remedy), /restore its peer from a backup[^:]*$/)
     })
 
@@ -142,10 +208,19 @@ describe('a group whose exclusions leave no majority (SPEC P13)', () => {
       assert.match(problem!.fix, /^sign a roster [^;]*: upstart roster --group g$/)
     })
 
-    it('is no warning of an exclusion that leaves a majority, or whose peer still runs', async () => {
-      assert.deepEqual(await warn({ what: 'exclude', group, peer: other, roster: 1 }), [])
-      status.rosters[0]!.members.push('third')
+    it('is no warning of an exclusion that leaves a majority', async () => {
+      addThird()
       assert.deepEqual(await warn({ what: 'exclude', group, peer: 'third', roster: 1 }), [])
+    })
+
+    it('for an excluded member that has come back is a roster that readmits it', () => {
+      const third = addThird()
+      status.rosters[0]!.excluded = [third.peer]
+      const find = () => assess(status, []).fleetProblems.find(({ kind }) => kind === 'excluded')
+      assert.deepEqual(find()?.subject, { peer: 'third' })
+      assert.match(find()!.fix, /readmits.*: upstart roster --group g$/)
+      third.connected = false
+      assert.equal(find(), undefined)
     })
   })
 })

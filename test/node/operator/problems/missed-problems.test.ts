@@ -44,11 +44,12 @@ describe('problems that are easy to miss', () => {
   })
 
   it('a lost member is to be excluded only if the other members are a majority', () => {
+    const peers = [...status.peers, ...['fourth', 'fifth'].map((peer) => ({ ...second, peer }))]
     const advise = (...members: string[]): string =>
-      formatOption(removePeer({ ...status, rosters: [{ group: 'g', number: 1, members }] }, THIRD))
+      formatOption(removePeer({ peers, rosters: [{ group: 'g', number: 1, members }] }, THIRD))
     assert.match(advise(status.peers[0]!.peer, second.peer, THIRD), /upstart exclude/)
     assert.match(advise(second.peer, THIRD), /restore its peer from a backup[^:]*$/)
-    second.missed = true
+    second.connected = false
     assert.match(advise(status.peers[0]!.peer, second.peer, THIRD), /restore .* needs 2 of its 3 members$/)
     assert.match(advise(status.peers[0]!.peer, second.peer, THIRD, 'fourth', 'fifth'), /upstart exclude/)
   })
