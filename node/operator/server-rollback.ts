@@ -1,6 +1,7 @@
 /**
- * Determines whether a server's `undo` and `finish` rules still allow a version to be rolled back. The result
- * reflects one peer's view, which may be stale, so each member repeats the check before it stops.
+ * Determines whether a version may still be rolled back. A server's `undo` and `finish` rules can forbid that, and so can the
+ * rehearsal of a release. The result reflects one peer's view, which may be stale, so each member of a server repeats the check
+ * before it stops.
  */
 import { isGone } from './peer-status.ts'
 import type { LoggedUpgrade, PeerStatus, Status } from './status.ts'
@@ -41,9 +42,27 @@ function findCompleteGroups(status: Known, upgrade: LoggedUpgrade) {
   )
 }
 
+/**
+ * Returns the object whose old code failed in the rehearsal of the rollback, once some peer has installed the release. Until then
+ * no data has been migrated, and a rollback only withdraws the release.
+ */
+export function findIrreversible(status: Known, { version, classes }: LoggedUpgrade): string | undefined {
+  return classes
+    .map(({ object }) => object)
+    .find(
+      (object) =>
+        status.peers.some(
+          ({ rehearsals: { [object]: result } = {} }) => result?.version === version && result.isIrreversible
+        ) && findMembers(status, object).some((one) => one.objects[object]!.version === version)
+    )
+}
+
 /** Returns the reason why all members would refuse a rollback, as a sentence without a full stop, or undefined if some would accept it. */
 export function forbidRollback(status: Known, upgrade: LoggedUpgrade): string | undefined {
   if (isDowngrade(upgrade)) return undefined
+  const irreversible = findIrreversible(status, upgrade)
+  if (irreversible !== undefined)
+    return `its rehearsal showed that the previous code of ${irreversible} does not work on the migrated data`
   const never = upgrade.servers?.find(({ undo }) => undo === 'never')
   if (never !== undefined)
     return `the author of version ${upgrade.version} has ruled out a downgrade of ${never.object} (undo: 'never')`

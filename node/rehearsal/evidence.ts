@@ -4,7 +4,7 @@ import type { Why } from './coverage.ts'
 import { ROOT } from './fields.ts'
 import { applyDeclarations, excused, type Finding, type Moment, mergeFindings } from './findings.ts'
 import type { RehearsalPlan } from './plan.ts'
-import type { Round } from './player.ts'
+import type { Observation, Round } from './player.ts'
 import type { Gap, Place } from './report.ts'
 import { type Comparison, comparableWrites, compareRounds, type Noise } from './responses.ts'
 import { routeOf, type Sample } from './samples.ts'
@@ -37,7 +37,7 @@ type EvidencePlan = Pick<RehearsalPlan, 'old' | 'next' | 'rollback' | 'declared'
 export const LACKS_NEEDS = 'the new version may need access that a rehearsal does not grant'
 const MISSES_RANDOM_IDS = 'the new version seems to assign random ids, which replayed requests cannot refer to'
 
-const DIVERGED: Why = { cause: 'scope', reason: 'only one of the versions carried out an earlier write' }
+export const DIVERGED: Why = { cause: 'scope', reason: 'only one of the versions carried out an earlier write' }
 const UNANSWERED: Why = {
   cause: 'scope',
   reason: 'requests timed out, got no response, or led to a call to another object'
@@ -84,6 +84,18 @@ export class Evidence {
   confirm(phases: readonly Phase[]): void {
     for (const phase of phases) this.#controls[phase] += 1
     for (const one of this.#observed) one.isConfirmed ||= phases.includes(one.phase)
+  }
+
+  /** Whether the old version and the new version got the same requests, and carried out the same writes. */
+  get hasSameWrites(): boolean {
+    return (['reads', 'writes', 'rereads'] as const).every((phase) => {
+      const [old] = this.old[phase]
+      const now = this.#observed.find((one) => one.after === 'upgrade' && one.phase === phase)?.round
+      if (old === undefined || old.size !== now?.size) return false
+      const isAlike = ([sample, { outcome }]: [Sample, Observation]) =>
+        outcome !== 'unknown' && outcome === now.get(sample)?.outcome
+      return phase !== 'writes' || [...old].every(isAlike)
+    })
   }
 
   judge(): Judgement {
@@ -154,7 +166,8 @@ export class Evidence {
     const old = phase === 'restarted' ? [...this.old.rereads, ...this.old.restarted] : this.old[phase]
     const noise = writer === 'upgrade' ? this.#newNoise(phase === 'restarted' ? 'rereads' : phase) : undefined
     const now = phase === 'writes' ? writes!.round : round
-    const comparison = compareRounds({ old, now, after, subtypes, noise, isLegacy: this.#isLegacy })
+    const comparesForms = after === 'upgrade' && this.#plan.declared.release !== undefined
+    const comparison = compareRounds({ old, now, after, subtypes, noise, comparesForms, isLegacy: this.#isLegacy })
     const compared = new Set(comparison.compared)
     const missed = [...round.keys()]
       .filter((one) => !compared.has(one) && old[0]?.has(one))

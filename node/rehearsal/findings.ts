@@ -18,6 +18,12 @@ export type FindingKind =
   | 'disallowed'
   | 'status'
   | 'response'
+  /** An HTML form no longer submits the fields. Only a release from a service file has this kind and the next two. */
+  | 'field lost'
+  /** The same writes store other values in the fields. */
+  | 'stored'
+  /** The old code does not work after the rollback. The fields name the routes and steps that fail. */
+  | 'irreversible'
   /** The markup of a page differs, but no value that a user sees or submits. */
   | 'presentation'
   /** A list has the same items in another order. */
@@ -52,16 +58,23 @@ export interface Finding {
   halts: boolean
   /** The reason why a finding does not halt, if its kind usually does. */
   excuse?: string
+  /** The reason why a finding halts, if its kind usually does not. For a failed step, it is a message without users' data. */
+  cause?: string
+  /** Whether this is a change that does not halt a release from a service file, but that its author has to be shown. */
+  isReported?: true
   /** Users' data. Never log or gossip it. */
   examples: string[]
 }
 
 export const MAX_EXAMPLES = 3
 const SHOWN_FIELDS = 5
+const SHOWN_ROUTES = 2
 
-/** Whether a finding is about responses, rather than about stored data or a failed step. */
+export const UNREADABLE = 'the rehearsal cannot read this format'
+
+/** Whether a finding is about the replayed requests, rather than about the existing data or a failed step. */
 export const isAboutResponses = ({ kind, unit }: Finding): boolean =>
-  kind !== 'failure' && (unit === 'request' || unit === 'call')
+  kind === 'stored' || (kind !== 'failure' && kind !== 'irreversible' && (unit === 'request' || unit === 'call'))
 
 const RANKS: Readonly<Record<FindingKind, FindingRank>> = {
   lost: 'data',
@@ -71,12 +84,15 @@ const RANKS: Readonly<Record<FindingKind, FindingRank>> = {
   law: 'data',
   unmatched: 'data',
   failure: 'failures',
+  irreversible: 'failures',
   fails: 'failures',
   disallowed: 'failures',
   succeeds: 'values',
   status: 'values',
   response: 'values',
   order: 'values',
+  'field lost': 'values',
+  stored: 'values',
   presentation: 'presentation'
 }
 
@@ -93,8 +109,9 @@ const ID_HASH_LENGTH = 8
  * needs no quotes in a shell. It names the fields of stored data, so that accepting a dropped column accepts no other loss.
  */
 export function findingId(service: string, { kind, after, subject, fields, unit }: Finding): string {
+  if (kind === 'irreversible') return formatId([service, 'no-rollback'])
   const what = `${after === 'rollback' ? 'rollback-' : ''}${kind.replace(' ', '-')}`
-  const columns = RANKS[kind] === 'data' ? fields.toSorted() : []
+  const columns = RANKS[kind] === 'data' || kind === 'stored' || kind === 'field lost' ? fields.toSorted() : []
   const parts = [service, what, ...(unit === 'row' || unit === 'entry' ? [unit === 'row' ? 'table' : 'prefix'] : [])]
   parts.push(...(unit === 'row' ? [subject] : subject.split(' ')), ...columns)
   return formatId(parts)
@@ -129,12 +146,15 @@ export const formatUnits = (count: number, unit: Unit): string =>
 export const describeSubject = (subject: string, unit: Unit): string =>
   unit === 'row' ? `table ${subject}` : unit === 'entry' ? `prefix '${subject}'` : subject
 
-const EFFECTS: Readonly<Record<Exclude<FindingKind, 'failure' | 'unmatched' | 'constraint'>, string>> = {
+type CountedKind = Exclude<FindingKind, 'failure' | 'unmatched' | 'constraint' | 'stored' | 'irreversible'>
+
+const EFFECTS: Readonly<Record<CountedKind, string>> = {
   fails: 'failed instead of succeeding',
   succeeds: 'succeeded instead of failing',
   disallowed: 'got Disallowed from an adapter',
   status: 'got a different status',
   response: 'got a different response',
+  'field lost': 'got a form that has lost a field',
   presentation: 'got a page with a different template',
   order: 'got a list in a different order',
   lost: 'went missing',
@@ -144,8 +164,11 @@ const EFFECTS: Readonly<Record<Exclude<FindingKind, 'failure' | 'unmatched' | 'c
 }
 
 /** Describes a finding in one sentence that contains no users' data. */
-export function summarize({ kind, after, subject, fields, count, of, unit, excuse }: Finding): string {
-  const why = excuse === undefined ? '' : `; ${excuse}`
+export function summarize({ kind, after, subject, fields, count, of, unit, excuse, cause }: Finding): string {
+  const why = excuse !== undefined ? `; ${excuse}` : cause !== undefined ? `, and ${cause}` : ''
+  if (kind === 'irreversible')
+    return `this release cannot be rolled back, because the old code then fails in ${formatSome(fields, SHOWN_ROUTES)}`
+  if (kind === 'failure' && cause !== undefined) return cause
   if (kind === 'failure') return `the ${after} failed in the step "${subject}"${why}`
   if (kind === 'unmatched') return `no rule of the form matches any of the ${formatUnits(of, unit)}${why}`
   if (kind === 'constraint')
@@ -153,6 +176,8 @@ export function summarize({ kind, after, subject, fields, count, of, unit, excus
   const moment = after === 'upgrade' ? 'the upgrade' : 'the upgrade and its rollback'
   const when = kind === 'round trip' || kind === 'law' ? '' : ` after ${moment}`
   const where = fields.length === 0 ? '' : ` (${formatSome(fields, SHOWN_FIELDS)})`
+  if (kind === 'stored')
+    return `${describeSubject(subject, unit)}: the same writes now store other values${where}${why}`
   const amount = `${count.toLocaleString('en')} of ${formatUnits(of, unit)}`
   return `${describeSubject(subject, unit)}: ${amount} ${EFFECTS[kind]}${when}${where}${why}`
 }

@@ -9,28 +9,39 @@ import { type FormResult, REHEARSED } from './form-trial.ts'
 import { type Inventory, takeInventory } from './inventory.ts'
 import { compareCounts, compareStates, countCollections, type StoredUnit } from './losses.ts'
 import type { CollectionCounts } from './report.ts'
+import { type Converted, listWritten, type Written } from './written-values.ts'
 
 export interface Counted extends Pick<Outcome, 'findings' | 'gaps'> {
   collections: CollectionCounts[]
 }
 
+/** How the states of one rehearsal are read. */
+export interface Reading {
+  isLegacy: boolean
+  /** The only paths that hold data, if the version says so. */
+  data?: readonly string[]
+}
+
 /** A state no longer changes once it is first compared, or else it is not compared again. */
 const inventories = new Map<string, Inventory>()
 
-const inventoryOf = (state: string): Inventory => getOrInsert(inventories, state, () => takeInventory(state))
+const inventoryOf = (state: string, { data }: Reading): Inventory =>
+  getOrInsert(inventories, state, () => takeInventory(state, data))
 
 const INSPECTIONS = {
-  count(snapshot: string, upgraded: string, isLegacy: boolean): Counted {
-    const [before, after] = [inventoryOf(snapshot), takeInventory(upgraded)]
-    const { findings, gaps } = compareCounts(before, after, isLegacy)
+  count(snapshot: string, upgraded: string, reading: Reading): Counted {
+    const [before, after] = [inventoryOf(snapshot, reading), takeInventory(upgraded, reading.data)]
+    const { findings, gaps } = compareCounts(before, after, reading.isLegacy)
     // A table that could not be counted must not be shown as absent.
     const collections = countCollections(before, after).filter(
       (one) => one.unit !== 'row' || !gaps.some(({ kind, name }) => kind === 'table' && name === one.name)
     )
     return { findings, gaps, collections }
   },
-  compare: (snapshot: string, restored: string, unit: StoredUnit, isLegacy: boolean): Outcome =>
-    compareStates(inventoryOf(snapshot), inventoryOf(restored), unit, isLegacy),
+  compare: (snapshot: string, restored: string, unit: StoredUnit, reading: Reading, onlyLosses: boolean): Outcome =>
+    compareStates(inventoryOf(snapshot, reading), inventoryOf(restored, reading), unit, reading.isLegacy, onlyLosses),
+  listWritten: (snapshot: string, written: string, reading: Reading, converted: Converted): Written =>
+    listWritten(inventoryOf(snapshot, reading), takeInventory(written, reading.data), converted),
   readForm(directory: string): FormResult | null {
     using store = new ObjectState(directory)
     return (store.space('object').get(REHEARSED) as unknown as FormResult | undefined) ?? null

@@ -5,6 +5,7 @@
 import { closeSync, lstatSync, openSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
+import { ApplicationPaths } from '../../src/upgrade/application-paths.ts'
 import { RESERVED } from '../../src/versions/state-store.ts'
 import { readFully } from '../files/file-contents.ts'
 import { fingerprint, RECORD, readRecord } from '../library/program/installation-record.ts'
@@ -168,15 +169,22 @@ function countEntries(state: string): Collection[] {
 /**
  * Lists the regular files below a directory. Symlinks are not followed, because they may lead out of the copy.
  * @param skip is called for everything else that could hold data
+ * @param isWanted selects the files and directories to visit
  */
-export function* listFiles(root: string, skip?: (path: string, why: Why) => void, below = ''): Iterable<string> {
+export function* listFiles(
+  root: string,
+  skip?: (path: string, why: Why) => void,
+  isWanted = (_: string) => true,
+  below = ''
+): Iterable<string> {
   if (lstatSync(join(root, below), { throwIfNoEntry: false })?.isDirectory() !== true) return
   for (const entry of readdirSync(join(root, below), { withFileTypes: true })) {
     const path = join(below, entry.name)
+    if (!isWanted(path)) continue
     try {
       // A name that is not valid UTF-8 cannot be found again, and neither can a journal that SQLite has just rolled back.
       const status = lstatSync(join(root, path), { throwIfNoEntry: false })
-      if (status?.isDirectory() === true) yield* listFiles(root, skip, path)
+      if (status?.isDirectory() === true) yield* listFiles(root, skip, isWanted, path)
       else if (status?.isFile() === true) yield path
       else if (!entry.isSocket() && !entry.isFIFO() && !JOURNAL.test(path)) skip?.(path, IRREGULAR)
     } catch (error) {
@@ -207,7 +215,7 @@ function isMessageLog(root: string, file: string): boolean {
 }
 
 /** Sorts the object's files into databases, other data and gaps. Files that a version installed are code, unless they have changed. */
-function sortFiles(root: string): Pick<Inventory, 'databases' | 'files' | 'gaps'> {
+function sortFiles(root: string, data: readonly string[] | undefined): Pick<Inventory, 'databases' | 'files' | 'gaps'> {
   const [databases, files, gaps] = [new Map<string, CountedTable[]>(), [] as string[], [] as Gap[]]
   const shipped = isFile(join(root, RECORD)) ? readRecord(root).files : {}
   const skipped = new Map<string, Gap>()
@@ -215,7 +223,9 @@ function sortFiles(root: string): Pick<Inventory, 'databases' | 'files' | 'gaps'
     if (CODE.test(file) || (why === IRREGULAR && Object.hasOwn(shipped, file))) return
     skipped.set(`${why.reason} ${groupOf(file)}`, { ...placeOf('file', groupOf(file)), ...why })
   }
-  for (const file of listFiles(root, skip)) {
+  const paths = data && new ApplicationPaths({ data, scratch: [] })
+  const isWanted = paths && ((path: string) => paths.isData(path) || paths.containsData(path))
+  for (const file of listFiles(root, skip, isWanted)) {
     const path = join(root, file)
     try {
       if (CODE.test(file) || (Object.hasOwn(shipped, file) && shipped[file] === fingerprint(path))) continue
@@ -242,8 +252,9 @@ function sumTables(tables: readonly Collection[]): Collection {
   return { ...tables[0]!, count, filled, unique: tables.flatMap((one) => one.unique!) }
 }
 
-export function takeInventory(directory: string): Inventory {
-  const { databases, files, gaps } = sortFiles(objectFiles(directory))
+/** @param data the only paths that hold data, if the version says so */
+export function takeInventory(directory: string, data?: readonly string[]): Inventory {
+  const { databases, files, gaps } = sortFiles(objectFiles(directory), data)
   const collections: Collection[] = []
   try {
     collections.push(...countEntries(directory))

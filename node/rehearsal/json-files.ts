@@ -111,7 +111,7 @@ function walk(tokens: Tokens, add: (path: string, fact: string) => void): void {
 type Checksums = ReadonlyMap<string, number>
 
 /** Returns undefined if the file is not JSON. @param original limits the result to the paths that another file has */
-function readChecksums(file: string, original?: Checksums, encoding?: string): Checksums | undefined {
+export function readChecksums(file: string, original?: Checksums, encoding?: string): Checksums | undefined {
   const sums = new Map<string, number>()
   const known = original ?? sums
   using tokens = new Tokens(file, encoding)

@@ -22,7 +22,7 @@ import {
   type Why
 } from './coverage.ts'
 import { changedPaths, namedPaths, parseJson, prefixOf, scalarKey, shortened } from './fields.ts'
-import { excused, type Finding, MAX_EXAMPLES, mergeFindings, type Unit } from './findings.ts'
+import { excused, type Finding, MAX_EXAMPLES, mergeFindings, UNREADABLE, type Unit } from './findings.ts'
 import {
   type Collection,
   type CountedTable,
@@ -38,6 +38,7 @@ import {
   type Table
 } from './inventory.ts'
 import { compareJsonFiles } from './json-files.ts'
+import { findRenames, isBlank, type Renames } from './renames.ts'
 import type { CollectionCounts, Gap } from './report.ts'
 
 /** The tables in which migration tools record their own work. */
@@ -52,10 +53,12 @@ const VARIES: Why = { cause: 'varies', reason: 'the old version changes this dat
 
 type Found = Pick<Finding, 'kind' | 'subject' | 'unit' | 'count' | 'of'> & Partial<Finding>
 
+export const isBookkeeping = ({ unit, subject }: Pick<Finding, 'unit' | 'subject'>): boolean =>
+  unit === 'row' && BOOKKEEPING.test(subject)
+
 function findingOf(found: Found): Finding {
   const finding: Finding = { after: 'rollback', fields: [], halts: true, examples: [], ...found }
-  const isBookkeeping = finding.unit === 'row' && BOOKKEEPING.test(finding.subject)
-  return isBookkeeping ? excused(finding, 'the table belongs to a migration tool') : finding
+  return isBookkeeping(finding) ? excused(finding, 'the table belongs to a migration tool') : finding
 }
 
 const keyOfCollection = ({ name, unit }: Collection): string => `${unit} ${name}`
@@ -174,16 +177,24 @@ function isEquivalent(before: unknown, after: unknown): boolean {
   return keyFor(before) === keyFor(after)
 }
 
-/** Matches the rows of the table in both databases by their primary key. */
-function compareByKey(database: DatabaseSync, { name, columns, key }: Table, back: Table, of: number): Finding[] {
-  const now = (column: string) => (back.columns.includes(column) ? `y.${quoted(column)}` : 'NULL')
+/**
+ * Matches the rows of the table in both databases by their primary key.
+ * @param renames if given, renamed columns and blank values that were filled are no findings
+ */
+function compareByKey(database: DatabaseSync, table: CountedTable, back: Table, renames?: Renames): Finding[] {
+  const { name, columns, key, count: of } = table
+  const now = (column: string): string => {
+    const found = back.columns.includes(column) ? column : renames?.get(column)
+    return found === undefined ? 'NULL' : `y.${quoted(found)}`
+  }
+  const isFilled = (column: string) => (renames === undefined ? '0' : isBlank(`x.${quoted(column)}`))
   const isLost = `${now(key[0]!)} IS NULL`
   // The unary plus removes the column's affinity, so that '007' differs from 7.
   const differs = (column: string) =>
-    `CASE WHEN ${isLost} OR +x.${quoted(column)} IS +${now(column)} COLLATE BINARY THEN 0 ELSE NOT equivalent(x.${quoted(column)}, ${now(column)}) END`
+    `CASE WHEN ${isLost} OR ${isFilled(column)} OR +x.${quoted(column)} IS +${now(column)} COLLATE BINARY THEN 0 ELSE NOT equivalent(x.${quoted(column)}, ${now(column)}) END`
   const isChanged = `max(0, ${columns.map(differs).join()})`
   const on = key.map((column) => `${now(column)} = x.${quoted(column)}`).join(' AND ')
-  const from = `FROM main.${quoted(name)} x LEFT JOIN back.${quoted(name)} y ON ${on}`
+  const from = `FROM main.${quoted(name)} x LEFT JOIN back.${quoted(back.name)} y ON ${on}`
   const [lost, changed] = queryCounts(database, [`total(${isLost})`, `total(${isChanged})`], from)
   const counts =
     changed === 0
@@ -220,7 +231,7 @@ function compareAsSets(database: DatabaseSync, { name, columns }: Table, back: C
   const countMissing = (some: readonly string[]): number => {
     const values = (has: (column: string) => boolean) =>
       some.map((column, at) => `${has(column) ? rounded(quoted(column)) : 'NULL'} AS c${at}`).join()
-    const both = `SELECT ${values(() => true)}, 1 AS side FROM main.${quoted(name)} NOT INDEXED UNION ALL SELECT ${values((one) => back.columns.includes(one))}, -1 FROM back.${quoted(name)} NOT INDEXED`
+    const both = `SELECT ${values(() => true)}, 1 AS side FROM main.${quoted(name)} NOT INDEXED UNION ALL SELECT ${values((one) => back.columns.includes(one))}, -1 FROM back.${quoted(back.name)} NOT INDEXED`
     const groups = `SELECT sum(side) AS surplus FROM (${both}) GROUP BY ${some.map((_, at) => `c${at}`).join()}`
     return queryCounts(database, ['total(max(surplus, 0))'], `FROM (${groups})`)[0]!
   }
@@ -237,11 +248,11 @@ function compareAsSets(database: DatabaseSync, { name, columns }: Table, back: C
   ].filter(({ count }) => count > 0)
 }
 
-function compareRows(database: DatabaseSync, table: CountedTable, back: CountedTable): Finding[] {
+function compareRows(database: DatabaseSync, table: CountedTable, back: CountedTable, onlyLosses: boolean): Finding[] {
   const { key, count, filled } = table
   if (key.length > 0 && key.every((column) => filled.get(column) === count && back.columns.includes(column)))
     try {
-      return compareByKey(database, table, back, count)
+      return compareByKey(database, table, back, onlyLosses ? findRenames(database, table, back) : undefined)
     } catch (error) {
       // The key may need a collation that only the service has. The comparison below needs none, and reports any other error.
       if (sqliteCodeOf(error) === undefined) throw error
@@ -249,7 +260,7 @@ function compareRows(database: DatabaseSync, table: CountedTable, back: CountedT
   return compareAsSets(database, table, back, count)
 }
 
-function compareDatabase(file: string, before: Inventory, after: Inventory): Outcome {
+function compareDatabase(file: string, before: Inventory, after: Inventory, onlyLosses: boolean): Outcome {
   using stack = new DisposableStack()
   let both: DatabaseSync | undefined
   const open = (): DatabaseSync => {
@@ -257,6 +268,15 @@ function compareDatabase(file: string, before: Inventory, after: Inventory): Out
     database.function('equivalent', { useBigIntArguments: true }, (a, b) => Number(isEquivalent(a, b)))
     database.prepare('ATTACH ? AS back').run(join(objectFiles(after.directory), file))
     return database
+  }
+  const compareWith = (table: CountedTable, back: CountedTable): Finding[] => {
+    both ??= open()
+    return compareRows(both, table, back, onlyLosses)
+  }
+  const isRenamed = (table: CountedTable): boolean => {
+    const known = new Set(before.databases.get(file)!.map(({ name }) => name))
+    const added = after.databases.get(file)?.filter(({ name }) => !known.has(name)) ?? []
+    return added.some((other) => other.count >= table.count && compareWith(table, other).length === 0)
   }
   const compareTable = (table: CountedTable): Partial<Outcome> => {
     const { name, count: of } = table
@@ -266,17 +286,18 @@ function compareDatabase(file: string, before: Inventory, after: Inventory): Out
     const count = of - (back?.count ?? 0)
     const missing = count > 0 ? [findingOf({ kind: 'lost', subject: name, unit: 'row', count, of })] : []
     const outcome = comparePlace(placeOf('row', name), () => {
-      if (of === 0 || back === undefined) return missing
-      both ??= open()
-      return compareRows(both, table, back)
+      if (of === 0) return []
+      if (back !== undefined) return compareWith(table, back)
+      return onlyLosses && isRenamed(table) ? [] : missing
     })
     return outcome.gaps.length === 0 ? outcome : { ...outcome, findings: missing }
   }
   return joinOutcomes(before.databases.get(file)!.map(compareTable))
 }
 
-function compareTables(before: Inventory, after: Inventory, isLegacy: boolean): Outcome {
-  const outcome = joinOutcomes([...before.databases.keys()].map((file) => compareDatabase(file, before, after)))
+function compareTables(before: Inventory, after: Inventory, isLegacy: boolean, onlyLosses: boolean): Outcome {
+  const files = [...before.databases.keys()]
+  const outcome = joinOutcomes(files.map((file) => compareDatabase(file, before, after, onlyLosses)))
   const findings = outcome.findings.map((one) => (isLegacy ? excuseVirtual(one, before) : one))
   return { ...outcome, findings: mergeFindings(findings) }
 }
@@ -374,7 +395,7 @@ function compareFiles(before: Inventory, after: Inventory, isLegacy: boolean): O
     if (!exists || sha256OfFile(was) === sha256OfFile(now)) return
     const paths = compareJsonFiles(was, now)
     const example = () => `the file ${file} has changed`
-    if (paths === undefined) tally.add('changed', groupOf(file), example, [], 'the rehearsal cannot read this format')
+    if (paths === undefined) tally.add('changed', groupOf(file), example, [], UNREADABLE)
     else if (paths.length > 0)
       tally.add('changed', groupOf(file), example, paths, isLegacy && !isLegacyJson(was) ? LEGACY : undefined)
   }
@@ -387,9 +408,17 @@ const COMPARISONS = { row: compareTables, entry: compareEntries, file: compareFi
 export type StoredUnit = keyof typeof COMPARISONS
 export const STORED_UNITS = Object.keys(COMPARISONS) as StoredUnit[]
 
-/** Compares one kind of data in two states of the same version. Additional tables, rows, fields and files are not findings. */
-export const compareStates = (before: Inventory, after: Inventory, unit: StoredUnit, isLegacy = false): Outcome =>
-  COMPARISONS[unit](before, after, isLegacy)
+/**
+ * Compares one kind of data in two states of the same version. Additional tables, rows, fields and files are not findings.
+ * @param onlyLosses whether to pass over tables and columns that were renamed, and blank values that were filled
+ */
+export const compareStates = (
+  before: Inventory,
+  after: Inventory,
+  unit: StoredUnit,
+  isLegacy = false,
+  onlyLosses = false
+): Outcome => COMPARISONS[unit](before, after, isLegacy, onlyLosses)
 
 const isSameSubject = (a: Finding, b: Finding): boolean => a.unit === b.unit && a.subject === b.subject
 

@@ -15,8 +15,16 @@ export interface PageValue {
   row: { path: string } | undefined
 }
 
+export interface PageForm {
+  /** The method and the URL. */
+  action: string
+  /** The names of the controls that the form submits. */
+  fields: string[]
+}
+
 export interface Page {
   values: PageValue[]
+  forms: PageForm[]
   /** A digest of the elements, and of the wording of labels and navigation. */
   template: string
   /** Digests of the attributes that are not values, and of the inline scripts. */
@@ -33,6 +41,7 @@ interface Element {
   row: PageValue['row']
   /** The enclosing `select` or `textarea`. */
   control: Element | undefined
+  form: PageForm | undefined
   cells: number
   isUnseen: boolean
   isLabel: boolean
@@ -62,7 +71,7 @@ export const isAmount = (text: string): boolean => /^[^\p{L}\d]*(?:(?:[A-Z]{3}|[
 
 /** Collects a page from the parser's events. It builds no tree, so deep nesting cannot exhaust the stack. */
 class PageReader {
-  readonly page: Page = { values: [], template: '', attributes: '', scripts: '' }
+  readonly page: Page = { values: [], forms: [], template: '', attributes: '', scripts: '' }
   readonly #open: Element[] = []
   readonly #headings: PageValue[] = []
   readonly #dataRows = new Set<PageValue['row']>()
@@ -83,6 +92,7 @@ class PageReader {
       steps,
       row: ROWS.has(name) ? { path: steps.join('.') } : parent?.row,
       control: parent?.control,
+      form: parent?.form,
       cells: 0,
       isUnseen: parent?.isUnseen || UNSEEN.has(name) || 'hidden' in attributes,
       isLabel: parent?.isLabel || LABELS.has(name) || attributes['scope'] === 'col',
@@ -126,7 +136,7 @@ class PageReader {
       else this.#add('href', href, `${element.steps.join('.')}.href`)
     } else if (name === 'img' && alt !== undefined) this.#addVisible(alt)
     else if (name === 'progress' || name === 'meter') this.#addVisible(value ?? '')
-    else if (name === 'form') this.#add('action', `${method.toUpperCase()} ${action}`, 'form.action')
+    else if (name === 'form') this.#addForm(element, `${method.toUpperCase()} ${action}`)
     else if (name === 'button' || (name === 'input' && BUTTONS.has(type))) {
       if (attributes['name'] === undefined) this.page.template += value ?? ''
       else this.#addControl(element, value)
@@ -136,10 +146,19 @@ class PageReader {
     else if (control === element) this.#addControl(element, undefined)
   }
 
+  #addForm(element: Element, action: string): void {
+    element.form = { action, fields: [] }
+    this.page.forms.push(element.form)
+    this.#add('action', action, 'form.action')
+  }
+
   /** The name of a control is a value of its own, so that a missing control is noticed even if its value is random. */
   #addControl(control: Element, value: string | undefined): void {
     const { name, disabled } = control.attributes
-    if (name !== undefined && disabled === undefined) this.#add('name', name, `${control.name}.${withoutId(name)}.name`)
+    if (name !== undefined && disabled === undefined) {
+      this.#add('name', name, `${control.name}.${withoutId(name)}.name`)
+      control.form?.fields.push(name)
+    }
     if (value !== undefined) this.#addSubmitted(control, value)
   }
 

@@ -5,6 +5,7 @@
  * 1. The old version starts and stops. The result is the state that a peer would migrate.
  * 2. The form, if there is one, converts every entry to the new version and back.
  * 3. The state is migrated and counted. It is then rolled back, and compared with the original.
+ *    For a release from a service file, the migrated state is compared with the original too.
  * 4. If the data differs, the old version runs again, to show what differs without any upgrade.
  * 5. The requests are replayed (`replay.ts`). They come last, because lost data matters most and the time may run out.
  */
@@ -31,16 +32,18 @@ import {
   type Unit,
   worstFirst
 } from './findings.ts'
-import type { Counted } from './inspection.ts'
+import type { Counted, Reading } from './inspection.ts'
 import { Inspector } from './inspector.ts'
-import { combineLosses, STORED_UNITS, withoutOwnChanges } from './losses.ts'
+import { combineLosses, isBookkeeping, STORED_UNITS, withoutOwnChanges } from './losses.ts'
 import { OutcomeMask } from './outcome-mask.ts'
 import type { RehearsalPlan } from './plan.ts'
-import { Replay } from './replay.ts'
+import { judgeRelease, type Rewrite } from './release-verdict.ts'
+import { type ListWritten, Replay } from './replay.ts'
 import type { Gap, RehearsalReport } from './report.ts'
 import { hasCurrentRules } from './settings.ts'
 import { currentOf, MIGRATION, type Stage } from './stage.ts'
 import { Steps } from './steps.ts'
+import type { Written } from './written-values.ts'
 
 /** The longest time for which the old version idles, so that its timers do what they may have done in the other versions. */
 const MAX_IDLE_MS = 5_000
@@ -49,6 +52,7 @@ const ONLY_FORM: Why = { cause: 'scope', reason: 'this rehearsal tests only the 
 const ONLY_DATA: Why = { cause: 'scope', reason: 'this rehearsal tests only the stored data' }
 const NO_ROLLBACK: Why = { cause: 'scope', reason: 'data can only be counted without a rollback' }
 const KILLED: Why = { cause: 'error', reason: 'the rehearsal ended early' }
+const NOT_CONVERTED: Why = { cause: 'error', reason: 'the changes of the migration could not be listed' }
 const NOT_STARTED = 'the new version had not started on the data'
 
 /** A state after a migration, with the reasons why it does not exist and why its version cannot serve. */
@@ -62,6 +66,7 @@ interface Migrated {
 class Rehearsal {
   readonly #plan: RehearsalPlan
   readonly #isLegacy: boolean
+  readonly #reading: Reading
   readonly #steps: Steps
   readonly #stage: Stage
   readonly #inspector: Inspector
@@ -72,6 +77,9 @@ class Rehearsal {
   #counted: Counted | undefined
   /** The comparisons after the rollback, one for each kind of data. */
   readonly #restored: Outcome[] = []
+  /** For a release from a service file, the comparisons before the rollback. */
+  readonly #migrated: Outcome[] = []
+  #isDataChanged: boolean | undefined
   /** The changes that the old version makes to its data by merely running. */
   readonly #ownChanges: Outcome[] = []
   /** Why the comparison of the data cannot be completed, once that is known. */
@@ -80,6 +88,8 @@ class Rehearsal {
   constructor(plan: RehearsalPlan) {
     this.#plan = plan
     this.#isLegacy = !hasCurrentRules(plan.declared)
+    const { release } = plan.declared
+    this.#reading = { isLegacy: this.#isLegacy, ...(release && { data: release.data }) }
     this.#steps = new Steps(plan)
     this.#stage = this.#steps.stage
     this.#inspector = new Inspector(plan)
@@ -118,7 +128,7 @@ class Rehearsal {
 
   /** Returns why the remaining steps were not taken, if any were left. */
   async #tryVersions(): Promise<Why | undefined> {
-    const { snapshot, old, rollback, scope, isIsolated } = this.#plan
+    const { snapshot, old, rollback, scope, isIsolated, declared } = this.#plan
     const noOld = await this.#steps.tryOld(() => this.#stage.run({ version: old, directory: snapshot }))
     const noForm = await this.#tryForm()
     if (noForm !== undefined) return noForm
@@ -127,15 +137,50 @@ class Rehearsal {
     const upgraded = await this.#migrate('upgrade', snapshot, isIsolated ? noOld : undefined)
     if (upgraded.noData !== undefined) return upgraded.noData
     this.#noData = await this.#inspect(async () => {
-      this.#counted = await this.#inspector.run('count', snapshot, upgraded.directory, this.#isLegacy)
+      this.#counted = await this.#inspector.run('count', snapshot, upgraded.directory, this.#reading)
     })
     if (rollback === undefined) this.#noData ??= NO_ROLLBACK
     await this.#checkpoint()
     const restored = rollback === undefined ? undefined : await this.#rollBack(upgraded)
-    if (noOld === undefined) await this.#confirmLosses()
-    await this.#inspector[Symbol.asyncDispose]()
     const unserved = scope === 'data' ? ONLY_DATA : (noOld ?? upgraded.noService)
-    return unserved ?? (await this.#replay.run(upgraded.directory, restored))
+    const hasRequests = unserved === undefined && this.#plan.reads.length + this.#plan.writes.length > 0
+    const comparesWrites = declared.release !== undefined && hasRequests
+    if (comparesWrites) await this.#compareData(upgraded.directory, this.#migrated)
+    if (noOld === undefined) await this.#confirmLosses()
+    if (!comparesWrites) await this.#inspector[Symbol.asyncDispose]()
+    return (
+      unserved ?? (await this.#replay.run(upgraded.directory, restored, comparesWrites ? this.#listWritten : undefined))
+    )
+  }
+
+  readonly #listWritten: ListWritten = async (directory) => {
+    if (!this.#isMigrationListed) return NOT_CONVERTED
+    const converted = joinOutcomes(this.#migrated).findings
+    let written: Written | undefined
+    const failure = await this.#inspect(async () => {
+      written = await this.#inspector.run('listWritten', this.#plan.snapshot, directory, this.#reading, converted)
+    })
+    return failure ?? written!
+  }
+
+  get #isMigrationListed(): boolean {
+    const { gaps } = joinOutcomes(this.#migrated)
+    return this.#migrated.length === STORED_UNITS.length && !gaps.some(({ cause }) => isObstacle(cause))
+  }
+
+  /** Lists the changes to existing data that the old version does not also make by merely running. */
+  #findRewrites(): Finding[] {
+    const own = joinOutcomes(this.#ownChanges).findings
+    const changes = joinOutcomes(this.#migrated).findings.filter((one) => !isBookkeeping(one))
+    return changes.flatMap((one) => withoutOwnChanges(one, own).findings ?? [])
+  }
+
+  #judge(findings: Finding[]): Finding[] {
+    const { release } = this.#plan.declared
+    if (release === undefined) return findings
+    const isKnown = this.#isMigrationListed || this.#isDataChanged === false
+    const rewrite: Rewrite = this.#findRewrites().length > 0 || (isKnown ? false : undefined)
+    return judgeRelease(findings, release, rewrite)
   }
 
   #tryForm(): Promise<Why | undefined> {
@@ -163,7 +208,12 @@ class Rehearsal {
     const { next, rollback, isIsolated } = this.#plan
     const { legs } = this.#steps
     const [version, directory] = [after === 'upgrade' ? next : rollback!, await this.#stage.newDirectory()]
-    const run = { version, from, directory, isMigrationOnly: noService !== undefined }
+    const migrated = async (isDataChanged: boolean | undefined): Promise<void> => {
+      if (after === 'rollback' || isDataChanged === undefined) return
+      this.#isDataChanged = isDataChanged
+      await this.#checkpoint()
+    }
+    const run = { version, from, directory, migrated, isMigrationOnly: noService !== undefined }
     const excuse = after === 'rollback' && this.#hasFailed('upgrade') ? NOT_STARTED : undefined
     const noData = await this.#steps.try(after, () => this.#stage.run({ ...run, leg: legs[after]! }), excuse)
     if (noData === undefined) return { directory, noData, noService }
@@ -184,7 +234,8 @@ class Rehearsal {
       this.#isLegacy && this.#hasFailed('upgrade')
         ? { ...upgraded, noData: upgraded.noService }
         : await this.#migrate('rollback', upgraded.directory, upgraded.noService)
-    const failure = noData ?? (await this.#compareData(directory, this.#restored))
+    const onlyLosses = this.#plan.declared.release !== undefined
+    const failure = noData ?? (await this.#compareData(directory, this.#restored, onlyLosses))
     this.#noData ??= failure
     if (noService !== undefined) await this.#stage.remove(directory)
     return noService ?? directory
@@ -203,10 +254,11 @@ class Rehearsal {
   }
 
   /** Compares each kind of data separately, so that a crash or a stop keeps the findings about the other kinds. */
-  async #compareData(directory: string, outcomes: Outcome[]): Promise<Why | undefined> {
+  async #compareData(directory: string, outcomes: Outcome[], onlyLosses = false): Promise<Why | undefined> {
     let failure: Why | undefined
     for (const unit of STORED_UNITS) {
-      const compare = () => this.#inspector.run('compare', this.#plan.snapshot, directory, unit, this.#isLegacy)
+      const compare = () =>
+        this.#inspector.run('compare', this.#plan.snapshot, directory, unit, this.#reading, onlyLosses)
       failure = (await this.#inspect(async () => outcomes.push(await compare()))) ?? failure
       await this.#checkpoint()
     }
@@ -216,7 +268,7 @@ class Rehearsal {
   async #confirmLosses(): Promise<void> {
     const { snapshot, old: version, signal } = this.#plan
     const { upgrade, rollback } = this.#steps.legs
-    if (!this.#judgeLosses().findings.some(({ halts }) => halts)) return
+    if (!this.#judgeLosses().findings.some(({ halts }) => halts) && this.#findRewrites().length === 0) return
     const idleMs = Math.min(MAX_IDLE_MS, upgrade.startMs + (rollback?.startMs ?? 0))
     // If this run fails, the losses stand.
     await this.#steps.tryOld(() =>
@@ -265,9 +317,10 @@ class Rehearsal {
     const collections = this.#counted?.collections ?? []
     const total = (unit: Unit) => collections.reduce((sum, one) => sum + (one.unit === unit ? (one.before ?? 0) : 0), 0)
     return {
-      findings: mergeFindings(outcome.findings).sort(worstFirst),
+      findings: this.#judge(mergeFindings(outcome.findings)).sort(worstFirst),
       coverage,
       obstacle: findObstacle(coverage),
+      ...(this.#isDataChanged !== undefined && { isDataChanged: this.#isDataChanged }),
       compared: {
         ...replayed.counts,
         ...{ rows: total('row'), entries: total('entry'), files: total('file') },

@@ -6,11 +6,13 @@
  * 3. The rolled-back version gets the sample. The new version's writes are rolled back too, and read once more.
  * 4. While a difference remains, the old version runs again.
  *
+ * For a release from a service file, the values that the writes have stored are compared too (`stored-writes.ts`).
+ *
  * The old version runs first and last, so a time that has changed for the new version has also changed for the old version.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { ALL_RESPONSES, type Outcome, type Why } from './coverage.ts'
-import { Evidence, type Judgement, mergePhases, type Phase } from './evidence.ts'
+import { DIVERGED, Evidence, type Judgement, LACKS_NEEDS, mayLackNeeds, mergePhases, type Phase } from './evidence.ts'
 import { excused, isDeclared, type Moment } from './findings.ts'
 import type { RehearsalPlan } from './plan.ts'
 import { type Observation, Player, type Round, type Target } from './player.ts'
@@ -19,6 +21,8 @@ import { isCall, routeOf, type Sample } from './samples.ts'
 import { hasCurrentRules } from './settings.ts'
 import { isHostFailure, type Run } from './stage.ts'
 import type { Steps } from './steps.ts'
+import { compareStoredWrites, STORED_VALUES } from './stored-writes.ts'
+import type { Written } from './written-values.ts'
 
 /** Further runs of the old version make it unlikely that a random value is the same in all of them. */
 const MAX_CONTROL_RUNS = 3
@@ -44,6 +48,8 @@ const AFTER_ROLLBACK = { ...ALL_RESPONSES, element: 'responses after the rollbac
 /** Sends requests, and returns those that there was time for. @param share @default no limit */
 type Send = (phase: Phase, samples: readonly Sample[], share?: number) => Promise<readonly Sample[]>
 type Script = (send: Send) => Promise<unknown>
+/** Lists what has been written to a state, or returns why that failed. */
+export type ListWritten = (directory: string) => Promise<Written | Why>
 /** `repeat` is the second run of the new version. */
 type Role = Moment | 'old' | 'repeat'
 
@@ -68,6 +74,9 @@ export class Replay {
   /** When the first run of the old version ended, and how long it took. */
   #reference = { endedAt: 0, tookMs: 0 }
   #controls = 0
+  #listWritten: ListWritten | undefined
+  /** What the writes have stored in each run of the old version, and in the new version. */
+  readonly #stored: { old: (Written | Why)[]; now?: Written | Why } = { old: [] }
 
   /** @param checkpoint is called whenever the findings may have changed */
   constructor(plan: RehearsalPlan, steps: Steps, checkpoint: () => Promise<void>) {
@@ -91,12 +100,16 @@ export class Replay {
   /**
    * Returns why the new version did not get the whole sample, if it did not.
    * @param restored the state after the rollback, or the reason why the rollback cannot serve
+   * @param listWritten @default the values that writes store are not compared
    */
-  async run(upgraded: string, restored: string | Why | undefined): Promise<Why | undefined> {
+  async run(upgraded: string, restored: string | Why | undefined, listWritten?: ListWritten): Promise<Why | undefined> {
     if (this.#reads.length + this.#writes.length === 0) return undefined
+    this.#listWritten = listWritten
     const unsampled = await this.#takeReference()
     if (unsampled !== undefined) return unsampled
     const failure = await this.#try('upgrade', { version: this.#plan.next, directory: upgraded }, this.#sendSample)
+    if (this.#listWritten !== undefined && this.#writes.length > 0)
+      this.#stored.now = failure ?? (this.#evidence.hasSameWrites ? await this.#listWritten(upgraded) : DIVERGED)
     await this.#confirm()
     const missed = typeof restored === 'string' ? await this.#tryRollback(upgraded, restored, failure) : restored
     if (missed !== undefined) this.#gaps.push({ ...AFTER_ROLLBACK, ...missed })
@@ -153,8 +166,10 @@ export class Replay {
       .responses.filter(({ finding: { halts, kind }, controls, isConfirmed }) =>
         halts ? !isConfirmed || controls < MAX_CONTROL_RUNS : kind === 'order' && controls === 0
       )
-    if (open.length === 0) return false
-    const phases: Phase[] = open.every(({ phase }) => phase === 'reads') ? ['reads'] : ['reads', 'writes', 'rereads']
+    const isStoredOpen = this.#judgeStored().isOpen && this.#stored.old.length <= MAX_CONTROL_RUNS
+    if (open.length === 0 && !isStoredOpen) return false
+    const needsWrites = isStoredOpen || open.some(({ phase }) => phase !== 'reads')
+    const phases: Phase[] = needsWrites ? ['reads', 'writes', 'rereads'] : ['reads']
     const repeated = open.flatMap(({ phase, samples }) => (phase === 'reads' ? samples.slice(0, REPEATED_READS) : []))
     const again: Script = async (send) => {
       await delay(Math.max(0, this.#reference.endedAt + TICK_MS - performance.now()), undefined, signal && { signal })
@@ -196,7 +211,10 @@ export class Replay {
     const { snapshot, old: version } = this.#plan
     return this.#steps.tryOld(() =>
       this.#steps.stage.withCopy(snapshot, async (directory) => {
+        const written = this.#evidence.old.writes.length
         for (const script of scripts) await this.#serve('old', { version, directory }, script)
+        if (this.#listWritten !== undefined && this.#evidence.old.writes.length > written)
+          this.#stored.old.push(await this.#listWritten(directory))
       })
     )
   }
@@ -254,6 +272,20 @@ export class Replay {
     return samples.length
   }
 
+  /** @param unfinished why the new version has not got the writes, if it has not */
+  #judgeStored(unfinished?: Why): ReturnType<typeof compareStoredWrites> {
+    const { old, now = unfinished } = this.#stored
+    const skip = (why: Why) => ({ findings: [], gaps: [{ ...STORED_VALUES, ...why }], isOpen: false })
+    const [reference] = old
+    if (reference === undefined || now === undefined) return { findings: [], gaps: [], isOpen: false }
+    if ('cause' in now) return skip(now)
+    if ('cause' in reference) return skip(reference)
+    const runs = old.flatMap((one) => ('cause' in one ? [] : [one]))
+    const stored = compareStoredWrites(runs, now)
+    if (!mayLackNeeds(this.#plan)) return stored
+    return { ...stored, findings: stored.findings.map((one) => excused(one, LACKS_NEEDS)) }
+  }
+
   /** @param unfinished why the replay did not begin or did not end */
   conclude(unfinished: Why | undefined): Replayed {
     const judgement = this.#evidence.judge()
@@ -271,11 +303,12 @@ export class Replay {
       const calls = [...samples].filter(isCall).length
       return { calls, requests: samples.size - calls }
     }
+    const stored = this.#judgeStored(unfinished)
     return {
-      findings: mergePhases(judged),
+      findings: [...mergePhases(judged), ...stored.findings],
       compared: [...compared.upgrade].map((one) => this.#evidence.placeOf(one)),
       // Of two gaps in one place that have the same cause, the first is shown.
-      gaps: [...judgement.gaps, ...this.#listMissed(judgement, unfinished), ...this.#gaps],
+      gaps: [...judgement.gaps, ...this.#listMissed(judgement, unfinished), ...this.#gaps, ...stored.gaps],
       counts: {
         reads: reads!.length,
         writes: writes!.length,

@@ -119,6 +119,8 @@ export interface RehearsalReport {
   coverage: Coverage
   /** Null unless a lack of time or space, or an error, kept some of the stored data from being compared. */
   obstacle: Obstacle | null
+  /** Whether the `migrate` command of a service file has changed the data. It is missing until that command has run. */
+  isDataChanged?: boolean
   compared: Compared
   /** `coverage.notCompared` in words, with the most serious gaps first. */
   skipped: string[]

@@ -25,6 +25,8 @@ export interface ComparisonInit {
   noise?: Noise | undefined
   /** Whether the version was packed by release 0.3.0, and so keeps the rules of that release. @default false */
   isLegacy?: boolean
+  /** Whether a form that has lost a field is a finding of its own. @default false */
+  comparesForms?: boolean
 }
 
 export interface Comparison {
@@ -96,7 +98,8 @@ function toFinding(
   return kind === 'order' && paths.length === 0 ? excused(finding, 'the list does not seem to be sorted') : finding
 }
 
-export function compareRounds({ old, now, after, subtypes, noise, isLegacy = false }: ComparisonInit): Comparison {
+export function compareRounds(init: ComparisonInit): Comparison {
+  const { old, now, after, subtypes, noise, isLegacy = false, comparesForms = false } = init
   const pairs = [...now]
     .filter(([sample]) => old[0]?.has(sample))
     .map(([sample, one]): Pair => ({ sample, old: old.flatMap((round) => round.get(sample) ?? []), now: one }))
@@ -106,7 +109,7 @@ export function compareRounds({ old, now, after, subtypes, noise, isLegacy = fal
   for (const [route, all] of Map.groupBy(pairs, ({ sample }) => routeOf(sample, isLegacy))) {
     const some = all.filter(hasSteadyStatus)
     const successes = some.filter((one) => one.now.outcome === 'success' && one.now.status === one.old[0]!.status)
-    const comparison = new RouteComparison(successes, { subtypes, noise: noise?.get(route), isLegacy })
+    const comparison = new RouteComparison(successes, { subtypes, noise: noise?.get(route), isLegacy, comparesForms })
     const differences = [...some.map(statusDifference), ...successes.flatMap((one) => comparison.differencesOf(one))]
     const found = differences.filter((one) => one !== undefined)
     for (const group of Map.groupBy(found, ({ kind }) => kind).values())

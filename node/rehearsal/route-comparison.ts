@@ -14,6 +14,7 @@ import {
 import type { FindingKind } from './findings.ts'
 import type { Page } from './page.ts'
 import { comparePages, keysOfPage } from './page-changes.ts'
+import { findLostFields } from './page-forms.ts'
 import type { Observation } from './player.ts'
 import type { Gap } from './report.ts'
 import type { Sample } from './samples.ts'
@@ -40,6 +41,7 @@ export interface RouteInit {
   subtypes: readonly number[]
   noise: Iterable<string> | undefined
   isLegacy: boolean
+  comparesForms: boolean
 }
 
 type Change = Omit<FieldDifference, 'isAdded'>
@@ -134,9 +136,27 @@ export class RouteComparison {
 
   differencesOf(pair: Pair): Difference[] {
     if (pair.now.isUnmodified && !pair.old.some((one) => one.isUnmodified)) this.#gaps.add(UNMODIFIED)
-    return [this.#withinLimits(() => this.#compareBodies(pair)), this.#compareHeaders(pair)].filter(
-      (one) => one !== undefined
-    )
+    return [
+      this.#withinLimits(() => this.#compareBodies(pair)),
+      this.#withinLimits(() => this.#compareForms(pair)),
+      this.#compareHeaders(pair)
+    ].filter((one) => one !== undefined)
+  }
+
+  #compareForms(pair: Pair): Difference | undefined {
+    const { sample, now } = pair
+    if (!this.#init.comparesForms || !isKept(pair) || pair.old[0]!.body!.digest === now.body!.digest) return undefined
+    if (pair.old[0]!.headers?.['content-type']?.toLowerCase().includes('html') !== true) return undefined
+    const old = this.#oldContents(pair).flatMap(({ page }) => page ?? [])
+    const paths = old.length === 0 ? [] : findLostFields(old, this.#contentOf(sample, now).page?.forms ?? [])
+    if (paths.length === 0) return undefined
+    return {
+      kind: 'field lost',
+      sample,
+      paths,
+      was: 'a form with that field',
+      now: `no form with the field ${paths[0]}`
+    }
   }
 
   /** A body that exhausts the stack is a gap, and must not hide what the other responses show. */

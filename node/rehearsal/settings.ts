@@ -13,6 +13,14 @@ export const SETTINGS_FILE = 'upstart-rehearsal.json'
 /** The edition of the rules that this release packs versions for. */
 export const CURRENT_RULES = 2
 
+/** What a rehearsal has to know about a release from a service file. */
+const releaseRulesSchema = z.object({
+  /** The paths that hold data. Everything else is replaced by each release, and is not compared. */
+  data: z.array(z.string()),
+  strict: z.boolean(),
+  hasAdapter: z.boolean()
+})
+
 const settingsSchema = z.object({
   /** The edition of the rules that decide what halts. It is missing if release 0.3.0 packed the version. */
   rules: z.number().optional(),
@@ -24,6 +32,8 @@ const settingsSchema = z.object({
   hasForm: z.boolean().optional(),
   /** Whether the author has written a migration. A peer then does not upgrade by itself unless it has compared its data. */
   hasMigration: z.boolean().optional(),
+  /** It is present only for a release from a service file, which has a verdict of its own (`release-verdict.ts`). */
+  release: releaseRulesSchema.optional(),
   /** The methods and routes whose responses change on purpose. */
   changes: z.array(z.string()).default([]),
   /** The tables, key prefixes and files that lose data on purpose. */
@@ -33,7 +43,8 @@ const settingsSchema = z.object({
 const fileSchema = z.object({ classes: z.record(z.string(), settingsSchema) })
 
 export type RehearsalSettings = z.infer<typeof settingsSchema>
-export type Declared = Pick<RehearsalSettings, 'changes' | 'loses' | 'rules'>
+export type ReleaseRules = z.infer<typeof releaseRulesSchema>
+export type Declared = Pick<RehearsalSettings, 'changes' | 'loses' | 'rules' | 'release'>
 
 /** Whether a version is judged by today's rules. A version that release 0.3.0 packed keeps the rules of that release. */
 export const hasCurrentRules = ({ rules = 1 }: Pick<Declared, 'rules'>): boolean => rules >= CURRENT_RULES

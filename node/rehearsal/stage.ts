@@ -34,6 +34,8 @@ export interface Run {
   leg?: Leg
   /** Whether to stop after the migration. @default false */
   isMigrationOnly?: boolean
+  /** Is called after the migration. Only a release from a service file tells whether it has changed the data. */
+  migrated?(isDataChanged: boolean | undefined): Promise<void>
   /** Runs while the object is serving. */
   use?(target: Target): Promise<void>
 }
@@ -115,7 +117,7 @@ export class Stage {
   }
 
   /** Migrates the state if asked to, starts the version, checks its health, and stops it as a peer would. */
-  async run({ version, directory, from, leg, isMigrationOnly, use }: Run): Promise<void> {
+  async run({ version, directory, from, leg, isMigrationOnly, migrated, use }: Run): Promise<void> {
     const { signal } = this.#plan
     const isolated = isolatedOutward(this.log)
     const call: Outward['call'] = (one) => {
@@ -132,6 +134,7 @@ export class Stage {
       // The object's code may need the network as soon as it is imported.
       if (isMigrationOnly !== true) await trial.warm()
       await trial.migrate()
+      await migrated?.(trial.isDataChanged)
       if (leg !== undefined)
         Object.assign(leg, { transformMs: trial.transformMs, newStateBytes: await sizeOf(directory) })
       if (isMigrationOnly === true) return

@@ -51,7 +51,9 @@ export class Steps {
       this.legs[after]!.failure ??= failure
       if (!isIsolated || !isHostFailure(error)) {
         const found = { kind: 'failure', after, subject: failure.step, count: 1, of: 1, unit: 'call' } as const
-        const finding = { ...found, fields: [], halts: true, examples: [failure.reason] }
+        // A peer publishes this message when the upgrade itself fails, and it says which line the service file lacks.
+        const cause = (error as Error).name === 'StrayFiles' ? { cause: failure.reason } : {}
+        const finding = { ...found, ...cause, fields: [], halts: true, examples: [failure.reason] }
         const hasCalledOutward = isIsolated && this.stage.outwardCalls > 0
         const excuse = mayLackNeeds(this.#plan) ? LACKS_NEEDS : hasCalledOutward ? CALLS_OUTWARD : given
         this.findings.push(excuse === undefined ? finding : excused(finding, excuse))

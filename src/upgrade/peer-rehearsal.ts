@@ -61,6 +61,10 @@ export const rehearsalResultSchema = z.object({
   findings: lines,
   /** The differences that do not halt the roll-out. */
   notes: lines,
+  /** For a release from a service file, the changes that do not halt it. They are not repeated in `notes`. */
+  changes: lines.optional(),
+  /** Present if the old code did not work after the rollback of a release from a service file. An acceptance does not remove it. */
+  isIrreversible: z.literal(true).optional(),
   /** What was not compared, and why. */
   skipped: lines,
   /** The number of findings of each rank that are neither accepted nor excused. Release 0.3.0 lacks this field. */

@@ -20,17 +20,24 @@ export function addRehearsalSettings(
   isRehearsed: boolean
 ): void {
   const settings: Record<string, RehearsalSettings> = {}
-  for (const [at, { from, to, object, changes = [], loses = [], rehearse }] of built.classes.entries()) {
+  for (const [at, one] of built.classes.entries()) {
+    const { from, to, object, past, changes = [], loses = [], rehearse, application } = one
     if (from === null || findServer(upgrades[at]!) !== undefined) continue
     const { form, replicated } = built.declared.get(object)!.statics
     const isNewForm = built.former.has(from)
     // A form routes a method through the new class in order to change its behaviour.
     const changed = [...changes, ...(isNewForm ? Object.keys(form!.through) : [])]
     const chosen = rehearse ?? (isRehearsed ? { peers: 'canaries' as const } : undefined)
-    if (chosen === undefined && changed.length + loses.length === 0) continue
+    if (chosen === undefined && changed.length + loses.length === 0 && application === undefined) continue
     const hasForm = isNewForm || (replicated?.forms.length ?? 0) > 1
-    const hasMigration = built.migratedByHand.has(to)
+    const hasMigration = built.migratedByHand.has(to) || application?.migrate !== undefined
     settings[to] = { rules: CURRENT_RULES, ...chosen, hasForm, hasMigration, changes: changed, loses: [...loses] }
+    if (application !== undefined)
+      settings[to].release = {
+        data: application.data,
+        strict: application.strict,
+        hasAdapter: past !== null && past !== 'subtype'
+      }
   }
   if (Object.keys(settings).length === 0) return
   if (built.modules.has(SETTINGS_FILE))

@@ -104,7 +104,13 @@ export function subjectOf(
 ): Subject {
   const scope = init.hasSandbox ? init.scope : 'conversions'
   const mustCompareData = scope !== 'conversions' && init.settings.hasMigration === true
-  return { object: init.object, version: init.entry.version, scope, mustCompareData }
+  return {
+    object: init.object,
+    version: init.entry.version,
+    scope,
+    mustCompareData,
+    isRelease: init.settings.release !== undefined
+  }
 }
 
 const STARVED = Symbol('starved')

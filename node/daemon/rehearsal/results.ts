@@ -1,17 +1,19 @@
 /** Splits the report of a rehearsal into the result that is gossiped, and the details that only operators may read. */
-import { shortenAtWord } from '../../../src/format.ts'
+import { formatSome, shortenAtWord } from '../../../src/format.ts'
 import {
   type FindingRank,
   fitLines,
   type HaltingFinding,
   haltedBy,
   MAX_GAP_TEXT,
+  MAX_RESULT_LINES,
   MAX_RESULT_TEXT,
   type RehearsalLists,
   type RehearsalResult
 } from '../../../src/upgrade/peer-rehearsal.ts'
 import {
   declarationFor,
+  describeSubject,
   type Finding,
   findingId,
   formatId,
@@ -27,6 +29,7 @@ const MAX_OUTPUT_LINES = 20
 /** The number of findings that keep their examples, and the number that the details list at all. */
 const [MAX_DETAILED, MAX_LISTED] = [50, 500]
 const MAX_EXAMPLE_LENGTH = 1_000
+const MAX_NAMED_CHANGES = 4
 
 interface DetailedFinding extends Partial<Pick<HaltingFinding, 'id' | 'rank'>> {
   summary: string
@@ -59,6 +62,8 @@ export interface Subject extends Pick<RehearsalResult, 'version' | 'scope'> {
   object: string
   /** Whether the upgrade waits for an operator if an obstacle keeps the data from being compared. */
   mustCompareData: boolean
+  /** Whether the version is a release from a service file, which has no `upgrade.ts` for declarations. @default false */
+  isRelease?: boolean
 }
 
 const clip = (text: string, most = MAX_RESULT_TEXT): string => shortenAtWord(text, most)
@@ -86,33 +91,57 @@ interface Observed extends Pick<RehearsalDetails, 'failures' | 'skipped' | 'igno
   /** Undefined if nothing was compared. */
   compared: string | undefined
   obstacle: Obstacle | null
+  isDataChanged: boolean | undefined
 }
 
-function conclude({ object, version, scope, mustCompareData }: Subject, observed: Observed): Rehearsed {
-  const { compared, obstacle, failures, skipped, ignored } = observed
+/** Describes the first changes, and names the places of the others. What the rollback merely shows again is left out. */
+function describeChanges(reported: readonly Finding[]): string[] {
+  const places = [...Map.groupBy(reported, ({ subject, unit }) => describeSubject(subject, unit))]
+  const count = places.length <= MAX_RESULT_LINES ? places.length : MAX_RESULT_LINES - 1
+  const lines = places
+    .slice(0, count)
+    .map(([, some]) => summarize(some.find(({ after }) => after === 'upgrade') ?? some[0]!))
+  const others = places.slice(count).map(([place]) => place)
+  return fitLines(others.length === 0 ? lines : [...lines, `also ${formatSome(others, MAX_NAMED_CHANGES)}`])
+}
+
+function conclude({ object, version, scope, mustCompareData, isRelease }: Subject, observed: Observed): Rehearsed {
+  const { compared, obstacle, isDataChanged, failures, skipped, ignored } = observed
   const counts = { data: 0, failures: 0, values: 0, presentation: 0 }
   const halting: HaltingFinding[] = []
   const detailed: DetailedFinding[] = []
-  for (const one of observed.findings.toSorted(worstFirst)) {
+  const sorted = observed.findings.toSorted(worstFirst)
+  for (const one of sorted) {
     const [id, rank, summary, { halts }] = [findingId(object, one), rankOf(one), summarize(one), one]
     if (halts || rank === 'presentation') counts[rank] += 1
     if (halts) halting.push({ id, rank, text: clip(summary), level: isAboutResponses(one) ? 'responses' : 'data' })
     const examples = detailed.length < MAX_DETAILED ? one.examples.map(clipExample) : []
-    detailed.push({ id, rank, summary, halts, examples, declaration: (halts && declarationFor(one)) || null })
+    detailed.push({
+      id,
+      rank,
+      summary,
+      halts,
+      examples,
+      declaration: (halts && isRelease !== true && declarationFor(one)) || null
+    })
   }
-  if (mustCompareData && obstacle !== null) {
+  if (mustCompareData && isDataChanged !== false && obstacle !== null) {
     const id = formatId([object, 'not-compared', obstacle])
     const text = `the migrated data was not compared in full, because ${OBSTACLES[obstacle]}`
     const at = counts.data + counts.failures
     halting.splice(at, 0, { id, rank: 'unknown', text, level: 'data' })
     detailed.splice(at, 0, { id, rank: 'unknown', summary: text, halts: true, examples: [], declaration: null })
   }
+  const passing = sorted.filter(({ halts }) => !halts)
+  const { reported = [], noted = [] } = Object.groupBy(passing, ({ isReported }) => (isReported ? 'reported' : 'noted'))
   const result: RehearsalResult = {
     version,
     scope,
     ...haltedBy(halting),
     ...(compared !== undefined && { compared: clip(compared) }),
-    notes: fitLines(detailed.flatMap(({ halts, summary }) => (halts ? [] : [summary]))),
+    notes: fitLines(noted.map(summarize)),
+    ...(reported.length > 0 && { changes: describeChanges(reported) }),
+    ...(sorted.some(({ kind }) => kind === 'irreversible') && { isIrreversible: true }),
     skipped: fitLines(skipped),
     counts
   }
@@ -125,7 +154,7 @@ function conclude({ object, version, scope, mustCompareData }: Subject, observed
 }
 
 function observe(report: RehearsalReport): Observed {
-  const { findings, obstacle, skipped, ignored, oldFailure, upgrade, rollback } = report
+  const { findings, obstacle, isDataChanged, skipped, ignored, oldFailure, upgrade, rollback } = report
   const hasCompared = Object.values(report.compared).some((count) => typeof count === 'number' && count > 0)
   const failed = [
     ['the old version', oldFailure],
@@ -141,6 +170,7 @@ function observe(report: RehearsalReport): Observed {
     findings,
     compared: hasCompared ? describeCompared(report) : undefined,
     obstacle,
+    isDataChanged,
     failures,
     skipped,
     ignored
@@ -152,7 +182,8 @@ export function withEarlierFindings(report: RehearsalReport, earlier: RehearsalR
   if (earlier === undefined || !report.coverage.notCompared.some(({ cause }) => cause in OBSTACLES)) return report
   const known = new Set(report.findings.map((one) => findingId('', one)))
   const missed = earlier.findings.filter((one) => !known.has(findingId('', one)))
-  return { ...report, findings: [...report.findings, ...missed] }
+  const { isDataChanged = earlier.isDataChanged } = report
+  return { ...report, ...(isDataChanged !== undefined && { isDataChanged }), findings: [...report.findings, ...missed] }
 }
 
 /** @param limits what the peer left out before the comparison began, and why */
@@ -169,6 +200,7 @@ export function describeInterrupted(
   const own = cause === undefined ? [] : [{ step: 'the rehearsal itself', reason: clipExample(cause), output: [] }]
   return conclude(subject, {
     ...{ findings, compared, ignored },
+    isDataChanged: interim?.isDataChanged,
     obstacle: interim?.obstacle === null ? null : obstacle,
     failures: [...failures, ...own],
     skipped: [why, ...skipped]

@@ -41,6 +41,38 @@ function compare(old: Observation[], now: Observation, init: Partial<ComparisonI
 const table = (...rows: string[]) =>
   `<table>${rows.map((row) => `<tr><td>${row.replaceAll(' ', '<td>')}`).join('')}</table>`
 
+describe('Q40 the comparison of forms', () => {
+  const form = (action: string, ...names: string[]) =>
+    `<form action="${action}">${names.map((name) => `<input name="${name}">`).join('')}</form>`
+  const lostIn = (old: string[], now: string, comparesForms = true): string[] =>
+    compare(
+      old.map((one) => response(one)),
+      response(now),
+      { comparesForms }
+    ).findings.flatMap(({ kind, fields }) => (kind === 'field lost' ? fields : []))
+
+  for (const [what, old, now, lost] of [
+    ['a missing field', [form('/a', 'city', 'zip')], form('/a', 'city'), ['zip']],
+    [
+      'a field that only another form keeps',
+      [form('/a', 'token') + form('/b', 'token')],
+      form('/a', 'token') + form('/b'),
+      ['token']
+    ],
+    ['a field that has left its form', [form('/a', 'zip')], `${form('/a')}<input name="zip">`, ['zip']],
+    ['a missing form', [form('/a', 'zip')], '<p>Closed', ['zip']],
+    ['no loss in a new field or another order', [form('/a', 'city', 'zip')], form('/a', 'zip', 'note', 'city'), []],
+    ['no loss in another action', [form('/a', 'zip')], form('/b', 'zip'), []],
+    ['no loss in a shorter list', [form('/a', 'item-1', 'item-2') + form('/a/2', 'item-2')], form('/a', 'item-1'), []],
+    ['no loss in a random name', [form('/a', 'abc'), form('/a', 'xyz')], form('/a', 'pqr'), []]
+  ] as const)
+    it(`finds ${what}`, () => assert.deepEqual(lostIn([...old], now), lost))
+
+  it('has no such finding for a numbered directory', () => {
+    assert.deepEqual(lostIn([form('/a', 'zip')], form('/a'), false), [])
+  })
+})
+
 describe('the comparison of pages', () => {
   for (const [what, was, now] of [
     ['a new link and a script', '<p>Tea', '<p>Tea | <a href="/b">More</a><script src="b.js"></script>'],

@@ -69,6 +69,19 @@ describe('the result of a rehearsal on a peer', () => {
     assert.deepEqual(withEarlierFindings({ ...second, findings: [LOST] }, first).findings, [LOST])
   })
 
+  it('describes the first reported changes, and names the places of the others', () => {
+    const change = (subject: string, more = {}) =>
+      finding('response', subject, { halts: false, isReported: true, ...more })
+    const changes = [change('GET /a', { after: 'rollback' }), ...[...'abcd'].map((name) => change(`GET /${name}`))]
+    const { result } = describeReport(SUBJECT, reportOf(changes), [])
+    assert.deepEqual(result.changes, [
+      'GET /a: 1 of 2 requests got a different response after the upgrade',
+      'GET /b: 1 of 2 requests got a different response after the upgrade',
+      'also GET /c, GET /d'
+    ])
+    assert.deepEqual([result.level, result.notes], [undefined, []])
+  })
+
   it('applies the declaration of a path to its operations', () => {
     const found = finding('response', 'POST /rpc#balance', { fields: ['result'] })
     const declarations = ['POST /rpc', 'POST /rpc result', 'POST /rpc#balance', 'POST /rpc#time', 'POST /rpc error']
