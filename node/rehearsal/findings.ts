@@ -70,6 +70,8 @@ export const MAX_EXAMPLES = 3
 const SHOWN_FIELDS = 5
 const SHOWN_ROUTES = 2
 
+/** The name of the step that migrates the data. It is part of released ids. */
+export const MIGRATION = 'transform'
 export const UNREADABLE = 'the rehearsal cannot read this format'
 
 /** Whether a finding is about the replayed requests, rather than about the existing data or a failed step. */
@@ -167,8 +169,10 @@ const EFFECTS: Readonly<Record<CountedKind, string>> = {
 export function summarize({ kind, after, subject, fields, count, of, unit, excuse, cause }: Finding): string {
   const why = excuse !== undefined ? `; ${excuse}` : cause !== undefined ? `, and ${cause}` : ''
   if (kind === 'irreversible')
-    return `this release cannot be rolled back, because the old code then fails in ${formatSome(fields, SHOWN_ROUTES)}`
+    return `this release cannot be rolled back, because ${formatSome(fields, SHOWN_ROUTES)} would then fail`
   if (kind === 'failure' && cause !== undefined) return cause
+  if (kind === 'failure' && subject === MIGRATION)
+    return `the ${after === 'upgrade' ? 'migration' : 'reverse migration'} failed${why}`
   if (kind === 'failure') return `the ${after} failed in the step "${subject}"${why}`
   if (kind === 'unmatched') return `no rule of the form matches any of the ${formatUnits(of, unit)}${why}`
   if (kind === 'constraint')

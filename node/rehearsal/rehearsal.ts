@@ -27,6 +27,7 @@ import {
   applyDeclarations,
   type Finding,
   isDeclared,
+  MIGRATION,
   type Moment,
   mergeFindings,
   type Unit,
@@ -41,7 +42,7 @@ import { judgeRelease, type Rewrite } from './release-verdict.ts'
 import { type ListWritten, Replay } from './replay.ts'
 import type { Gap, RehearsalReport } from './report.ts'
 import { hasCurrentRules } from './settings.ts'
-import { currentOf, MIGRATION, type Stage } from './stage.ts'
+import { currentOf, type Stage } from './stage.ts'
 import { Steps } from './steps.ts'
 import type { Written } from './written-values.ts'
 

@@ -2,9 +2,8 @@
  * Decides what halts a release from a service file (SPEC Q40). Most releases change some response on purpose, so a release halts
  * only for requests that fail, and for what a rollback could not repair. Any other difference is reported.
  */
-import { type Finding, type FindingKind, MAX_EXAMPLES } from './findings.ts'
+import { type Finding, type FindingKind, MAX_EXAMPLES, MIGRATION } from './findings.ts'
 import type { ReleaseRules } from './settings.ts'
-import { MIGRATION } from './stage.ts'
 
 /** Whether the migration has changed or removed data that existed before. It is undefined if that could not be compared. */
 export type Rewrite = boolean | undefined
@@ -20,9 +19,8 @@ function explainHalt({ strict, hasAdapter }: ReleaseRules, rewrite: Rewrite): st
   return rewrite ? 'the migration has changed existing data' : undefined
 }
 
-/** The author of a service file has never seen a transform function. */
-const nameStep = (finding: Finding): Finding =>
-  finding.kind === 'failure' && finding.subject === MIGRATION ? { ...finding, subject: 'migration' } : finding
+const nameFailure = ({ kind, subject }: Finding): string =>
+  kind === 'fails' ? subject : subject === MIGRATION ? '"revert"' : `the step "${subject}"`
 
 const breaksRollback = ({ kind, after, halts }: Finding): boolean =>
   halts && after === 'rollback' && (kind === 'failure' || kind === 'fails')
@@ -30,7 +28,7 @@ const breaksRollback = ({ kind, after, halts }: Finding): boolean =>
 /** An operator makes one decision about the rollback, however many routes of the old code fail. */
 function joinRollbackFailures(failures: readonly Finding[]): Finding[] {
   if (failures.length === 0) return []
-  const fields = failures.map(({ kind, subject }) => (kind === 'failure' ? `the step "${subject}"` : subject))
+  const fields = failures.map(nameFailure)
   const examples = failures.flatMap((one) => one.examples.slice(0, 1)).slice(0, MAX_EXAMPLES)
   return [{ ...failures[0]!, kind: 'irreversible', subject: '', fields, examples }]
 }
@@ -44,7 +42,6 @@ export function judgeRelease(findings: readonly Finding[], rules: ReleaseRules, 
     const cause = isConstraint && !rules.strict ? undefined : explainHalt(rules, rewrite)
     return cause === undefined ? { ...finding, halts: false, isReported: true } : { ...finding, cause }
   }
-  const named = findings.map(nameStep)
-  const others = named.filter((one) => !breaksRollback(one))
-  return [...joinRollbackFailures(named.filter(breaksRollback)), ...others.map(judge)]
+  const others = findings.filter((one) => !breaksRollback(one))
+  return [...joinRollbackFailures(findings.filter(breaksRollback)), ...others.map(judge)]
 }

@@ -14,6 +14,7 @@ import { HOST_DEFAULTS } from '../host/options.ts'
 import { NotStarted, type Outward } from '../host-protocol/host.ts'
 import type { Log } from '../host-protocol/log-throttle.ts'
 import { isAtLimit, lacksSpace } from '../os/system-errors.ts'
+import { MIGRATION } from './findings.ts'
 import type { FormResult } from './form-trial.ts'
 import { type Inspector, NotInspected } from './inspector.ts'
 import type { RehearsalPlan } from './plan.ts'
@@ -21,7 +22,6 @@ import type { Target } from './player.ts'
 import type { Leg } from './report.ts'
 
 export const CONVERSION = 'conversion of all entries'
-export const MIGRATION = 'transform'
 /** The maximum number of output lines that a failure includes. */
 const MAX_SAID = 1000
 
@@ -134,7 +134,7 @@ export class Stage {
       // The object's code may need the network as soon as it is imported.
       if (isMigrationOnly !== true) await trial.warm()
       await trial.migrate()
-      await migrated?.(trial.isDataChanged)
+      await migrated?.(undefined)
       if (leg !== undefined)
         Object.assign(leg, { transformMs: trial.transformMs, newStateBytes: await sizeOf(directory) })
       if (isMigrationOnly === true) return

@@ -5,15 +5,18 @@
 
 import { didYouMean } from '../../../src/did-you-mean.ts'
 import { attempt, Refusal } from '../../../src/errors.ts'
+import { formatSome } from '../../../src/format.ts'
 import { advise, formatRemedy, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
+import { formatTime } from '../../../src/schedule/duration.ts'
 import type { Trust } from '../../../src/trust/trust.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { releaseOf } from '../../../src/upgrade/same-release.ts'
 import { findDowngrade, findServer } from '../../../src/upgrade/server.ts'
 import { isRollback, writeRollback } from '../../authoring/pack/rollback-file.ts'
 import { openUpgradeFile } from '../../bundles/upgrade-file.ts'
+import { nameOf } from '../../operator/peer-status.ts'
 import { withProblems } from '../../operator/problems/earlier-releases.ts'
-import { forbidRollback, listRefusingGroups } from '../../operator/server-rollback.ts'
+import { findIrreversible, findMembers, forbidRollback, listRefusingGroups } from '../../operator/server-rollback.ts'
 import type { LoggedUpgrade, Status } from '../../operator/status.ts'
 import {
   appendRollback,
@@ -53,11 +56,24 @@ function findVersionOf(status: Status, name: string): LoggedUpgrade {
   })
 }
 
+/** Says where the state from before the migration of a version is kept. */
+function describeKeptState(status: Status, object: string, version: number): string {
+  const kept = findMembers(status, object).flatMap((peer) => {
+    const state = peer.previousStates?.findLast((one) => one.object === object && one.version < version)
+    return state === undefined ? [] : [{ ...state, host: nameOf(peer) }]
+  })
+  if (kept.length === 0) return 'no peer keeps the state from before the migration'
+  const hosts = `${formatSome(kept.map(({ host }) => host))} ${kept.length === 1 ? 'keeps' : 'keep'}`
+  const until = formatTime(1000 * Math.min(...kept.map((one) => one.until)))
+  const path = `previous/${object}/version-${kept[0]!.version}-until-*`
+  return `${hosts} the state from before the migration in ${path} of the data directory until ${until}`
+}
+
 /**
  * Returns the version to roll back, which is the newest version of the class or of the fleet.
- * @throws Refusal if there is no earlier version, if the upgrade log has forked, or if a server forbids the rollback.
+ * @throws Refusal if there is no earlier version, if the upgrade log has forked, or if the version cannot be rolled back.
  */
-function findVersionToUndo(status: Status, name: string | undefined): LoggedUpgrade {
+export function findVersionToUndo(status: Status, name: string | undefined): LoggedUpgrade {
   const [fork] = status.fork
   if (fork !== undefined)
     throw new Refusal(
@@ -74,7 +90,9 @@ function findVersionToUndo(status: Status, name: string | undefined): LoggedUpgr
     })
   const forbidden = forbidRollback(status, undone)
   if (forbidden === undefined) return undone
-  throw new Refusal('Usage', `version ${version} cannot be undone: ${forbidden}`, {
+  const migrated = findIrreversible(status, undone)
+  const kept = migrated === undefined ? '' : `; ${describeKeptState(status, migrated, version)}`
+  throw new Refusal('Usage', `version ${version} cannot be undone: ${forbidden}${kept}`, {
     fix: [
       replaceVersion(status, version, 'to keep the current data'),
       option('repair', 'otherwise', step('restore a backup'))

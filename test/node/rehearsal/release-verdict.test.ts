@@ -166,8 +166,12 @@ const CASES: [what: string, release: Release, halts: string[], reported?: number
     },
     []
   ],
-  ['a failed reverse migration', { migrate: 'CREATE TABLE more (a)', revert: 'wrong' }, ['no-rollback', 'not-compared:error']],
-  ['a failed migration', { migrate: 'wrong' }, ['failure:migration', 'not-compared:error']],
+  [
+    'a failed reverse migration',
+    { migrate: 'CREATE TABLE more (a)', revert: 'wrong' },
+    ['no-rollback', 'not-compared:error']
+  ],
+  ['a failed migration', { migrate: 'wrong' }, ['failure:transform', 'not-compared:error']],
   ['a failed start', { start: 'wrong' }, ['failure:start:of:versions:2_:1']],
   ['a request that fails', { read: 'wrong' }, ['fails:list']],
   ['a write that stores another value', { write: OLD.write.replace('7', '8') }, ['stored:table:orders:price'], 1],
@@ -212,7 +216,7 @@ describe('Q40 the verdict on a release from a service file', function () {
     const marked = CASES.filter(([what]) => verdicts.get(what)!.result.isIrreversible).map(([what]) => what)
     assert.deepEqual(marked, ['a renamed table that the old code uses', 'a failed reverse migration'])
     assert.deepEqual(verdicts.get('a renamed table that the old code uses')!.result.findings, [
-      'this release cannot be rolled back, because the old code then fails in order'
+      'this release cannot be rolled back, because order would then fail'
     ])
   })
 
@@ -222,7 +226,6 @@ describe('Q40 the verdict on a release from a service file', function () {
 
   it('halts at the time limit only if the migration has changed something, or has not run', async () => {
     const migrate = 'ALTER TABLE orders ADD city'
-    assert.deepEqual((await rehearse({ lastStart: 2 })).halts, [])
     assert.deepEqual((await rehearse({ lastStart: 2, migrate })).halts, ['not-compared:time'])
     assert.deepEqual((await rehearse({ lastStart: 1 })).halts, ['not-compared:time'])
   })
