@@ -8,7 +8,8 @@ import type { Network } from '../../../node/network/network.ts'
 import type { Store } from '../../../node/store/store.ts'
 import { Refusal } from '../../../src/errors.ts'
 import type { Peer } from '../../../src/overlay/peer.ts'
-import type { Effect, Event } from '../../../src/overlay/protocol/events.ts'
+import type { Effect, Event, Persist } from '../../../src/overlay/protocol/events.ts'
+import { TRAFFIC_KEYS } from '../../../src/overlay/protocol/snapshot.ts'
 import { until } from '../../harness/fleet.ts'
 
 const MESSAGE = { kind: 'want', bundle: '0'.repeat(64), index: 0 } as const
@@ -103,6 +104,52 @@ describe('the loop around the core (SPEC D20)', () => {
       ['annex', 'wake']
     )
   })
+
+  const statistics = `${TRAFFIC_KEYS}Cart`
+  const writes: Record<string, { steps: Omit<Persist, 'type'>[]; isHeld: boolean }> = {
+    'only statistics': { steps: [{ put: [[statistics, 1]], delete: [`${statistics}2`] }], isHeld: false },
+    'statistics and another key': {
+      steps: [
+        {
+          put: [
+            [statistics, 1],
+            ['permit', 1]
+          ],
+          delete: []
+        }
+      ],
+      isHeld: true
+    },
+    'statistics and the deletion of another key': {
+      steps: [{ put: [[statistics, 1]], delete: ['permit'] }],
+      isHeld: true
+    },
+    'another key and the deletion of statistics': {
+      steps: [{ put: [['permit', 1]], delete: [statistics] }],
+      isHeld: true
+    },
+    'statistics in one step and another key in the next': {
+      steps: [
+        { put: [[statistics, 1]], delete: [] },
+        { put: [['permit', 1]], delete: [] }
+      ],
+      isHeld: true
+    }
+  }
+  for (const [what, { steps, isHeld }] of Object.entries(writes))
+    it(`D40: a full disk ${isHeld ? 'holds' : 'does not hold'} the effects of a batch that writes ${what}`, async () => {
+      const remaining = [...steps]
+      const { driver, left } = driven(
+        () => [{ type: 'persist', ...remaining.shift()! }, send],
+        () => {
+          throw new Refusal('NoSpace', 'no space left')
+        }
+      )
+      for (const _ of steps) driver.post({ type: 'wake' })
+      await new Promise(setImmediate)
+      driver.close()
+      assert.deepEqual([driver.isHeld, left], [isHeld, isHeld ? ['notice to peer-c'] : ['peer-b', 'settled']])
+    })
 
   it('a defect in the core also stops the loop', async () => {
     const { driver, left, failed } = driven(
