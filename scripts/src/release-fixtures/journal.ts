@@ -4,6 +4,7 @@
  *
  * - `a`, `b` and `c` are the data directories of the members, each with its history.
  * - The rehearsal of `a` has halted version 2. The other members are held, so that they cannot rehearse it.
+ * - The operator has accepted the changed values that the rehearsal found, but not the lost data.
  * - `b` is in its turn: it holds the permit for a reboot that has not happened yet.
  * - `answers.json` maps the names of commands to their `--json` output at `a`.
  */
@@ -55,11 +56,18 @@ export async function storeJournal(parent: Place, sources: string): Promise<void
     {
       await using traffic = new Traffic((step) => useJournal(port, step), 100)
       await traffic.more(20)
+      await ask(port, 'GET', JOURNAL_ENTRY.path)
       await run('inject', 'v2.upgrade')
       await reaches('the rehearsal has a finding', ({ peers }) =>
         peers.some((one: any) => one.rehearsals?.Journal?.findings.length > 0)
       )
     }
+    const listValues = ({ peers }: any): any[] =>
+      peers.flatMap((one: any) => one.rehearsals?.Journal?.ranked ?? []).filter(({ rank }: any) => rank === 'values')
+    const only = listValues(await run('status')).flatMap(({ id }) => ['--only', id])
+    if (only.length === 0) throw new Error('the rehearsal has found no changed values')
+    await run('accept', '2', ...only, ...SIGN)
+    await reaches('the values are accepted', (status) => listValues(status).every(({ accepted }) => accepted))
     // `true` takes the place of the command that reboots the host.
     await run('maintain', '--data', 'b', '--reboot', '--reason', 'a new kernel', 'true')
     await reaches('the turn is known', ({ peers }) => peers.some((one: any) => one.turn !== undefined))

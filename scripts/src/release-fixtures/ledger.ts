@@ -95,7 +95,7 @@ export async function storeLedger({ release, directory }: Place, sources: string
     const marker = join(ledgerDirectory(data), 'catching-up')
     writeFileSync(marker, '')
     await run('inject', 'v2.upgrade')
-    await reaches('version 2 catches up', ({ version, reason }) => version === 2 && /server is ready/.test(reason))
+    await reaches('version 2 catches up', ({ version, why }) => version === 2 && why?.kind === 'ready')
     await daemons.stop(first, 'SIGKILL')
     cpSync(data, file('unready'), { recursive: true, verbatimSymlinks: true })
 

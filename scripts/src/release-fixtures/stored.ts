@@ -13,8 +13,10 @@ import { hasCode } from '../../../src/error-codes.ts'
 import type { Daemon } from '../../../test/harness/daemons.ts'
 import { LiveFleet } from '../../../test/harness/fleet.ts'
 import { ROLLBACK } from '../../../test/node/cli/sets-rollback.ts'
+import { storeCluster } from './cluster.ts'
 import { storeJournal } from './journal.ts'
 import { storeLedger } from './ledger.ts'
+import { storeLoss } from './loss.ts'
 import { FAR, type Place, peerId, removeCaches, startPeer, until, upstart } from './programs.ts'
 import { storeShop } from './shop.ts'
 import { storeUnit } from './unit.ts'
@@ -221,6 +223,8 @@ export async function store(place: Place, sources: string): Promise<void> {
   await storeShop(place, join(sources, 'programs/shop'))
   await storeLedger(place, join(sources, 'programs/ledger'))
   await storeJournal(place, join(sources, 'programs/journal'))
+  await storeLoss(place, join(sources, 'programs/journal'))
+  await storeCluster(place, join(sources, 'programs/cluster'))
   await storeUnit(place, join(sources, 'programs/unit'))
   writeFileSync(join(place.directory, 'answers.json'), JSON.stringify(fleet.answers))
   for (const { name } of fleet.peers) removeCaches(join(place.directory, name))

@@ -1,4 +1,4 @@
-/** SPEC J3, D7: this release continues with the turn, the halt and the history that an earlier release stored. */
+/** SPEC J3, D7: this release continues with the turn, the halt, the acceptance and the history that an earlier release stored. */
 import assert from 'node:assert/strict'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -100,4 +100,25 @@ for (const name of releasesSince('0.3.0-300431a7'))
       await until('the halt has ended', async () => (await ofHalt()).at(-1) === 'ended', 120_000, ofHalt)
       assert.deepEqual(await ofHalt(), ['began', 'ended'])
     })
+
+    if (releasesSince('0.4.0-538c682e').includes(name))
+      it('L24: the stored acceptance still counts, so only the other finding has to be accepted', async () => {
+        const stored = read('answers.json')
+        await start('an earlier boot')
+        assert.equal(stored.history.acceptances.length, 1)
+        assert.deepEqual((await client.history()).acceptances, stored.history.acceptances)
+
+        const { ranked } = member(await client.status(), 'a')!.rehearsals!['Journal']!
+        const open = ranked!.filter(({ accepted }) => accepted !== true)
+        assert.deepEqual(
+          open.map(({ rank }) => rank),
+          ['data']
+        )
+        assert.equal(ranked!.length, 1 + stored.history.acceptances[0].ids.length)
+        await run(`accept 2 --only ${open[0]!.id} --sign me`)
+        await reaches(
+          'version 2 serves',
+          ({ objects }) => objects['Journal']!.version === 2 && objects['Journal']!.serving
+        )
+      })
   })

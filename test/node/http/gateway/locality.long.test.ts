@@ -10,7 +10,6 @@ import { pauseObjects } from '../../../../node/relocation/backup/paused-objects.
 import { privateKeyFromSeed } from '../../../../src/trust/keys.ts'
 import { allAt, type Daemon, LiveFleet, until } from '../../../harness/fleet.ts'
 import { freePort } from '../../../harness/free-port.ts'
-import { releases } from '../../../harness/frozen-release.ts'
 import { FAR } from '../../../src/upgrade/fleet.ts'
 import { writeSources } from '../../authoring/pack/sets.ts'
 import { planOf, runPython, writeClients } from '../../authoring/types/generated-clients.ts'
@@ -343,12 +342,12 @@ describe('the gateway of a peer that runs the class', function () {
   })
 })
 
-describe('a gateway, with versions that an earlier release packed', function () {
+describe('a gateway, with versions that release 0.3.0 packed', function () {
   this.timeout(2 * BOUND_MS)
   const shop = new Shop()
   before(async () => {
     await shop.open()
-    const { pack } = await releasedModule(shop.fleet.directory, releases.at(-1)!, 'authoring/pack/pack.js')
+    const { pack } = await releasedModule(shop.fleet.directory, '0.3.0-300431a7', 'authoring/pack/pack.js')
     await shop.ship({ Cart: 'separate', Pool: 'replicated' }, { pack })
     await Promise.all([shop.runs('Cart', 1), shop.runs('Pool', 1)])
   })
