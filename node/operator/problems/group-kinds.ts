@@ -23,16 +23,21 @@ function remedyForVoters(status: Known, group: string, object: string): Remedy {
   const down = select(voters, members, ['down'])
   const voting = select(voters, members, VOTES)
   const kept = voting.length > 0 ? voting : select(voters, members, ['recovering'])
-  const keep = ['--group', group, '--members', kept.map((peer) => peer.slice(-8)).join(',')]
+  const keep = kept.map((peer) => peer.slice(-8)).join(',')
   const regrow = step('add the other members, one after the other', upstart`roster --group ${group}`)
   const canShrink = kept.length > 0 && kept.length < members.length
   if (canShrink && kept.length + select(voters, members, STATELESS).length === members.length)
     return [
-      option('repair', null, step('sign a roster of the members that have state', upstart`roster ${keep}`), regrow)
+      option(
+        'repair',
+        null,
+        step('sign a roster of the members that have state', upstart`roster --group ${group} --members ${keep}`),
+        regrow
+      )
     ]
   const giveUp = step(
     'continue without them, which loses the writes that only they have',
-    upstart`roster ${keep} --force`
+    upstart`roster --group ${group} --members ${keep} --force`
   )
   return [
     ...(down.length > 0
