@@ -198,6 +198,7 @@ export type RefusalName =
   | 'Locked'
   | 'NoSpace'
   | 'Quarantined'
+  | 'StrayFiles'
   | 'CheckFailed'
   | 'StillNeeded'
   | 'HostFailed'
@@ -342,6 +343,12 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
     meaning: 'The upgrade needs the state of a future adapter that missed calls.',
     retry: 'no',
     fix: 'Run `upstart retry VERSION --discard-future` to restart the adapter without its state.'
+  },
+  StrayFiles: {
+    meaning:
+      'The service has written files that its service file does not list, and the new version would drop them. The old version keeps serving.',
+    retry: 'yes, if the files have been removed',
+    fix: 'Add the files to `data` or to `scratch` in `upstart-service.yaml`, and deploy again.'
   },
   CheckFailed: {
     meaning: 'The code of the upgrade violates its specification.',

@@ -17,6 +17,12 @@ export const PROGRAM_ADDRESS = Symbol.for('upstart-peer.program-address')
  */
 export const START_EARLY = Symbol.for('upstart-peer.start-early')
 
+/**
+ * The static method with which a class prepares a directory in which it has never run. The host calls the method before each start,
+ * without a time limit (SPEC Y31). It receives the same context as `START_EARLY`.
+ */
+export const FIRST_INSTALLATION = Symbol.for('upstart-peer.first-installation')
+
 /** An HTTP status code, or a whole class of status codes. */
 export type FailureStatus = number | '4xx' | '5xx'
 

@@ -64,12 +64,17 @@ export class AttemptDriver implements AsyncDisposable {
   }
 
   /** Builds the new state. @param hasStore whether the transform's copy has already received all changes to the store */
-  async migrate(warm: Warm<TransformProcess>, progress: (fraction: number) => void, hasStore = false): Promise<void> {
+  async migrate(
+    warm: Warm<TransformProcess>,
+    progress: (fraction: number) => void,
+    hasStore = false
+  ): Promise<TransformProcess['outcome']> {
     const transform = await this.warmTransform(warm)
     progress(0)
     await transform.run(progress, hasStore)
     this.checkWanted()
     this.#transform = undefined
+    return transform.outcome
   }
 
   /** Starts the object and checks its health. The object does not serve calls yet. */
@@ -95,9 +100,11 @@ export class AttemptDriver implements AsyncDisposable {
     await transform?.kill()
   }
 
-  /** Abandons the attempt and kills the process of the transform function, which unblocks any step that is waiting for it. */
+  /** Abandons the attempt and kills the process that runs a migration, which unblocks any step that is waiting for it. */
   interrupt(): void {
-    this.#abandoned ??= { ended: this.discardTransform() }
+    this.#abandoned ??= {
+      ended: this.#process?.isInstalling === true ? this.#process.kill() : this.discardTransform()
+    }
   }
 
   /** Abandons the attempt, and resolves when its processes have exited. */

@@ -41,6 +41,10 @@ export class Trial implements AsyncDisposable {
   transformMs = 0
   /** The time from the start of the object until it was healthy. */
   startMs = 0
+  /** Whether an application's `migrate` or `revert` has changed any data. It is undefined for other kinds of migration. */
+  isDataChanged: boolean | undefined
+  /** The first few of the shipped files that an application had rewritten, and that the migration has replaced. */
+  replacedFiles: readonly string[] = []
   readonly #init: TrialInit
   readonly #driver = new AttemptDriver()
 
@@ -63,7 +67,9 @@ export class Trial implements AsyncDisposable {
     if (migration === undefined) return
     this.#begin('migration')
     const begun = performance.now()
-    await this.#driver.migrate(() => this.#warmTransform(migration), progress)
+    const outcome = await this.#driver.migrate(() => this.#warmTransform(migration), progress)
+    this.isDataChanged = outcome?.isDataChanged
+    this.replacedFiles = outcome?.replaced ?? []
     this.transformMs = Math.round(performance.now() - begun)
   }
 

@@ -20,7 +20,7 @@ export function makeDirectories(directory: string, mode = 0o777): void {
 }
 
 /** Renames a file or directory within one file system. The new name is not durable until its parent directory is synced. */
-export const move = (from: string, to: string): void => renameSync(from, to)
+export const move = (from: string | Buffer, to: string | Buffer): void => renameSync(from, to)
 
 /** Like `move`, but makes the rename durable. */
 export function moveDurably(from: string, to: string): void {

@@ -1,9 +1,9 @@
 /** Removes files and directory trees, including directories that a program has made read-only (mode 0500). */
 
-import { lstatSync, readdirSync, rmSync } from 'node:fs'
+import { lstatSync, readdirSync, rmdirSync, rmSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { hasCode } from '../../src/error-codes.ts'
+import { hasCode, unlessCode } from '../../src/error-codes.ts'
 import { walk } from './held-directory.ts'
 
 /** Removal is retried, because a process that was just killed may still create files in the tree, which causes ENOTEMPTY. */
@@ -11,6 +11,10 @@ const REMOVAL = { recursive: true, force: true, maxRetries: 20, retryDelay: 50 }
 
 /** Removes a file or a symlink, if it exists. */
 export const removeFile = (path: string | Buffer): void => rmSync(path, { force: true })
+
+/** Removes a directory, if it exists and has no entries. */
+export const removeIfEmpty = (path: string): void =>
+  unlessCode(() => rmdirSync(path), undefined, 'ENOENT', 'ENOTEMPTY', 'ENOTDIR')
 
 /** Removes a file or a directory tree, if it exists. */
 export function removeTreeSync(path: string): void {

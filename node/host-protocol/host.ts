@@ -12,6 +12,7 @@ import type { Needs } from '../../src/upgrade/permissions.ts'
 import type { Value } from '../../src/versions/author-api.ts'
 import type { DelegateCall } from '../../src/versions/caller-side-links.ts'
 import type { Count } from '../../src/versions/class-metrics.ts'
+import type { InPlaceOutcome } from '../../src/versions/in-place-transform.ts'
 import type { Call, CallSignal, Target } from '../encoding/call.ts'
 import type { Encoded } from '../encoding/encoded-value.ts'
 
@@ -164,6 +165,8 @@ export interface Stopped {
 export interface ObjectProcess {
   /** Opens the state and starts all links. The object accepts no calls yet, and may only call observers on other objects. */
   start(): Promise<Started>
+  /** Whether `start` is running an application's first migration, which has no time limit. */
+  readonly isInstalling?: boolean
   /** Throws if the `health` method of any link throws. */
   health(): Promise<void>
   /** Tells the process that the object is committed. From now on the object accepts calls, and may call mutators of other objects. */
@@ -243,6 +246,8 @@ export interface TransformProcess {
   readonly following?: FollowingCopy
   /** Whether there is a transform function that is not known to be derived from a form. Hosts without processes omit this. */
   readonly isHandWritten?: boolean
+  /** What the transform function of an application has reported. It is known after `run`. */
+  readonly outcome?: InPlaceOutcome | undefined
   /**
    * Copies the old state, runs the transform function, and fsyncs every file and directory of the output.
    * @param hasStore whether `following` has received all changes to the store.

@@ -94,6 +94,11 @@ const followedSchema = z.strictObject({ count: z.int(), left: z.int() })
 
 const reasonsSchema = z.array(z.string())
 
+const transformedSchema = z.object({
+  unkept: reasonsSchema,
+  outcome: z.object({ isDataChanged: z.boolean(), replaced: z.array(z.string()).max(100) }).optional()
+})
+
 const metricNameSchema = z.string().regex(/^[a-z][a-z0-9_]{0,63}$/)
 
 const countsSchema = z
@@ -130,7 +135,7 @@ interface Places {
 /** A process that runs a module of upstart-peer itself on files that hosted code has written. */
 export interface InspectingProcess {
   /** Calls the module's default export. */
-  run(...args: (string | boolean)[]): Promise<unknown>
+  run(...args: (string | boolean | object)[]): Promise<unknown>
   kill(): Promise<void>
 }
 
@@ -194,8 +199,8 @@ export class ProcessHost implements ServerHost {
     void hosted.ended.then(() => gone.abort())
     this.#note(plan.object, `${titleOf(current)} starts`)
     void hosted.ended.then((reason) => this.#note(plan.object, `${titleOf(current)} has ended: ${reason}`))
-    await this.#ready(hosted, 'warm', plan)
-    return new ChildObject(hosted, plan, outward, this.#settings, (module) => this.probe(module))
+    const hasInstallation = (await this.#ready(hosted, 'warm', plan)) === true
+    return new ChildObject(hosted, plan, outward, this.#settings, (module) => this.probe(module), hasInstallation)
   }
 
   async warmTransform(plan: TransformPlan, log: Log = () => undefined): Promise<TransformProcess> {
@@ -226,6 +231,7 @@ export class ProcessHost implements ServerHost {
      * starts none.
      */
     let hasOwnProcesses = module !== null
+    let outcome: TransformProcess['outcome']
     const following: FollowingCopy = {
       copyFiles: (progress) => step(progress, 'copy-apart', false),
       copyStore: (progress) => step(progress, 'copy-apart', true),
@@ -240,12 +246,16 @@ export class ProcessHost implements ServerHost {
       get isHandWritten() {
         return hasOwnProcesses
       },
+      get outcome() {
+        return outcome
+      },
       copyAhead: (progress) => step(progress, 'copy-ahead'),
       copySnapshot: async (isLast) => reasonsSchema.parse(await step(undefined, 'copy-snapshot', isLast)),
       run: async (progress, hasStore = false) => {
         try {
-          const unkept: string[] = await step(progress, 'transform', hasStore)
-          if (unkept.length > 0) await this.#completeCopy(plan, unkept, said)
+          const { unkept, ...result } = transformedSchema.parse(await step(progress, 'transform', hasStore))
+          outcome = result.outcome
+          if (unkept.length > 0) await this.#completeCopy(plan, module === null || outcome !== undefined, unkept, said)
         } finally {
           const ended = hosted.halt('the migration has finished')
           if (hasOwnProcesses) await ended
@@ -260,8 +270,9 @@ export class ProcessHost implements ServerHost {
   /**
    * Restores the file ownership and permissions that the sandbox could not copy, because other users of the host are not
    * visible inside it.
+   * @param isCopy whether the new state is the copy itself, and not the output of a transform function
    */
-  async #completeCopy({ module, oldDirectory, newDirectory }: TransformPlan, unkept: string[], log: Log) {
+  async #completeCopy({ oldDirectory, newDirectory }: TransformPlan, isCopy: boolean, unkept: string[], log: Log) {
     // These modules are rarely needed, so they are not loaded at startup.
     const [{ copyForeignRights }, { filesOf }] = await Promise.all([
       import('../files/foreign-rights.ts'),
@@ -269,7 +280,7 @@ export class ProcessHost implements ServerHost {
     ])
     const [from, to] = [filesOf(oldDirectory, ''), filesOf(newDirectory, '')]
     // Files written by a transform function keep the permissions that the function gave them.
-    const left = module === null ? await copyForeignRights(from, to) : unkept
+    const left = isCopy ? await copyForeignRights(from, to) : unkept
     if (left.length > 0) log('some file metadata could not be preserved when the state was copied', { unkept: left })
   }
 
@@ -532,10 +543,12 @@ class ChildObject implements ObjectProcess {
   readonly #outward: Outward
   readonly #settings: Settings
   readonly #probe: (module: string) => Promise<void>
+  readonly #hasInstallation: boolean
   readonly #locking: CallLane
   readonly #concurrent: CallLane
   /** The links in ascending order of version. */
   #links: LinkPlan[]
+  isInstalling = false
   acceptsConnections = false
   failureStatuses: readonly FailureStatus[] | undefined
   healthPath: string | undefined
@@ -547,8 +560,10 @@ class ChildObject implements ObjectProcess {
     plan: ObjectPlan,
     outward: Outward,
     settings: Settings,
-    probe: (module: string) => Promise<void>
+    probe: (module: string) => Promise<void>,
+    hasInstallation: boolean
   ) {
+    this.#hasInstallation = hasInstallation
     this.#hosted = hosted
     this.#plan = plan
     this.#outward = outward
@@ -577,6 +592,12 @@ class ChildObject implements ObjectProcess {
   }
 
   async start(): Promise<Started> {
+    if (this.#hasInstallation) {
+      this.isInstalling = true
+      await this.#hosted.conversation.request('install').finally(() => {
+        this.isInstalling = false
+      })
+    }
     const answer = startedSchema.parse(await this.#ask(this.#settings.startTimeoutMs, 'start'))
     this.acceptsConnections = answer.acceptsConnections
     this.failureStatuses = answer.failureStatuses

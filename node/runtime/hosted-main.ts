@@ -75,7 +75,9 @@ const conversation = new IpcChannel(new Socket({ fd: PIPE, readable: true, writa
       object = await reported('import failed', ObjectRuntime.warm(plan, outward))
       if (plan.ahead) await ahead(runObjectOnce)
       flushCompileCache()
+      return object.hasInstallation
     },
+    install: () => reported('the installation failed', runtime().install()).catch(rethrowHostFailure),
     start: async () => {
       const started = await reported('start failed', runtime().start()).catch(rethrowHostFailure)
       const { acceptsConnections, failureStatuses, healthPath } = runtime()
@@ -150,7 +152,10 @@ const conversation = new IpcChannel(new Socket({ fd: PIPE, readable: true, writa
         .follow(changes.value as unknown as StateChanges)
         .catch(rethrowHostFailure),
     'end-ahead': () => warmed().endAhead(),
-    transform: ([reserveBytes, hasStore]: [number, boolean]) => warmed().run(reserveBytes, hasStore),
+    transform: async ([reserveBytes, hasStore]: [number, boolean]) => {
+      const unkept = await warmed().run(reserveBytes, hasStore)
+      return { unkept, outcome: warmed().outcome }
+    },
     ask: ([module, facts]: [string, ScheduleFacts]) => runSchedule(module, facts),
     inspect: async ([module, args]: [string, string[]]) => (await importDefault(module))(...args),
     compile: async () => {

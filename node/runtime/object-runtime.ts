@@ -12,6 +12,7 @@ import { CallError, Refusal } from '../../src/errors.ts'
 import {
   FAILURE_STATUSES,
   type FailureStatus,
+  FIRST_INSTALLATION,
   HEALTH_PATH,
   HTTP_METHOD,
   PROGRAM_ADDRESS,
@@ -85,6 +86,7 @@ export class ObjectRuntime {
   #chain: Chain | null = null
   #state: ObjectState | null = null
   #object: HostedObject | undefined
+  #install: (() => Promise<void>) | undefined
   /** The HTTP endpoint for each version that a simulation object serves. */
   readonly #services = new Map<number, Promise<RequestService>>()
 
@@ -101,16 +103,36 @@ export class ObjectRuntime {
    */
   static async warm(plan: ObjectPlan, outward: RuntimeOutward, wrap = unwrapped): Promise<ObjectRuntime> {
     const code = new Map<LinkPlan, Code | null>()
+    let install: (() => Promise<void>) | undefined
     for (const link of plan.links) {
       const ClassOfLink = link.module === null ? null : await importDefault(link.module)
       code.set(link, ClassOfLink && (await prepareCode(ClassOfLink, link, outward)))
       const { peer, group, attemptDirectory } = plan
       const directory = filesOf(attemptDirectory, spaceOf(link.role, link.version))
       const log = outward.log.bind(outward)
-      if (link.role === 'current')
-        await ClassOfLink?.[START_EARLY]?.({ peer, group, version: link.version, directory, log })
+      if (link.role !== 'current') continue
+      const context = {
+        peer,
+        group,
+        version: link.version,
+        directory,
+        log: (message: string, fields = {}) => log(message, fields)
+      }
+      await ClassOfLink?.[START_EARLY]?.(context)
+      if (ClassOfLink?.[FIRST_INSTALLATION] !== undefined) install = () => ClassOfLink[FIRST_INSTALLATION](context)
     }
-    return new ObjectRuntime(plan, outward, code, wrap)
+    const runtime = new ObjectRuntime(plan, outward, code, wrap)
+    runtime.#install = install
+    return runtime
+  }
+
+  /** Whether `install` has to be called before `start`. */
+  get hasInstallation(): boolean {
+    return this.#install !== undefined
+  }
+
+  async install(): Promise<void> {
+    await this.#install?.()
   }
 
   async start(): Promise<Started> {

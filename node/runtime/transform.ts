@@ -10,9 +10,15 @@ import { START_EARLY } from '../../src/http-method.ts'
 import type { TransformFunction, Value } from '../../src/versions/author-api.ts'
 import { namingEntry } from '../../src/versions/failed-entry.ts'
 import { CONVERT_GRADUALLY, type MakeConversion } from '../../src/versions/gradual-transform.ts'
+import {
+  IN_PLACE,
+  type InPlaceOutcome,
+  type InPlaceTransform,
+  type MakeInPlace
+} from '../../src/versions/in-place-transform.ts'
 import { KEEPS_STATE } from '../../src/versions/kept-state.ts'
 import { CHAIN_SPACE, QuarantineMarks, simulationSpace } from '../../src/versions/state-store.ts'
-import { bytePath } from '../files/byte-paths.ts'
+import { bytePath, shownPath } from '../files/byte-paths.ts'
 import { CopiedFiles } from '../files/copied-files.ts'
 import { type Move, Pass } from '../files/copy-pass.ts'
 import { CopyProgress } from '../files/copy-progress.ts'
@@ -33,6 +39,9 @@ import { importDefault } from './object-runtime.ts'
 import { ConvertedAhead, CopiedAhead, type Followed } from './store-ahead.ts'
 import { missedCalls, OBJECT, type TransformOutward, TransformStores } from './transform-stores.ts'
 
+/** The subdirectory of the new attempt in which a transform function that works in place prepares its files. */
+const SPARE = '.spare'
+
 /** When a copy pass runs: concurrently with the old object (`beside`), or after that object has stopped (`last`). */
 type Moment = 'beside' | 'last'
 
@@ -45,9 +54,13 @@ type Moment = 'beside' | 'last'
  * and otherwise starts from scratch. All paths produce the same state, which is durable when `run` resolves.
  */
 export class Transform {
+  /** What a transform function that works in place has reported. It is set by `run`. */
+  outcome: InPlaceOutcome | undefined
   readonly #plan: TransformPlan
   readonly #outward: TransformOutward
   readonly #code: TransformFunction | null
+  /** If this is set, `#code` is null, because the state is copied as if there were no transform function. */
+  readonly #inPlace: InPlaceTransform | undefined
   /**
    * The skipped versions for which the past simulation object inherits the future simulation object's state. This applies only
    * if no transform function runs.
@@ -69,7 +82,8 @@ export class Transform {
     this.#plan = plan
     this.#outward = outward
     const keepsState = code !== null && KEEPS_STATE in code
-    this.#code = keepsState ? null : code
+    this.#inPlace = createInPlace(code, plan, outward)
+    this.#code = keepsState || this.#inPlace !== undefined ? null : code
     this.#handedOver = keepsState ? plan.skipped : []
     this.#input = join(plan.newDirectory, INPUT)
   }
@@ -77,13 +91,14 @@ export class Transform {
   static async warm(plan: TransformPlan, outward: TransformOutward): Promise<Transform> {
     const code = plan.module === null ? null : ((await importDefault(plan.module)) as TransformFunction)
     const early = code as { [START_EARLY]?(): void } | null
-    early?.[START_EARLY]?.()
+    if (code !== null && !(IN_PLACE in code)) early?.[START_EARLY]?.()
     return new Transform(plan, outward, code)
   }
 
   /** Copies the state while the old object is still serving. Later calls copy only what has changed. @throws Refusal NoSpace */
   async copyAhead(reserveBytes: number): Promise<void> {
     if (this.#copied === undefined) await this.#begin(reserveBytes)
+    await this.#inPlace?.prepare()
     await (await this.#copyChanges('beside')).sync()
   }
 
@@ -118,6 +133,7 @@ export class Transform {
     if (this.#copied === undefined) await this.#begin(reserveBytes, this.convertsAhead)
     const { oldDirectory } = this.#plan
     if (!hasStore) {
+      await this.#inPlace?.prepare()
       await (await this.#copyFiles('beside')).sync()
       await this.#ahead?.settle()
       return
@@ -201,8 +217,20 @@ export class Transform {
       if (pass.hasMovedLinks) redirectLinks(newDirectory, [{ from: this.#input, to: newDirectory }])
       await syncTree(newDirectory, INPUT)
     }
+    if (this.#inPlace !== undefined) await this.#runInPlace(this.#inPlace)
     syncNow(dirname(newDirectory))
     return this.#unkeptIn(pass)
+  }
+
+  async #runInPlace(code: InPlaceTransform): Promise<void> {
+    const { newDirectory } = this.#plan
+    makeDirectories(filesOf(newDirectory, OBJECT))
+    makeDirectories(join(newDirectory, SPARE))
+    this.outcome = await code.run()
+    // The peer deletes this directory after the downtime.
+    move(join(newDirectory, SPARE), this.#input)
+    syncNow(filesOf(newDirectory, ''))
+    syncNow(newDirectory)
   }
 
   /**
@@ -320,11 +348,14 @@ export class Transform {
     const { oldDirectory } = this.#plan
     const moves = symlinkMoves(oldDirectory, to)
     const packages = bytePath(resolve(packagesIn(this.#input)))
+    const own = `${bytePath(resolve(filesOf(this.#input, OBJECT)))}/`
+    const isUnneeded = (path: string): boolean =>
+      this.#inPlace !== undefined && path.startsWith(own) && !this.#inPlace.isCopied(shownPath(path.slice(own.length)))
     const { files, progress } = this.#copied!
     const pace = moment === 'last' ? { isLast: true } : { isBesideObject: true, onCopied: progress.onCopied }
     return new Pass({
       owner: 'original',
-      isLeftOut: (path) => path === packages,
+      isLeftOut: (path) => path === packages || isUnneeded(path),
       copied: files,
       tracker: this.#databases,
       moves,
@@ -405,6 +436,20 @@ export class Transform {
       throw key === null ? error : namingEntry(error, key, 'after reading the entry')
     }
   }
+}
+
+function createInPlace(
+  code: TransformFunction | null,
+  { peer, group, from, to, oldDirectory, newDirectory }: TransformPlan,
+  outward: TransformOutward
+): InPlaceTransform | undefined {
+  return (code as { [IN_PLACE]?: MakeInPlace } | null)?.[IN_PLACE]?.({
+    ...{ peer, group, from, to },
+    original: filesOf(oldDirectory, OBJECT),
+    directory: filesOf(newDirectory, OBJECT),
+    spare: join(newDirectory, SPARE),
+    log: (message, fields = {}) => outward.log(message, fields)
+  })
 }
 
 /** Returns the redirections for absolute symlinks that point into the state. */

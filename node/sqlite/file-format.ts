@@ -86,3 +86,9 @@ export function readUsedBytes(file: number, size: number): number | undefined {
   const pageBytes = header.readUInt16BE(16) === 1 ? 65_536 : header.readUInt16BE(16)
   return Math.max(0, size - pageBytes * header.readUInt32BE(36))
 }
+
+/** Clears the counters that every write transaction increments in the header of a database. Any other file is returned unchanged. */
+export function withoutChangeCounters(contents: Buffer): Buffer {
+  const isDatabase = contents.length >= header.length && contents.toString('latin1', 0, MAGIC.length) === MAGIC
+  return isDatabase ? contents.fill(0, 24, 28).fill(0, 92, 100) : contents
+}

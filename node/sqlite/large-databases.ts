@@ -47,12 +47,17 @@ export function checkpointDatabases(tree: string, leastBytes = LARGE_DATABASE_BY
   for (const { directory, name, path } of findDatabases(tree, 'wal', leastBytes)) {
     if ((directory.statusOf(`${name}-wal`)?.size ?? 0) === 0) continue
     try {
-      using database = new DatabaseSync(systemPath(path), { defensive: false })
-      // The new state is synced as a whole after the migration. The schema may use features that this SQLite does not know.
-      database.exec('PRAGMA writable_schema = ON; PRAGMA synchronous = OFF; PRAGMA wal_checkpoint(TRUNCATE)')
+      checkpointDatabase(path)
     } catch (error) {
       failures.push(`${shownPath(path)}: ${errorMessage(error)}`)
     }
   }
   return failures
+}
+
+/** Checkpoints one database of a private copy. The caller has to sync the file. @param path a byte path */
+export function checkpointDatabase(path: string): void {
+  using database = new DatabaseSync(systemPath(path), { defensive: false })
+  // The schema may use features that this SQLite does not know.
+  database.exec('PRAGMA writable_schema = ON; PRAGMA synchronous = OFF; PRAGMA wal_checkpoint(TRUNCATE)')
 }

@@ -63,3 +63,17 @@ export const applicationSchema = z
   .refine(({ migrate, revert }) => migrate !== undefined || revert === undefined, '"revert" needs "migrate"')
 
 export type Application = z.infer<typeof applicationSchema>
+
+/** Returns the name of the module that `pack` generates as an application's transform function. */
+export const installingModule = (className: string): string => `./${className}.install.js`
+
+/**
+ * Returns the name of the generated transform function of a rollback. The name tells `undo` whether there is a `revert` command,
+ * because manifests cannot gain new fields.
+ */
+export const restoringModule = (className: string, hasRevert: boolean): string =>
+  `./${className}.${hasRevert ? 'revert' : 'restore'}.js`
+
+/** Whether a class of a rollback runs `revert` on the peers where `migrate` has changed the data. */
+export const runsRevert = ({ to, transform }: { to: string; transform: string | null }): boolean =>
+  `./${transform}` === restoringModule(to, true)

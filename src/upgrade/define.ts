@@ -12,7 +12,7 @@ import { defaultSchedule, immediately } from '../schedule/dsl.ts'
 import { DURATION_FORM, parseDuration } from '../schedule/duration.ts'
 import { type Condition, MAX_CONSTRAINTS, type Schedule, scheduleSchema, whenSchema } from '../schedule/schedule.ts'
 import { type Access, accessSchema } from './access-control.ts'
-import type { Application, ApplicationFields } from './application.ts'
+import { type Application, type ApplicationFields, installingModule } from './application.ts'
 import { MAX_CLASSES, MAX_METHODS, MAX_REPLACED, type MethodDeclaration } from './manifest.ts'
 import { type Needs, needsSchema } from './permissions.ts'
 import type { Value } from './plain-value.ts'
@@ -263,6 +263,8 @@ export interface ClassDefinition {
   rehearse?: { peers: RehearsingPeers; limitMs?: number }
   /** It is set if the object is a program from a service file. */
   application?: Application
+  /** The file of secrets that the commands of such a program get. */
+  environment?: TransformProgram['environment']
 }
 
 /** The result of `defineUpgrade`, which `pack` reads. */
@@ -478,6 +480,12 @@ function withModules(name: string, input: ClassInput, again: number | undefined,
   }
 }
 
+/** An application's own migration tool converts the data of any earlier version, so every way uses the same transform function. */
+function applicationMigrations(name: string, { becomes = name, ways = {} }: ClassInput) {
+  const transform = installingModule(becomes)
+  return { transform, ways: Object.keys(ways).map((from) => ({ from, transform })) }
+}
+
 function classDefinition(
   name: string,
   input: ClassInput,
@@ -509,6 +517,7 @@ function classDefinition(
     from: isNew ? null : name,
     to: input.becomes ?? name,
     ...withModules(name, input, isNew ? undefined : again, programs),
+    ...(application === undefined || isNew ? {} : applicationMigrations(name, input)),
     future: input.future ?? null,
     past: input.past ?? null,
     schedule: scheduleFor(input, isNew, replaces.length > 0),
@@ -526,7 +535,7 @@ function classDefinition(
     ...(input.examples === undefined ? {} : { examples: input.examples }),
     ...(input.loses === undefined ? {} : { loses: input.loses }),
     ...(input.rehearse === undefined ? {} : { rehearse: rehearsalFor(input.rehearse) }),
-    ...(application === undefined ? {} : { application })
+    ...(application === undefined ? {} : { application, environment: (input.object as ObjectProgram).environment })
   }
 }
 

@@ -56,6 +56,9 @@ export class InlineHost implements Host {
     killed.promise.catch(() => undefined)
     const transform = await Transform.warm(plan, { log, progress: (fraction) => report(fraction) })
     return {
+      get outcome() {
+        return transform.outcome
+      },
       copyAhead: () => Promise.race([transform.copyAhead(this.#settings.reserveBytes), killed.promise]),
       run: (progress) => {
         report = progress

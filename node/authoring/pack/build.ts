@@ -43,6 +43,10 @@ const ownPackage = (own: Own): Plugin => ({
     onResolve({ filter: /^upstart-peer\/(object|transform|installation)$/, namespace: 'program' }, ({ path }) =>
       core(`../node/library/program/${basename(path)}${EXTENSION}`)
     )
+    for (const namespace of ['program', 'generated'])
+      onResolve({ filter: /^upstart-peer\/application$/, namespace }, () =>
+        core(`../node/library/program/application${EXTENSION}`)
+      )
     onResolve({ filter: /^\./, namespace: 'upstart-peer' }, ({ importer, path }) => core(join(dirname(importer), path)))
     // The examples and fixtures in this repository import the package's sources by path. These imports must resolve to the same
     // modules as imports by package name.

@@ -72,7 +72,8 @@ export async function buildUpgrade(
   const texts = linkedTexts(definition, before, earlier)
   const formNotes = await addFormKeys(texts, definition, directory, before, files)
   const modules = modulesOf(classes)
-  const built = await buildFiles(directory, modules, 'copied', programsIn(definition, modules), { texts })
+  const beside = new Set(classes.flatMap(({ application, object }) => (application === undefined ? [] : [object])))
+  const built = await buildFiles(directory, modules, 'copied', programsIn(definition, modules), { texts, beside })
   built.warnings.push(...formNotes)
   // Without this file, a package.json in some parent directory would decide whether the modules are ES modules.
   built.modules.set('package.json', PACKAGE_JSON)
@@ -111,7 +112,9 @@ export async function buildUpgrade(
   const undo = await buildUndo(definition, directory, keys)
   const named = Object.values(definition.programs).flatMap((program) => program.files)
   built.warnings.push(...checkKeys(keys, definition.sharedKeys ?? [], named))
-  const convertedByHand = new Set(classes.flatMap(({ to, transform }) => (transform === null ? [] : [to])))
+  // The transform function of an application is generated.
+  const written = classes.filter(({ application }) => application === undefined)
+  const convertedByHand = new Set(written.flatMap(({ to, transform }) => (transform === null ? [] : [to])))
   const found = {
     ...built,
     classes,
@@ -120,7 +123,7 @@ export async function buildUpgrade(
     untried,
     undo,
     convertedByHand,
-    migratedByHand: new Set(classes.filter(hasMigration).map(({ to }) => to)),
+    migratedByHand: new Set(written.filter(hasMigration).map(({ to }) => to)),
     stranded,
     again: definition.again
   }
@@ -181,8 +184,8 @@ async function buildUndo(
 }
 
 /** Returns the module that converts the state of a class back, or null if the author has not written one. */
-function findUndoModule({ from, undo }: ClassDefinition, directory: string): string | null {
-  if (undo !== undefined || from === null) return undo ?? null
+function findUndoModule({ from, undo, application }: ClassDefinition, directory: string): string | null {
+  if (undo !== undefined || from === null || application !== undefined) return undo ?? null
   return ['./undo/transform.ts', './undo/transform.js'].find((path) => existsSync(join(directory, path))) ?? null
 }
 
@@ -197,7 +200,7 @@ function linkedTexts(
   earlier: Earlier
 ): Record<string, string> {
   const texts: Record<string, string> = {}
-  for (const { from, to, object, transform, ways, future, past } of classes) {
+  for (const { from, to, object, transform, ways, future, past, application } of classes) {
     const again = earlier.get(to)?.again ?? []
     if (programs[object] === undefined) texts[object] = linkedObjectText(object, again)
     for (const module of [future, past])
@@ -210,13 +213,17 @@ function linkedTexts(
       else if (past !== object && releases.length > 0) texts[past] = sharedSimulationText(past, releases)
     }
     for (const module of [transform, ...ways.map((way) => way.transform)])
-      if (module !== null && programs[module] === undefined) texts[module] = linkedTransformText(module)
+      if (module !== null && programs[module] === undefined)
+        texts[module] = application === undefined ? linkedTransformText(module) : installingText(object)
   }
   for (const module of new Set(classes.flatMap(({ object, future, past }) => [object, future, past])))
     if (module !== null && texts[module] !== undefined && programs[module] === undefined)
       texts[module] = withExactValues(module, texts[module])
   return texts
 }
+
+/** Returns the source of an application's transform function. It takes the code and the archive from the object's module. */
+const installingText = (object: string): string => `import Program from '${object}'\nexport default Program.upgrade\n`
 
 async function derivedFor(
   definition: ClassDefinition,

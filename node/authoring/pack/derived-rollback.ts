@@ -4,6 +4,7 @@
  * with a form, callers of the rollback and callers of the restored version share the same state.
  */
 import { defaultSchedule } from '../../../src/schedule/dsl.ts'
+import { restoringModule } from '../../../src/upgrade/application.ts'
 import type { ClassDefinition, UpgradeDefinition } from '../../../src/upgrade/define.ts'
 import type { ClassUpgrade, Interface } from '../../../src/upgrade/manifest.ts'
 import type { Needs } from '../../../src/upgrade/permissions.ts'
@@ -58,12 +59,44 @@ export async function deriveRollback(
     const former = copyModule(`${from}.former`, object, formed ?? (await formerCode(replaced, paths)), parts.copied)
     const define = isServer ? rollBackServer : formed === undefined ? rollBackWithSwappedAdapters : rollBackWithForm
     const defined = define({ upgrade, replaced, former, built, undo: built.undo.get(upgrade.to) }, parts)
-    classes.push({ ...defined, ways: [...defined.ways, ...reuseWays(upgrade, built, parts)] })
+    const newer = built.classes.find(({ to }) => to === upgrade.to)!
+    if (newer.application !== undefined) classes.push(rollBackApplication(defined, newer, former, upgrade, parts))
+    else classes.push({ ...defined, ways: [...defined.ways, ...reuseWays(upgrade, built, parts)] })
   }
   const definition: UpgradeDefinition = { version, description, replaces: [undone], classes, programs: {} }
   const build = () =>
     withScratchDirectory('undo', (directory) => buildTexts(directory, definition, parts.texts, parts.copied))
   return { definition, build }
+}
+
+/**
+ * Adds the generated transform function to the rollback of an application. `revert` runs in the newer code as it is installed on
+ * the peer, so the rollback does not contain that code.
+ */
+function rollBackApplication(
+  defined: ClassDefinition,
+  { application, environment }: ClassDefinition,
+  former: string,
+  { needs, ways = [] }: ClassUpgrade,
+  { texts, copied }: Parts
+): ClassDefinition {
+  const hasRevert = application!.revert !== undefined
+  const transform = restoringModule(defined.to, hasRevert)
+  const archive = [...copied.keys()].find(
+    (path) => path.startsWith(`${defined.to}.former/`) && path.endsWith('.object.tar')
+  )
+  const older = archive === undefined ? 'undefined' : `[import.meta.dirname, ${JSON.stringify(archive)}]`
+  texts[transform] = `import Former from '${former}'
+import { rollbackTo } from 'upstart-peer/application'
+export default rollbackTo(Former, ${JSON.stringify({ application, environment })}, ${older})
+`
+  return {
+    ...defined,
+    transform,
+    // On a peer that skips this version, the restored code installs itself over the faulty version when it starts.
+    ways: [...defined.ways, ...ways.map(({ entry }) => ({ from: entry, transform: null }))],
+    needs: hasRevert ? bothNeeds(defined.needs ?? undefined, needs) : defined.needs
+  }
 }
 
 /** Peers that have not installed a replacement reach its rollback with the migrations of that replacement. */

@@ -117,6 +117,8 @@ export async function packPrograms(directory: string, programs: Programs): Promi
         : {})
     }
     const archive = changed[module].packed?.archive
+    if (archive === undefined && program.role === 'object' && program.application !== undefined)
+      throw new Refusal('Usage', 'the application has no files to ship', { fix: 'check what is excluded' })
     if (archive !== undefined && migrations!.length > 0) await shared.addFile(archive, shipped.files.get(archive)!)
   }
   const sources = new Set(shipped.sources)
@@ -249,11 +251,13 @@ const unitText = (recipe: object): string => `export default class Server {
 export function generateWrapper({ role, packed, ...program }: PackedProgram, module: string): string {
   if (role === 'server') return serverText({ ...program, packed })
   if (role === 'unit') return unitText({ recipe: program, packed })
-  const make = `${role}Of`
+  const isApplication = 'application' in program && program.application !== undefined
+  const make = isApplication ? 'applicationOf' : `${role}Of`
   const bundle = 'import.meta.dirname'
   const values = [JSON.stringify(program), bundle]
-  const imports = [`import { ${make} } from 'upstart-peer/${role}'\n`]
-  if (packed !== undefined) {
+  const imports = [`import { ${make} } from 'upstart-peer/${isApplication ? 'application' : role}'\n`]
+  if (isApplication) values.push(JSON.stringify(packed))
+  else if (packed !== undefined) {
     imports.push("import { installerOf } from 'upstart-peer/installation'\n")
     values.push(`installerOf(${JSON.stringify(packed)}, ${bundle})`)
   }

@@ -54,7 +54,8 @@ export function canRestoreReplaced(
   parents: readonly Envelope<Manifest>[]
 ): boolean {
   if (findRestored(replaced, parents) === undefined || built.convertedByHand.has(upgrade.to)) return false
-  const { object } = built.classes.find(({ to }) => to === upgrade.to)!
+  const { object, application } = built.classes.find(({ to }) => to === upgrade.to)!
+  if (application !== undefined) return true
   return upgrade.transform === null || built.declared.get(object)!.statics.form!.prefixes.length === 0
 }
 
@@ -73,7 +74,8 @@ export const isPlainService = (one: Interface): boolean => isService(one) && Obj
 /** Returns what the author has to add before the rollback of a class can be derived, or undefined if nothing is missing. */
 export function findMissingPart({ upgrade, isServer }: ClassRollback, built: BuiltUpgrade): string | undefined {
   const { from, to, transform, future, past } = upgrade
-  const lacksMigration = transform !== null && !built.undo.has(to)
+  const isApplication = built.classes.some((one) => one.to === to && one.application !== undefined)
+  const lacksMigration = transform !== null && !built.undo.has(to) && !isApplication
   if (isServer) {
     if (!lacksMigration) return undefined
     const never = findServer(upgrade) === undefined ? '' : `, or write undo: 'never'`

@@ -455,6 +455,7 @@ export class ObjectSupervisor {
       progress: (fraction) => progress?.(object, fraction),
       copyLost: () => post({ type: 'copy-lost', object, attempt }),
       beforeMigration: (from) => this.#init.previous?.mark(this.directoryOf(object, from.attempt), from.version),
+      afterHarmlessMigration: (from) => this.#init.previous?.unmark(this.directoryOf(object, from.attempt)),
       beforeStart: () =>
         this.#isExposed(object, version) ? this.#init.kept?.mark(this.directoryOf(object, attempt), version) : undefined
     })

@@ -14,7 +14,7 @@ import { basename, dirname, join } from 'node:path'
 import { errorMessage, onCode, unlessCode } from '../../../src/error-codes.ts'
 import { makeDirectories, moveDirectory } from '../../files/directories.ts'
 import { syncOne } from '../../files/file-sync.ts'
-import { removeTree } from '../../files/removed-trees.ts'
+import { removeFile, removeTree } from '../../files/removed-trees.ts'
 import { freeBytes, INPUT, packagesIn, sizeOf } from '../../files/state-files.ts'
 import { repeatWithoutOverlap } from '../../os/repeating.ts'
 import { lacksSpace } from '../../os/system-errors.ts'
@@ -111,6 +111,11 @@ export class PreviousStates {
       // A full disk has no room for the state either.
       if (!lacksSpace(error)) throw error
     }
+  }
+
+  /** Removes the mark. If a crash brings the mark back, the state is merely kept without need. */
+  unmark(attemptDirectory: string): void {
+    removeFile(`${attemptDirectory}${MARKER}`)
   }
 
   /** Sets aside a state that a committed version has replaced, if the state was marked. */

@@ -76,6 +76,8 @@ export interface UpgradeAttemptInit {
   copyLost(): void
   /** Called when a hand-written migration is about to read the old state. The commit waits for the returned promise. */
   beforeMigration?(from: OldState): Promise<unknown> | undefined
+  /** Called if that migration is known to have lost nothing, so that the old state need not be kept. */
+  afterHarmlessMigration?(from: OldState): void
   /** Called when the new state is complete and the object is about to start on it. The commit waits for the returned promise. */
   beforeStart?(): Promise<unknown> | undefined
 }
@@ -235,7 +237,7 @@ export class UpgradeAttempt {
    */
   #isFinal(error: Error): boolean {
     const isRefused = this.#state.name === 'following' && this.#state.copy.isRefused
-    return this.#driver.isAbandoned || isRefused || isTransient(error) || error.name === ('Usage' satisfies RefusalName)
+    return this.#driver.isAbandoned || isRefused || isTransient(error) || LASTING_ERRORS.has(error.name)
   }
 
   async #discard(): Promise<void> {
@@ -263,10 +265,11 @@ export class UpgradeAttempt {
     // The transform function has not written anything yet, so it is not to blame if the disk is full.
     const warm = () => this.#init.warmTransform(from).catch(namingFullDisk)
     const { isHandWritten = false } = await this.#driver.warmTransform(warm)
-    await Promise.all([
+    const [, outcome] = await Promise.all([
       isHandWritten ? this.#init.beforeMigration?.(from) : undefined,
       this.#driver.migrate(warm, this.#init.progress, this.#state.name === 'caught up')
     ])
+    if (outcome?.isDataChanged === false && outcome.replaced.length === 0) this.#init.afterHarmlessMigration?.(from)
   }
 
   async prove(versions: Versions): Promise<void> {
@@ -306,6 +309,8 @@ class ObjectDied extends Error {
 }
 
 export const asError = (error: unknown): Error => (error instanceof Error ? error : new Error(String(error)))
+
+const LASTING_ERRORS: ReadonlySet<string> = new Set<RefusalName>(['Usage', 'StrayFiles'])
 
 const TRANSIENT_ERRORS: ReadonlySet<string> = new Set<RefusalName | NotStarted['name']>([
   'NoSpace',

@@ -3,16 +3,17 @@ import { isAbsolute, join } from 'node:path'
 import type { TransformProgram } from '../../../src/upgrade/program.ts'
 import { findObstacle, findObstacleIn, isCreatable, type Lookup } from '../../os/program-lookup.ts'
 import { findNeededPrograms } from '../../os/shell-line.ts'
-import { hostVariables } from './host-variables.ts'
+import { programVariables, type WithVariables } from './host-variables.ts'
 import { PATH } from './process.ts'
 
 /**
  * Files in an archive are not examined, because they are unpacked only when the program starts.
  * @throws Error if the program certainly cannot start on this host
  */
-export function checkEarly({ command, files, environment }: TransformProgram, bundle: string): void {
+export function checkEarly(program: TransformProgram & WithVariables, bundle: string): void {
+  const { command, files } = program
   const lookup: Lookup = {
-    path: hostVariables(environment)['PATH'] ?? PATH,
+    path: programVariables(program)['PATH'] ?? PATH,
     locate: (path) => (isAbsolute(path) ? [path] : []),
     mayAppear: isCreatable
   }

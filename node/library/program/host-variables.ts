@@ -6,7 +6,7 @@
 import { isUtf8 } from 'node:buffer'
 import { readFileSync } from 'node:fs'
 import { hasCode } from '../../../src/error-codes.ts'
-import type { TransformProgram } from '../../../src/upgrade/program.ts'
+import type { ObjectProgram, TransformProgram } from '../../../src/upgrade/program.ts'
 
 /**
  * Matches a comment or an assignment. A value consists of quoted parts, which may span several lines, followed by the rest of
@@ -48,6 +48,15 @@ export function listInvalidVariables(bytes: Buffer): string[] {
 /** Formats variables as an environment file that systemd and peers parse identically. */
 export const formatVariables = (variables: Iterable<readonly [name: string, value: string]>): string =>
   [...variables].map(([name, value]) => `${name}="${value.replace(/[\\"$`]/g, String.raw`\$&`)}"\n`).join('')
+
+/** The fields of a program that determine its environment. */
+export type WithVariables = Pick<Partial<ObjectProgram>, 'environment' | 'application'>
+
+/** Returns the variables that the author gives a program: those of its service file, and the host's secrets. */
+export const programVariables = ({ application, environment }: WithVariables): Record<string, string> => ({
+  ...application?.variables,
+  ...hostVariables(environment)
+})
 
 /**
  * Reads the program's environment file. Node cannot pass a value that is not valid UTF-8 to a process unchanged, so such a

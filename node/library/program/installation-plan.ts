@@ -18,6 +18,7 @@ import {
   statusOf,
   toRecord
 } from './installation-record.ts'
+import { isPythonCache, PYTHON_CACHES } from './python-caches.ts'
 
 /**
  * How the new version's file relates to the old version's file. `first` takes the place of `added` if the data comes from an
@@ -75,11 +76,11 @@ const NO_DIRECTORY =
   "is a directory in the new version, but the service's directory has a file with that name; rename one of the two"
 
 /** The directory that keeps the service's files that a rollback has replaced. Each rollback gets a numbered subdirectory. */
-const SAVED = '.upstart-saved'
+export const SAVED = '.upstart-saved'
 /** The number of archives to which a program's rollback can be recognized. */
 const MAX_HISTORY = 8
 /** The number of paths that a message lists. */
-const MAX_LISTED = 10
+export const MAX_LISTED = 10
 /** Archives do not store these permission bits. */
 const UNSTORED_MODES = 0o7022
 
@@ -89,6 +90,8 @@ export interface Installation {
   directories: Map<string, number>
   replaced: string[]
   removed: string[]
+  /** The directories that are no longer shipped and that `removed` leaves empty. Each directory comes after its entries. */
+  emptied: string[]
   /** The service's files that are moved to `savedIn`, because they are in the way. */
   saved: string[]
   savedIn: string
@@ -121,7 +124,7 @@ export const symlinkTarget = (unpacked: string, tree: string, directory: string)
 
 /** The plan for a directory in which the archive is already installed. */
 export const noChanges = (): Installation => ({
-  ...{ directories: new Map(), replaced: [], removed: [], saved: [], savedIn: SAVED },
+  ...{ directories: new Map(), replaced: [], removed: [], emptied: [], saved: [], savedIn: SAVED },
   ...{ kept: [], deleted: [], differing: [], conflicts: [], isReturn: false }
 })
 
@@ -140,6 +143,12 @@ export function planInstallation(archive: UnpackedArchive, directory: string): I
     const found = parentsOf(path).some((one) => obstacles.has(one)) ? null : fingerprint(join(directory, path))
     if (wanted !== before.files.get(path)) plan.differing.push(path)
     if (found === wanted) continue
+    if (isPythonCache(path) && found !== 'other') {
+      // Python rewrites and deletes its caches, so a change is not the service's data.
+      if (wanted === undefined && found !== null) plan.removed.push(path)
+      if (wanted !== undefined && wanted !== before.files.get(path)) plan.replaced.push(path)
+      continue
+    }
     const { action, conflict } = findRule(path, { found, wanted, before, isProgram: programs.includes(path) })
     const isRetyped = found === 'other' && before.directories.has(path)
     if (conflict !== undefined) plan.conflicts.push(`${path} ${isRetyped ? RETYPED : conflict}`)
@@ -150,18 +159,54 @@ export function planInstallation(archive: UnpackedArchive, directory: string): I
     else plan[found === null ? 'deleted' : 'kept'].push(path)
   }
   planDirectories(plan, directories, obstacles, before, directory)
-  for (let number = 1; plan.savedIn === SAVED || !isMissing(directory, plan.savedIn); number++)
-    plan.savedIn = join(SAVED, String(number))
+  const isObsolete = (path: string): boolean =>
+    !directories.has(path) && [path, ...parentsOf(path)].every((one) => !files.has(one) && !trees.includes(one))
+  planEmptied(plan, [...before.directories.keys()].filter(isObsolete), directory)
+  plan.savedIn = nextSavedDirectory(directory)
 
   for (const tree of trees) files.set(tree, `link ${symlinkTarget(unpacked, tree, directory)}`)
-  const history = [...(position < 0 ? before.history : before.history.slice(0, position)), sha256].slice(-MAX_HISTORY)
+  const history = extendHistory(before.history, sha256)
   const gone = [...before.directories].filter(([path]) => isMissing(directory, path))
   const after = toRecord({ archive: sha256, files, directories: new Map([...gone, ...directories]), dropped, history })
   const during = {
     ...toRecord({ ...before, archive: '', dropped: new Map([...before.dropped, ...dropped]) }),
-    ...{ pending: after.files, replacing: before.archive, saving: plan.saved }
+    ...{ pending: after.files, replacing: before.archive, saving: plan.saved, emptying: plan.emptied }
   }
   return { ...plan, records: { during, after } }
+}
+
+/** Returns the history after an archive has been installed. A return to an earlier archive removes the archives that it undoes. */
+export function extendHistory(history: readonly string[], archive: string): string[] {
+  const position = history.indexOf(archive)
+  return [...(position < 0 ? history : history.slice(0, position)), archive].slice(-MAX_HISTORY)
+}
+
+/** Returns the first numbered subdirectory of `SAVED` that does not exist yet. */
+export function nextSavedDirectory(directory: string): string {
+  let number = 1
+  while (!isMissing(directory, join(SAVED, String(number)))) number++
+  return join(SAVED, String(number))
+}
+
+/**
+ * Adds the obsolete directories in which the service has written nothing to a plan that already has the files. An empty directory
+ * is not harmless: Python takes it for a package, or for a package's metadata, and it can hide the real one.
+ */
+function planEmptied(plan: Installation, obsolete: readonly string[], directory: string): void {
+  const gone = new Set(plan.removed)
+  const entriesOf = (path: string): string[] | undefined =>
+    statusOf(join(directory, path))?.isDirectory() === true
+      ? readdirSync(join(directory, path)).map((name) => join(path, name))
+      : undefined
+  const isCache = (path: string): boolean => isPythonCache(path) && statusOf(join(directory, path))?.isFile() === true
+  const withCaches = new Set(obsolete.flatMap((path) => [path, join(path, PYTHON_CACHES)]))
+  for (const path of [...withCaches].sort().reverse()) {
+    const left = entriesOf(path)?.filter((one) => !gone.has(one))
+    if (left?.every(isCache) !== true) continue
+    plan.removed.push(...left)
+    plan.emptied.push(path)
+    gone.add(path)
+  }
 }
 
 interface FileFacts {
@@ -237,7 +282,7 @@ function planDirectories(
 }
 
 /** Lists the fingerprints of the files and the permissions of the directories, skipping the packages. */
-function listShipped(unpacked: string, trees: ReadonlySet<string>) {
+export function listShipped(unpacked: string, trees: ReadonlySet<string>) {
   const [files, directories] = [new Map<string, string>(), new Map<string, number>()]
   const list = (prefix: string): void => {
     for (const entry of readdirSync(join(unpacked, prefix), { withFileTypes: true })) {
@@ -259,12 +304,16 @@ export function refuseConflicts({ conflicts: [first, ...others] }: Installation)
   throw new Error(others.length === 0 ? first : `${first} (${others.length + 1} files have conflicts)`)
 }
 
+/** Lists the first few paths for a message. */
+export function listPaths(paths: readonly string[], most = MAX_LISTED): string {
+  const more = paths.length > most ? `, and ${paths.length - most} more` : ''
+  return `${paths.slice(0, most).join(', ')}${more}`
+}
+
 /** Returns the log messages about every shipped file that is not installed, and every file of the service that is replaced. */
 export function describeInstallation({ kept, deleted, saved, savedIn }: Installation): string[] {
-  const say = (text: string, paths: readonly string[]): string[] => {
-    const more = paths.length > MAX_LISTED ? `, and ${paths.length - MAX_LISTED} more` : ''
-    return paths.length === 0 ? [] : [`${text}: ${paths.slice(0, MAX_LISTED).join(', ')}${more}`]
-  }
+  const say = (text: string, paths: readonly string[]): string[] =>
+    paths.length === 0 ? [] : [`${text}: ${listPaths(paths)}`]
   return [
     ...say('these files of the version were not installed, because the service has its own files there', kept),
     ...say('these files of the version were not installed, because the service has deleted them', deleted),

@@ -34,6 +34,8 @@ export interface InstallationRecord {
   replacing?: string
   /** During an installation, the service's files that are being moved out of the way. */
   saving?: string[]
+  /** During an installation, the directories that are being removed because they are no longer shipped. */
+  emptying?: string[]
 }
 
 /** What was shipped to a directory, taking an interrupted installation into account. */
@@ -81,6 +83,7 @@ export function readInstalled(directory: string): Installed {
     const obsolete = [...files.keys()].filter((path) => !pending.has(path))
     for (const path of [...obsolete, ...(record.saving ?? [])]) if (isMissing(directory, path)) files.delete(path)
     for (const path of record.saving ?? []) if (isMissing(directory, path)) dropped.delete(path)
+    for (const path of record.emptying ?? []) if (isMissing(directory, path)) directories.delete(path)
     for (const [path, what] of pending) if (fingerprint(join(directory, path)) === what) files.set(path, what)
   }
   const history = record.history ?? (archive === '' ? [] : [archive])

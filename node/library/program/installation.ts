@@ -24,7 +24,7 @@ import { move, moveDurably } from '../../files/directories.ts'
 import { partsOf, readPart } from '../../files/file-contents.ts'
 import { syncNow, syncOne } from '../../files/file-sync.ts'
 import { HeldFile } from '../../files/held-directory.ts'
-import { removeFile, removeTree } from '../../files/removed-trees.ts'
+import { removeFile, removeIfEmpty, removeTree } from '../../files/removed-trees.ts'
 import {
   describeInstallation,
   type Installation,
@@ -115,7 +115,8 @@ async function beginUnpacking(
   return { directory, synced: syncFiles(directory).then(() => writeFile(complete, sha256)) }
 }
 
-async function unpack(bundle: string, archive: string, directory: string): Promise<void> {
+/** Unpacks an archive of the bundle into an existing directory, without syncing the files. */
+export async function unpack(bundle: string, archive: string, directory: string): Promise<void> {
   const extract = tarExtract()
   const reading = pipeline(createReadStream(join(bundle, archive)), extract)
   // An error also terminates the loop, and is reported by the final `await`.
@@ -203,19 +204,36 @@ async function installService(unpacked: string, packed: PackedFiles, directory: 
 export const installByLinks = (plan: Installation, unpacked: string, packed: PackedFiles, directory: string) =>
   carryOut(plan, unpacked, packed, directory, (from, to) => link(from, to).catch(() => copyDurably(from, to)))
 
+/**
+ * Installs the files of a program that has no package directories, and so needs no cache afterwards.
+ * @throws Error if files conflict, unless this is a rollback
+ */
+export async function installWithoutCache(bundle: string, packed: PackedFiles, directory: string, place: string) {
+  // An interrupted installation may have left hard links to files that have been modified since.
+  await removeTree(place)
+  const unpacked = await unpackDurably(bundle, packed, place)
+  const plan = planInstallation({ ...packed, unpacked }, directory)
+  if (!plan.isReturn) refuseConflicts(plan)
+  await installByLinks(plan, unpacked, packed, directory)
+  await removeTree(place)
+  return { isReturn: plan.isReturn, messages: describeInstallation(plan) }
+}
+
 type Place = (from: string, to: string) => Promise<void>
 
 async function carryOut(plan: Installation, unpacked: string, { trees }: PackedFiles, directory: string, place: Place) {
-  const { directories, replaced, removed, saved, records } = plan
+  const { directories, replaced, removed, emptied, saved, records } = plan
   if (records !== undefined) {
-    if (replaced.length + removed.length + saved.length > 0) writeRecord(directory, records.during)
+    if (replaced.length + removed.length + emptied.length + saved.length > 0) writeRecord(directory, records.during)
     for (const path of removed) removeFile(join(directory, path))
+    for (const path of emptied) removeIfEmpty(join(directory, path))
     for (const path of saved) save(directory, path, join(plan.savedIn, path))
     for (const [path, mode] of directories) makeDirectory(join(directory, path), mode)
     await inParallel(replaced, (path) => install(join(unpacked, path), join(directory, path), place))
     // The record must not reach the disk before the entries that it describes, because a lost entry would look like a deleted
     // file. All directories are synced, since an interrupted installation may have changed them.
-    const changed = new Set(['.', ...Object.keys(records.after.directories!), ...removed.map((path) => dirname(path))])
+    const parents = [...removed, ...emptied].map((path) => dirname(path))
+    const changed = new Set(['.', ...Object.keys(records.after.directories!), ...parents])
     const paths = [...changed].map((path) => `${join(directory, path)}/`)
     await inParallel(paths.filter(existsSync), syncOne)
     writeRecord(directory, records.after)

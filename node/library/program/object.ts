@@ -23,7 +23,7 @@ import type { ServiceAddress } from '../../http1/service-address.ts'
 import { HttpTunnels, type Step } from '../../http1/tunnel.ts'
 import { probePort } from '../../os/listening-ports.ts'
 import { checkEarly } from './early-check.ts'
-import { hostVariables } from './host-variables.ts'
+import { programVariables } from './host-variables.ts'
 import { type ProgramResponse, passRequest, reusedConnections, sendRequest } from './http-request.ts'
 import type { Installer } from './installation.ts'
 import { decodeBody, fromJson, toJson } from './json-values.ts'
@@ -240,7 +240,7 @@ class ProgramObject implements HostedObject {
   #environment(port: number | null): Record<string, string> {
     const { peer, group, version, directory } = this.#context
     return {
-      ...hostVariables(this.#program.environment),
+      ...programVariables(this.#program),
       UPSTART_STATE: directory,
       UPSTART_PEER: peer,
       UPSTART_GROUP: group ?? '',

@@ -1,0 +1,61 @@
+/** Runs an application's own `migrate` or `revert` command in its directory (SPEC Y31, Y32). */
+import type { Application } from '../../../src/upgrade/application.ts'
+import type { TransformProgram } from '../../../src/upgrade/program.ts'
+import type { ObjectContext } from '../../../src/versions/author-api.ts'
+import { ChangeWatch } from './change-watch.ts'
+import { programVariables } from './host-variables.ts'
+import { endBy, ProgramProcess } from './process.ts'
+
+/** What a version says about its data, and the secrets that its commands get. */
+export interface ApplicationCommands {
+  application: Application
+  environment?: TransformProgram['environment']
+}
+
+export interface CommandContext extends Pick<ObjectContext, 'peer' | 'group' | 'version' | 'directory' | 'log'> {
+  /** Additional environment variables. */
+  variables?: Record<string, string>
+  /** Work that shares the command's downtime. If it throws, the command is killed. */
+  meanwhile?(): void
+}
+
+/**
+ * Runs the command, if the application has it, without a time limit. Whatever the command has written to the data is durable
+ * afterwards.
+ * @returns whether the command has changed the data
+ * @throws Error if the command fails. The message includes its last output.
+ */
+export async function runDataCommand(
+  name: 'migrate' | 'revert',
+  commands: ApplicationCommands,
+  { peer, group, version, directory, log, variables, meanwhile }: CommandContext
+): Promise<boolean> {
+  const command = commands.application[name]
+  if (command === undefined) {
+    meanwhile?.()
+    return false
+  }
+  const watch = await ChangeWatch.begin(directory, commands.application, log)
+  const environment = {
+    ...programVariables(commands),
+    ...variables,
+    UPSTART_STATE: directory,
+    UPSTART_PEER: peer,
+    UPSTART_GROUP: group ?? '',
+    UPSTART_VERSION: String(version)
+  }
+  const said = (line: string, stream: string): void => log(line, { stream })
+  const running = await ProgramProcess.start({ command, files: [], bundle: '', service: directory, environment, said })
+  try {
+    meanwhile?.()
+  } catch (error) {
+    await running.stop(0)
+    throw error
+  }
+  const { code, killer, reason } = await running.ended
+  if (killer !== null) await endBy(killer, reason)
+  if (code !== 0) throw new Error(`"${name}" failed: ${reason}`)
+  const isChanged = await watch.end()
+  log(isChanged ? `"${name}" has changed the data` : `"${name}" has changed nothing`)
+  return isChanged
+}

@@ -1,0 +1,26 @@
+/**
+ * The record of what `migrate` did when the installed version of an application came to this host (SPEC Y31). It is a released
+ * format. It is not a part of the record of installed files, because earlier releases drop the fields that they do not know.
+ */
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { unlessCode } from '../../../src/error-codes.ts'
+import { writeAtomically } from '../../files/whole-file.ts'
+
+/** The name of the record in the application's directory. */
+export const MIGRATION_RECORD = '.upstart-release.json'
+
+export interface MigrationRecord {
+  /** The hash of the version's archive. */
+  archive: string
+  isDataChanged: boolean
+}
+
+/** Returns undefined if no version from a service file has been installed in the directory. */
+export function readMigration(directory: string): MigrationRecord | undefined {
+  const text = unlessCode(() => readFileSync(join(directory, MIGRATION_RECORD), 'utf8'), undefined, 'ENOENT')
+  return text === undefined ? undefined : JSON.parse(text)
+}
+
+export const writeMigration = (directory: string, record: MigrationRecord): void =>
+  writeAtomically(join(directory, MIGRATION_RECORD), JSON.stringify(record))

@@ -1,0 +1,96 @@
+/**
+ * Runs a program from a service file (SPEC Y30 to Y32). Such an application is an ordinary program with a directory, whose
+ * migration and rollback are generated. This file is the entry point of the generated modules.
+ */
+import { FIRST_INSTALLATION, START_EARLY } from '../../../src/http-method.ts'
+import type { ObjectProgram } from '../../../src/upgrade/program.ts'
+import type { HostedObject, ObjectContext } from '../../../src/versions/author-api.ts'
+import { IN_PLACE, type MakeInPlace } from '../../../src/versions/in-place-transform.ts'
+import { makeDirectories } from '../../files/directories.ts'
+import { PACKAGES } from '../../files/state-files.ts'
+import { type ApplicationCommands, runDataCommand } from './application-commands.ts'
+import { readMigration, writeMigration } from './application-record.ts'
+import {
+  type ApplicationCode,
+  ApplicationRollback,
+  ApplicationUpgrade,
+  type OlderCode
+} from './application-transforms.ts'
+import { installWithoutCache, type PackedFiles } from './installation.ts'
+import { installedArchive, readRecord, writeRecord } from './installation-record.ts'
+import { createDataDirectories } from './kept-files.ts'
+import { objectOf } from './object.ts'
+
+/** The static property that holds an application's code. The rollback of a later version reads it, so it is a released format. */
+const CODE = Symbol.for('upstart-peer.application-code')
+
+type ObjectClass = new (context: ObjectContext) => HostedObject
+type InstallationContext = Pick<ObjectContext, 'peer' | 'group' | 'version' | 'directory' | 'log'>
+
+/** Creates a class whose objects run the application. @param bundle the directory that contains the archive */
+export function applicationOf(program: ObjectProgram & ApplicationCommands, bundle: string, packed: PackedFiles) {
+  const { application, environment } = program
+  // Packages are installed like any other files, because `migrate` and `revert` need them too.
+  const code: ApplicationCode = { application, environment, bundle, packed: { ...packed, trees: [] } }
+  return class extends objectOf(program, bundle) {
+    static [CODE] = code
+    /** The transform function that takes the state of any earlier version to this version. */
+    static upgrade = inPlace((context) => new ApplicationUpgrade(code, context))
+    static [FIRST_INSTALLATION] = (context: InstallationContext) => installIfMissing(code, context)
+    readonly #context: ObjectContext
+
+    constructor(context: ObjectContext) {
+      super(context)
+      this.#context = context
+    }
+
+    override async start(): Promise<void> {
+      // Not every host calls `FIRST_INSTALLATION`.
+      await installIfMissing(code, this.#context)
+      await super.start!()
+    }
+  } as ObjectClass & { upgrade: () => never }
+}
+
+/**
+ * Installs the code and runs `migrate`, unless a transform function or an earlier start has done so. The record of the migration
+ * is written last, so an interrupted installation is repeated.
+ */
+async function installIfMissing(code: ApplicationCode, context: InstallationContext): Promise<void> {
+  const { application, bundle, packed } = code
+  const { directory, log } = context
+  makeDirectories(directory)
+  const isInstalled = installedArchive(directory) === packed.sha256
+  const installed = isInstalled ? undefined : await installWithoutCache(bundle, packed, directory, directory + PACKAGES)
+  for (const message of installed?.messages ?? []) log(message)
+  createDataDirectories(directory, application.data)
+  if (readMigration(directory)?.archive === packed.sha256) return
+  try {
+    // The rollback of a numbered version starts this code on the current data, like any other rollback.
+    const isDataChanged = installed?.isReturn !== true && (await runDataCommand('migrate', code, context))
+    writeMigration(directory, { archive: packed.sha256, isDataChanged })
+  } finally {
+    // The peer takes whatever is newer than this record for the writes of clients (SPEC L22).
+    writeRecord(directory, readRecord(directory))
+  }
+}
+
+const codeOf = (Class: object): ApplicationCode | undefined => (Class as { [CODE]?: ApplicationCode })[CODE]
+
+/**
+ * Creates the transform function of a rollback.
+ * @param Former the restored class, which need not be an application
+ * @param newer the commands of the version that is rolled back
+ * @param archive where the restored version's files are, if it has any
+ */
+export function rollbackTo(Former: object, newer: ApplicationCommands, archive: OlderCode['archive']) {
+  return inPlace((context) => new ApplicationRollback(newer, { code: codeOf(Former), archive }, context))
+}
+
+/** A peer that does not know `IN_PLACE` calls `START_EARLY` while the old version is still serving, and so fails without downtime. */
+function inPlace(make: MakeInPlace): () => never {
+  const refuse = (): never => {
+    throw new Error('a version from a service file needs upstart-peer 0.5.0 or newer; update this peer')
+  }
+  return Object.assign(() => refuse(), { [IN_PLACE]: make, [START_EARLY]: refuse })
+}

@@ -1,0 +1,42 @@
+/**
+ * The interface of a transform function that changes the object's files in place (SPEC Y31). The host treats the state as if
+ * there were no transform function, and then lets this code work on the private copy. The code is compiled into bundles, so this
+ * interface is a released format.
+ */
+import type { Value } from '../upgrade/plain-value.ts'
+
+/** The property of a transform function that holds a `MakeInPlace`. */
+export const IN_PLACE = Symbol.for('upstart-peer.in-place')
+
+export interface InPlaceContext {
+  peer: string
+  group: string | null
+  from: number
+  to: number
+  /** The old object's own directory, which is read-only. The old version may still be serving from it. */
+  original: string
+  /** The new object's directory. It holds the complete copy when `run` is called, and does not exist before. */
+  directory: string
+  /** A path on the same file system for work in progress. The host deletes what is left there once the new version serves. */
+  spare: string
+  log(message: string, fields?: Record<string, Value>): void
+}
+
+export interface InPlaceOutcome {
+  /** Whether the application's own command has changed any data. */
+  isDataChanged: boolean
+  /** The first few of the shipped files that the service had rewritten, and whose contents are now gone. */
+  replaced: string[]
+}
+
+export interface InPlaceTransform {
+  /** Whether the host has to copy an entry. @param path relative to the object's directory */
+  isCopied(path: string): boolean
+  /** Does the work that needs no downtime. It is called before each round of the early copy, if there is one. */
+  prepare(): Promise<void>
+  /** Completes `directory` after the old version has stopped, and syncs whatever it has changed inside that directory. */
+  run(): Promise<InPlaceOutcome>
+}
+
+/** @throws Error if the transform certainly cannot run on this host */
+export type MakeInPlace = (context: InPlaceContext) => InPlaceTransform

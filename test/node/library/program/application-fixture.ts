@@ -1,0 +1,116 @@
+/** Runs the generated code of applications with the peer's own `Transform`, but without packing and without processes for the host. */
+import { createHash } from 'node:crypto'
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { dirname, join, relative } from 'node:path'
+import { createTreeArchive, findFiles } from '../../../../node/authoring/pack/file-trees.ts'
+import { applicationOf, rollbackTo } from '../../../../node/library/program/application.ts'
+import { installerOf } from '../../../../node/library/program/installation.ts'
+import { Transform } from '../../../../node/runtime/transform.ts'
+import { ObjectState } from '../../../../node/sqlite/object-state.ts'
+import { FIRST_INSTALLATION } from '../../../../src/http-method.ts'
+import type { ApplicationFields } from '../../../../src/upgrade/application.ts'
+import { objectProgramSchema } from '../../../../src/upgrade/program.ts'
+
+export type Files = Record<string, string | Uint8Array>
+export type Version = Awaited<ReturnType<Site['version']>>
+
+export const shell = (line: string): string[] => ['sh', '-c', line]
+
+/** A path that ends with a slash is a directory. */
+export function writeFiles(directory: string, files: Files): void {
+  for (const [path, contents] of Object.entries(files)) {
+    mkdirSync(path.endsWith('/') ? join(directory, path) : dirname(join(directory, path)), { recursive: true })
+    if (!path.endsWith('/')) writeFileSync(join(directory, path), contents)
+  }
+}
+
+/** One host's directories. `live` is the directory of the version that was committed last. */
+export class Site {
+  readonly root = mkdtempSync(join(tmpdir(), 'application-'))
+  readonly said: string[] = []
+  #made = 0
+  #attempt = this.#newPath()
+
+  get live(): string {
+    return join(this.#attempt, 'files/object')
+  }
+
+  async version(files: Files, application: ApplicationFields, more: object = {}) {
+    const bundle = this.#newPath()
+    writeFiles(join(bundle, 'code'), files)
+    const bytes = await createTreeArchive(bundle, await findFiles(bundle, 'code', []), 'code')
+    writeFileSync(join(bundle, 'code.tar'), bytes)
+    const packed = { archive: 'code.tar', sha256: createHash('sha256').update(bytes).digest('hex'), trees: [] }
+    const parsed = objectProgramSchema.parse({
+      command: ['true'],
+      http: true,
+      directory: './code',
+      application,
+      ...more
+    })
+    const program = { ...parsed, application: parsed.application! }
+    return { Class: applicationOf(program, bundle, packed), program, bundle, packed }
+  }
+
+  async install({ Class }: Version): Promise<void> {
+    new ObjectState(this.#attempt).close()
+    const context = { peer: 'peer', group: null, version: 1, directory: this.live, log: this.#log }
+    await Reflect.get(Class, FIRST_INSTALLATION)(context)
+  }
+
+  /** Installs the version's files as a numbered version would. */
+  async installNumbered({ packed, bundle }: Version): Promise<void> {
+    new ObjectState(this.#attempt).close()
+    mkdirSync(this.live, { recursive: true })
+    await installerOf(packed, bundle).installIn(this.live, this.#newPath())
+  }
+
+  /** @param beforeStop runs after the early copy, as the old version's last work */
+  upgrade(to: Version, beforeStop?: () => void) {
+    return this.#transform(to.Class.upgrade, beforeStop)
+  }
+
+  rollBack(from: Version, to: Version, isNumbered = false) {
+    return this.#transform(rollbackTo(isNumbered ? {} : to.Class, from.program, [to.bundle, to.packed.archive]))
+  }
+
+  async #transform(code: () => never, beforeStop?: () => void) {
+    const newDirectory = this.#newPath()
+    const versions = { from: 1, to: 2, skipped: [], carried: [], futures: [] }
+    const plan = { ...versions, object: 'App', peer: 'peer', group: null, module: '', oldDirectory: this.#attempt }
+    const transform = new Transform({ ...plan, newDirectory }, { log: this.#log, progress: () => undefined }, code)
+    await transform.copyAhead(0)
+    beforeStop?.()
+    await transform.run(0)
+    this.#attempt = newDirectory
+    return transform.outcome!
+  }
+
+  write(files: Files): void {
+    writeFiles(this.live, files)
+  }
+
+  /** Returns the files and the empty directories of the live version, without the peer's records. */
+  read(): Record<string, string> {
+    const found: Record<string, string> = {}
+    for (const entry of readdirSync(this.live, { recursive: true, withFileTypes: true })) {
+      const path = join(entry.parentPath, entry.name)
+      const name = relative(this.live, path)
+      if (/^\.upstart-\w+\.json$/.test(name)) continue
+      if (!entry.isDirectory()) found[name] = readFileSync(path, 'latin1')
+      else if (readdirSync(path).length === 0) found[`${name}/`] = ''
+    }
+    return found
+  }
+
+  remove(): void {
+    rmSync(this.root, { recursive: true, force: true, maxRetries: 5 })
+  }
+
+  readonly #log = (message: string): void => void this.said.push(message)
+
+  #newPath(): string {
+    return join(this.root, String(++this.#made))
+  }
+}

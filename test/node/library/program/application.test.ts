@@ -1,0 +1,282 @@
+/** SPEC Y30 to Y32: the code of an application is replaced, its data stays, and its own commands migrate the data. */
+import assert from 'node:assert/strict'
+import { existsSync, readFileSync, rmSync, statSync, symlinkSync, utimesSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { DatabaseSync } from 'node:sqlite'
+import { START_EARLY } from '../../../../src/http-method.ts'
+import { Site, shell } from './application-fixture.ts'
+
+const sql = (statements: string): string[] => [
+  'node',
+  '-e',
+  `const db = new (require('node:sqlite').DatabaseSync)('db'); db.exec(process.argv[1]); db.close()`,
+  statements
+]
+
+describe('an application from a service file', function () {
+  this.timeout(30_000)
+  let site: Site
+  beforeEach(() => {
+    site = new Site()
+  })
+  afterEach(() => site.remove())
+  const assertSaid = (pattern: RegExp): void => assert.match(site.said.join('\n'), pattern)
+
+  describe('its files', () => {
+    const data = ['db', 'var/media/']
+
+    it('Y30: everything outside of the data is exactly the new version', async () => {
+      await site.install(await site.version({ 'a.py': '1', 'old/b.py': '1', gone: '1', kind: 'file' }, { data }))
+      assert.equal(site.read()['var/media/'], '')
+      const kept = { db: 'rows', 'db-journal': 'pages', 'var/media/x.log': 'upload' }
+      site.write({ ...kept, 'old/__pycache__/b.cpython-311.pyc': '', 'app.log': '', 'empty/': '' })
+      rmSync(join(site.live, 'gone'))
+      const files = { 'a.py': '2', gone: '1', 'kind/c': 'directory' }
+      const next = await site.version(files, { data: [...data, 'new/', 'deep/file.json'] })
+      const outcome = await site.upgrade(next, () => site.write({ db: 'last rows' }))
+      assert.deepEqual(site.read(), { ...files, ...kept, db: 'last rows', 'new/': '', 'deep/': '' })
+      assert.deepEqual(outcome, { isDataChanged: false, replaced: [] })
+      assertSaid(/scratch files were dropped: app\.log$/m)
+    })
+
+    it('Y30: a rewritten shipped file is replaced with a note, also if the version ships it unchanged', async () => {
+      await site.install(await site.version({ 'db/schema.rb': '1', a: '1' }, { data: [] }))
+      const next = await site.version({ 'db/schema.rb': '1', a: '2' }, { data: [] })
+      const outcome = await site.upgrade(next, () => site.write({ 'db/schema.rb': '9' }))
+      assert.deepEqual(site.read(), { 'db/schema.rb': '1', a: '2' })
+      assert.deepEqual(outcome.replaced, ['db/schema.rb'])
+      assertSaid(/were replaced: db\/schema\.rb/)
+    })
+
+    it('Y30: stray files halt before the stop, until the new version lists them', async () => {
+      await site.install(await site.version({ 'app/a': '1', 'uploads/.gitkeep': '' }, { data }))
+      const strays = { 'uploads/2026/a.png': 'a', 'app/notes.db': 'b', 'app/notes.db-wal': 'c', 'x.bak': 'd' }
+      site.write(strays)
+      const halted = site.upgrade(await site.version({ 'app/a': '2' }, { data, scratch: ['*.bak'] }), assert.fail)
+      await assert.rejects(halted, {
+        name: 'StrayFiles',
+        message: /written app\/notes\.db, .*"data: \[db, var\/media, app\/notes\.db, uploads\]"/
+      })
+      await site.upgrade(await site.version({ 'app/a': '2' }, { data: ['app/notes.db', 'uploads/', 'x.bak'] }))
+      assert.deepEqual(site.read(), { 'app/a': '2', 'uploads/.gitkeep': '', ...strays })
+    })
+
+    for (const migrate of [undefined, shell('sleep 20')]) {
+      it(`Y30: the check is repeated after the stop, ${migrate ? 'with' : 'without'} a migration`, async () => {
+        await site.install(await site.version({ a: '1' }, { data: [] }))
+        const next = await site.version({ a: '2' }, { data: [], ...(migrate && { migrate }) })
+        const name = Buffer.from(`${site.live}/caf\xe9`, 'latin1')
+        await assert.rejects(
+          site.upgrade(next, () => writeFileSync(name, 'late')),
+          { name: 'StrayFiles', message: /caf\\xe9/ }
+        )
+        assert.equal(readFileSync(name, 'utf8'), 'late')
+      })
+    }
+
+    it('Y30: a shipped database that the service has written to is a stray file', async () => {
+      const seed = join(site.root, 'seed')
+      using shipped = new DatabaseSync(seed)
+      shipped.exec('CREATE TABLE t (a)')
+      const files = { db: readFileSync(seed) }
+      await site.install(await site.version(files, { data: [] }))
+      const write = (): void => {
+        using live = new DatabaseSync(join(site.live, 'db'))
+        live.exec('INSERT INTO t VALUES (1)')
+      }
+      const next = await site.version({ ...files, a: '2' }, { data: [] })
+      await assert.rejects(site.upgrade(next, write), { name: 'StrayFiles', message: /data: \[db\]/ })
+    })
+
+    it('Y30: a symlink in the data does not make its target data', async () => {
+      await site.install(await site.version({ a: '1' }, { data: ['media'] }))
+      const link = (): void => {
+        site.write({ 'store/x': 'upload' })
+        symlinkSync('store', join(site.live, 'media'))
+      }
+      await assert.rejects(site.upgrade(await site.version({ a: '2' }, { data: ['media'] }), link), {
+        name: 'StrayFiles'
+      })
+    })
+
+    it('Y30: Python keeps the caches of unchanged modules, and only those', async () => {
+      await site.install(await site.version({ 'same.py': '1', 'changed.py': '1', 'edited.py': '1' }, { data: [] }))
+      utimesSync(join(site.live, 'same.py'), 1000, 1000)
+      for (const name of ['same', 'changed', 'edited']) site.write({ [`__pycache__/${name}.cpython-311.pyc`]: name })
+      site.write({ 'edited.py': '9' })
+      const files = { 'same.py': '1', 'changed.py': '2', 'edited.py': '1' }
+      await site.upgrade(await site.version(files, { data: [] }))
+      assert.deepEqual(site.read(), { ...files, '__pycache__/same.cpython-311.pyc': 'same' })
+      assert.equal(statSync(join(site.live, 'same.py')).mtimeMs, 1_000_000)
+    })
+
+    it('Y30: what a numbered version shipped and the service changed is data, also after a rollback', async () => {
+      const numbered = await site.version({ a: '1', 'notes.json': 'seed' }, { data: [] })
+      await site.installNumbered(numbered)
+      const unlisted = await site.version({ a: '2' }, { data: [] })
+      await assert.rejects(
+        site.upgrade(unlisted, () => site.write({ 'notes.json': 'live' })),
+        { name: 'StrayFiles' }
+      )
+      const commands = {
+        migrate: shell('echo >> notes.json'),
+        revert: shell('cat $UPSTART_PREVIOUS_CODE/a >> notes.json')
+      }
+      const listed = await site.version({ a: '2', 'new/b': '' }, { data: ['notes.json'], ...commands })
+      await site.upgrade(listed)
+      await site.rollBack(listed, numbered, true)
+      await site.installNumbered(numbered)
+      assert.deepEqual(site.read(), { a: '1', 'notes.json': 'live\n1' })
+    })
+  })
+
+  describe('its migration', () => {
+    it('Y31: runs in the new code with the variables and secrets, once for each version, the first one included', async () => {
+      const environment = { file: join(site.root, 'secrets') }
+      writeFileSync(environment.file, 'SECRET=s\n')
+      const migrate = shell('echo $(cat a) $SECRET $PLAIN >> data/steps')
+      const application = { data: ['data/'], migrate, variables: { PLAIN: 'p', SECRET: 'overridden' } }
+      const first = await site.version({ a: '1' }, application, { environment })
+      await site.install(first)
+      await site.install(first)
+      const second = await site.version({ a: '2' }, application, { environment })
+      assert.equal((await site.upgrade(second)).isDataChanged, true)
+      await site.install(second)
+      assert.equal(site.read()['data/steps'], '1 s p\n2 s p\n')
+    })
+
+    it('Y31: a first installation whose migration did not finish runs it again', async () => {
+      const first = await site.version(
+        { a: '1' },
+        { data: ['db'], migrate: shell('echo >> db; [ $(wc -l < db) = 2 ]') }
+      )
+      await assert.rejects(site.install(first), /"migrate" failed/)
+      await site.install(first)
+      assert.equal(site.read()['db'], '\n\n')
+    })
+
+    it('Y31: a failure leaves the old data unchanged, and quotes the command', async () => {
+      await site.install(await site.version({ a: '1' }, { data: ['db'] }))
+      site.write({ db: 'rows' })
+      const next = await site.version(
+        { a: '2' },
+        { data: ['db'], migrate: shell('echo > db; echo no table >&2; exit 3') }
+      )
+      await assert.rejects(site.upgrade(next), /"migrate" failed: sh exited with code 3: no table/)
+      assert.deepEqual(site.read(), { a: '1', db: 'rows' })
+    })
+
+    it('Y31: a missing program, or a peer of an earlier release, fails before the stop', async () => {
+      await site.install(await site.version({ a: '1' }, { data: [] }))
+      const next = await site.version({ a: '2' }, { data: [], migrate: ['no-such-program'] })
+      await assert.rejects(site.upgrade(next, assert.fail), /runs no-such-program/)
+      assert.throws(Reflect.get(next.Class.upgrade, START_EARLY), /0\.5\.0/)
+    })
+
+    const LARGE = 'INSERT INTO t VALUES (zeroblob(9000000));'
+    const CASES: [title: string, setup: string, migrate: string[], isChanged: boolean][] = [
+      ['reading a large database that has a WAL', LARGE, sql('SELECT count(*) FROM t'), false],
+      ['adding a column to a large database', LARGE, sql('ALTER TABLE t ADD COLUMN b'), true],
+      ['changing a value of a large database', LARGE, sql('UPDATE t SET a = 3 WHERE a = 2'), true],
+      ['changing a value of a small database', '', sql('UPDATE t SET a = 3'), true],
+      ['taking and releasing a lock', '', sql('UPDATE t SET a = 3; UPDATE t SET a = 2'), false],
+      ['rewriting a file with the same contents', '', shell('printf x > media/a'), false],
+      ['writing outside of the data', '', shell('echo > a.log'), false],
+      [
+        'changing a file but not its size or time',
+        '',
+        shell('cp -p media/a b; printf y > media/a; touch -r b media/a'),
+        true
+      ],
+      ['renaming a file', '', shell('mv media/a media/b'), true],
+      ['deleting a file', '', shell('rm media/a'), true]
+    ]
+    for (const [title, setup, migrate, isChanged] of CASES) {
+      it(`Y31: ${title} is ${isChanged ? 'a' : 'no'} change`, async () => {
+        const data = ['db', 'media/']
+        await site.install(await site.version({ a: '1' }, { data }))
+        site.write({ 'media/a': 'x' })
+        // The connection stays open, so the last rows are only in the WAL, as after a service was killed.
+        using database = new DatabaseSync(join(site.live, 'db'))
+        database.exec(`PRAGMA journal_mode = WAL; CREATE TABLE t (a); ${setup} INSERT INTO t VALUES (2)`)
+        const outcome = await site.upgrade(await site.version({ a: '2' }, { data, migrate }))
+        assert.equal(outcome.isDataChanged, isChanged)
+        using migrated = new DatabaseSync(join(site.live, 'db'))
+        assert.equal(migrated.prepare('SELECT count(*) AS n FROM t WHERE a IN (2, 3)').get()!['n'], 1)
+      })
+    }
+  })
+
+  describe('its rollback', () => {
+    it('Y32: starts the old code on the current data, and saves stray files', async () => {
+      const first = await site.version({ a: '1' }, { data: ['db'], migrate: shell('printf 1 >> db') })
+      await site.install(first)
+      const second = await site.version(
+        { a: '2', 'new/b': '' },
+        { data: ['db', 'media/'], migrate: shell('printf 2 >> db') }
+      )
+      await site.upgrade(second)
+      site.write({ 'media/x': 'upload', 'new/stray': 'unlisted', 'app.log': '' })
+      assert.equal((await site.rollBack(second, first)).isDataChanged, false)
+      await site.install(first)
+      const kept = { db: '12', 'media/x': 'upload', '.upstart-saved/1/new/stray': 'unlisted' }
+      assert.deepEqual(site.read(), { a: '1', ...kept })
+      assertSaid(/saved in \.upstart-saved\/1: new\/stray/)
+      await site.upgrade(await site.version({ a: '3' }, { data: ['db', 'media/'] }))
+      assert.deepEqual(site.read(), { a: '3', ...kept })
+    })
+
+    const revert = shell('echo $(cat a) back to $(cat $UPSTART_PREVIOUS_CODE/a) > db')
+
+    it('Y32: runs "revert" in the newer code, which can read the older code', async () => {
+      const first = await site.version({ a: '1' }, { data: ['db'] })
+      const second = await site.version({ a: '2' }, { data: ['db'], migrate: shell('echo > db'), revert })
+      await site.install(first)
+      await site.upgrade(second)
+      assert.equal((await site.rollBack(second, first)).isDataChanged, true)
+      assert.deepEqual(site.read(), { a: '1', db: '2 back to 1\n' })
+    })
+
+    it('Y32: does not run "revert" if only the migration of an earlier version has changed something', async () => {
+      const application = { data: ['db'], migrate: shell('[ -e db ] || echo rows > db'), revert }
+      const [first, second] = [await site.version({ a: '1' }, application), await site.version({ a: '2' }, application)]
+      await site.install(first)
+      await site.upgrade(second)
+      await site.rollBack(second, first)
+      assert.deepEqual(site.read(), { a: '1', db: 'rows\n' })
+    })
+
+    it('Y32: a failed "revert" leaves the data unchanged', async () => {
+      const first = await site.version({ a: '1' }, { data: ['db'] })
+      const commands = { migrate: shell('echo > db'), revert: shell('rm db; false') }
+      const second = await site.version({ a: '2' }, { data: ['db'], ...commands })
+      await site.install(first)
+      await site.upgrade(second)
+      await assert.rejects(site.rollBack(second, first), /"revert" failed/)
+      assert.ok(existsSync(join(site.live, 'db')))
+    })
+  })
+
+  describe('and a numbered version', () => {
+    const install = async (files: Record<string, string>) =>
+      await site.installNumbered(await site.version(files, { data: [] }))
+
+    it('Y21: a directory that is no longer shipped is removed, unless the service has written to it', async () => {
+      await install({ 'lib/old-1.dist-info/METADATA': '', 'lib/old/deep/a.py': '', 'empty/': '', 'used/seed': '' })
+      site.write({ 'lib/old/deep/__pycache__/a.cpython-311.pyc': '', 'used/own': 'data' })
+      await install({ 'lib/new': '' })
+      assert.deepEqual(site.read(), { 'lib/new': '', 'used/own': 'data' })
+      await install({ 'lib/old-1.dist-info/METADATA': '', 'lib/old/deep/a.py': '', 'empty/': '', 'used/seed': '' })
+      assert.equal(site.read()['empty/'], '')
+    })
+
+    it("Y21: Python's caches never conflict", async () => {
+      const cache = (name: string): string => `__pycache__/${name}.cpython-311.pyc`
+      await install({ [cache('changed')]: '1', [cache('dropped')]: '1' })
+      site.write({ [cache('changed')]: 'own', [cache('dropped')]: 'own', [cache('added')]: 'own' })
+      const next = { [cache('changed')]: '2', [cache('added')]: '2' }
+      await install(next)
+      assert.deepEqual(site.read(), next)
+    })
+  })
+})
