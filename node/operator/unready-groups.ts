@@ -4,7 +4,6 @@
  */
 import { shortened } from '../../src/waiting-times.ts'
 import { isGone } from './peer-status.ts'
-import { runsServer } from './repairs.ts'
 import type { PeerStatus, Status } from './status.ts'
 
 /** The peer holds the calls of a class or a program during a short stop, and an election takes less time too. */
@@ -28,7 +27,8 @@ export function findUnreadyGroups(status: Pick<Status, 'peers' | 'log' | 'at'>):
       if (members.length === 0 || records.some(({ serving }) => serving)) return []
       const sinceMs = 1000 * Math.max(...records.map(({ since = 0 }) => since))
       const isLasting = Date.parse(status.at) - sinceMs >= shortened(LASTING_MS)
-      return isLasting || runsServer(status, members[0]!, object) ? [{ object, group, members, isLasting }] : []
+      const isServer = status.log.some(({ servers = [] }) => servers.some((one) => one.object === object))
+      return isLasting || isServer ? [{ object, group, members, isLasting }] : []
     })
   )
 }
