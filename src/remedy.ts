@@ -126,6 +126,31 @@ export const formatOption = (one: RemedyOption): string =>
     .map(({ words, command }) => (command === null ? words : words + formatCommand(command)))
     .join('; ')
 
+const MAX_USUAL_OPTIONS = 3
+
+const commandsOf = ({ steps }: RemedyOption): string[] =>
+  steps.flatMap(({ command }) => (command === null ? [] : formatCommand(command)))
+
+/** Leaves out each option that repeats an earlier one. */
+export const distinctOptions = (remedy: Remedy): Remedy => [
+  ...new Map(remedy.map((one) => [formatOption(one), one])).values()
+]
+
+/**
+ * Returns the options that a person is shown: at most three, in their order, and no command twice. A mere inspection gives way
+ * to a decision, unless it is the first option. Programs get the complete remedy.
+ */
+export function usualOptions(remedy: Remedy): Remedy {
+  const distinct: Remedy = []
+  for (const one of distinctOptions(remedy)) {
+    const shown = distinct.flatMap(commandsOf)
+    if (!commandsOf(one).some((command) => shown.includes(command))) distinct.push(one)
+  }
+  const isMinor = (one: RemedyOption): boolean => one.action === 'inspect' && one !== distinct[0]
+  const chosen = distinct.toSorted((a, b) => Number(isMinor(a)) - Number(isMinor(b))).slice(0, MAX_USUAL_OPTIONS)
+  return distinct.filter((one) => chosen.includes(one))
+}
+
 /** Returns a remedy on one line. This is the released `fix` string. */
 export const formatRemedy = (remedy: Remedy): string => remedy.map(formatOption).join('; ')
 

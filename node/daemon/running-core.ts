@@ -68,6 +68,7 @@ function peerInit({ options, snapshot, network, key, entitlement, sandbox }: Res
       appliesMinReady: true,
       takesTurns: true,
       repairsInTurn: true,
+      publishesWaits: true,
       takesAcceptances: true
     },
     addresses: network.addresses(),

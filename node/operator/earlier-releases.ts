@@ -1,16 +1,17 @@
-/** Interprets the wait reasons in records from peers that run earlier releases (SPEC J3). */
+/** Interprets the reasons and the statuses of peers that run earlier releases (SPEC J3). */
 
 import { findPhrase } from '../../src/earlier-releases.ts'
 import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
 import { advise, type Remedy } from '../../src/remedy.ts'
-import { withoutDeadline } from '../../src/schedule/earlier-releases.ts'
+import { readReasonFacts, withoutDeadline } from '../../src/schedule/earlier-releases.ts'
+import type { ReasonFacts } from '../../src/schedule/verdict.ts'
+import type { Concern } from './status.ts'
 
-/**
- * Returns the kind of an object's wait. Earlier releases give no kind for a missing `--allow`, so it is inferred from the text
- * (SPEC H11).
- */
-export const waitKindOf = ({ why, reason }: Pick<ObjectRecord, 'why' | 'reason'>): string | undefined =>
-  why?.kind ?? (findPhrase(reason, 'notAllowed') === undefined ? undefined : 'allow')
+/** Reads a wait from the sentence of a peer that publishes no facts. The oldest releases give no kind for a missing `--allow` (SPEC H11). */
+export function readEarlierWait({ why, reason }: ObjectRecord): ReasonFacts & { kind?: string } {
+  if (why !== undefined) return readReasonFacts(reason)
+  return findPhrase(reason, 'notAllowed') === undefined ? {} : { kind: 'allow' }
+}
 
 /**
  * Removes misleading times from a reason. Earlier releases state the time that was left when the wait began, and never update
@@ -25,3 +26,7 @@ export function lastingReason(reason: string): string {
 /** Releases up to 0.3.0 report a fix only as a sentence. */
 export const remedyOf = ({ fix, remedy }: { fix: string; remedy?: Remedy | undefined }): Remedy =>
   remedy ?? advise('repair', fix)
+
+/** Earlier releases do not report whether a concern affects clients, so that is inferred from its kind. */
+export const affectsClients = (concern: Concern): boolean =>
+  concern.affectsClients ?? (concern.kind === 'version' || concern.kind === 'peer')

@@ -4,7 +4,6 @@
  * `SYMPTOMS`. `estimateOrigin` then decides whether the fault more likely lies with a host or with the version.
  */
 
-import { formatCount } from '../../src/format.ts'
 import type { ObjectHealth } from '../../src/overlay/protocol/annex.ts'
 import type { TrafficReport } from '../../src/overlay/protocol/traffic-report.ts'
 import {
@@ -97,17 +96,6 @@ export const healthOfVersion = (
   version: number
 ): VersionHealth | undefined =>
   health.find((one) => one.object === object)?.versions.find((one) => one.version === version)
-
-/**
- * Describes the evidence that a version is faulty, as a clause. Returns undefined if nothing should keep other peers from
- * installing it.
- */
-export function describeFault(known: VersionHealth): string | undefined {
-  const { failed, run, well, cases } = known
-  if (failed > 0) return `${formatCount(failed, 'peer')} failed to install it`
-  const isSick = cases.some(({ symptom }) => symptom !== 'failing')
-  return isSick ? `it has a fault on ${run - well} of the ${run} peers that run it` : undefined
-}
 
 /** Returns the health from an annex only if it is about the running version. The annex may still describe an earlier version. */
 const healthAt = (known: ObjectHealth | undefined, version: number): ObjectHealth | undefined =>

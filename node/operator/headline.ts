@@ -1,28 +1,40 @@
 /** The state of the fleet in one sentence: the worst concern, or the progress of the newest upgrade. */
 
-import { formatCount, formatSome } from '../../src/format.ts'
+import { formatCount } from '../../src/format.ts'
+import { formatRemedy } from '../../src/remedy.ts'
+import { formatTime } from '../../src/schedule/duration.ts'
 import { remedyOf } from './earlier-releases.ts'
-import { isCatchingUp, isGone, isStayingReady, nameOf } from './peer-status.ts'
 import type { ObjectTally } from './rollout-timeline.ts'
 import { byUrgency } from './service-summary.ts'
-import type { Concern, Headline, Status } from './status.ts'
+import type { Forecast, Headline, Status } from './status.ts'
 import { unobservedIn } from './unobserved.ts'
 import { describeUnreadyGroup, findUnreadyGroups } from './unready-groups.ts'
 
-/** The phases in which an object is actively upgrading rather than waiting. */
-const MOVING = new Set(['fetching', 'warming', 'draining', 'transforming', 'proving', 'activating', 'returning'])
+/** Returns the forecast if it needs the operator for something that is not among the problems, such as a later approval. */
+export const findUnlisted = ({ forecast }: Status): Forecast | undefined =>
+  forecast?.state === 'needs-operator' && forecast.keys.length === 0 ? forecast : undefined
 
-export function headlineOf(status: Omit<Status, 'concerns' | 'headline'>, [worst]: readonly Concern[]): Headline {
+export function headlineOf(status: Status): Headline {
+  const [worst, unlisted] = [status.concerns?.[0], findUnlisted(status)]
   if (worst !== undefined) {
     const { text, cause } = worst.heading ?? worst
     return { state: worst.grade, text, cause, fix: worst.fix, remedy: remedyOf(worst), leftMs: null }
   }
-  return describeProgress(status)
+  if (unlisted === undefined) return describeProgress(status)
+  const { text, cause, remedy } = unlisted
+  return { state: 'asks', text, cause, fix: formatRemedy(remedy), remedy, leftMs: null }
+}
+
+/** States a forecast in one line, without its cause and its remedy. */
+export function formatForecast({ state, text, until }: Forecast): string {
+  if (state !== 'needs-operator')
+    return `${text}${state === 'waiting' && until !== null ? ` until ${formatTime(Date.parse(until))}` : ''}`
+  return `the roll-out needs you: ${text}`
 }
 
 /** Says whether an operator is needed. It says "nothing needs you" only if every peer has reported on itself, and no service is down. */
 export function verdictOf(status: Status): string {
-  const count = status.concerns?.length ?? 0
+  const count = (status.concerns?.length ?? 0) + (findUnlisted(status) === undefined ? 0 : 1)
   const [unready] = findUnreadyGroups(status)
   const outage = unready && describeUnreadyGroup(status, unready.object, unready.group)
   const needs = count === 1 ? '1 thing needs you' : `${count} things need you`
@@ -42,9 +54,9 @@ function describeShare(name: string, { peers, versions: [newest, ...older] }: Ob
 }
 
 /** Describes the progress of the newest upgrade, whatever problems the fleet has. */
-export function describeProgress(status: Omit<Status, 'concerns' | 'headline'>): Headline {
+export function describeProgress(status: Status): Headline {
   const calm = { cause: null, fix: null, remedy: [], leftMs: null }
-  const { tally, peers } = status
+  const { tally, forecast } = status
   // Skip classes that no peer hosts yet, and versions that a peer claims but that were never signed.
   const signed = new Set(status.log.map(({ version }) => version))
   const aborted = new Set(status.log.filter((one) => one.aborted).map(({ version }) => version))
@@ -61,32 +73,12 @@ export function describeProgress(status: Omit<Status, 'concerns' | 'headline'>):
     return { ...calm, state: 'done', text }
   }
   const name = tally.objects.length > 1 ? `${behind.className} ${newest.version}` : `version ${newest.version}`
-  const unready = peers.filter((peer) => !isGone(peer) && Object.values(peer.objects).some(isCatchingUp))
-  if (newest.run >= behind.peers && unready.length > 0) {
-    const cause = Object.values(unready[0]!.objects).find(isCatchingUp)!.reason
-    const names = formatSome(unready.map(nameOf))
-    return {
-      ...calm,
-      state: 'moving',
-      text: `${name} is installed everywhere, but is not ready yet on ${names}`,
-      cause
-    }
+  if (forecast?.state === 'moving' || forecast?.state === 'waiting') {
+    const { state, cause } = forecast
+    const text = newest.run < behind.peers ? describeShare(name, behind) : forecast.text
+    return { ...calm, state, text, cause, leftMs: state === 'moving' ? behind.leftMs : null }
   }
-  const text = describeShare(name, behind)
-  const staying = peers.find((peer) => !isGone(peer) && Object.values(peer.objects).some(isStayingReady))
-  if (staying !== undefined) {
-    const { reason } = Object.values(staying.objects).find(isStayingReady)!
-    return { ...calm, state: 'moving', text, cause: `${nameOf(staying)} ${reason}`, leftMs: behind.leftMs }
-  }
-  if (newest.run >= behind.peers)
-    return {
-      ...calm,
-      state: 'done',
-      text: behind.peers === 1 ? `the one peer runs ${name}` : `all ${formatCount(behind.peers, 'peer')} run ${name}`
-    }
-  const records = peers.filter((peer) => !isGone(peer)).flatMap(({ objects }) => objects[behind.object] ?? [])
-  if (records.some((record) => MOVING.has(record.phase) || isCatchingUp(record)))
-    return { ...calm, state: 'moving', text, leftMs: behind.leftMs }
-  const waiting = records.find(({ phase, reason }) => phase === 'waiting' && reason !== '')
-  return { ...calm, state: 'waiting', text, cause: waiting?.reason ?? null }
+  if (newest.run < behind.peers) return { ...calm, state: 'waiting', text: describeShare(name, behind) }
+  const text = behind.peers === 1 ? `the one peer runs ${name}` : `all ${formatCount(behind.peers, 'peer')} run ${name}`
+  return { ...calm, state: 'done', text }
 }

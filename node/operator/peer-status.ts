@@ -1,10 +1,12 @@
 /** Helpers that interpret a peer's status: how messages name the peer, and whether it is gone or its objects are down. */
 
 import { formatSome, shortPeer } from '../../src/format.ts'
+import type { AnnexFields } from '../../src/overlay/protocol/annex.ts'
 import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
 import { crashesOf, findKill } from '../../src/overlay/protocol/recorded-kill.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
-import { lastingReason } from './earlier-releases.ts'
+import { awaitsOperator, type ReasonFacts } from '../../src/schedule/verdict.ts'
+import { lastingReason, readEarlierWait } from './earlier-releases.ts'
 import type { PeerStatus, Status } from './status.ts'
 import type { HaltStatus } from './traffic-status.ts'
 
@@ -17,6 +19,25 @@ export const isGone = ({
 }: Pick<PeerStatus, 'left' | 'excluded' | 'gone' | 'connected'>): boolean =>
   // Earlier releases do not report `gone`.
   gone ?? (left || (excluded && !connected))
+
+/** What an object is waiting for. The kind is an empty string if it names no wait. */
+export interface ObjectWait extends ReasonFacts {
+  kind: string
+  peers: readonly string[]
+}
+
+export const waitsIn = ({ publishesWaits, waits = {} }: AnnexFields): Pick<PeerStatus, 'waits'> =>
+  publishesWaits === true ? { waits } : {}
+
+/** Joins the wait in a peer's record with its facts from the annex. */
+export function waitOf({ objects, waits }: Pick<PeerStatus, 'objects' | 'waits'>, object: string): ObjectWait {
+  const record = objects[object]
+  const { kind = '', peers = [] } = record?.why ?? {}
+  const { until, deadline, ...flags } = waits?.[object]?.kind === kind ? waits[object] : {}
+  const published = { until: until && 1000 * until, deadline: deadline && 1000 * deadline, ...flags }
+  const wait = { kind, peers, ...(waits === undefined && record !== undefined ? readEarlierWait(record) : published) }
+  return { ...wait, endedBy: awaitsOperator(wait) ? 'operator' : undefined }
+}
 
 /** Returns true if a server is running but not ready yet, and is still within its configured time to become ready. */
 export const isCatchingUp = ({ why }: Pick<ObjectRecord, 'why'>): boolean => why?.kind === 'ready'
@@ -48,6 +69,14 @@ export function findKills({ peers, log }: Pick<Status, 'peers' | 'log'>): Kill[]
       })
     )
     .filter(isInForce)
+}
+
+/** Returns whether a guard or a killed server keeps the peers from starting their upgrade to a version. */
+export function isHalted(status: Pick<Status, 'halts' | 'peers' | 'log'>, object: string, version: number): boolean {
+  if (status.halts?.some((one) => one.object === object && one.version === version) === true) return true
+  // A kill does not stop a version that replaces another version.
+  if (status.log.find((one) => one.version === version)?.replaces.length !== 0) return false
+  return findKills(status).some((one) => one.object === object && one.version <= version)
 }
 
 /** Returns true if an object is not serving although no upgrade has stopped it. Objects that are waiting on their schedule are excluded. */

@@ -1,21 +1,15 @@
 /** The remedies for an object that is waiting or has failed. The table of problems, `explain` and the dashboard share them. */
 
 import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
-import { advise, option, type Remedy, step, upstart } from '../../src/remedy.ts'
+import { advise, distinctOptions, option, type Remedy, step, upstart } from '../../src/remedy.ts'
 import { commandToLift, isHold } from '../../src/statements/describe.ts'
 import type { RankedFinding } from '../../src/upgrade/peer-rehearsal.ts'
 import { propertiesOf } from '../../src/wait-kinds.ts'
-import { describeFault, healthOfVersion } from './fleet-health.ts'
-import { remedyForLostMajority } from './lost-majority.ts'
-import { hostOf, peerArgument, reviveStep, seeExplanation, seeOutput, signRoster } from './peer-remedies.ts'
-import { isDown, nameIn } from './peer-status.ts'
-import {
-  countUnlisted,
-  isHaltedByRehearsal,
-  isOnlyIncomplete,
-  listHalting,
-  listOpenFindings
-} from './rehearsal-status.ts'
+import { remedyOf } from './earlier-releases.ts'
+import { peerArgument, seeOutput } from './peer-remedies.ts'
+import { nameIn } from './peer-status.ts'
+import type { DescribedProblem } from './problems/problem.ts'
+import { countUnlisted, isOnlyIncomplete, listHalting, listOpenFindings } from './rehearsal-status.ts'
 import { isFinishing } from './server-rollback.ts'
 import type { PauseStatus, PeerStatus, Status } from './status.ts'
 import { leaveVersion, replaceVersion } from './version-remedies.ts'
@@ -149,97 +143,42 @@ export interface Unreachable {
   remedy: Remedy
 }
 
-/** Returns the remedy for an object whose next version has proved faulty on any peer. It is empty otherwise. */
-function remedyForFaultyNext(status: Status, object: string, current: number): Remedy {
-  // Earlier releases do not report health.
-  const { health = [], log, peers } = status
-  if (health.length === 0) return []
-  const next = log.find(
-    ({ version, aborted, classes }) => version > current && !aborted && classes.some((one) => one.object === object)
-  )
-  const known = next && healthOfVersion(health, object, next.version)
-  const fault = known && describeFault(known)
-  if (known === undefined || fault === undefined) return []
-  const { version, origin } = known
-  const rehearser = peers.find((peer) => isHaltedByRehearsal(peer, object, version))
-  if (rehearser !== undefined) return remedyForFinding(status, version, rehearser.peer)
-  if (origin === 'host') {
-    const when = `since a problem on a host blocks version ${version} (${fault})`
-    return [option('inspect', when, step('see its fix', upstart`status`))]
-  }
-  const newest = log.at(-1)!.version
-  const behind = newest > version ? ` and version ${newest} is waiting behind it` : ''
-  return leaveVersion(status, version, `since version ${version} is faulty (${fault})${behind}`)
-}
-
 /**
- * Returns the options for one object.
- * @param unreachable the unreachable peers according to several peers, or undefined if only one peer was queried
- * @param ofFault the remedy that the status already has for this object's fault on this peer
+ * Returns the options for one object: those of the problems that hold it, followed by the ways to cut an ordinary wait short.
+ * @param unreachable the peers that several peers cannot reach, if several peers were queried
  */
 export function remediesOf(
   status: Status,
-  host: PeerStatus,
+  { peer, missed }: PeerStatus,
   object: string,
-  record: ObjectRecord,
-  { unreachable, ofFault }: { unreachable?: readonly Unreachable[]; ofFault?: Remedy | undefined } = {}
+  { version, phase, target, why }: ObjectRecord,
+  unreachable?: readonly Unreachable[]
 ): Remedy {
-  const { peer, group, missed, unreached, turn } = host
-  const { version: current, phase, target, why } = record
-  const kind = why?.kind
-  const remedy: Remedy = []
-  // A single peer cannot tell whether a member is down or is reachable only by others.
-  if (missed && unreachable === undefined && turn?.stage !== 'working')
-    remedy.push(
-      option('repair', null, reviveStep(unreached?.cause, hostOf(status, peer))),
-      seeExplanation(peer, 'see whether other peers reach it')
-    )
-  for (const one of unreachable ?? []) {
-    const when = `since ${one.peer === peer ? 'it' : nameIn(status, one.peer)} ${one.text}`
-    if (one.peer === peer || why?.peers.includes(one.peer))
-      remedy.push(...one.remedy.map((each, at) => (at === 0 ? { ...each, when } : each)))
-  }
-  if (ofFault !== undefined) remedy.push(...ofFault)
-  else if (isDown(record))
-    remedy.push(seeOutput(status, object, peer), ...leaveVersion(status, current, `if version ${current} is faulty`))
-  const ofFaulty = remedyForFaultyNext(status, object, current)
-  const isSound = ofFaulty.length === 0
-  for (const { version } of record.failed) {
-    if (version <= current || status.log.some((one) => one.version === version && one.aborted)) continue
-    remedy.push(
-      option('retry', 'if the cause is fixed', step('retry', upstart`retry ${version} --node ${peer.slice(-8)}`))
-    )
-    if (!isSound) continue
-    remedy.push(
-      ...(isHaltedByRehearsal(host, object, version)
-        ? remedyForFinding(status, version, peer)
-        : leaveVersion(status, version, IF_FAULTY))
-    )
-  }
-  remedy.push(...ofFaulty)
+  const involved = [peer, ...(why?.peers ?? [])]
+  const isFaultAhead = ({ subject, severity }: DescribedProblem): boolean =>
+    severity === 'bad' && subject.object === object && (subject.version ?? 0) > version
+  const isOwn = ({ kind, subject, peers }: DescribedProblem): boolean =>
+    // A single peer cannot tell whether a member is down or is reachable only by others.
+    kind === 'unreachable'
+      ? unreachable === undefined && involved.includes(subject.peer!)
+      : peers.includes(peer) && (subject.object ?? object) === object
+  const problems = (status.fleetProblems ?? []).filter((one) => isFaultAhead(one) || isOwn(one))
+  const remedy = (unreachable ?? [])
+    .filter((one) => involved.includes(one.peer))
+    .flatMap((one) => {
+      const when = `since ${one.peer === peer ? 'it' : nameIn(status, one.peer)} ${one.text}`
+      return one.remedy.map((each, at) => (at === 0 ? { ...each, when } : each))
+    })
+  remedy.push(...problems.flatMap(remedyOf))
   // A migration has no time limit, because the state may be large.
   if (phase === 'transforming' && !missed)
     remedy.push(option('abort', 'if it does not finish', step('roll back', upstart`abort ${target}`)))
-  remedy.push(...status.pauses.filter(({ hash }) => hash === why?.statement).flatMap(remedyForPause))
-  if (kind === 'manual' && isSound) remedy.push(...advise('proceed', 'approve it', upstart`approve ${target}`))
-  for (const member of kind === 'leader' ? why!.peers : [])
-    remedy.push(
-      option(
-        'force',
-        `if ${peerArgument(status, member)} cannot upgrade`,
-        step('let the leader go first', upstart`hold ${member.slice(-8)}`)
-      )
-    )
-  if (kind === 'killed') remedy.push(...remedyForKill(status, current))
-  remedy.push(...remedyForServer(status, { ...record, peer, object, kind }))
-  const lost = kind === 'permit' ? status.rosters.find((one) => one.group === group)?.lostMajority : undefined
-  if (lost !== undefined) return [...remedy, ...remedyForLostMajority(status, group!, lost)]
-  if (kind === 'permit' && unreachable === undefined)
-    remedy.push(seeExplanation(peer, 'see why the other member is down'))
-  if (kind === 'permit' && group !== null)
-    remedy.push(signRoster(group, 'if the roster does not match the group', 'sign a new one'))
+  for (const member of why?.kind === 'leader' ? why.peers : []) {
+    const when = `if ${peerArgument(status, member)} cannot upgrade`
+    remedy.push(option('force', when, step('let the leader go first', upstart`hold ${member.slice(-8)}`)))
+  }
   // Hastening a faulty version would spread its fault.
-  if (isSound && kind !== undefined && propertiesOf(why).isFirm !== true)
+  if (!problems.some(isFaultAhead) && why !== undefined && propertiesOf(why).isFirm !== true)
     remedy.push(option('force', 'in an emergency', step('skip the conditions', upstart`hasten ${target}`)))
-  return remedy
+  return distinctOptions(remedy)
 }

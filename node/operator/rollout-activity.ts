@@ -6,12 +6,19 @@
 import { formatSome } from '../../src/format.ts'
 import type { ObjectRecord, PhaseName } from '../../src/overlay/protocol/record.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
-import { expectedEnd, withoutDeadline } from '../../src/schedule/earlier-releases.ts'
 import type { WaitKind } from '../../src/wait-kinds.ts'
 import { findCase } from './fleet-health.ts'
-import { isCatchingUp, isGone, isPlacedElsewhere, isStayingReady, isSwitching, nameOf } from './peer-status.ts'
+import {
+  isCatchingUp,
+  isGone,
+  isHalted,
+  isPlacedElsewhere,
+  isStayingReady,
+  isSwitching,
+  nameOf,
+  waitOf
+} from './peer-status.ts'
 import { isHaltedByRehearsal } from './rehearsal-status.ts'
-import { isHalted } from './rollout-halts.ts'
 import type { PeerStatus, Status, Symptom } from './status.ts'
 
 export interface Activity {
@@ -111,8 +118,10 @@ export class Activities {
     if (isSwitching(record)) return { state: 'active', text: this.#describePhase(object, record), share }
     const fault = this.#findFault(peer, object, record)
     if (fault !== undefined) return { state: 'failed', text: fault }
-    if (isCatchingUp(record)) return { state: 'active', text: 'waiting for its server to be ready' }
-    if (isStayingReady(record)) return { state: 'active', text: 'serving, but has to stay ready', until: endOf(record) }
+    const { until, isLaunching } = waitOf(peer, object)
+    if (isLaunching) return { state: 'active', text: `installing and starting ${object}` }
+    if (isCatchingUp(record)) return { state: 'active', text: `waiting for ${object} to be ready` }
+    if (isStayingReady(record)) return { state: 'active', text: 'serving, but has to stay ready', until }
     if (isPlacedElsewhere(record)) return { state: 'done', text: 'does not host this service' }
     if (version >= wanted) return serving ? { state: 'done', text: 'serving' } : { state: 'active', text: 'starting' }
     if (phase === 'fetching' && record.why?.kind !== 'allow') return { state: 'active', text: PHASES.fetching }
@@ -175,15 +184,14 @@ export class Activities {
   }
 
   #describeWait(peer: PeerStatus, object: string, record: ObjectRecord): Pick<Activity, 'text' | 'until'> {
-    const { why, target, reason } = record
-    const kind = why?.kind ?? ''
+    const { target, reason } = record
+    const { kind, peers, until } = waitOf(peer, object)
     if (kind === 'guard' || (kind !== 'pause' && this.#isHalted(object, target)))
       return { text: 'waiting, because the roll-out is halted' }
-    const until = endOf(record)
     if (kind === 'canary' || kind === 'waves' || kind === 'domains')
-      return { text: this.#describeCohortWait(object, record), until }
-    if (kind === 'otherRehearsal') return { text: `waiting for the rehearsal on ${this.#names(why!.peers)}` }
-    if (kind === 'permit') return { text: this.#describePermitWait(peer, why!.peers) }
+      return { text: this.#describeCohortWait(object, record, until), until }
+    if (kind === 'otherRehearsal') return { text: `waiting for the rehearsal on ${this.#names(peers)}` }
+    if (kind === 'permit') return { text: this.#describePermitWait(peer, peers) }
     return { text: WAITS.get(kind) ?? shorten(reason), until }
   }
 
@@ -193,13 +201,13 @@ export class Activities {
     return this.#halted.get(key)!
   }
 
-  #describeCohortWait(object: string, record: ObjectRecord): string {
+  #describeCohortWait(object: string, record: ObjectRecord, until: number | undefined): string {
     const awaited = record.why!.peers
     const runs = (id: string): boolean => (this.#peers.get(id)?.objects[object]?.version ?? 0) >= record.target
     const behind = awaited.filter((id) => !runs(id))
     if (behind.length > 0) return `waiting for ${this.#names(behind)} to upgrade`
     if (awaited.length > 0) return `waiting for the results of ${this.#names(awaited)}`
-    if (endOf(record) === undefined) return 'waiting for the list of peers to settle'
+    if (until === undefined) return 'waiting for the list of peers to settle'
     // Until the first set of peers has upgraded, only its members wait for a time. All other peers wait for those members.
     const steps = this.#status.rollouts?.find((one) => one.object === object)?.steps ?? []
     const first = steps.find(({ peers }) => peers !== null)
@@ -221,13 +229,6 @@ export class Activities {
 
 export const compareNames = (a: string, b: string): number => a.localeCompare(b, 'en', { numeric: true })
 
-function endOf({ reason }: ObjectRecord): number | undefined {
-  const end = expectedEnd(reason)
-  return end === undefined ? undefined : Date.parse(end)
-}
-
 /** Keeps the first clause of a reason, and drops its timestamps. The text then stays the same while the peer waits. */
 const shorten = (reason: string): string =>
-  withoutDeadline(reason)
-    .split('; ')[0]!
-    .replace(/,? (?:until|at) \d{4}-\d\d-\d\dT[\d:]+Z(?: \(in \w+\))?(?: at the latest)?/g, '')
+  reason.split('; ')[0]!.replace(/,? (?:until|at) \d{4}-\d\d-\d\dT[\d:]+Z(?: \(in \w+\))?(?: at the latest)?/g, '')

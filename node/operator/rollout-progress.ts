@@ -7,9 +7,8 @@ import { countsOf } from '../../src/overlay/gossip/census-line.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
 import type { PeerRecord } from '../../src/overlay/protocol/record.ts'
 import { abortOf } from '../../src/overlay/rollout/target.ts'
-import { expectedEnd } from '../../src/schedule/earlier-releases.ts'
 import { propertiesOf } from '../../src/wait-kinds.ts'
-import { isCatchingUp, isStayingReady } from './peer-status.ts'
+import { isCatchingUp, isStayingReady, waitOf, waitsIn } from './peer-status.ts'
 import { type ObjectTally, RolloutTimeline, type Tally, type VersionTally } from './rollout-timeline.ts'
 
 /** The number of samples to keep, and the window over which the rate is computed. */
@@ -108,7 +107,7 @@ export class RolloutProgress {
     // The next member of a cluster cannot start until an upgraded member has stayed ready, so that time is part of the pace.
     const unfinished = hosting
       .filter((record) => !this.#isUnreachable(record.peer))
-      .map(({ objects }) => objects[object]!)
+      .map(({ peer: id, objects }) => ({ ...objects[object]!, objects, ...waitsIn(peer.annexOf(id)) }))
       .filter((one) => one.version === newest?.version)
       .filter((one) => one.phase === 'activating' || isCatchingUp(one) || isStayingReady(one))
     const finished = Math.max(0, run - unfinished.length)
@@ -121,10 +120,9 @@ export class RolloutProgress {
     // The past rate predicts nothing if the upgrade has failed, or is waiting for canaries, a set time or an operator.
     const isHeld = waits.some(({ isSteady }) => isSteady !== true)
     const isMoving = pace.isGrowing(now) || unfinished.length > 0 || MOVING.some((phase) => (phases[phase] ?? 0) > 0)
-    const readyTimesMs = unfinished.filter(isStayingReady).map(({ reason }) => {
-      const end = expectedEnd(reason)
-      return end === undefined ? 0 : Math.max(0, Date.parse(end) - peer.timeAt(now))
-    })
+    const readyTimesMs = unfinished
+      .filter(isStayingReady)
+      .map((one) => Math.max(0, (waitOf(one, object).until ?? 0) - peer.timeAt(now)))
     return {
       object,
       className: newest?.className ?? object,

@@ -6,13 +6,11 @@
 import { formatCount } from '../../src/format.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
 import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
-import { exactDuration } from '../../src/schedule/duration.ts'
-import { expectedEnd } from '../../src/schedule/earlier-releases.ts'
+import { exactDuration, formatTime } from '../../src/schedule/duration.ts'
 import type { Candidate } from '../../src/schedule/peer-sample.ts'
 import { MILLION } from '../../src/schedule/schedule.ts'
 import { type Cohort, type ScheduleStep, stepsOf } from '../../src/schedule/schedule-steps.ts'
-import type { WaitKind } from '../../src/wait-kinds.ts'
-import { isGone, isSwitching } from './peer-status.ts'
+import { isGone, isSwitching, type ObjectWait, waitOf } from './peer-status.ts'
 import type { RolloutStep, RolloutSteps, Status } from './status.ts'
 
 /** What the peers report about the upgrade of one object. */
@@ -20,9 +18,12 @@ interface Reports {
   version: number
   /** The record of each known peer that hosts the object, by peer id. */
   records: ReadonlyMap<string, ObjectRecord>
-  /** For each kind of wait, the reason given by the peer whose wait ends first. */
-  reasons: ReadonlyMap<string, string>
+  /** For each kind of wait, the wait of the peer at which it ends first. */
+  reasons: ReadonlyMap<string, Reported>
 }
+
+type Reported = Partial<ObjectWait> & { reason: string }
+const NO_WAIT: Reported = { reason: '' }
 
 /** A step together with the peers that upgrade in it. */
 interface Stage extends ScheduleStep {
@@ -30,8 +31,6 @@ interface Stage extends ScheduleStep {
   minimumCalls: number
 }
 
-/** The kinds of waits that end only when an operator acts. */
-const HALTS: ReadonlySet<string> = new Set<WaitKind>(['guard', 'pause', 'manual', 'label'])
 /** The kinds of waits that begin only after all conditions of the schedule are met. */
 const AFTER_CONDITIONS: ReadonlySet<string> = new Set([
   ...['permit', 'turn', 'rolling', 'guard', 'notWhile', 'adoption', 'rehearsal', 'otherRehearsal'],
@@ -73,21 +72,17 @@ export function rolloutSteps(
 function collectReports({ peers }: Pick<Status, 'peers'>, object: string, version: number): Reports {
   // A peer that runs twice reports only that, wherever it is in the schedule.
   const hosting = peers.filter((peer) => !isGone(peer) && peer.duplicates == null && object in peer.objects)
-  const reasons = new Map<string, string>()
+  const reasons = new Map<string, Reported>()
   // The last reason of an unreachable peer may be long out of date.
-  for (const { objects } of hosting.filter(({ missed }) => !missed)) {
-    const { phase, target, why, reason } = objects[object]!
+  for (const peer of hosting.filter(({ missed }) => !missed)) {
+    const { phase, target, why, reason } = peer.objects[object]!
     if (phase !== 'waiting' || target !== version || why === undefined) continue
     // Only a `domains` step can wait for a label that no peer has.
     const kind = why.kind === 'label' ? 'domains' : why.kind
-    if (!reasons.has(kind) || endsEarlier(reason, reasons.get(kind)!)) reasons.set(kind, reason)
+    const wait = { ...waitOf(peer, object), reason }
+    if (!reasons.has(kind) || (wait.until ?? Infinity) < (reasons.get(kind)!.until ?? Infinity)) reasons.set(kind, wait)
   }
   return { version, reasons, records: new Map(hosting.map(({ peer, objects }) => [peer, objects[object]!])) }
-}
-
-function endsEarlier(reason: string, other: string): boolean {
-  const [end, otherEnd] = [expectedEnd(reason), expectedEnd(other)]
-  return end !== undefined && (otherEnd === undefined || end < otherEnd)
 }
 
 /** Returns the peers that upgrade in these steps. `after({ class })` is left out, because it waits for another object. */
@@ -120,20 +115,18 @@ function selectApplicable(stages: readonly Stage[], { reasons }: Reports): Stage
 function place(stages: readonly Stage[], reports: Reports, all: { known: number; run: number }): RolloutStep[] {
   const { reasons, records, version } = reports
   const kinds = new Set<string>(stages.map(({ kind }) => kind))
-  const [restKind, restReason] = [...reasons].find(([kind]) => !kinds.has(kind)) ?? ['', '']
+  const rest = [...reasons].find(([kind]) => !kinds.has(kind))?.[1] ?? NO_WAIT
   const isDecided = [...records.values()].some(
     (one) => one.version >= version || (one.target === version && !BEFORE_SCHEDULE.has(one.phase))
   )
   let isReached = false
   /** The first step that is not done is the current one. */
-  const placed = (
-    step: Pick<RolloutStep, 'text' | 'peers' | 'reason'>,
-    isDone: boolean,
-    isHalted: boolean
-  ): RolloutStep => {
+  const placed = (step: Pick<RolloutStep, 'text' | 'peers'>, wait: Reported, isDone: boolean): RolloutStep => {
     if (isReached || isDone) return { ...step, state: isReached ? 'next' : 'done', reason: '', dueAt: null }
     isReached = true
-    return { ...step, state: isHalted ? 'halted' : 'now', dueAt: isHalted ? null : (expectedEnd(step.reason) ?? null) }
+    const { reason, until, endedBy } = wait
+    if (endedBy === 'operator') return { ...step, state: 'halted', reason, dueAt: null }
+    return { ...step, state: 'now', reason, dueAt: until === undefined ? null : formatTime(until) }
   }
   return stages.flatMap((stage, at): RolloutStep[] => {
     const { text, kind, cohort, members } = stage
@@ -142,27 +135,28 @@ function place(stages: readonly Stage[], reports: Reports, all: { known: number;
     if (kind === 'rest') {
       const run = [...covered].filter((peer) => (records.get(peer)?.version ?? 0) >= version).length
       const peers = { known: all.known - covered.size, run: Math.max(0, all.run - run) }
-      return isLast ? [] : [placed({ text, peers, reason: restReason }, false, HALTS.has(restKind))]
+      return isLast ? [] : [placed({ text, peers }, rest, false)]
     }
     // A pause hides what else the peers are waiting for.
     const isPaused = !reasons.has(kind) && reasons.has('pause')
-    const reason = reasons.get(isPaused ? 'pause' : kind) ?? ''
+    const wait = reasons.get(isPaused ? 'pause' : kind) ?? NO_WAIT
     const isPassed = hasPassed(
       reports,
       covered,
       stages.slice(at + 1).filter((later) => later.kind !== kind)
     )
     if (cohort === null) {
-      const isDone = isPaused ? isPassed : reason === '' && isDecided
-      return [placed({ text, peers: null, reason }, isDone, isPaused || HALTS.has(kind))]
+      const isDone = isPaused ? isPassed : wait === NO_WAIT && isDecided
+      return [placed({ text, peers: null }, wait, isDone)]
     }
     const { run, isMet, isHalted } = countCohort(cohort, members)
     // A schedule may stop waiting for members that take too long. If none of them has upgraded, the step never took place.
     if (isPassed && run === 0 && !isHalted) return []
     const isDone = isMet || (isPassed && !isHalted)
-    const upgrade = placed({ text, peers: { known: members.length, run }, reason }, isDone, isHalted || isPaused)
+    const own = isHalted ? { ...wait, endedBy: 'operator' as const } : wait
+    const upgrade = placed({ text, peers: { known: members.length, run } }, own, isDone)
     const soak = isLast ? undefined : describeSoak(stage)
-    return soak === undefined ? [upgrade] : [upgrade, placed({ text: soak, peers: null, reason }, isPassed, isPaused)]
+    return soak === undefined ? [upgrade] : [upgrade, placed({ text: soak, peers: null }, wait, isPassed)]
   })
 }
 

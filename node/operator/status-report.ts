@@ -15,17 +15,16 @@ import type { Sandbox } from '../host/sandbox.ts'
 import { type FailedAddress, mostTelling } from '../network/dial-failure.ts'
 import type { RelaysReport } from '../network/relays.ts'
 import { entranceOf } from './entrances.ts'
+import { forecastFields } from './forecast.ts'
 import { headlineOf } from './headline.ts'
 import { signedIn } from './history.ts'
 import { lastCallAt } from './last-calls.ts'
-import { continuesByItself } from './outlook.ts'
-import { namer, readableObjects } from './peer-status.ts'
+import { isHalted, isStayingReady, namer, readableObjects, waitOf, waitsIn } from './peer-status.ts'
 import { assess, withFaultFixes } from './problems/assessment.ts'
 import type { Onsets, Problem } from './problems/problem.ts'
 import { toSettings } from './problems/setting-problems.ts'
 import { readRehearsals } from './rehearsal-status.ts'
 import { readConditions } from './repairs.ts'
-import { withHaltedReasons } from './rollout-halts.ts'
 import { rolloutSteps } from './rollout-steps.ts'
 import { listRosters } from './roster-status.ts'
 import { quantileMs, type ServedCount } from './served-counts.ts'
@@ -42,6 +41,7 @@ import type {
 } from './status.ts'
 import { peerTraffic, trafficStatusOf } from './traffic-status.ts'
 import { findUnobserved } from './unobserved.ts'
+import { schedulesOf } from './version-obstacles.ts'
 
 export interface StatusInit
   extends Pick<
@@ -84,19 +84,11 @@ export interface StatusInit
 }
 
 export function statusOf(init: StatusInit): Status {
-  const status = withFaultFixes(withNames(withHaltedReasons(applyUndoRules(plainStatus(init)))))
-  const { health, fleetProblems, concerns } = assess(status, init.problems, init.onsets)
+  const status = withFaultFixes(withReadableReasons(applyUndoRules(plainStatus(init))))
+  const assessed = { ...status, ...assess(status, init.problems, init.onsets) }
+  const complete = { ...assessed, ...forecastFields(assessed) }
   const rollouts = rolloutSteps(init.peer, status)
-  return {
-    headline: headlineOf(status, concerns),
-    continuesByItself: continuesByItself({ ...status, fleetProblems }),
-    concerns,
-    fleetProblems,
-    rollouts,
-    unobserved: findUnobserved(status),
-    health,
-    ...status
-  }
+  return { headline: headlineOf(complete), rollouts, unobserved: findUnobserved(status), ...complete }
 }
 
 /** Marks the newest version as having no rollback if the members of a cluster would refuse the rollback. */
@@ -106,17 +98,34 @@ function applyUndoRules(status: Status): Status {
   return { ...status, log: status.log.with(-1, { ...newest, rollback: false }) }
 }
 
-/** Adds peer names to messages, which otherwise contain only short peer ids. */
-function withNames(status: Status): Status {
+/**
+ * Adds peer names to messages, which otherwise contain only short peer ids. It also withdraws the times that peers name during a
+ * halt, because a peer consults its guards only after its conditions are met.
+ */
+export function withReadableReasons(status: Status): Status {
   const named = namer(status.peers)
-  const inObjects = <One extends ObjectRecord>(objects: Record<string, One>): Record<string, One> =>
-    Object.fromEntries(Object.entries(objects).map(([name, one]) => [name, { ...one, reason: named(one.reason) }]))
+  const reasonOf = (peer: PeerStatus, object: string, record: ObjectRecord): string => {
+    const { until, deadline } = waitOf(peer, object)
+    const isPromise = record.phase === 'waiting' && !isStayingReady(record) && (until ?? deadline) !== undefined
+    return isPromise && isHalted(status, object, record.target)
+      ? `waits while the roll-out of version ${record.target} is halted`
+      : named(record.reason)
+  }
+  const inObjects = <One extends ObjectRecord>(peer: PeerStatus, objects: Record<string, One>): Record<string, One> =>
+    Object.fromEntries(
+      Object.entries(objects).map(([name, one]) => [name, { ...one, reason: reasonOf(peer, name, one) }])
+    )
+  const self = status.peers.find((one) => one.self)
   return {
     ...status,
-    objects: inObjects(status.objects),
+    objects: self === undefined ? status.objects : inObjects(self, status.objects),
     canaries: (status.canaries ?? []).map((one) => ({ ...one, text: named(one.text) })),
     halts: (status.halts ?? []).map((one) => ({ ...one, text: named(one.text) })),
-    peers: status.peers.map((one) => ({ ...one, objects: inObjects(one.objects) }))
+    peers: status.peers.map((one) => ({
+      ...one,
+      objects: inObjects(one, one.objects),
+      ...(one.turn?.reason !== undefined && { turn: { ...one.turn, reason: named(one.turn.reason) } })
+    }))
   }
 }
 
@@ -225,6 +234,8 @@ function loggedUpgrade(peer: Peer, entry: Entry): LoggedUpgrade {
   const { log, statements } = peer
   const { version, hash, manifest } = entry
   const objectOf = (name: string): string => log.schema.find(name, version)?.object ?? name
+  const objects = manifest.classes.map(({ to }) => objectOf(to))
+  const isPending = behind(peer, objects, version - 1).length > 0
   return {
     version,
     hash,
@@ -235,6 +246,7 @@ function loggedUpgrade(peer: Peer, entry: Entry): LoggedUpgrade {
     ordered: listCommandsInEffect(statements, entry),
     servers: listServers(peer, entry),
     migrates: manifest.classes.filter(({ transform }) => transform !== null).map(({ to }) => objectOf(to)),
+    ...(isPending && { schedules: schedulesOf(manifest) }),
     rehearsed: manifest.rehearsed ?? [],
     evidence: version < log.head.version ? versionUsage(peer, entry) : null,
     classes: manifest.classes.map(({ to, interface: { calls } }) => ({
@@ -331,6 +343,7 @@ function peerStatus(
     unreached: failed === undefined ? null : { cause: failed.cause, text: failed.text },
     head,
     objects: self ? { ...own } : readableObjects(objects),
+    ...waitsIn(peer.annexOf(record.peer)),
     health: { ...health },
     finish: { ...finish },
     lastBackupAt: backupAt === undefined ? null : new Date(backupAt * 1000).toISOString(),

@@ -7,10 +7,16 @@ import type {
   ReportedListener,
   ReportedPreviousState
 } from '../../src/overlay/protocol/annex.ts'
-import type { ReportedPort, ReportedTurn, VotingReport } from '../../src/overlay/protocol/annex-reports.ts'
+import type {
+  ReportedPort,
+  ReportedTurn,
+  ReportedWait,
+  VotingReport
+} from '../../src/overlay/protocol/annex-reports.ts'
 import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
 import type { RestartResult, Turn } from '../../src/overlay/protocol/turn.ts'
 import type { Remedy } from '../../src/remedy.ts'
+import type { Schedule } from '../../src/schedule/schedule.ts'
 import type { StatementBody } from '../../src/statements/statement.ts'
 import type { Manifest } from '../../src/upgrade/manifest.ts'
 import type { RankedFinding, RehearsalResult } from '../../src/upgrade/peer-rehearsal.ts'
@@ -117,6 +123,8 @@ export interface PeerStatus {
   unreached?: Unreached | null
   head: { version: number; hash: string }
   objects: Record<string, ObjectRecord>
+  /** The facts of each object's wait that its record lacks. Omitted if that peer or the reporting peer runs release 0.4.0 or older. */
+  waits?: Readonly<Record<string, ReportedWait>>
   /** Additional health data for each object: its restarts within a day and its failure rate. Peers of earlier releases omit this field. */
   health?: Record<string, ObjectHealth>
   /**
@@ -230,6 +238,8 @@ export interface LoggedUpgrade {
   servers?: LoggedServer[]
   /** The objects whose data the upgrade migrates. Releases up to 0.3.0 omit this field. */
   migrates?: string[]
+  /** The schedule of each class, while a known peer has yet to upgrade to this version. Releases up to 0.4.0 omit this field. */
+  schedules?: Record<string, Schedule>
   /** The rehearsal results by object. It is empty if none were recorded. */
   rehearsed: NonNullable<Manifest['rehearsed']>
   /** What still uses this version or an older one. It is null for the newest version, which cannot be retired. */
@@ -488,6 +498,38 @@ export interface Headline {
   leftMs: number | null
 }
 
+/** How the roll-out of one version will end. */
+export interface Forecast {
+  /**
+   * - `done`: every peer that hosts a service of the version serves it or a later one, and no problem affects its clients.
+   * - `moving`: a peer is at work, and the roll-out will end by itself unless a fault occurs.
+   * - `waiting`: the same, except that all remaining peers wait for a time or a condition of the schedule.
+   * - `needs-operator`: the roll-out will not end unless an operator acts.
+   * - `replaced`: a later version has taken its place.
+   */
+  state: 'done' | 'moving' | 'waiting' | 'needs-operator' | 'replaced'
+  /** The outcome of `upstart wait`, or null while it is worth waiting, because some peers still go on. */
+  outcome: 'done' | 'rolled back' | 'aborted' | 'waits for you' | null
+  version: number | null
+  hash: string | null
+  /** `done` is the number of known peers that run the version, and `of` is the number that should run it. */
+  done: number
+  of: number
+  /** When the next wait ends, in ISO 8601 format. If an operator is needed, it is when other peers stop waiting for the obstacle. */
+  until: string | null
+  /** The verdict, as a sentence without a full stop. */
+  text: string
+  cause: string | null
+  /** All options of the operator, with the usual one first. */
+  remedy: Remedy
+  /** The peers at which the cause lies. */
+  peers: string[]
+  /** The keys of the entries in `fleetProblems` that the forecast describes. */
+  keys: string[]
+  /** Whether the cause is a fault of a host, which may pass without an operator, as a reboot does. */
+  mayRecover: boolean
+}
+
 /** A ticket that is still valid and expires within a week. */
 export interface ExpiringTicket {
   /** The id of its holder. */
@@ -504,6 +546,8 @@ export interface Status {
    * stuck, and `fleetProblems` tells which. Releases up to 0.3.0 omit this field.
    */
   continuesByItself?: boolean
+  /** The forecast for the most urgent roll-out, or null if there is no upgrade. Releases up to 0.4.0 omit this field. */
+  forecast?: Forecast | null
   /** The steps of each upgrade in progress. Peers of earlier releases omit this field. */
   rollouts?: RolloutSteps[]
   /** Everything that needs an operator's attention, most severe first. Releases up to 0.2.0 omit this field. */

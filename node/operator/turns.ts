@@ -1,9 +1,9 @@
 /** Interprets the turns in a status (SPEC X21): which stops are planned, and how a turn is described to operators. */
 
 import { formatSome } from '../../src/format.ts'
-import { explainsAbsence, hasBegun, isTurnOverdue, type Turn } from '../../src/overlay/protocol/turn.ts'
+import { explainsAbsence, isTurnOverdue, type Turn } from '../../src/overlay/protocol/turn.ts'
 import { advise, formatOption, formatRemedy, upstart } from '../../src/remedy.ts'
-import { formatDuration } from '../../src/schedule/duration.ts'
+import { formatDuration, formatTime } from '../../src/schedule/duration.ts'
 import { oneLine } from '../os/text-layout.ts'
 import { removePeer } from './peer-remedies.ts'
 import { isGone, nameOf } from './peer-status.ts'
@@ -18,20 +18,28 @@ export const isOverdue = ({ turn }: Pick<PeerStatus, 'turn'>, at: string): boole
 export const isAwayAsPlanned = ({ turn }: Pick<PeerStatus, 'turn'>, at: string): boolean =>
   explainsAbsence(turn, Date.parse(at))
 
+/** Says what a host is doing in its turn, as a clause that follows the host's name. */
+export function describeTurn({ purpose, stage, order }: Turn, { objects }: Pick<PeerStatus, 'objects'>): string {
+  const service = order?.object ?? (formatSome(Object.keys(objects)) || 'its services')
+  return {
+    waiting: `is waiting for its turn to stop ${service}`,
+    'handing over': `is preparing ${service} to stop`,
+    stopping: purpose === 'reload' ? `is reloading ${service}` : `is stopping ${service}`,
+    working: `is out of service for its ${purpose}`,
+    recovering: `is bringing ${service} back`
+  }[stage]
+}
+
 /** Describes each turn in a line. A host that is unreachable gets a second line, which says how to free its group. */
 export function describeTurns({ peers, rosters, at }: Pick<Status, 'peers' | 'rosters' | 'at'>): string[] {
   return peers.flatMap((peer) => {
     const { turn, group, missed } = peer
     if (turn === undefined || isGone(peer)) return []
-    const { purpose, order, note, basis, reason } = turn
-    const what = `${purpose}${order?.object === undefined || purpose === 'maintenance' ? '' : ` of ${order.object}`}`
-    const role = !hasBegun(turn)
-      ? 'waits for its turn'
-      : basis === 'permit'
-        ? `holds the permit of group ${group}`
-        : 'takes its turn'
-    const since = `since ${new Date(Math.min(turn.since * 1000, Date.parse(at))).toISOString().slice(0, 19)}Z (${formatDuration(ageOf(turn, at))})`
-    const line = `${what}${note === undefined ? '' : ` (${note})`}: ${nameOf(peer)} ${role} ${since}${reason === undefined ? '' : `; ${reason}`}`
+    const { purpose, note, basis, reason } = turn
+    const permit = basis === 'permit' ? `, and holds the permit of group ${group}` : ''
+    const since = `since ${formatTime(Math.min(turn.since * 1000, Date.parse(at)))} (${formatDuration(ageOf(turn, at))})`
+    const doing = `${nameOf(peer)} ${describeTurn(turn, peer)}${permit} ${since}`
+    const line = `${purpose}${note === undefined ? '' : ` (${note})`}: ${doing}${reason === undefined ? '' : `; ${reason}`}`
     if (!missed || basis !== 'permit') return [line]
     return [
       line,

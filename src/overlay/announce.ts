@@ -3,6 +3,7 @@ import type { Components } from './components.ts'
 import { countsOf } from './gossip/census-line.ts'
 import type { RecordContent } from './gossip/self-record.ts'
 import type { ObjectRecord } from './protocol/record.ts'
+import { withWaits } from './rollout/object-record.ts'
 import type { HostedObject } from './rollout/object-upgrade.ts'
 
 /** Immediately pushes a change to the group members if they act on it. Other changes are sent in the next round, which may start early. */
@@ -31,7 +32,10 @@ export function announce(peer: Components, now: number): void {
 /** The members of a cluster also act on each other's versions, log heads and reasons (SPEC X6, X8). */
 const isServer = ({ server }: HostedObject): boolean => server !== undefined
 
-function buildContent({ context, host }: Components): RecordContent {
+function buildContent(peer: Components): RecordContent {
+  const { context, host } = peer
+  // Only a daemon publishes its waits, because an annex for each of a million simulated peers would cost too much memory.
+  if (context.annex.publishesWaits === true) context.annex = withWaits(context.annex, peer.objects.all)
   const { log, addresses, annex, hosted } = context
   const objects: Record<string, ObjectRecord> = {}
   for (const object of hosted) objects[object.state.object] = object.record()

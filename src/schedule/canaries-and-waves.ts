@@ -10,7 +10,7 @@ import { awaitCohorts, type Cohort, type PublishedCalls, sayUnsettled } from './
 import { formatTime } from './duration.ts'
 import { MAX_JUDGED, type Panel, type PeerSample, SETTLE_MS } from './peer-sample.ts'
 import { type ConditionOf, filtersOf, MILLION } from './schedule.ts'
-import { type Evaluation, type Verdict, wait } from './verdict.ts'
+import { type Evaluation, type Verdict, wait, withFacts } from './verdict.ts'
 
 type Waves = ConditionOf<'canary' | 'waves'>
 type Share = ConditionOf<'canary'>['share']
@@ -89,7 +89,8 @@ function evaluateLeader(kind: Waves['kind'], { progress, now }: Evaluation, sett
   const when = leftMs === undefined ? 'once this peer has a neighbour' : `at ${formatTime(now + leftMs)}`
   const wave = kind === 'canary' ? 'is chosen as a canary' : 'is chosen for the first wave'
   const sentence = `${wave}; the upgrade starts ${when}, unless a peer that it does not know yet takes its place`
-  return { ...wait(kind, progress, sentence, leftMs), unsure: true }
+  const until = leftMs === undefined ? undefined : now + leftMs
+  return { ...withFacts(wait(kind, progress, sentence, leftMs), { until }), unsure: true }
 }
 
 const waveName = (condition: Waves, at: number): string =>

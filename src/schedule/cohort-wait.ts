@@ -21,6 +21,7 @@ import {
   type Progress,
   type Verdict,
   type Wait,
+  withFacts,
   without
 } from './verdict.ts'
 
@@ -96,8 +97,11 @@ export function awaitCohorts(cohorts: readonly Cohort[], rules: CohortRules, eva
     if (!canSkip) return waits(without(progress, counting), sentence, undefined, missing)
     progress = countTime({ progress, passedMs }, patience, counting, PATIENCE_MS, PATIENCE)
     const leftMs = PATIENCE_MS - progress[patience]!
-    if (leftMs > 0)
-      return waits(progress, `${sentence}; waits for it until ${formatTime(now + leftMs)}`, leftMs, missing)
+    const deadline = now + leftMs
+    if (leftMs > 0) {
+      const patient = `${sentence}; waits for it until ${formatTime(deadline)}`
+      return withFacts(waits(progress, patient, leftMs, missing), { until: deadline, deadline })
+    }
   }
 
   const own = rules.ownCohort?.()
@@ -110,7 +114,7 @@ export function awaitCohorts(cohorts: readonly Cohort[], rules: CohortRules, eva
   const leftMs = rules.soakMs - progress[path]!
   if (leftMs > 0) {
     const soak = `soaks until ${formatTime(now + leftMs)}, ${formatDuration(rules.soakMs)} in all`
-    return waits(progress, `${awaited}; ${soak}`, leftMs)
+    return withFacts(waits(progress, `${awaited}; ${soak}`, leftMs), { until: now + leftMs })
   }
   const { minimum } = rules
   const running = last.judged.filter((one) => one.state === 'runs')

@@ -14,6 +14,7 @@ import { PEER_LABEL, withPeerLabel } from './peer-label.ts'
 import type { PeerSample } from './peer-sample.ts'
 import { branchOf, type Condition, type ConditionOf, hasDeadline } from './schedule.ts'
 import {
+  awaitsOperator,
   countTime,
   type Evaluation,
   earlier,
@@ -23,6 +24,7 @@ import {
   type Verdict,
   type Wait,
   wait,
+  withFacts,
   without
 } from './verdict.ts'
 import { windowAt } from './window.ts'
@@ -140,7 +142,8 @@ function evaluateDelay(kind: Reason['kind'], delayMs: number, evaluation: Evalua
   const next = { ...progress, [path]: elapsedMs }
   const leftMs = delayMs - elapsedMs
   if (leftMs <= 0) return { go: true, progress: next }
-  return wait(kind, next, `waits until ${formatTime(now + leftMs)}, ${detail}`, leftMs)
+  const until = now + leftMs
+  return withFacts(wait(kind, next, `waits until ${formatTime(until)}, ${detail}`, leftMs), { until })
 }
 
 /** The rate of upgrades at the end of a `growing` rollout, as a multiple of the rate at its start. */
@@ -173,14 +176,18 @@ function evaluateByClock(
   if (condition.kind === 'at') {
     const inMs = condition.timeMs - now
     if (inMs <= 0) return { go: true, progress }
-    return wait('at', progress, `waits until ${formatTime(condition.timeMs)}`, inMs)
+    const until = condition.timeMs
+    return withFacts(wait('at', progress, `waits until ${formatTime(until)}`, inMs), { until })
   }
   const { isOpen, untilMs } = windowAt(condition, now)
   const inMs = untilMs - now
   if (isOpen) return { go: true, progress, forMs: inMs }
   const window = `waits for its window (${condition.cron} ${condition.timezone})`
-  if (inMs === Number.POSITIVE_INFINITY) return wait('window', progress, `${window}, which never opens again`)
-  return wait('window', progress, `${window}, which opens at ${formatTime(untilMs)}`, inMs)
+  if (inMs === Number.POSITIVE_INFINITY)
+    return withFacts(wait('window', progress, `${window}, which never opens again`), { endedBy: 'operator' })
+  return withFacts(wait('window', progress, `${window}, which opens at ${formatTime(untilMs)}`, inMs), {
+    until: untilMs
+  })
 }
 
 /**
@@ -207,7 +214,7 @@ function evaluateQuiet(
   const leftMs = forMs - counted[path]!
   if (leftMs <= 0) return { go: true, progress: counted }
   const sentence = `waits until ${formatTime(now + leftMs)}, ${formatDuration(forMs)} in all with fewer than ${loadBelow} calls per second`
-  return wait('quiet', counted, sentence, leftMs)
+  return withFacts(wait('quiet', counted, sentence, leftMs), { until: now + leftMs })
 }
 
 /** The timeout covers all locks together, so a program cannot block an upgrade forever by taking a lock repeatedly. */
@@ -221,7 +228,7 @@ function evaluateLock({ timeoutMs }: ConditionOf<'lock'>, evaluation: Evaluation
   if (leftMs <= 0) return { go: true, progress: counted }
   const more = locks.length > 1 ? ` and ${locks.length - 1} more` : ''
   const sentence = `waits for lock "${first.name}" (${first.reason})${more}, until ${formatTime(now + leftMs)} at the latest`
-  return wait('lock', counted, sentence, leftMs)
+  return withFacts(wait('lock', counted, sentence, leftMs), { deadline: now + leftMs })
 }
 
 function evaluateNot(child: Condition, evaluation: Evaluation, facts: Facts): Verdict {
@@ -252,15 +259,23 @@ function evaluateAny(children: readonly Condition[], evaluation: Evaluation, fac
 function eitherOf(children: readonly Condition[], waits: readonly Wait[], { path, now }: Evaluation): Reason {
   const [first, latest] = waits
   if (waits.length === 2 && hasDeadline(children) && latest!.inMs !== undefined) {
-    const end = formatTime(now + latest!.inMs)
+    const deadline = now + latest!.inMs
+    const end = formatTime(deadline)
     // In a sequence, the end of the last step is not known until that step has started.
     const steps = children[1]!.kind === 'sequence' ? children[1]!.of.length - 1 : 0
     const isLast = steps === 0 || latest!.progress[`${path}/1`] === steps
     // Earlier releases parse both of these phrases (see `earlier-releases.ts`).
     const until = isLast ? `until ${end} at the latest` : `from ${end} on peers go one by one all the same`
-    return { ...first!.reason, sentence: `${first!.reason.sentence}; ${until}` }
+    return { ...first!.reason, sentence: `${first!.reason.sentence}; ${until}`, deadline }
   }
-  return { kind: 'any', sentence: `any of these: ${waits.map((one) => one.reason.sentence).join('; ')}` }
+  const reasons = waits.map(({ reason }) => reason)
+  return {
+    kind: 'any',
+    sentence: `any of these: ${reasons.map(({ sentence }) => sentence).join('; ')}`,
+    until: reasons.map(({ until }) => until).reduce(earlier, undefined),
+    deadline: reasons.map(({ deadline }) => deadline).reduce(earlier, undefined),
+    endedBy: reasons.every(awaitsOperator) ? 'operator' : undefined
+  }
 }
 
 function evaluateAll(children: readonly Condition[], evaluation: Evaluation, facts: Facts): Verdict {

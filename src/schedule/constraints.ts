@@ -9,7 +9,7 @@ import { formatTime } from './duration.ts'
 import { describeUnknown } from './forward-compatibility.ts'
 import { type Evidence, findHalt } from './guard.ts'
 import type { Condition, Constraint } from './schedule.ts'
-import { type Evaluation, earlier, type Progress, proceed, type Verdict, wait, waitFor } from './verdict.ts'
+import { type Evaluation, earlier, type Progress, proceed, type Verdict, wait, waitFor, withFacts } from './verdict.ts'
 
 export interface ConstraintFacts extends Facts {
   /** Returns the evidence of how the upgrade is doing on other peers. Any one piece of evidence is enough to halt the upgrade. */
@@ -82,8 +82,10 @@ function evaluateMinimumAlive(
 function evaluateNotWhile(condition: Condition, { path, progress, passedMs }: Evaluation, facts: Facts): Verdict {
   const one = evaluate(condition, progress, passedMs, facts, path)
   if (one.go) {
-    const end = one.forMs === undefined ? '' : `, until ${formatTime(facts.now + one.forMs)}`
-    return wait('notWhile', one.progress, `waits while this condition holds: ${condition.kind}${end}`, one.forMs)
+    const until = one.forMs === undefined ? undefined : facts.now + one.forMs
+    const end = until === undefined ? '' : `, until ${formatTime(until)}`
+    const sentence = `waits while this condition holds: ${condition.kind}${end}`
+    return withFacts(wait('notWhile', one.progress, sentence, one.forMs), { until })
   }
   if (one.unsure !== true) return proceed(one.progress, one.inMs)
   const sentence = `waits while it is unknown whether this condition holds: ${condition.kind} (${one.reason.sentence})`

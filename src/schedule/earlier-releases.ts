@@ -1,7 +1,8 @@
 /**
- * Reads deadlines and times from the reason in a peer's record. Earlier releases reject records with unknown fields, so these
- * facts cannot have fields of their own. Those releases also look for the same phrases, which must therefore not be reworded.
+ * Reads the facts of a wait from the reason in the record of a peer of release 0.4.0 or older. Later releases publish these facts
+ * in their annex. The earlier releases look for the same phrases, which must therefore not be reworded.
  */
+import type { ReasonFacts } from './verdict.ts'
 
 /**
  * Removes the suffix that `deadline` adds to a reason, in the wording of this release or of an earlier release. In a status, the
@@ -13,9 +14,16 @@ export const withoutDeadline = (sentence: string): string =>
     ''
   )
 
-/**
- * The time at which a wait is expected to end, for display only. A record has no field for it, so it is read from the reason.
- * Upper bounds ("at the latest") are not expectations, and are left out.
- */
-export const expectedEnd = (sentence: string): string | undefined =>
-  /\d{4}-\d\d-\d\dT[\d:]+Z(?!( \(in \w+\))? at the latest)/.exec(withoutDeadline(sentence))?.[0]
+const TIME = /\d{4}-\d\d-\d\dT[\d:]+Z/
+const EXPECTED = new RegExp(`${TIME.source}(?!( \\(in \\w+\\))? at the latest)`)
+
+/** The oldest releases state a deadline only as the time that was once left, which is ignored. */
+export function readReasonFacts(sentence: string): ReasonFacts {
+  const rest = withoutDeadline(sentence)
+  const until = EXPECTED.exec(rest)?.[0]
+  const deadline = TIME.exec(sentence.slice(rest.length))?.[0]
+  return {
+    ...(until !== undefined && { until: Date.parse(until) }),
+    ...(deadline !== undefined && { deadline: Date.parse(deadline) })
+  }
+}

@@ -2,7 +2,7 @@
  * The result of evaluating a condition or a constraint (SPEC S2). A verdict says whether to proceed or to wait, how long that
  * result is valid, and what progress has accumulated.
  */
-import type { WaitKind } from '../wait-kinds.ts'
+import { propertiesOf, type WaitKind } from '../wait-kinds.ts'
 
 /**
  * The state of each condition, keyed by its path in the schedule: elapsed milliseconds, completed steps, a random draw or a
@@ -18,7 +18,22 @@ export interface Reason {
   peers?: readonly string[]
   /** The hash of the statement that blocks the upgrade. */
   statement?: string
+  /** When the wait is expected to end, in Unix milliseconds. */
+  until?: number | undefined
+  /** When the wait ends at the latest, even if what it waits for never happens. */
+  deadline?: number | undefined
+  /** Set if only an operator can end this wait, although other waits of its kind end by themselves. */
+  endedBy?: 'operator' | undefined
+  /** Set while a server is being installed or started, before its first readiness probe. */
+  isLaunching?: true | undefined
 }
+
+/** The facts of a reason for which a record has no field. A peer publishes them in its annex. */
+export type ReasonFacts = Pick<Reason, 'until' | 'deadline' | 'endedBy' | 'isLaunching'>
+
+/** Whether only an operator can end a wait. */
+export const awaitsOperator = (reason: ReasonFacts & { kind: string }): boolean =>
+  reason.deadline === undefined && (reason.endedBy ?? propertiesOf(reason).endedBy) === 'operator'
 
 export type Wait = {
   go: false
@@ -64,11 +79,15 @@ export const wait = (kind: Reason['kind'], progress: Progress, sentence: string,
   inMs
 })
 
-/** Returns a wait for other peers, which its reason names. */
-export const waitFor = (peers: readonly string[], ...rest: Parameters<typeof wait>): Wait => {
-  const waits = wait(...rest)
-  return { ...waits, reason: { ...waits.reason, peers } }
+/** Adds facts to the reason of a wait that the caller has just created. */
+export function withFacts(waits: Wait, facts: ReasonFacts & Pick<Reason, 'peers'>): Wait {
+  Object.assign(waits.reason, facts)
+  return waits
 }
+
+/** Returns a wait for other peers, which its reason names. */
+export const waitFor = (peers: readonly string[], ...rest: Parameters<typeof wait>): Wait =>
+  withFacts(wait(...rest), { peers })
 
 export const earlier = (a: number | undefined, b: number | undefined): number | undefined =>
   a === undefined ? b : b === undefined ? a : Math.min(a, b)

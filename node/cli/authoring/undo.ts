@@ -14,6 +14,7 @@ import { releaseOf } from '../../../src/upgrade/same-release.ts'
 import { findDowngrade, findServer } from '../../../src/upgrade/server.ts'
 import { isRollback, writeRollback } from '../../authoring/pack/rollback-file.ts'
 import { openUpgradeFile } from '../../bundles/upgrade-file.ts'
+import type { Obstacle } from '../../operator/peer-obstacles.ts'
 import { nameOf } from '../../operator/peer-status.ts'
 import { withProblems } from '../../operator/problems/earlier-releases.ts'
 import { findIrreversible, findMembers, forbidRollback, listRefusingGroups } from '../../operator/server-rollback.ts'
@@ -33,7 +34,6 @@ import { type Connect, type Connection, type ConnectionOptions, refuseLapsed, wi
 import { conflict, readSigners, type SigningOptions } from '../options.ts'
 import { type FetchedUpgrade, streamBundle } from '../rollout/inject.ts'
 import { findUpgradeObstacles, withObstacles } from '../rollout/obstacles.ts'
-import type { Obstacle } from '../rollout/peer-obstacles.ts'
 import { adviseSigning, withNextSteps } from './next-steps.ts'
 
 export interface UndoOptions extends ConnectionOptions, SigningOptions {

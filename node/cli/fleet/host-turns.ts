@@ -15,6 +15,7 @@ import type { HostState, TurnAction, TurnResult } from '../../fleet/remote-host.
 import { forEachConcurrently } from '../../fleet/ticket-survey.ts'
 import { isGone, isSwitching, nameOf } from '../../operator/peer-status.ts'
 import type { Status } from '../../operator/status.ts'
+import { describeTurn } from '../../operator/turns.ts'
 import { type HostSetup, remoteOf } from './host-setup.ts'
 
 const PROGRESS_MS = 3_000
@@ -154,9 +155,10 @@ export async function withProgress<Result>(setup: HostSetup, host: FleetHost, wo
   const report = async (): Promise<void> => {
     while (await delay(PROGRESS_MS, true, { signal: finished.signal }).catch(() => false)) {
       const status = await setup.statusOf(host).catch(toRefusal)
-      const turn = status instanceof Refusal ? undefined : status.peers.find(({ self }) => self)?.turn
-      if (turn !== undefined && !finished.signal.aborted)
-        setup.steps.report([turn.stage, turn.reason].filter(Boolean).join(': '))
+      const own = status instanceof Refusal ? undefined : status.peers.find(({ self }) => self)
+      if (own?.turn === undefined || finished.signal.aborted) continue
+      const reason = own.turn.reason === undefined ? '' : `; ${own.turn.reason}`
+      setup.steps.report(`${host.name} ${describeTurn(own.turn, own)}${reason}`)
     }
   }
   const [result] = await Promise.all([work.finally(() => finished.abort()), report()])

@@ -15,9 +15,9 @@ import { finishTarget } from '../../../src/upgrade/server.ts'
 import { isGone, nameIn, nameOf } from '../../operator/peer-status.ts'
 import type { LoggedUpgrade, Status } from '../../operator/status.ts'
 import { endOf } from '../../operator/upgrade-end.ts'
+import { findEnd } from '../../operator/version-obstacles.ts'
 import { replaceVersion } from '../../operator/version-remedies.ts'
 import type { Answer } from '../command-output.ts'
-import { findEnd } from './version-obstacles.ts'
 
 /** A statement without the fields that all statements share. If `note` is omitted, the value of `--note` is used. */
 export type Content = z.input<typeof statementBodySchema> | AcceptanceBody extends infer Body

@@ -6,19 +6,28 @@
 import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { advise, formatRemedy, option, step, upstart } from '../../../src/remedy.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
+import { forecast } from '../../operator/forecast.ts'
 import { predictLostMajority } from '../../operator/lost-majority.ts'
+import { findOutage, findUnreachable, type Obstacle, warnOfLostMajority } from '../../operator/peer-obstacles.ts'
 import { removePeer } from '../../operator/peer-remedies.ts'
 import { isGone, isSwitching, namesIn } from '../../operator/peer-status.ts'
+import { withProblems } from '../../operator/problems/earlier-releases.ts'
 import { findRepairObstacle, forceRestart, skipsPermit } from '../../operator/repairs.ts'
 import { findMembers } from '../../operator/server-rollback.ts'
-import type { LoggedUpgrade, Status } from '../../operator/status.ts'
+import type { Forecast, LoggedUpgrade, Status } from '../../operator/status.ts'
+import {
+  findEnd,
+  findVersionObstacles,
+  isHeldBy,
+  listInstallations,
+  schedulesOf
+} from '../../operator/version-obstacles.ts'
 import type { Answer } from '../command-output.ts'
 import type { Connection } from '../connection.ts'
 import { type Command, type Content, findAccepted, findFinished } from './command-effect.ts'
-import { findOutage, findUnreachable, type Obstacle, warnOfLostMajority } from './peer-obstacles.ts'
-import { findEnd, findVersionObstacles, isHeldBy, listInstallations, type Manifests } from './version-obstacles.ts'
 
 type Source = Pick<Connection, 'status' | 'upgrade'>
+type Signed = { hash: string; content: Manifest }
 
 /** Adds a warning for each obstacle to the text, and the field `obstacles` to the JSON. The field is omitted if there are none. */
 export function withObstacles(answer: Answer, found: readonly Obstacle[]): Answer {
@@ -42,14 +51,14 @@ const unchecked = (what: string, { message }: Refusal): Obstacle => ({
 /** @param known the status after the injection, if the caller has already asked for it */
 export async function findUpgradeObstacles(
   source: Source,
-  { hash, content }: { hash: string; content: Manifest },
+  { hash, content }: Signed,
   known?: Status | Refusal
 ): Promise<Obstacle[]> {
   const status = known ?? (await source.status().catch(toRefusal))
   if (status instanceof Refusal) return [unchecked('whether peers will start the upgrade', status)]
   const repaired = content.replaces === undefined ? [] : selectUpgrades(status, hash).flatMap(({ classes }) => classes)
   return [
-    ...(await findOnTheWay(source, status, hash, new Map([[hash, content]]))),
+    ...(await findOnTheWay(source, status, hash, { hash, content })),
     ...repaired.flatMap(({ object }) => findAgainstRepair(status, object))
   ]
 }
@@ -77,26 +86,54 @@ function findAgainstRepair(status: Status, object: string): Obstacle[] {
 }
 
 /** @param hash the entry that peers should reach, or null for every version */
-async function findOnTheWay(
-  source: Source,
-  status: Status,
-  hash: string | null,
-  known?: Manifests
-): Promise<Obstacle[]> {
+async function findOnTheWay(source: Source, told: Status, hash: string | null, known?: Signed): Promise<Obstacle[]> {
+  const { status, failures } = await withSchedules(source, told, hash, known)
   const end = findEnd(status, hash ?? status.fork[0]?.hash ?? status.head.hash)
-  const obstacles = end === undefined ? [] : [end]
-  const pending = listInstallations(status, selectUpgrades(status, hash))
-  const manifests = new Map(known)
-  for (const upgrade of new Set(pending.map((one) => one.upgrade))) {
-    if (manifests.has(upgrade.hash)) continue
-    const fetched = await source.upgrade(upgrade.hash).catch(toRefusal)
-    if (fetched instanceof Refusal) {
-      obstacles.push(unchecked(`the schedule of version ${upgrade.version}`, fetched))
-      break
-    }
-    manifests.set(upgrade.hash, fetched.envelope.content)
+  const found = findVersionObstacles(status, listInstallations(status, selectUpgrades(status, hash)))
+  return [
+    ...(end === undefined ? [] : [end]),
+    ...failures,
+    ...found.map(({ cause, ...one }) => (cause ? { ...one, text: `${one.text}: ${cause}` } : one))
+  ]
+}
+
+/** Fetches the schedules that the status lacks, because the peer runs an earlier release or no peer has the service yet. */
+async function withSchedules(source: Source, told: Status, hash: string | null, known?: Signed) {
+  const status = { ...withProblems(told), log: told.log.map((one) => ({ ...one })) }
+  for (const { upgrade } of listInstallations(status, selectUpgrades(status, hash))) {
+    if (upgrade.schedules !== undefined) continue
+    const signed =
+      upgrade.hash === known?.hash ? { envelope: known } : await source.upgrade(upgrade.hash).catch(toRefusal)
+    if (signed instanceof Refusal)
+      return { status, failures: [unchecked(`the schedule of version ${upgrade.version}`, signed)] }
+    upgrade.schedules = schedulesOf(signed.envelope.content)
   }
-  return [...obstacles, ...findVersionObstacles(status, pending, manifests)]
+  return { status, failures: [] }
+}
+
+/** Forecasts the roll-out of a version that has not been injected, as if it had just reached the queried peer. */
+export async function forecastDeployment(source: Source, told: Status, signed: Signed): Promise<Forecast> {
+  const { version, description, replaces = [], classes } = signed.content
+  const known = told.log.flatMap((one) => one.classes)
+  const upgrade: LoggedUpgrade = {
+    ...{
+      version,
+      hash: signed.hash,
+      description,
+      replaces,
+      aborted: false,
+      retired: false,
+      rehearsed: [],
+      evidence: null
+    },
+    classes: classes.map(({ from, to }) => ({
+      name: to,
+      object: known.findLast(({ name }) => name === from)?.object ?? to,
+      calls: {}
+    }))
+  }
+  const log = told.log.some(({ hash }) => hash === signed.hash) ? told.log : [...told.log, upgrade]
+  return forecast((await withSchedules(source, { ...told, log }, signed.hash, signed)).status, signed.hash)
 }
 
 const selectUpgrades = ({ log }: Status, hash: string | null): LoggedUpgrade[] =>

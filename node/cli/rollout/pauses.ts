@@ -9,6 +9,7 @@ import { advise, formatRemedy, type Remedy, upstart } from '../../../src/remedy.
 import { describePauseScope, isHold, noteOfHold } from '../../../src/statements/describe.ts'
 import { NO_NAMES, signersText } from '../../keys/key-names.ts'
 import type { PauseStatus, PeerStatus } from '../../operator/status.ts'
+import { isHeldBy, liftCommand, listInstallations } from '../../operator/version-obstacles.ts'
 import { oneLine } from '../../os/text-layout.ts'
 import { findPeer } from '../named-peer.ts'
 import { collect, expiry, readLabels } from '../options.ts'
@@ -22,7 +23,6 @@ import {
   type StatementOptions,
   sendStatement
 } from './statement.ts'
-import { isHeldBy, liftCommand, listInstallations } from './version-obstacles.ts'
 
 /** The part of the fleet that a pause is limited to. */
 type Scope = NonNullable<PauseStatus['of']>

@@ -12,6 +12,7 @@ import { hasBegun, type OrderMark, type RestartResult } from '../../../src/overl
 import { advise, type Remedy, upstart } from '../../../src/remedy.ts'
 import type { RestartOrder } from '../../../src/statements/restart-order.ts'
 import { shortened } from '../../../src/waiting-times.ts'
+import { findRosterObstacles } from '../../operator/peer-obstacles.ts'
 import { hostOf, removePeer, seeOutput } from '../../operator/peer-remedies.ts'
 import { isDown, isSwitching, nameIn, nameOf, namer, namesIn } from '../../operator/peer-status.ts'
 import {
@@ -25,7 +26,6 @@ import {
 import { findMembers } from '../../operator/server-rollback.ts'
 import type { PeerStatus, Status } from '../../operator/status.ts'
 import type { PeerLine } from '../peer-progress.ts'
-import { findRosterObstacles } from './peer-obstacles.ts'
 import { RestartWatch } from './restart-watch.ts'
 
 /** An older procedure is not continued, because the operator probably wants to apply newer settings by now. */

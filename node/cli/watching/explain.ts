@@ -6,12 +6,13 @@
 import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { formatCommand, formatOption, type Remedy, upstart } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
-import { type KeyNames, keyNamesFor } from '../../keys/key-names.ts'
+import { type KeyNames, keyNamesFor, NO_NAMES } from '../../keys/key-names.ts'
 import { unreachedMembers } from '../../operator/doctor/reachability.ts'
 import { remedyOf } from '../../operator/earlier-releases.ts'
 import { findCase } from '../../operator/fleet-health.ts'
+import { formatForecast } from '../../operator/headline.ts'
 import { isGone, nameIn } from '../../operator/peer-status.ts'
-import { withProblems } from '../../operator/problems/earlier-releases.ts'
+import { withRemedies } from '../../operator/problems/earlier-releases.ts'
 import type { DescribedProblem } from '../../operator/problems/problem.ts'
 import { remediesOf, type Unreachable } from '../../operator/remedies.ts'
 import type { PauseStatus, PeerStatus, Status } from '../../operator/status.ts'
@@ -100,11 +101,7 @@ function explainObjects(status: Status, peer: PeerStatus, unreachable: readonly 
     const failed = record.failed.filter((one) => one.version > version)
     const statement = status.pauses.find((one) => one.hash === why?.statement) ?? null
     const unwell = findCase(peer, object, record)?.reason ?? null
-    const problem = problemsOf(status, peer).find(
-      (one) => one.affectsClients && (one.subject.object ?? object) === object
-    )
-    const ofFault = unwell === null || peer.missed ? undefined : problem && remedyOf(problem)
-    const remedy = remediesOf(status, peer, object, record, { unreachable, ofFault })
+    const remedy = remediesOf(status, peer, object, record, unreachable)
     return {
       object,
       version,
@@ -152,17 +149,16 @@ function explanationText(
     return [...lines, `has left the fleet; to bring it back, run "${formatCommand(upstart`return`)}" on its host`].join(
       '\n'
     )
+  if (status.forecast && status.forecast.state !== 'done') lines.push(formatForecast(status.forecast))
   if (peer.self && status.leaving !== null) lines.push(`is leaving the fleet: ${status.leaving}`)
   if (peer.gone === true && !peer.left) lines.push('an operator has excluded this peer, so no other peer waits for it')
   for (const { severity, since, text, cause, ...advice } of inOneLine(problemsOf(status, peer))) {
     const ageMs = Date.parse(status.at) - Date.parse(since)
     const lasting = ageMs < 1000 ? '' : ` for ${formatDuration(ageMs)}`
     lines.push(`${LABELS[severity]}${lasting}: ${text}${cause === null ? '' : `: ${cause}`}`)
-    const unlisted = remedyOf(advice).filter(
-      (one) => !objects.some(({ mends }) => mends.some((mend) => mend.endsWith(formatOption(one))))
-    )
-    lines.push(remedyLines(unlisted, columns, '  fix: '))
+    lines.push(remedyLines(remedyOf(advice), columns, '  fix: '))
   }
+  const listed = problemsOf(status, peer).flatMap(remedyOf).map(formatOption)
   const now = Date.parse(status.at)
   for (const one of objects) {
     const upgrading = one.target > 0 ? `, upgrading to version ${one.target}` : ''
@@ -176,7 +172,13 @@ function explanationText(
     for (const { version, reason } of one.failed.filter((failure) => !one.reason.endsWith(failure.reason)))
       lines.push(`  failed at version ${version}: ${reason}`)
     if (one.unwell !== null) lines.push(`  fault: ${one.unwell}`)
-    lines.push(remedyLines(one.remedy, columns, '  '))
+    lines.push(
+      remedyLines(
+        one.remedy.filter((way) => !listed.includes(formatOption(way))),
+        columns,
+        '  '
+      )
+    )
   }
   if (objects.length === 0)
     lines.push(
@@ -228,8 +230,19 @@ export async function explain(
   columns: number
 ): Promise<Answer> {
   const [told, peer] = await findStatus(connect, options, name)
-  const status = withProblems(told)
-  const objects = explainObjects(status, peer, await findUnreachable(connect, options, status, peer))
+  const status = told.forecast === undefined ? withRemedies(told) : told
+  const unreachable = await findUnreachable(connect, options, status, peer)
+  return describePeer(status, peer, unreachable, columns, await keyNamesFor(options))
+}
+
+export function describePeer(
+  status: Status,
+  peer: PeerStatus,
+  unreachable: readonly Unreachable[],
+  columns: number,
+  names = NO_NAMES
+): Answer {
+  const objects = explainObjects(status, peer, unreachable)
   const { group, labels, connected: isConnected, left } = peer
   const json = {
     peer: peer.peer,
@@ -243,10 +256,11 @@ export async function explain(
     gone: isGone(peer),
     faults: peer.faults ?? [],
     problems: problemsOf(status, peer),
+    forecast: status.forecast,
     objects
   }
   return {
     json,
-    text: explanationText(status, inOneLine(peer), inOneLine(objects), columns, await keyNamesFor(options))
+    text: explanationText(status, inOneLine(peer), inOneLine(objects), columns, names)
   }
 }

@@ -4,15 +4,16 @@
  */
 
 import { formatCount, formatSome } from '../../../src/format.ts'
+import { type Remedy, usualOptions } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { type KeyNames, NO_NAMES } from '../../keys/key-names.ts'
 import { remedyOf } from '../../operator/earlier-releases.ts'
-import { describeProgress, verdictOf } from '../../operator/headline.ts'
+import { describeProgress, findUnlisted, verdictOf } from '../../operator/headline.ts'
 import { nameOf } from '../../operator/peer-status.ts'
 import { remedyForPause } from '../../operator/remedies.ts'
 import { Activities, compareNames, figureOf } from '../../operator/rollout-activity.ts'
 import { lacksRollback } from '../../operator/service-summary.ts'
-import type { Status } from '../../operator/status.ts'
+import type { Concern, Status } from '../../operator/status.ts'
 import { describeRebootNeeds, describeTurns } from '../../operator/turns.ts'
 import { unobservedIn } from '../../operator/unobserved.ts'
 import { inOneLine, wrapped, wrappedTable } from '../../os/text-layout.ts'
@@ -38,7 +39,7 @@ const INDENT = '     '
 function verdictLine(status: Status): string {
   const { text, leftMs } = describeProgress(status)
   // A problem may stall the roll-out, so there is then no estimate.
-  if (status.concerns?.length) return `${verdictOf(status)} (${text})`
+  if (status.concerns?.length || findUnlisted(status)) return `${verdictOf(status)} (${text})`
   return `${verdictOf(status)}: ${text}${leftMs === null ? '' : `; about ${formatDuration(leftMs)} left at this pace`}`
 }
 
@@ -55,18 +56,21 @@ function problemLines(status: Status, columns: number, { verbose, names = NO_NAM
   const { concerns = [], pauses } = status
   const labelled = (label: string, text: string): string =>
     wrappedTable([[label, text]], columns).replace(`${label} `, label)
+  const block = (mark: string, { text, cause }: Pick<Concern, 'text' | 'cause'>, remedy: Remedy): string[] => [
+    labelled(mark, text),
+    ...(cause === null ? [] : [wrapped(`${INDENT}cause: ${cause}`, columns)]),
+    ...remedyLines(verbose === true ? remedy : usualOptions(remedy), columns, `${INDENT}fix: `),
+    ...(verbose !== true && usualOptions(remedy).length < remedy.length
+      ? [`${INDENT}--verbose lists every option`]
+      : [])
+  ]
+  const unlisted = findUnlisted(status)
   // As on the dashboard, the list of pauses stands for their problems, because it also has the pauses that hold no peer yet.
   const others = concerns.filter(({ kind }) => kind !== 'pause')
   const shown = verbose === true ? others : others.slice(0, MAX_CONCERNS)
   return [
-    ...shown.flatMap((one) => {
-      const { text, cause } = one.heading ?? one
-      return [
-        labelled(MARKS[one.grade], text),
-        ...(cause === null ? [] : [wrapped(`${INDENT}cause: ${cause}`, columns)]),
-        ...remedyLines(remedyOf(one), columns, `${INDENT}fix: `)
-      ]
-    }),
+    ...shown.flatMap((one) => block(MARKS[one.grade], one.heading ?? one, remedyOf(one))),
+    ...(unlisted === undefined ? [] : block(MARKS.asks, unlisted, unlisted.remedy)),
     ...(others.length > shown.length ? [`… and ${others.length - shown.length} more; --verbose lists them`] : []),
     ...pauses.flatMap((one) => [
       ...(one.holds > 0 ? [labelled(MARKS.asks, `a pause holds ${formatCount(one.holds, 'peer')}`)] : []),

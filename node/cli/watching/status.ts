@@ -41,9 +41,7 @@ interface StatusOptions extends ConnectionOptions {
 
 /** The table of problems is loaded only for a peer of an earlier release. */
 const complete = async (told: Status): Promise<Status> =>
-  told.continuesByItself === undefined
-    ? (await import('../../operator/problems/earlier-releases.ts')).withRemedies(told)
-    : told
+  told.forecast === undefined ? (await import('../../operator/problems/earlier-releases.ts')).withRemedies(told) : told
 
 async function status(connect: Connect, terminal: Terminal, options: StatusOptions): Promise<Answer> {
   if (options.watch) return watch(connect, terminal, options)
@@ -227,6 +225,7 @@ export const explainCommand = defineCommand<ConnectionOptions>({
     gone: 'whether it left or was excluded',
     faults: 'problems on its host: `kind`, `grade`, `text`, `fix`',
     problems: 'all problems that concern the peer, the worst first',
+    forecast: 'the forecast for the most urgent roll-out, or null',
     objects:
       'for each service: `version`, `target` (0 if none), `phase`, `serving`, `reason` and its `kind`, `since`, `waitsFor`, the `statement` that pauses it, `failed` versions, `unwell` (symptoms), `mends` (what to do)'
   },
@@ -260,6 +259,7 @@ export const waitCommand = defineCommand<WaitOptions & { peers?: number }>({
     remedy: 'what to do next, as [options with commands](../tasks/incidents.md#remedies-in-scripts)',
     canaries: 'what the canaries have served: `object`, `peers`, `served`, `required`, `text`',
     halt: 'why a guard has halted the version (`cause`, `blamesVersion`, `text`, `peers`), or null',
+    forecast: '`state` (`done`, `moving`, `waiting`, `needs-operator` or `replaced`), `until`, `text` and `cause`',
     otherConcerns: 'problems of the fleet that do not concern this version'
   },
   asksAnyPeer: true,

@@ -2,9 +2,8 @@
 
 import { meaningOf } from '../../../src/overlay/protocol/alarms.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
-import { expectedEnd } from '../../../src/schedule/earlier-releases.ts'
 import { describePauseScope } from '../../../src/statements/describe.ts'
-import { verdictOf } from '../../operator/headline.ts'
+import { findUnlisted, verdictOf } from '../../operator/headline.ts'
 import { remedyForPause } from '../../operator/remedies.ts'
 import type { ObjectTally } from '../../operator/rollout-timeline.ts'
 import { byUrgency, lacksRollback } from '../../operator/service-summary.ts'
@@ -21,12 +20,11 @@ const DECISION = 'asks'
  */
 export function Headline({ status }: { status: Status }) {
   const { tally, log, concerns = [] } = status
-  const { state, text, cause, leftMs } = headlineOf(status)
+  const { state, text, cause, remedy = [], leftMs } = headlineOf(status)
   const newest = log.at(-1)
   const [worst] = concerns
   // The list of pauses has the details of a pause, and the steps and the peers show what a healthy roll-out is waiting for.
-  const isShownBelow =
-    worst === undefined ? state === 'waiting' || expectedEnd(cause ?? '') !== undefined : worst.kind === 'pause'
+  const isShownBelow = state === 'waiting' || state === 'moving' || worst?.kind === 'pause'
   const left = leftMs === null ? [] : [`about ${formatDuration(leftMs)} left at this pace`]
   const details = [...(cause === null || isShownBelow ? [] : [cause]), ...left]
   return (
@@ -38,10 +36,10 @@ export function Headline({ status }: { status: Status }) {
           {details.length > 0 && ` · ${details.join(' · ')}`}
         </p>
       </div>
-      {worst !== undefined && !isShownBelow && (
-        <div class={`card remedy ${worst.grade === DECISION ? 'decisions' : 'troubles'}`}>
-          <h2>{worst.grade === DECISION ? 'To decide' : 'To fix'}</h2>
-          <Fix remedy={worst.remedy} />
+      {remedy.length > 0 && !isShownBelow && (
+        <div class={`card remedy ${state === DECISION ? 'decisions' : 'troubles'}`}>
+          <h2>{state === DECISION ? 'To decide' : 'To fix'}</h2>
+          <Fix remedy={remedy} />
         </div>
       )}
       {byUrgency(tally.objects, concerns).map((object) => (
@@ -63,7 +61,8 @@ export function Headline({ status }: { status: Status }) {
 export const headlineOf = ({ headline }: Status): NonNullable<Status['headline']> => headline!
 
 function Verdict({ status }: { status: Status }) {
-  const mood = status.concerns?.length ? 'wrong' : status.unobserved?.length ? undefined : 'calm'
+  const mood =
+    status.concerns?.length || findUnlisted(status) ? 'wrong' : status.unobserved?.length ? undefined : 'calm'
   return <span class={mood}>{sentence(verdictOf(status))}</span>
 }
 

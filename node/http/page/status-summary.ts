@@ -5,7 +5,6 @@
 
 import { formatCount } from '../../../src/format.ts'
 import type { Remedy } from '../../../src/remedy.ts'
-import { remedyOf } from '../../operator/earlier-releases.ts'
 import type { FleetEvent, History, HistoryItem } from '../../operator/history.ts'
 import { isGone } from '../../operator/peer-status.ts'
 import { remediesOf } from '../../operator/remedies.ts'
@@ -72,7 +71,7 @@ export function buildPeerRows(status: Status): Row[] {
           activity,
           reason: peer.missed ? (peer.unreached?.text ?? '') : reason || (failed.at(-1)?.reason ?? ''),
           sinceMs: since === undefined ? null : since * 1000,
-          remedy: isGone(peer) ? [] : [...remediesOf(status, peer, object, record), ...listHostRemedies(status, peer)]
+          remedy: isGone(peer) ? [] : remediesOf(status, peer, object, record)
         }
       }
     )
@@ -82,11 +81,6 @@ export function buildPeerRows(status: Status): Row[] {
 
 const byName = (a: Row, b: Row): number =>
   (a.peer.name ?? '').localeCompare(b.peer.name ?? '', 'en', { numeric: true }) || (a.key < b.key ? -1 : 1)
-
-const listHostRemedies = ({ fleetProblems = [] }: Status, { peer, faults = [] }: PeerStatus): Remedy =>
-  fleetProblems
-    .filter(({ kind, subject }) => subject.peer === peer && faults.some((one) => one.kind === kind))
-    .flatMap(remedyOf)
 
 /** Puts the problems between the upgrades and the commands, newest first. Items whose time is unknown are the oldest. */
 export const mergeHistory = ({ items, events = [] }: Pick<History, 'items' | 'events'>): (HistoryItem | FleetEvent)[] =>

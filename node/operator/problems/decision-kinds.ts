@@ -6,9 +6,8 @@ import type { ObjectRecord } from '../../../src/overlay/protocol/record.ts'
 import { advise, formatCommand, ITS_HOST, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { commandToLift, endOfPause } from '../../../src/statements/describe.ts'
 import { shortened } from '../../../src/waiting-times.ts'
-import { waitKindOf } from '../earlier-releases.ts'
 import { hostOf, onItsHost, placeOn, removePeer, signRoster } from '../peer-remedies.ts'
-import { isCatchingUp, isGone, isStayingReady, nameIn, namesIn } from '../peer-status.ts'
+import { isCatchingUp, isGone, isStayingReady, nameIn, namesIn, waitOf } from '../peer-status.ts'
 import { remedyForServer } from '../remedies.ts'
 import { findMembers, isFinishing } from '../server-rollback.ts'
 import { endOf } from '../upgrade-end.ts'
@@ -20,7 +19,7 @@ interface Wait extends ObjectRecord {
   peer: string
   group: string | null
   object: string
-  kind: string | undefined
+  kind: string
 }
 
 /** As long as some member can grant a permit, a permit request will list the members that it is waiting for within this time. */
@@ -31,8 +30,11 @@ const FINISHING_MS = 30 * 60_000
 const waitsIn = ({ peers }: Known): Wait[] =>
   peers
     .filter((peer) => !isGone(peer))
-    .flatMap(({ peer, group, objects }) =>
-      Object.entries(objects).map(([object, record]) => ({ ...record, peer, group, object, kind: waitKindOf(record) }))
+    .flatMap((host) =>
+      Object.entries(host.objects).map(([object, record]) => {
+        const { peer, group } = host
+        return { ...record, peer, group, object, kind: waitOf(host, object).kind }
+      })
     )
 
 const peersIn = (waits: readonly Wait[]): string[] => [...new Set(waits.map(({ peer }) => peer))]
@@ -146,7 +148,7 @@ export const DECISION_KINDS = {
         .map(({ peer, object, target, kind, group, reason }) => ({
           subject: { peer, version: target, name: object },
           severity: 'asks',
-          facts: { wait: kind!, group: group ?? undefined },
+          facts: { wait: kind, group: group ?? undefined },
           detail: splitReason(reason).problem
         })),
     groupBy: ({ subject, detail }) => `${subject.version} ${detail}`,
@@ -250,7 +252,7 @@ export const DECISION_KINDS = {
         .map(({ peer, object, version, target, kind, reason }) => ({
           subject: { peer, object, version: target || version },
           severity: 'poor',
-          facts: { wait: kind!, running: version },
+          facts: { wait: kind, running: version },
           detail: reason
         })),
     groupBy: ({ subject, facts }) => `${subject.object} ${facts.wait}`,

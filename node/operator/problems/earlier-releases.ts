@@ -3,8 +3,8 @@
 import { advise, type Remedy, upstart, withFix } from '../../../src/remedy.ts'
 import { TICKET_WARNING_MS } from '../../../src/trust/ticket.ts'
 import { remedyOf } from '../earlier-releases.ts'
+import { forecastFields } from '../forecast.ts'
 import { headlineOf } from '../headline.ts'
-import { continuesByItself } from '../outlook.ts'
 import type { Status } from '../status.ts'
 import { assess } from './assessment.ts'
 import { findMissingListeners } from './missing-listeners.ts'
@@ -43,7 +43,7 @@ export function withProblems(status: Status): Status {
 }
 
 /**
- * Adds the remedies and the outlook that releases up to 0.3.0 do not report. The peer's own list of problems stays, because it has
+ * Adds the remedies and the forecast that earlier releases do not report. The peer's own list of problems stays, because it has
  * their times and details. A problem that this release does not derive keeps the peer's sentence as its remedy.
  */
 export function withRemedies(told: Status): Status {
@@ -65,11 +65,7 @@ export function withRemedies(told: Status): Status {
       derived.concerns.find(({ keys }) => keys?.join() === one.keys?.join())
     )
   )
-  return {
-    ...status,
-    fleetProblems,
-    concerns,
-    headline: headlineOf(status, concerns),
-    continuesByItself: continuesByItself(status)
-  }
+  const assessed = { ...status, fleetProblems, concerns }
+  const completed = { ...assessed, ...forecastFields(assessed) }
+  return { ...completed, headline: headlineOf(completed) }
 }

@@ -37,6 +37,7 @@ const ANNEX = {
   appliesMinReady: true,
   takesTurns: true,
   repairsInTurn: true,
+  publishesWaits: true,
   takesAcceptances: true
 } as const
 

@@ -101,6 +101,19 @@ const operatorTicketSchema = z.object({ peer: peerIdSchema, number: count, expir
 /** A state from before a hand-written migration, which the peer keeps until a time in Unix seconds. */
 const previousStateSchema = z.object({ object: nameSchema, version: versionSchema, until: count.max(2 ** 40) })
 
+/**
+ * The facts of an object's wait for which its record has no field (`ReasonFacts`). `kind` repeats the record's kind, so that an
+ * annex that lags behind its record is recognized. The times are in Unix seconds.
+ */
+const waitSchema = z.object({
+  kind: z.string().max(32),
+  until: lenient(count.max(Date.UTC(9999, 0) / 1000)),
+  deadline: lenient(count.max(Date.UTC(9999, 0) / 1000)),
+  endedBy: lenient(z.literal('operator')),
+  isLaunching: lenient(z.literal(true))
+})
+export type ReportedWait = Readonly<z.infer<typeof waitSchema>>
+
 /** The newest mark on the peer's disk, and the ranges in which that disk knows of no mark. */
 const markSchema = z.int().min(0).max(Date.UTC(9999, 0))
 const diskMarkSchema = z.object({ mark: markSchema, gaps: z.array(z.tuple([markSchema, markSchema])).max(MAX_GAPS) })
@@ -135,6 +148,8 @@ export const reportFields = {
   disk: lenient(diskMarkSchema),
   /** The marks that other peers have published, and that their disks no longer know. */
   forgotten: lenient(z.array(z.object({ peer: peerIdSchema, mark: markSchema })).max(MAX_FORGOTTEN)),
+  /** A wait that has none of these facts is left out. */
+  waits: lenient(byObjectSchema(waitSchema)),
   /** For each object, the result of its last rehearsal. */
   rehearsals: lenient(byObjectSchema(rehearsalResultSchema)),
   health: lenient(byObjectSchema(objectHealthSchema)),

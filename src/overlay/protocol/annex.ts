@@ -77,6 +77,8 @@ const peerFields = {
   takesTurns: lenient(z.boolean()),
   /** Whether an unready server takes the permit unless it is forced. Releases up to 0.3.0 skip the permit, and lack this field. */
   repairsInTurn: lenient(z.boolean()),
+  /** Whether the peer publishes the facts of its waits. Releases up to 0.4.0 state them only in sentences, and lack this field. */
+  publishesWaits: lenient(z.boolean()),
   /** Whether the peer reads the acceptances of single findings. Releases up to 0.3.0 do not, and lack this field. */
   takesAcceptances: lenient(z.boolean())
 }
@@ -140,9 +142,11 @@ export function changedFields(known: AnnexFields, change: AnnexFields): AnnexFie
   return JSON.stringify(fields) === JSON.stringify(known) ? known : fields
 }
 
-/** Whether two annexes of a peer differ in anything other than `traffic`. No other peer waits for a change that affects only `traffic`. */
-export const isNews = (a: AnnexFields, b: AnnexFields): boolean =>
-  a !== b && JSON.stringify({ ...a, traffic: undefined }) !== JSON.stringify({ ...b, traffic: undefined })
+const withoutRoutine = (fields: AnnexFields): string =>
+  JSON.stringify({ ...fields, traffic: undefined, waits: undefined })
+
+/** Whether two annexes of a peer differ in anything that another peer may wait for. No peer waits for `traffic` or `waits`. */
+export const isNews = (a: AnnexFields, b: AnnexFields): boolean => a !== b && withoutRoutine(a) !== withoutRoutine(b)
 
 const REPORTS = Object.keys(reportFields) as (keyof typeof reportFields)[]
 

@@ -1,6 +1,7 @@
-/** Builds one object's part of the peer's record (SPEC O3). */
+/** Builds one object's part of the peer's record (SPEC O3), and the facts of its wait that go into the annex. */
 import { shortHash } from '../../names.ts'
-import type { Reason } from '../../schedule/verdict.ts'
+import { awaitsOperator, type Reason } from '../../schedule/verdict.ts'
+import { type AnnexFields, changedFields, type ReportedWait } from '../protocol/annex.ts'
 import { type ObjectState, targetOf } from '../protocol/lifecycle.ts'
 import type { ObjectRecord } from '../protocol/record.ts'
 import { CRASHES_FOR_KILL } from '../protocol/recorded-kill.ts'
@@ -62,4 +63,31 @@ export function recordOf(
   const calls = owner.traffic?.compared
   if (calls !== undefined) record.calls = calls
   return record
+}
+
+const toSeconds = (ms: number): number => Math.ceil(ms / 1000)
+
+/** Returns the annex with the current waits of these objects, or the same annex if they have not changed. */
+export function withWaits(
+  annex: AnnexFields,
+  objects: readonly { state: ObjectState; publishedReason: string | Reason }[]
+): AnnexFields {
+  let waits: Record<string, ReportedWait> | undefined
+  for (const { state, publishedReason: reason } of objects) {
+    if (typeof reason === 'string') continue
+    const { kind, until, deadline, isLaunching } = reason
+    // This is published even if it follows from the kind, because the reader's release may not know the kind.
+    const isHeld = awaitsOperator(reason)
+    if (until === undefined && deadline === undefined && !isHeld && !isLaunching) continue
+    const wait: ReportedWait = {
+      kind,
+      ...(until !== undefined && { until: toSeconds(until) }),
+      ...(deadline !== undefined && { deadline: toSeconds(deadline) }),
+      ...(isHeld && { endedBy: 'operator' }),
+      ...(isLaunching && { isLaunching })
+    }
+    waits = { ...waits, [state.object]: wait }
+  }
+  const isSame = waits === annex.waits || JSON.stringify(waits) === JSON.stringify(annex.waits)
+  return isSame ? annex : changedFields(annex, { waits })
 }

@@ -245,9 +245,14 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     const absence = this.host.outage.absenceOf(this)
     const version = this.state.current?.version ?? 0
     const highest = this.futureSos.highest(version)
-    const handOver = this.#preparation.name === 'handing over' ? this.host.outage.reason : undefined
-    const reason = absence ?? handOver ?? this.server?.overrule(this.#reason) ?? this.#reason
+    const reason = absence ?? this.publishedReason
     return recordOf(this, reason, this.isUp && absence === undefined, highest, this.#current.crashes)
+  }
+
+  /** The reason that the record states, unless the object is absent for a planned stop. */
+  get publishedReason(): string | Reason {
+    const handOver = this.#preparation.name === 'handing over' ? this.host.outage.reason : undefined
+    return handOver ?? this.server?.overrule(this.#reason) ?? this.#reason
   }
 
   /** Called after the current version has changed or was loaded from disk. */

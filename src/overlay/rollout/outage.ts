@@ -354,7 +354,8 @@ export class Outage {
       if (ok && handedOver !== undefined) this.#markDrained(object, { ...handedOver, hasAgreed: true })
     } else if (declined === true) {
       memory.retryAt = now + NOT_YET_MS
-      memory.reason = { kind: 'beforeStop', sentence: `waits until it is allowed to stop: ${reason}` }
+      const deadline = this.#host.context.timeAt(memory.since + (memory.limitMs ?? shortened(DRAIN_MS)))
+      memory.reason = { kind: 'beforeStop', sentence: `waits until it is allowed to stop: ${reason}`, deadline }
     } else if (command === 'leader') this.#cancel('leader', reason)
     else this.#cancel('failed', reason, memory.work!.claim(now))
   }
@@ -423,7 +424,7 @@ export class Outage {
     if (object === undefined) this.#moveTo('recovering')
     if (object === undefined || object.busy) return NEVER
     const mark = object.state.handedOver!
-    memory.reason = { kind: 'turn', sentence: `has to reverse the "beforeStop" hook of ${nameOf(object)}` }
+    memory.reason = { kind: 'turn', sentence: `puts ${nameOf(object)} back into service` }
     const hasNoWay = !this.canReverse(object) && mark.hasAgreed !== true
     if (hasNoWay) memory.stall = 'the server may still be drained'
     // A member that leaves, or has no permit to keep, reports the drain and does not hold up its group.

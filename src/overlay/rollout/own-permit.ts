@@ -150,7 +150,7 @@ export class OwnPermit {
     const peers = this.listOthers()?.filter((peer) => view.down(peer) !== undefined || isAhead(peer)) ?? []
     if (peers.length >= limit) {
       const causes = peers.map((peer) => `${peersInReason(peer)} ${view.down(peer) ?? 'goes first'}`).join(', ')
-      return { kind: 'permit', sentence: `holds its permit, but waits since ${causes}`, peers }
+      return { kind: 'permit', sentence: `may not stop yet, because ${causes}`, peers }
     }
     return this.mayResume(now) === true ? undefined : { kind: 'permit', sentence: UNCONFIRMED }
   }
@@ -304,8 +304,9 @@ function permitView(
         annex !== undefined && mayRepairNextTo(repair === 'failed', readUnreadiness(annex, name))
       const stopped = Object.entries(record.objects).find(
         ([name, { serving, phase }]) => !serving && (!isIgnored(name) || BEGUN.has(phase))
-      )?.[1]
-      if (stopped !== undefined) return `does not serve (${stopped.phase})`
+      )
+      if (stopped !== undefined)
+        return `${BEGUN.has(stopped[1].phase) ? 'is upgrading' : 'is not serving'} ${stopped[0]}`
       // A stopped member upgrades without a permit, so a permit alone would not protect its minimum ready time.
       const isUnproven = Object.values(record.objects).some(
         (one) => one.serving && propertiesOf(one.why).member === 'down'

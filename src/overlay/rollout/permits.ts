@@ -394,7 +394,7 @@ export function permitObstacle(state: PermitState, view: PermitView): string | u
   // `upstart doctor` parses "⟨peer⟩ ⟨why⟩" out of this sentence from peers of every release, so keep that form.
   const causes = missing.map((one) => `${peersInReason(one.peer)} ${one.why}`).join(', ')
   const members = state.unavailable === 1 ? '1 member' : `${state.unavailable} members`
-  return `waits since ${causes}: at most ${members} of group ${view.group} may be down`
+  return `waits because ${causes}: at most ${members} of group ${view.group} may be down`
 }
 
 /** Describes the state of the permit in one sentence for operators. */

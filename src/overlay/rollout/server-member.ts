@@ -112,8 +112,9 @@ export class ServerMember {
     if (kill !== undefined || this.trial === undefined || this.readiness === undefined) return kill
     const ms = this.#trialMs
     const duration = ms < 3_600_000 ? exactDuration(ms) : formatDuration(ms)
-    const until = formatTime(owner.host.context.timeAt(this.readiness.readySince + ms))
-    return { kind: 'minReady', sentence: `has to stay ready for ${duration} after its upgrade, until ${until}` }
+    const until = owner.host.context.timeAt(this.readiness.readySince + ms)
+    const sentence = `has to stay ready for ${duration} after its upgrade, until ${formatTime(until)}`
+    return { kind: 'minReady', sentence, until }
   }
 
   /**

@@ -64,7 +64,10 @@ export class ServerReadiness {
    */
   get reason(): string | Reason {
     if (this.#fault !== '') return this.#fault
-    const sentence = `waits until its server is ready${this.last?.reason ? `: ${this.last.reason}` : ''}`
+    // The first probe runs only after the packages have been installed and the server has been started.
+    if (this.last === undefined)
+      return { kind: 'ready', sentence: 'its server is being set up and started', isLaunching: true }
+    const sentence = `waits until its server is ready${this.last.reason ? `: ${this.last.reason}` : ''}`
     return { kind: 'ready', sentence }
   }
 

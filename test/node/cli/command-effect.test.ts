@@ -12,7 +12,7 @@ import { join } from 'node:path'
 import { createArchive } from '../../../node/bundles/archive.ts'
 import { programOf } from '../../../node/cli/command-line.ts'
 import { findObstacles, findUpgradeObstacles } from '../../../node/cli/rollout/obstacles.ts'
-import type { Obstacle } from '../../../node/cli/rollout/peer-obstacles.ts'
+import type { Obstacle } from '../../../node/operator/peer-obstacles.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { privateKeyFromSeed } from '../../../src/trust/keys.ts'
 import { holdersByRole, signRoot } from '../../../src/trust/root.ts'
@@ -364,7 +364,10 @@ describe('the effects of operator commands', function () {
       const { core } = await begin({}, 'open')
       const refusal = new Refusal('NotAdmitted', 'no ticket')
       const closed = { status: () => Promise.reject(refusal), upgrade: () => Promise.reject(refusal) }
-      for (const status of [refusal, core.status()])
+      // A peer of an earlier release does not list the schedules.
+      const earlier = core.status()
+      for (const upgrade of earlier.log) delete upgrade.schedules
+      for (const status of [refusal, earlier])
         assert.deepEqual(
           kinds(await findObstacles(closed, { what: 'hasten', target: core.peer.log.head.hash }, status)),
           ['unchecked']

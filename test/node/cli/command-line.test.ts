@@ -371,9 +371,9 @@ describe('upstart', function () {
       { ...told, continuesByItself: true },
       'of an earlier release'
     )
-    fleet.status.continuesByItself = false
-    assert.deepEqual(await json('status', ...rest), { ...told, continuesByItself: false })
-    delete fleet.status.continuesByItself
+    fleet.status.forecast = null
+    assert.deepEqual(await json('status', ...rest), { ...told, forecast: null })
+    delete fleet.status.forecast
     const { out } = await upstart('status', '--verbose', ...rest)
     for (const part of [
       'version 1: sets (IntSet)',

@@ -6,6 +6,7 @@ import { join, resolve } from 'node:path'
 import { parse } from '@babel/parser'
 import type { Command } from 'commander'
 import { programOf } from '../../../node/cli/command-line.ts'
+import { withProblems } from '../../../node/operator/problems/earlier-releases.ts'
 import { remediesOf } from '../../../node/operator/remedies.ts'
 import { upstart } from '../../../src/remedy.ts'
 import { noteOfHold } from '../../../src/statements/describe.ts'
@@ -144,7 +145,8 @@ describe('commands that messages suggest', () => {
       for (const kind of Object.keys(WAIT_KINDS)) {
         const why = { kind, peers: [status.peer], statement: pause.hash }
         const record = { ...peer.objects['IntSet']!, why, failed: [{ version: 2, reason: 'it threw' }] }
-        const remedy = remediesOf(status, peer, 'IntSet', record)
+        peer.objects['IntSet'] = record
+        const remedy = remediesOf(withProblems(status), peer, 'IntSet', record)
         assert.ok(remedy.length > 0)
         assertRunnable(remedy)
       }

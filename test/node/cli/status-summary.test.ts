@@ -1,8 +1,7 @@
 /** What `upstart status` says without `--verbose` about a fleet of three, and whether that fleet continues by itself. */
 import assert from 'node:assert/strict'
 import { statusText } from '../../../node/cli/watching/status-text.ts'
-import { headlineOf } from '../../../node/operator/headline.ts'
-import { continuesByItself } from '../../../node/operator/outlook.ts'
+import { forecastFields } from '../../../node/operator/forecast.ts'
 import { withProblems, withRemedies } from '../../../node/operator/problems/earlier-releases.ts'
 import type { Status } from '../../../node/operator/status.ts'
 import type { ObjectRecord } from '../../../src/overlay/protocol/record.ts'
@@ -16,6 +15,7 @@ const FINDING =
 const IDLE = { phase: 'idle', target: 0, reason: '' } as const
 const DONE = { ...IDLE, version: 2 }
 const FAILED = { ...IDLE, reason: FINDING, failed: [{ version: 2, reason: FINDING }] }
+const continuesByItself = (status: Status): boolean => forecastFields(status).continuesByItself
 const waits = (kind: string, ...on: number[]) => ({
   why: { kind, peers: on.map((at) => IDS[at]!) },
   reason: 'it waits'
@@ -66,16 +66,16 @@ describe('the summary of the status', () => {
   })
 
   it('a roll-out that has not begun looks neither finished nor like an outage', async () => {
-    const status = withProblems(fleetOf(waits('at'), waits('at'), waits('at')))
+    const status = withRemedies(fleetOf(waits('at'), waits('at'), waits('at')))
     assert.match(
       statusText(status),
       /^nothing needs you: version 2 is not installed yet; 3 peers still run version 1\n/
     )
-    const page = (await loadPageText())({ ...status, headline: headlineOf(status, []) })
+    const page = (await loadPageText())(status)
     assert.match(page, /^Version 2 is not installed yet.*version 2: 0still on version 1: 3/)
   })
 
-  it('J3: the status of a peer of 0.3.0 gets the remedies and the outlook of this release', () => {
+  it('J3: the status of a peer of 0.3.0 gets the remedies and the forecast of this release', () => {
     const current = withProblems(fleetOf(FAILED, { phase: 'transforming' }))
     const earlier = JSON.parse(
       JSON.stringify(current, (key, value) => (key === 'remedy' ? undefined : key === 'fix' ? 'old advice' : value))

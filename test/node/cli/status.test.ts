@@ -342,16 +342,14 @@ describe('status and explain', () => {
     assert.match(await mends(why('manual')), /upstart approve 2/)
     assert.match(await mends(why('canary')), /upstart hasten 2/)
     assert.match(await mends({ phase: 'transforming' }), /upstart abort 2/)
-    assert.match(
-      await mends({ failed: [{ version: 2, reason: 'x' }] }),
-      new RegExp(`upstart retry 2 --node ${SECOND.slice(-8)}$`, 'm')
-    )
     assert.match(await mends(why('permit')), /upstart roster --group g$/m)
     const fallen = { phase: 'idle', target: 0, serving: false, reason: 'it exited with code 7' }
     assert.match(await mends(fallen), /^since other peers run this version .*upstart logs IntSet/)
     assert.doesNotMatch(await mends(fallen), /upstart undo/)
     fleet.status.log.push({ ...fleet.status.log[0]!, version: 2, hash: '2'.repeat(64), rollback: true })
-    assert.match(await mends({ ...fallen, reason: '', version: 2 }), /if version 2 is faulty, .*upstart undo/)
+    assert.match(await mends({ ...fallen, version: 2 }), /upstart undo/)
+    const failed = { ...fallen, serving: true, version: 1, failed: [{ version: 2, reason: 'x' }] }
+    assert.match(await mends(failed), /upstart retry 2$/m)
   })
 
   it('J12: suggests excluding a member only if no peer can reach it', async () => {
@@ -393,7 +391,8 @@ describe('status and explain', () => {
     assert.match(await mends(), /upstart hasten 2/)
     fleet.status.peers[0]!.objects['IntSet']!.failed = [{ version: 2, reason: 'its TF threw' }]
     fleet.status.health = healthOf(fleet.status.peers, fleet.status.tally.objects)
-    assert.match(await mends(), /^since version 2 .*\(1 peer .* version 3 .*upstart abort 2.*upstart init --running/)
+    assert.match(await mends(), /^if the version is faulty, .*upstart abort 2.*upstart init --running/m)
+    assert.doesNotMatch(await mends(), /hasten/)
   })
 
   it('shows the faults of an object after its commit, and the faults of its host', async () => {

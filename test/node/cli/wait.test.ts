@@ -24,6 +24,9 @@ function statusOf(
   status.log = log.map((one, at) => ({ ...installed!, version: at + 1, hash: hashOf(at + 1), ...one }))
   const version = status.log.length
   status.head = { version, hash: hashOf(version) }
+  status.pauses = []
+  for (const peer of status.peers) peer.head = status.head
+  status.rosters[0]!.members = [...MEMBERS]
   const through = { version, phase: 'idle', target: 0, reason: '' } as const
   for (const [at, peer] of status.peers.entries())
     Object.assign(peer.objects['IntSet']!, { ...through, ...(at === 0 ? first : second) })
@@ -97,7 +100,7 @@ describe('wait', () => {
       crashes: 3
     })
     assert.equal(outcome(replacing), undefined, 'what crashes is about to be replaced')
-    assert.equal(outcome(statusOf([{}, {}], waitsFor('permit'))), 'waits for you', 'it has no group, or that no roster')
+    assert.equal(outcome({ ...statusOf([{}, {}], waitsFor('permit')), rosters: [] }), 'waits for you', 'no roster')
     assert.equal(outcome(statusOf([{}, {}], waitsFor('permit', first))), undefined, 'another member is down')
     const forked = statusOf([{}], {})
     forked.fork = [2, 2].map((version, at) => ({ version, hash: String(8 + at).repeat(64) }))
@@ -115,13 +118,15 @@ describe('wait', () => {
       version: null
     } as const
     const given = (object: string | null, affectsClients: boolean, peers = [MEMBERS[1]!]) =>
-      outcome({ ...status, concerns: [{ ...concern, object, affectsClients, peers }] })
+      outcome({ ...status, fleetProblems: [], concerns: [{ ...concern, object, affectsClients, peers }] })
     assert.deepEqual([given('IntSet', true), given(null, true)], ['waits for you', 'waits for you'])
     assert.deepEqual([given('Queue', true), given('IntSet', false), given(null, true, ['x'])], ['done', 'done', 'done'])
     assert.equal(outcome(statusOf([{}, {}], waitsFor('allow'))), 'waits for you')
-    const soaking = statusOf([{}, {}], waitsFor('canary', MEMBERS[0]!))
-    const faultOf = (version: number) =>
-      outcome({ ...soaking, concerns: [{ ...concern, kind: 'version', object: 'IntSet', peers: [], version }] })
+    const faultOf = (version: number) => {
+      const soaking = statusOf([{}, {}], waitsFor('canary'))
+      soaking.peers[version === 2 ? 0 : 1]!.health = { IntSet: { version, failing: 90 } }
+      return outcome(soaking)
+    }
     assert.deepEqual([faultOf(2), faultOf(1)], ['waits for you', undefined], 'version 2 may repair version 1')
   })
 
@@ -133,7 +138,7 @@ describe('wait', () => {
     status.halts = [{ ...about, cause: 'errors', blamesVersion: true, text: 'calls fail', waiting: 1 }]
     const { outcome: halted, halt } = readOutcome(status, '2')
     assert.deepEqual([halted, halt?.cause], ['waits for you', 'errors'])
-    assert.equal(outcome(status, 1), 'done')
+    assert.equal(readOutcome(status, '1').halt, null)
   })
 
   it('a success mentions what the queried peer cannot know', () => {
@@ -192,13 +197,13 @@ describe('wait', () => {
         [
           [statusOf([{}, {}], { version: 1, ...failed(2) })],
           3,
-          /^failed: .*IntSet of …\S+ failed to install version 2/
+          /^failed: .*1 peer failed to install ColorSet 2: …\S+: its health probe failed/
         ],
         [[statusOf([{}, { aborted: true }], {})], 4, /^aborted: version 2 is aborted/],
         [
           [statusOf([{}, {}], waitsFor('manual'))],
           5,
-          /^waits for you: .* is waiting: it waits; see the details: upstart explain \S+$/
+          /^waits for you: .* is waiting for approval on 1 peer; upstart approve 2$/
         ]
       ]
       for (const [statuses, code, line] of cases) {
@@ -237,17 +242,25 @@ describe('wait', () => {
       const { out } = await answer([statusOf([{}, {}], { version: 1, ...failed(2) })], '2')
       assert.match(
         out,
-        /^failed: .*\n {2}cause: its health probe failed\n {2}fix: see the details: upstart explain \w+\n$/
+        /^failed: .*\n {2}cause: …\w+: its health probe failed\n {2}fix: .*\n +then retry: upstart retry 2 --node \w+\n/
       )
     })
 
     it('mentions each problem once, even if the outcome is a success', async () => {
       const status = statusOf([{}, {}], {})
-      const about = { cause: null, peers: [], object: 'IntSet', version: 2 }
+      const about = { cause: null, peers: [], object: 'IntSet', version: 2, keys: ['unfinished'] }
+      status.fleetProblems = []
       status.concerns = [{ ...about, kind: 'held', grade: 'asks', text: 'it is unfinished', fix: 'upstart finish 2' }]
       const note = 'note: it is unfinished; fix: upstart finish 2\n'
       assert.partialDeepStrictEqual(await answer([status], '2'), { code: 0, error: note })
-      status.concerns.unshift({ ...about, kind: 'version', grade: 'bad', text: 'it crashes', fix: 'upstart undo' })
+      status.concerns.unshift({
+        ...about,
+        keys: ['unhealthy'],
+        kind: 'version',
+        grade: 'bad',
+        text: 'it crashes',
+        fix: 'upstart undo'
+      })
       const { out, error } = await answer([status], '2')
       assert.equal((error + out).split('it crashes').length, 2)
       assert.ok(error.endsWith(note), error)
@@ -257,6 +270,13 @@ describe('wait', () => {
       const before = statusOf([{}, {}], { version: 1, ...failed(2) })
       const retried = statusOf([{}, {}], { version: 1, ...failed(2), phase: 'transforming', target: 2 })
       assert.equal((await answer([before, before, retried, statusOf([{}, {}], failed(2))], '2')).code, 0)
+    })
+
+    it('an unreachable peer gets two minutes to come back', async () => {
+      const lost = statusOf([{}, {}], { version: 1 })
+      lost.peers[1]!.missed = true
+      const back = [...Array.from({ length: 10 }, () => lost), statusOf([{}, {}], {})]
+      assert.deepEqual([(await answer(back, '2')).code, (await answer([lost], '2')).code], [0, 5])
     })
 
     it('--settle sets how long an outcome must last', async () => {

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { layOutMap } from '../../../node/http/page/map-layout.ts'
 import { buildPeerRows, mergeHistory } from '../../../node/http/page/status-summary.ts'
+import { withProblems } from '../../../node/operator/problems/earlier-releases.ts'
 import { figureOf } from '../../../node/operator/rollout-activity.ts'
 import type { Tally } from '../../../node/operator/rollout-timeline.ts'
 import { RolloutTimeline } from '../../../node/operator/rollout-timeline.ts'
@@ -34,7 +35,7 @@ function fleetOf(change: Partial<PeerStatus['objects'][string]>[], aborted = fal
     left: false,
     objects: { KV: { version: 1, target: 0, phase: 'idle', serving: true, reason: '', failed: [], ...one } }
   }))
-  const root = { expires: '2090' }
+  const root = { expires: '2090', lapsed: [] }
   const log = [{ version: 2, aborted, replaces: [], classes: [{ object: 'KV' }] }]
   return {
     peers,
@@ -44,6 +45,7 @@ function fleetOf(change: Partial<PeerStatus['objects'][string]>[], aborted = fal
     at: '2030',
     fork: [],
     pauses: [],
+    rosters: [],
     head: { version: 2 },
     tally: tallyOf(4)
   } as never
@@ -54,13 +56,13 @@ describe('how the dashboard presents a status', () => {
     const failed = [{ version: 2, reason: 'no health' }]
     const waiting = { phase: 'waiting', target: 2, reason: 'permit' } as const
     const status = fleetOf([{ version: 2 }, waiting, { failed }, { phase: 'draining', target: 2 }, { failed }])
-    const rows = buildPeerRows(status)
+    const rows = buildPeerRows(withProblems(status))
     assert.deepEqual(
       rows.map((row) => row.standing),
       ['trouble', 'trouble', 'moving', 'waiting', 'through']
     )
     assert.deepEqual([rows[0]!.activity.text, rows[0]!.reason], ['failed to install version 2', 'no health'])
-    assert.ok(formatRemedy(rows[0]!.remedy).includes('retry: upstart retry 2 --node peer2'))
+    assert.ok(formatRemedy(rows[0]!.remedy).includes('retry: upstart retry 2'))
   })
 
   it('the local peer shows the progress of its migration', () => {
@@ -73,7 +75,7 @@ describe('how the dashboard presents a status', () => {
   it('an unreachable peer needs an operator, whatever it last reported', () => {
     const status = fleetOf([{}, { version: 2 }])
     status.peers[0]!.missed = true
-    const rows = buildPeerRows(status)
+    const rows = buildPeerRows(withProblems(status))
     assert.deepEqual(
       rows.map(({ standing, activity }) => [standing, activity.text]),
       [
@@ -81,10 +83,7 @@ describe('how the dashboard presents a status', () => {
         ['through', 'serving']
       ]
     )
-    assert.match(
-      formatRemedy(rows[0]!.remedy),
-      /^check that the host is up, .*; see whether other peers reach it: upstart explain peer0$/
-    )
+    assert.match(formatRemedy(rows[0]!.remedy), /check that the host is up, .*upstart explain peer0/)
   })
 
   it('a failure of an aborted version no longer needs an operator', () => {

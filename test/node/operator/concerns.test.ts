@@ -1,8 +1,8 @@
 /** Tests the concerns and the headline that are derived from the status of one peer. */
 import assert from 'node:assert/strict'
 import { healthOf } from '../../../node/operator/fleet-health.ts'
-import { headlineOf, verdictOf } from '../../../node/operator/headline.ts'
-import { withProblems } from '../../../node/operator/problems/earlier-releases.ts'
+import { verdictOf } from '../../../node/operator/headline.ts'
+import { withProblems, withRemedies } from '../../../node/operator/problems/earlier-releases.ts'
 import type { Concern, PeerStatus, Status } from '../../../node/operator/status.ts'
 import { FakeFleet } from '../cli/fake-fleet.ts'
 
@@ -12,7 +12,7 @@ describe('concerns', () => {
   let status: Status
   const records = (): Record[] => status.peers.map(({ objects }) => objects['IntSet']!)
   const concerns = (): Concern[] => withProblems(status).concerns!
-  const headline = () => headlineOf(status, concerns())
+  const headline = () => withRemedies(status).headline!
   /** All peers run the newest version, and it serves. */
   beforeEach(() => {
     status = new FakeFleet().status

@@ -5,9 +5,9 @@ import { join } from 'node:path'
 import { EXIT_CODES } from '../../../node/cli/command-output.ts'
 import { requireMajority } from '../../../node/cli/fleet/host-remove.ts'
 import { findObstacles } from '../../../node/cli/rollout/obstacles.ts'
-import { findRosterObstacles } from '../../../node/cli/rollout/peer-obstacles.ts'
+import { forecastFields } from '../../../node/operator/forecast.ts'
 import { predictLostMajority } from '../../../node/operator/lost-majority.ts'
-import { continuesByItself } from '../../../node/operator/outlook.ts'
+import { findRosterObstacles } from '../../../node/operator/peer-obstacles.ts'
 import { removePeer } from '../../../node/operator/peer-remedies.ts'
 import { assess } from '../../../node/operator/problems/assessment.ts'
 import { listRosters } from '../../../node/operator/roster-status.ts'
@@ -115,7 +115,10 @@ describe('a group whose exclusions leave no majority (SPEC P13)', () => {
       Object.assign(status.peers[0]!.objects['IntSet']!, waiting)
       const assessed = { ...status, ...assess(status, []) }
       const held = assessed.fleetProblems.filter(({ kind }) => kind === 'held' || kind === 'no-majority')
-      assert.deepEqual([held.map(({ kind }) => kind), continuesByItself(assessed)], [['no-majority'], false])
+      assert.deepEqual(
+        [held.map(({ kind }) => kind), forecastFields(assessed).continuesByItself],
+        [['no-majority'], false]
+      )
       assert.match(held[0]!.fix, REMEDY)
     })
 
@@ -170,6 +173,7 @@ describe('a group whose exclusions leave no majority (SPEC P13)', () => {
     it('ends "wait" if a version needs a permit of the group', async () => {
       loseOther()
       status.log.push({ ...status.log[0]!, version: 2, hash: 'b'.repeat(64) })
+      status.peers[0]!.head = { version: 2, hash: 'b'.repeat(64) }
       Object.assign(status.peers[0]!.objects['IntSet']!, { since: 1, why: { kind: 'permit', peers: [] } })
       const fleet = Object.assign(new FakeFleet(), { status: { ...status, ...assess(status, []) } })
       // The state has to last, by the peer's clock.

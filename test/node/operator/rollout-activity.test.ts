@@ -1,8 +1,8 @@
 /** Tests the words that `wait` and the dashboard show for each peer, and the reasons of peers that a halt holds back. */
 import assert from 'node:assert/strict'
 import { Activities, figureOf, plainNamer } from '../../../node/operator/rollout-activity.ts'
-import { withHaltedReasons } from '../../../node/operator/rollout-halts.ts'
 import type { Status } from '../../../node/operator/status.ts'
+import { withReadableReasons } from '../../../node/operator/status-report.ts'
 import type { ObjectRecord } from '../../../src/overlay/protocol/record.ts'
 import { FakeFleet, MEMBERS } from '../cli/fake-fleet.ts'
 
@@ -87,14 +87,14 @@ describe('what a peer is doing during a roll-out', () => {
 })
 
 describe('a halted roll-out', () => {
-  const reasonIn = (status: Status) => withHaltedReasons(status).peers[1]!.objects['IntSet']!.reason
+  const reasonIn = (status: Status) => withReadableReasons(status).peers[1]!.objects['IntSet']!.reason
 
   it('no waiting peer names a time at which it will upgrade', () => {
     const soaking = statusOf(UPGRADED, waits('canary', SOAKS), HALTED)
     assert.equal(shown(soaking)[1], 'waiting | waiting, because the roll-out is halted')
     assert.equal(reasonIn(soaking), 'waits while the roll-out of version 2 is halted')
     const awaiting = waits('canary', `waits for canaries${DEADLINE}`, FIRST)
-    assert.equal(reasonIn(statusOf(UPGRADED, awaiting, HALTED)), 'waits for canaries')
+    assert.equal(reasonIn(statusOf(UPGRADED, awaiting, HALTED)), 'waits while the roll-out of version 2 is halted')
     assert.equal(reasonIn(statusOf(UPGRADED, waits('canary', SOAKS))), SOAKS)
   })
 

@@ -3,7 +3,6 @@ import { RolloutProgress } from '../../../node/operator/rollout-progress.ts'
 import { SigningWorld } from '../../../sim/machine/simulated-signatures.ts'
 import type { Peer } from '../../../src/overlay/peer.ts'
 import type { PeerRecord } from '../../../src/overlay/protocol/record.ts'
-import { formatTime } from '../../../src/schedule/duration.ts'
 import { UpgradeLog } from '../../../src/upgrade/log.ts'
 
 describe('the progress of a roll-out', () => {
@@ -31,6 +30,7 @@ describe('the progress of a roll-out', () => {
         view,
         records: () => records,
         statements,
+        annexOf: () => ({}),
         isGone: () => false,
         timeAt: (time: number) => time
       }
@@ -63,11 +63,21 @@ describe('the progress of a roll-out', () => {
       const records = [1, 2, 3].map((member) => {
         const version = member <= run ? 2 : 1
         const isStaying = member === run && until !== undefined
-        const staying = isStaying ? { why: { kind: 'minReady' }, reason: `until ${formatTime(until)}` } : {}
+        const staying = isStaying ? { why: { kind: 'minReady' } } : {}
         return { objects: { Av1: { version, highest: version, phase: 'idle', target: 0, failed: [], ...staying } } }
       })
       const statements = { mayHave: () => false, abort: () => undefined }
-      const peer = { now, log, view: {}, records: () => records, statements, isGone: () => false, timeAt: () => now }
+      const annexOf = () => ({ publishesWaits: true, waits: { Av1: { kind: 'minReady', until: until! / 1000 } } })
+      const peer = {
+        now,
+        log,
+        annexOf,
+        view: {},
+        records: () => records,
+        statements,
+        isGone: () => false,
+        timeAt: () => now
+      }
       return progress.of(peer as unknown as Peer).objects[0]!.leftMs
     }
     leftMs(0, 0)

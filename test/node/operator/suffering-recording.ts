@@ -40,7 +40,7 @@ export function observationsIn({ headline, concerns, fleetProblems, unobserved, 
 /** Draws the conclusions that a peer draws from its observations. The tests on real peers compare the two results. */
 export function withConclusions(observed: Status): Status {
   const status = withProblems(withFaultFixes(observed))
-  return { ...status, headline: headlineOf(status, status.concerns!), unobserved: findUnobserved(status) }
+  return { ...status, headline: headlineOf(status), unobserved: findUnobserved(status) }
 }
 
 const ISO_TIME = /^\d{4}-\d\d-\d\dT[\d:.]+Z$/

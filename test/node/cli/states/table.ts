@@ -8,6 +8,8 @@ import { cpSync } from 'node:fs'
 import { trySandbox } from '../../../../node/host/sandbox.ts'
 import { CallError } from '../../../../src/errors.ts'
 import { freePort } from '../../../harness/free-port.ts'
+import { loadPageText } from '../../http/page-text.ts'
+import { assertOneVerdict, assertWordingIsIgnored } from '../../operator/one-verdict.ts'
 import { findOption } from '../follow-remedy.ts'
 import { CLASS, type Fault, PROGRAM, SERVER, type Service } from './services.ts'
 import { StuckFleet } from './stuck-fleet.ts'
@@ -163,6 +165,7 @@ class Row {
   /** Follows remedies until every peer runs the newest version. Each state may take one remedy. */
   async leave(): Promise<void> {
     const [fleet, service] = [this.#fleet, this.#service]
+    const page = await loadPageText()
     const actions = ['proceed', 'replace'] as const
     const isStuck = (status = fleet.status()) =>
       status.continuesByItself === false && findOption(status, actions) !== undefined
@@ -179,7 +182,11 @@ class Row {
         status = isStuck() ? await fleet.upstart('status') : undefined
         return status === undefined ? taken > 0 && isOver() : isStuck(status)
       })
+      const seen = status ?? fleet.status()
+      await assertOneVerdict(seen, page)
+      assertWordingIsIgnored(seen)
       if (status === undefined) return
+      assert.equal(status.forecast!.state, 'needs-operator', JSON.stringify(status.forecast))
       assert.ok(
         taken < this.#states.length,
         `the remedies did not help: ${JSON.stringify(status.concerns!.map(({ text, cause }) => [text, cause]))}`

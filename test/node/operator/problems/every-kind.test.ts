@@ -12,7 +12,7 @@ import type { Problem } from '../../../../node/operator/problems/problem.ts'
 import { toFault } from '../../../../node/operator/problems/published-faults.ts'
 import type { Status } from '../../../../node/operator/status.ts'
 import { annexSchema } from '../../../../src/overlay/protocol/annex.ts'
-import { formatRemedy } from '../../../../src/remedy.ts'
+import { formatRemedy, usualOptions } from '../../../../src/remedy.ts'
 import { assertFiring, hasPromtool, type Scrape } from '../../../harness/alerts.ts'
 import { removeDirectory } from '../../../harness/removal.ts'
 import { testFleet } from '../../../src/upgrade/fleet.ts'
@@ -56,7 +56,7 @@ function statusWith(problem: Problem | undefined): Status {
   const assessed = { ...status, ...assess(status, []) }
   const surroundings = { status: assessed, findHostFix: () => undefined }
   const all = { ...assessed, ...(problem === undefined || isReported ? {} : describeAll([problem], surroundings)) }
-  return { ...all, headline: headlineOf(all, all.concerns) }
+  return { ...all, headline: headlineOf(all) }
 }
 
 describe('every kind of problem', () => {
@@ -91,8 +91,9 @@ describe('every kind of problem', () => {
       assert.doesNotMatch(`${text} ${fix}`, /undefined|NaN|\[object/)
       for (const command of COMMANDS) {
         const printed = await print(status, ...command)
+        const shown = command[0] === 'status' ? formatRemedy(usualOptions(remedy)) : fix
         assert.ok(
-          isPrinted(command[0] === 'status' ? heading : text, printed) && isPrinted(fix, printed),
+          isPrinted(command[0] === 'status' ? heading : text, printed) && isPrinted(shown, printed),
           `${command[0]} lacks "${text}":\n${printed}`
         )
       }

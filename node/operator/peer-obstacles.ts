@@ -1,23 +1,33 @@
 /** The obstacles that lie with peers and their groups, whatever has been signed: unreachable peers, faults and rosters (SPEC C12). */
 
-import { advise, type Remedy, upstart } from '../../../src/remedy.ts'
-import { remedyOf } from '../../operator/earlier-releases.ts'
-import { findCase } from '../../operator/fleet-health.ts'
-import { describeLostMajority, remedyForLostMajority } from '../../operator/lost-majority.ts'
-import { signRoster } from '../../operator/peer-remedies.ts'
-import { isGone, nameOf, namesIn } from '../../operator/peer-status.ts'
-import type { LostMajority, PeerStatus, Status } from '../../operator/status.ts'
+import { advise, type Remedy, upstart } from '../../src/remedy.ts'
+import { remedyOf } from './earlier-releases.ts'
+import { findCase } from './fleet-health.ts'
+import { describeLostMajority, remedyForLostMajority } from './lost-majority.ts'
+import { signRoster } from './peer-remedies.ts'
+import { isGone, nameOf, namesIn } from './peer-status.ts'
+import type { DescribedProblem } from './problems/problem.ts'
+import type { LostMajority, PeerStatus, Status } from './status.ts'
 
 /** Something that keeps a signed document from taking effect, on some peers or on all. */
 export interface Obstacle {
   /** A constant word for programs. If the status lists the obstacle as a problem, this is the kind of that problem. */
   kind: string
   text: string
+  cause?: string | null
   /** The version that has failed, if the obstacle is a failure. */
   version?: number | undefined
   /** The ids of the peers that it concerns. The list is empty if it concerns the whole fleet. */
   peers: string[]
   remedy: Remedy
+}
+
+/** Describes a problem together with those that are alike, in the words of the status. */
+export function describeProblem({ concerns = [] }: Status, problem: DescribedProblem): Obstacle {
+  const shown = concerns.find(({ keys }) => keys?.includes(problem.key)) ?? problem
+  const { kind, subject } = problem
+  const { text, cause, peers } = shown
+  return { kind, version: subject.version, text, cause, peers, remedy: remedyOf(shown) }
 }
 
 /** Releases up to 0.2.0 list no problems, and the status omits a peer that is away as planned. */

@@ -12,20 +12,19 @@ import {
   type RemedyCommand,
   step,
   upstart
-} from '../../../src/remedy.ts'
-import { unknownPeers } from '../../../src/schedule/limits-of-schedules.ts'
-import { type Condition, childrenOf } from '../../../src/schedule/schedule.ts'
-import { commandToLift, isHold } from '../../../src/statements/describe.ts'
-import { appliesTo } from '../../../src/statements/statement.ts'
-import type { Manifest } from '../../../src/upgrade/manifest.ts'
-import { remedyOf } from '../../operator/earlier-releases.ts'
-import { isGone, isPlacedElsewhere, namesIn } from '../../operator/peer-status.ts'
-import type { DescribedProblem } from '../../operator/problems/problem.ts'
-import type { LoggedUpgrade, PauseStatus, PeerStatus, Status } from '../../operator/status.ts'
-import { endOf } from '../../operator/upgrade-end.ts'
-import { leaveVersion, replaceVersion } from '../../operator/version-remedies.ts'
-import { oneLine } from '../../os/text-layout.ts'
-import { findRosterObstacles, findUnreachable, type Obstacle } from './peer-obstacles.ts'
+} from '../../src/remedy.ts'
+import { unknownPeers } from '../../src/schedule/limits-of-schedules.ts'
+import { type Condition, childrenOf, type Schedule } from '../../src/schedule/schedule.ts'
+import { commandToLift, isHold } from '../../src/statements/describe.ts'
+import { appliesTo } from '../../src/statements/statement.ts'
+import type { Manifest } from '../../src/upgrade/manifest.ts'
+import { oneLine } from '../os/text-layout.ts'
+import { describeProblem, findRosterObstacles, findUnreachable, type Obstacle } from './peer-obstacles.ts'
+import { isGone, isPlacedElsewhere, namesIn } from './peer-status.ts'
+import type { DescribedProblem } from './problems/problem.ts'
+import type { LoggedUpgrade, PauseStatus, PeerStatus, Status } from './status.ts'
+import { endOf } from './upgrade-end.ts'
+import { leaveVersion, replaceVersion } from './version-remedies.ts'
 
 /** An upgrade of one object that one peer has yet to install. */
 export interface Installation {
@@ -38,13 +37,22 @@ export interface Installation {
   from: LoggedUpgrade | undefined
 }
 
-/** The manifests that could be read, by the hash of their entry. */
-export type Manifests = ReadonlyMap<string, Manifest>
+export const schedulesOf = ({ classes }: Manifest): Record<string, Schedule> =>
+  Object.fromEntries(classes.map(({ to, schedule }) => [to, schedule]))
 
 const classIn = (upgrade: LoggedUpgrade | undefined, object: string): string | undefined =>
   upgrade?.classes.find((one) => one.object === object)?.name
 
 const peersOf = (some: readonly Installation[]): string[] => [...new Set(some.map(({ peer }) => peer.peer))]
+
+/** Returns the peers that host an object, or may turn out to. A peer that knows a class and has no record of it does not host it. */
+export function listHosted({ log, peers }: Status, object: string): PeerStatus[] {
+  const first = log.find((one) => classIn(one, object) !== undefined)!.version
+  return peers.filter((peer) => {
+    const record = peer.objects[object]
+    return !isGone(peer) && (record === undefined ? peer.head.version < first : !isPlacedElsewhere(record))
+  })
+}
 
 /** Lists the installations that lead to these upgrades. They include earlier versions, because a peer skips only replaced ones. */
 export function listInstallations(status: Status, wanted: readonly LoggedUpgrade[]): Installation[] {
@@ -54,12 +62,8 @@ export function listInstallations(status: Status, wanted: readonly LoggedUpgrade
   return [...newest].flatMap(([object, goal]) => {
     const lineage = status.log.filter((one) => one.version <= goal && classIn(one, object) !== undefined)
     const versions = open.filter((one) => lineage.includes(one))
-    return status.peers.flatMap((peer) => {
-      const record = peer.objects[object]
-      // A peer that knows a class and has no record of it does not host it.
-      const mayHost = record === undefined ? peer.head.version < lineage[0]!.version : !isPlacedElsewhere(record)
-      if (isGone(peer) || !mayHost) return []
-      const running = record?.version ?? 0
+    return listHosted(status, object).flatMap((peer) => {
+      const running = peer.objects[object]?.version ?? 0
       const path = running === 0 ? versions.slice(-1) : versions.filter(({ version }) => version > running)
       return path.map((upgrade, at) => ({
         ...{ peer, object, upgrade },
@@ -83,7 +87,7 @@ export function findEnd(status: Status, hash: string): Obstacle | undefined {
   if (end === undefined) return undefined
   if (end.by === 'replacement') {
     const text = `version ${upgrade.version} has been replaced by version ${end.version}, so no peer will install it`
-    return { kind: 'replaced', text, peers: [], remedy: advise('inspect', 'see what the peers run', upstart`status`) }
+    return { kind: 'replaced', text, peers: [], remedy: leaveVersion(status, upgrade.version, null) }
   }
   const also = end.version === upgrade.version ? '' : `, along with version ${upgrade.version}`
   const text = `version ${end.version} is aborted${also}, so no peer will install it`
@@ -96,13 +100,8 @@ export const isHeldBy = (
 ): boolean =>
   (target === null || target === upgrade.hash) && appliesTo(of ?? {}, { peer: peer.peer, labels: peer.labels, classes })
 
-export function findVersionObstacles(
-  status: Status,
-  pending: readonly Installation[],
-  manifests: Manifests
-): Obstacle[] {
-  const scheduleOf = ({ upgrade, classes }: Installation) =>
-    manifests.get(upgrade.hash)?.classes.find(({ to }) => to === classes.at(-1))?.schedule
+export function findVersionObstacles(status: Status, pending: readonly Installation[]): Obstacle[] {
+  const scheduleOf = ({ upgrade, classes }: Installation) => upgrade.schedules?.[classes.at(-1)!]
   const rolling = pending.filter(
     (one) => one.from !== undefined && scheduleOf(one)?.constraints.some(({ kind }) => kind === 'rolling')
   )
@@ -195,32 +194,27 @@ function findUnfinished({ log }: Status, pending: readonly Installation[]): Obst
 }
 
 /** The kinds of problems that stop the roll-out of the version in their subject. */
-const STOPPING = new Set(['halted', 'rolled-back', 'rehearsal-finding', 'rehearsal-incomplete', 'blocked', 'postponed'])
+const STOPPING = new Set(['halted', 'blocked', 'postponed'])
+const FAILURES = new Set(['rolled-back', 'rehearsal-finding', 'rehearsal-incomplete'])
 
 /** @param fellows the members of the groups whose permits the installations need */
 function findFailures(status: Status, pending: readonly Installation[], fellows: readonly PeerStatus[]): Obstacle[] {
-  const stops = ({ kind, subject: { peer, object, version }, facts }: DescribedProblem): boolean => {
+  const stops = ({ kind, subject: { peer, object, version }, facts, peers }: DescribedProblem): boolean => {
     const ofObject = pending.filter((one) => (object ?? one.object) === one.object)
     if (kind === 'overdue-turn') return fellows.some((one) => one.peer === peer)
     if (kind === 'adoption') return ofObject.some((one) => one.peer.peer === peer)
     if (kind === 'disk') return facts['full'] === true && ofObject.some((one) => one.peer.peer === peer)
     if (kind === 'killed') return ofObject.some(({ upgrade }) => upgrade.replaces.length === 0)
     if (!ofObject.some(({ upgrade }) => upgrade.version === version)) return false
+    // The outcome of an attempt is not certain until the peer has returned to its version.
+    const hasGivenUp = ({ peer: { peer, objects }, object }: Installation): boolean =>
+      peers.includes(peer) && objects[object]?.target === 0
+    if (FAILURES.has(kind)) return peers.length === 0 || ofObject.some(hasGivenUp)
     if (kind === 'unhealthy')
       return (status.halts ?? []).some((one) => one.object === object && one.version === version)
     // Labels and rosters are derived from the schedule instead.
     return kind === 'held' ? facts['wait'] !== 'label' && facts['wait'] !== 'permit' : STOPPING.has(kind)
   }
-  // Releases up to 0.2.0 list only concerns.
-  const found =
-    status.fleetProblems?.filter(stops).map((one) => ({ ...one, version: one.subject.version })) ??
-    (status.concerns ?? [])
-      .filter(({ kind }) => kind === 'halt' || kind === 'failed')
-      .filter(({ version }) => pending.some(({ upgrade }) => upgrade.version === version))
-      .map((one) => ({ ...one, kind: one.kind === 'halt' ? 'halted' : 'rolled-back', version: one.version! }))
-  return [...Map.groupBy<string, (typeof found)[number]>(found, ({ text }) => text).values()].map((alike) => {
-    const { kind, text, cause, version } = alike[0]!
-    const peers = [...new Set(alike.flatMap((one) => one.peers))]
-    return { kind, version, text: cause === null ? text : `${text}: ${cause}`, peers, remedy: remedyOf(alike[0]!) }
-  })
+  const found = (status.fleetProblems ?? []).filter(stops).map((one) => describeProblem(status, one))
+  return [...new Map(found.map((one) => [one.text, one])).values()]
 }

@@ -1,0 +1,205 @@
+/**
+ * Forecasts a roll-out from one status (SPEC C51). The commands, the dashboard and the notifications render this result, and
+ * decide nothing themselves. It depends on typed facts only, and never on the wording of a reason.
+ */
+
+import { formatCount, shortPeer } from '../../src/format.ts'
+import { formatTime } from '../../src/schedule/duration.ts'
+import { affectsClients, remedyOf } from './earlier-releases.ts'
+import { describeProblem, type Obstacle } from './peer-obstacles.ts'
+import { seeExplanation } from './peer-remedies.ts'
+import { isStayingReady, isSwitching, nameIn, waitOf } from './peer-status.ts'
+import type { Forecast, LoggedUpgrade, PeerStatus, Status } from './status.ts'
+import { isAwayAsPlanned } from './turns.ts'
+import { findEnd, findVersionObstacles, listHosted, listInstallations } from './version-obstacles.ts'
+import { findNewestOf } from './version-remedies.ts'
+import { type Blocker, WaitGraph } from './wait-graph.ts'
+
+/** The faults of a version, which decide the outcome even while other peers still go on. */
+const FAULTS: ReadonlyMap<string, Forecast['outcome']> = new Map([
+  ['killed', 'waits for you'],
+  ['rolled-back', 'rolled back'],
+  ['rehearsal-finding', 'rolled back'],
+  ['rehearsal-incomplete', 'waits for you'],
+  ['halted', 'waits for you'],
+  ['unhealthy', 'waits for you']
+])
+const HOST_FAULTS = new Set(['unreachable', 'postponed', 'disk', 'unit-stopped', 'overdue-turn', 'unhealthy', 'stuck'])
+/** The kinds of waits during which a peer is at work, or is about to be. */
+const WORKING = new Set(['rehearsal', 'check', 'turn', 'permit', 'beforeStop', 'ready', 'minReady'])
+/** The kinds under which the status lists those obstacles that have another name there. */
+const PROBLEM_KINDS: Readonly<Record<string, string>> = { hold: 'pause', label: 'held', roster: 'held', group: 'held' }
+const URGENCY: readonly Forecast['state'][] = ['needs-operator', 'moving', 'waiting', 'done', 'replaced']
+
+type Hosted = { peer: PeerStatus; object: string }
+type Verdict = Pick<Forecast, 'state' | 'text'> & Partial<Forecast>
+
+/** @param name a version number or the hash of an entry. @param status must list its problems (see `withProblems`). */
+export function forecast(status: Status, name: string): Forecast {
+  const isNamed = ({ version, hash }: Pick<LoggedUpgrade, 'version' | 'hash'>) => `${version}` === name || hash === name
+  const upgrade = status.log.find(isNamed)
+  const { version = null, hash = null } = upgrade ?? {}
+  const blank = { outcome: null, done: 0, of: 0, until: null, cause: null, remedy: [], peers: [], keys: [] }
+  const complete = (verdict: Verdict): Forecast => ({ version, hash, ...blank, mayRecover: false, ...verdict })
+  const known = upgrade ?? status.fork.find(isNamed)
+  if (known === undefined)
+    return complete({ state: 'waiting', text: `version ${name} has not arrived at peer ${shortPeer(status.peer)}` })
+  const progress = upgrade && judgeProgress(status, upgrade)
+  const end = findEnd(status, known.hash)
+  // If an earlier version was aborted too late to stop the roll-out, every peer may already run this version.
+  if (end === undefined || (progress?.state === 'done' && !upgrade!.aborted)) return complete(progress!)
+  const outcome = end.kind === 'fork' ? 'waits for you' : 'aborted'
+  return complete({ ...describe(status, end), outcome, ...(end.kind === 'replaced' && { state: 'replaced' }) })
+}
+
+/** Forecasts the newest version of each service, and returns the most urgent result. It is null for a fleet without upgrades. */
+export function forecastFleet(status: Status): Forecast | null {
+  const newest = status.tally.objects.flatMap(({ object, peers }) => (peers > 0 && findNewestOf(status, object)) || [])
+  const goals = [...status.fork.slice(0, 1), ...status.log.filter((one) => newest.includes(one)).toReversed()]
+  const all = (goals.length > 0 ? goals : status.log.slice(-1)).map(({ hash }) => forecast(status, hash))
+  return all.sort((a, b) => URGENCY.indexOf(a.state) - URGENCY.indexOf(b.state))[0] ?? null
+}
+
+/** Returns the fields of the status that follow from the forecast. */
+export function forecastFields(status: Status): Required<Pick<Status, 'forecast' | 'continuesByItself'>> {
+  const found = forecastFleet(status)
+  const isOpen = found !== null && found.outcome === null && found.of > 0
+  return { forecast: found, continuesByItself: isOpen || new WaitGraph(status).isAnyProgressing() }
+}
+
+function hasUpgraded({ peer, object }: Hosted, wanted: number): boolean {
+  const record = peer.objects[object]
+  if (record === undefined || !record.serving || record.crashes !== undefined) return false
+  return record.version > wanted || (record.version === wanted && !isStayingReady(record))
+}
+
+function judgeProgress(status: Status, upgrade: LoggedUpgrade): Verdict {
+  const { version, classes } = upgrade
+  const hosted = classes.flatMap(({ object }) => listHosted(status, object).map((peer) => ({ peer, object })))
+  const behind = hosted.filter((one) => !hasUpgraded(one, version))
+  const count = (some: Hosted[]): number => new Set(some.map(({ peer }) => peer)).size
+  const of = count(hosted)
+  if (of === 0) return { state: 'waiting', text: `no known peer hosts ${classes.map(({ name }) => name).join(' or ')}` }
+  // When a host goes down, its last record still says that it is serving.
+  const done = of - count([...behind, ...hosted.filter(({ peer }) => peer.missed)])
+  const verdict = behind.length === 0 ? judgeInstalled(status, upgrade, hosted) : judgeRest(status, upgrade, behind)
+  const share = `version ${version} runs on ${done} of ${formatCount(of, 'peer')}`
+  return { ...verdict, done, of, text: verdict.text === '' ? share : `${share}; ${verdict.text}` }
+}
+
+/** Finds the faults of a version on the peers that have installed it. */
+const findFaults = (status: Status, { version }: LoggedUpgrade): Obstacle[] =>
+  (status.fleetProblems ?? [])
+    .filter(({ kind, subject }) => (kind === 'killed' || kind === 'unhealthy') && subject.version === version)
+    .map((one) => describeProblem(status, one))
+
+function judgeInstalled(status: Status, upgrade: LoggedUpgrade, hosted: readonly Hosted[]): Verdict {
+  const [fault] = findFaults(status, upgrade)
+  if (fault !== undefined) return describe(status, fault)
+  const { by, objects } = status.tally
+  if (by === 'sample') return { state: 'moving', text: 'the census of the whole fleet has not arrived yet' }
+  const others = objects
+    .filter(({ object }) => by === 'census' && hosted.some((one) => one.object === object))
+    .flatMap(({ versions }) => versions.filter(({ version }) => version < upgrade.version))
+    .reduce((sum, { run }) => sum + run, 0)
+  if (others > 0) return { state: 'moving', text: `about ${others} peers that are not known here run older versions` }
+  const harm = status.concerns?.find(
+    (concern) =>
+      affectsClients(concern) &&
+      hosted.some(({ peer, object }) =>
+        concern.object ? concern.object === object : concern.peers.includes(peer.peer)
+      )
+  )
+  if (harm === undefined) return { state: 'done', outcome: 'done', text: '' }
+  const { text, cause, peers, keys = [] } = harm
+  return { state: 'needs-operator', outcome: 'waits for you', text, cause, peers, keys, remedy: remedyOf(harm) }
+}
+
+function judgeRest(status: Status, upgrade: LoggedUpgrade, behind: readonly Hosted[]): Verdict {
+  const graph = new WaitGraph(status)
+  const blockers = behind.map(({ peer, object }) => {
+    // The record of a peer that has not received the version says nothing about it.
+    if (!peer.missed && peer.head.version < upgrade.version) return undefined
+    const { phase, version = 0, reason } = peer.objects[object] ?? {}
+    const hasGivenUp = phase === 'idle' && version < upgrade.version && reason !== ''
+    return hasGivenUp ? { peer: peer.peer, object } : graph.findBlocker(peer, object)
+  })
+  const obstacles = [
+    ...findFaults(status, upgrade),
+    ...findVersionObstacles(status, listInstallations(status, [upgrade])).filter((one) => !isPlanned(status, one))
+  ]
+  const waits = behind.flatMap(({ peer, object }) => (peer.missed ? [] : waitOf(peer, object)))
+  const [fault] = [...FAULTS.keys()].flatMap((kind) => obstacles.filter((one) => one.kind === kind))
+  if (fault !== undefined) return { ...describe(status, fault), outcome: FAULTS.get(fault.kind)! }
+  const blocker = blockers.find((one) => one !== undefined)
+  // The obstacle that holds the peers at present comes before one that they have yet to reach.
+  const present = blocker && obstacles.find(({ peers }) => peers.includes(blocker.peer))
+  const obstacle = present ?? (blocker && describeBlocker(status, graph, blocker)) ?? obstacles[0]
+  if (obstacle === undefined)
+    return { ...describeWork(status, behind), until: earliest(waits.map((one) => one.until ?? one.deadline)) }
+  const until = earliest(waits.map((one) => (one.peers.length > 0 ? one.deadline : undefined)))
+  const meanwhile = until === null ? '' : `; other peers stop waiting at ${formatTime(Date.parse(until))}`
+  return {
+    ...describe(status, { ...obstacle, text: obstacle.text + meanwhile }),
+    outcome: blockers.includes(undefined) ? null : 'waits for you',
+    until,
+    mayRecover: HOST_FAULTS.has(obstacle.kind)
+  }
+}
+
+const isPlanned = ({ peers, at }: Status, { kind, peers: ids }: Obstacle): boolean =>
+  kind === 'unreachable' && peers.every((one) => !ids.includes(one.peer) || isAwayAsPlanned(one, at))
+
+function earliest(times: readonly (number | undefined)[]): string | null {
+  const known = times.filter((one) => one !== undefined)
+  return known.length === 0 ? null : new Date(Math.min(...known)).toISOString()
+}
+
+function describe({ fleetProblems = [], concerns = [] }: Status, obstacle: Obstacle): Verdict {
+  const { kind, text, cause = null, remedy, peers } = obstacle
+  const listed = fleetProblems.find(
+    (one) =>
+      one.kind === (PROBLEM_KINDS[kind] ?? kind) && (peers.length === 0 || one.peers.some((id) => peers.includes(id)))
+  )
+  const { keys = [] } = concerns.find((one) => listed !== undefined && one.keys?.includes(listed.key)) ?? {}
+  return { state: 'needs-operator', outcome: 'waits for you', text, cause, remedy, peers, keys }
+}
+
+function describeBlocker(status: Status, graph: WaitGraph, { peer, object }: Blocker): Obstacle {
+  const host = status.peers.find((one) => one.peer === peer)
+  const target = host?.objects[object]?.target ?? 0
+  const problem =
+    graph.findProblem(peer, object) ??
+    status.fleetProblems?.find(({ subject, severity }) => subject.peer === peer && severity === 'bad') ??
+    status.fleetProblems?.find(({ peers, subject }) => peers.includes(peer) && subject.version === target) ??
+    graph.findProblem(peer)
+  if (problem !== undefined) return describeProblem(status, problem)
+  return {
+    kind: host !== undefined && waitOf(host, object).endedBy === 'operator' ? 'held' : 'stuck',
+    text: `${object} on ${nameIn(status, peer)} cannot go on by itself`,
+    cause: host?.objects[object]?.reason || null,
+    peers: [peer],
+    remedy: [seeExplanation(peer, 'see the details')]
+  }
+}
+
+/** Names the peer that is at work, or else one that waits. */
+function describeWork(status: Status, behind: readonly Hosted[]): Verdict {
+  const isAtWork = ({ peer, object }: Hosted): boolean => {
+    const record = peer.objects[object]
+    return peer.missed || record?.phase !== 'waiting' || WORKING.has(record.why?.kind ?? '')
+  }
+  const isFirst = ({ peer, object }: Hosted): boolean => {
+    const record = peer.objects[object]
+    return record !== undefined && (isSwitching(record) || isStayingReady(record) || !record.serving)
+  }
+  const working = behind.filter(isAtWork)
+  const { peer, object } = working.find(isFirst) ?? working[0] ?? behind[0]!
+  const cause = peer.missed ? `its host is down for a planned ${peer.turn!.purpose}` : peer.objects[object]?.reason
+  return {
+    state: working.length > 0 ? 'moving' : 'waiting',
+    text: `${object} on ${nameIn(status, peer.peer)} ${working.length > 0 ? 'is being upgraded' : 'is waiting'}`,
+    cause: cause || null,
+    peers: [peer.peer]
+  }
+}

@@ -1,0 +1,150 @@
+/**
+ * Follows the waits in one status from peer to peer, to find the object at which only an operator can help. Each wait is
+ * judged once. Endless retries of something that keeps failing are no progress, and neither is the expiry of a pause.
+ */
+
+import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
+import {
+  isCatchingUp,
+  isDown,
+  isGone,
+  isHalted,
+  isStayingReady,
+  isSwitching,
+  type ObjectWait,
+  waitOf
+} from './peer-status.ts'
+import type { ProblemKind } from './problems/kinds.ts'
+import type { DescribedProblem } from './problems/problem.ts'
+import { awaitsRepair, findRepairObstacle } from './repairs.ts'
+import type { PeerStatus, Status } from './status.ts'
+import { isAwayAsPlanned, isOverdue } from './turns.ts'
+
+/** The id of the peer at which a chain of waits ends, and the object that cannot go on there. */
+export interface Blocker {
+  peer: string
+  object: string
+}
+
+/** The problems that keep a peer from going on, although its record names a wait that would end by itself. */
+const BLOCKING: ReadonlySet<string> = new Set<ProblemKind>([
+  'held',
+  'no-majority',
+  'excluded',
+  'postponed',
+  'unreversed',
+  'overdue-turn',
+  'repair-blocked',
+  'stalled-stop',
+  'unit-stopped'
+])
+
+const isStarting = (record: ObjectRecord): boolean =>
+  isCatchingUp(record) || isStayingReady(record) || (isDown(record) && record.reason === '')
+
+const isFailing = (record: ObjectRecord): boolean =>
+  record.crashes !== undefined || record.why?.kind === 'killed' || (isDown(record) && record.reason !== '')
+
+export class WaitGraph {
+  readonly #status: Status
+  readonly #peers: ReadonlyMap<string, PeerStatus>
+  readonly #blockers = new Map<string, Blocker | undefined>()
+
+  constructor(status: Status) {
+    this.#status = status
+    this.#peers = new Map(status.peers.map((one) => [one.peer, one]))
+  }
+
+  /** Whether an upgrade, a start or a planned stop on any known peer will go on without an operator. */
+  isAnyProgressing(): boolean {
+    const { at, head, fork, peers } = this.#status
+    return peers.some((peer) => {
+      if (isGone(peer)) return false
+      if (peer.missed) return isAwayAsPlanned(peer, at)
+      if (peer.head.version !== head.version && fork.length === 0) return true
+      return this.#isTurnProgressing(peer) || Object.keys(peer.objects).some((one) => this.#isProgressing(peer, one))
+    })
+  }
+
+  /** Returns what keeps an object from its next step until an operator acts, or undefined if nothing does. */
+  findBlocker(peer: PeerStatus, object: string): Blocker | undefined {
+    const here = { peer: peer.peer, object }
+    if (peer.missed) return isAwayAsPlanned(peer, this.#status.at) ? undefined : here
+    const record = peer.objects[object]
+    if (record === undefined) return undefined
+    const key = `${peer.peer} ${object}`
+    if (!this.#blockers.has(key)) {
+      // Members that ask for a permit at the same time wait for each other. The protocol resolves that, unless they are down.
+      this.#blockers.set(key, isFailing(record) ? here : undefined)
+      const verdict = this.#judge(peer, object, record)
+      this.#blockers.set(key, verdict === 'blocked' ? here : verdict)
+    }
+    return this.#blockers.get(key)
+  }
+
+  /** Returns a problem that keeps a peer from going on. @param object the only object that matters */
+  findProblem(peer: string, object?: string): DescribedProblem | undefined {
+    return this.#status.fleetProblems?.find(({ kind, subject, severity }) => {
+      if (subject.peer !== peer) return false
+      const about = kind === 'held' ? subject.name : subject.object
+      return (BLOCKING.has(kind) || (kind === 'disk' && severity === 'bad')) && (about ?? object) === (object ?? about)
+    })
+  }
+
+  #isProgressing(peer: PeerStatus, object: string): boolean {
+    const record = peer.objects[object]!
+    return (record.phase !== 'idle' || isStarting(record)) && this.findBlocker(peer, object) === undefined
+  }
+
+  #isTurnProgressing(peer: PeerStatus): boolean {
+    const { turn, group } = peer
+    if (turn === undefined || turn.hasFailed || isOverdue(peer, this.#status.at)) return false
+    if (turn.stage !== 'waiting' || group === null) return true
+    return !this.#status.peers.some(
+      (one) => one !== peer && one.group === group && !isGone(one) && this.#isOutOfService(one)
+    )
+  }
+
+  /** Whether a member will hold up its group until an operator acts. */
+  #isOutOfService(peer: PeerStatus): boolean {
+    if (peer.missed) return !isAwayAsPlanned(peer, this.#status.at)
+    if (Object.entries(peer.objects).some(([name, one]) => isFailing(one) && this.findBlocker(peer, name))) return true
+    const isRepairing = Object.values(peer.objects).some(isSwitching)
+    return !isRepairing && (peer.turn?.hasFailed === true || this.findProblem(peer.peer) !== undefined)
+  }
+
+  #judge(peer: PeerStatus, object: string, record: ObjectRecord): Blocker | 'blocked' | undefined {
+    // A hand-over is the only part of a switch that names a wait.
+    if (isSwitching(record) && record.why === undefined) return undefined
+    const wait = waitOf(peer, object)
+    const isHeld = wait.endedBy === 'operator' || this.findProblem(peer.peer, object) !== undefined
+    // An unready server publishes its fault, and not what its replacement is waiting for.
+    const isAborted = this.#status.log.some(({ version, aborted }) => aborted && version === record.version)
+    if (!record.serving && !isHeld && isAborted && awaitsRepair(this.#status, peer, object))
+      return findRepairObstacle(this.#status, peer, object) === undefined ? undefined : 'blocked'
+    if (peer.conditions?.[object] === 'stalled') return 'blocked'
+    if (isSwitching(record)) return undefined
+    if (isStarting(record)) return record.crashes === undefined ? undefined : 'blocked'
+    if (record.phase === 'idle') return isFailing(record) ? 'blocked' : undefined
+    if (isHeld || isHalted(this.#status, object, record.target)) return 'blocked'
+    for (const id of wait.peers) {
+      const blocker = this.#judgeAwaited(id, object, record.target, wait)
+      if (blocker !== undefined) return blocker
+    }
+    return undefined
+  }
+
+  #judgeAwaited(id: string, object: string, target: number, wait: ObjectWait): Blocker | undefined {
+    const there = { peer: id, object }
+    const other = this.#peers.get(id)
+    // A peer keeps the records of its whole group, so a member without a record has never been seen.
+    if (other === undefined || this.#status.rosters.some(({ awaited }) => awaited?.includes(id)))
+      return wait.kind === 'permit' ? there : undefined
+    const { version = 0, phase, failed = [] } = other.objects[object] ?? {}
+    const isBehind = phase !== undefined && version < target
+    if (isBehind && phase === 'idle' && failed.some((one) => one.version === target)) return there
+    // A deadline ends this wait, but it does not bring the version to the awaited peer.
+    const blocker = isBehind ? this.findBlocker(other, object) : undefined
+    return blocker ?? (wait.deadline === undefined && this.#isOutOfService(other) ? there : undefined)
+  }
+}

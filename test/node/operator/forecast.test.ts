@@ -1,0 +1,139 @@
+/** The forecast of a roll-out in small fleets whose peers publish the facts of their waits (SPEC C51). */
+import assert from 'node:assert/strict'
+import { forecastDeployment } from '../../../node/cli/rollout/obstacles.ts'
+import { statusText } from '../../../node/cli/watching/status-text.ts'
+import { withRemedies } from '../../../node/operator/problems/earlier-releases.ts'
+import type { Status } from '../../../node/operator/status.ts'
+import type { ReportedWait } from '../../../src/overlay/protocol/annex.ts'
+import type { ObjectRecord } from '../../../src/overlay/protocol/record.ts'
+import { advise, formatCommand, option, step, upstart, usualOptions } from '../../../src/remedy.ts'
+import type { Schedule } from '../../../src/schedule/schedule.ts'
+import type { Manifest } from '../../../src/upgrade/manifest.ts'
+import { FakeFleet, MEMBERS } from '../cli/fake-fleet.ts'
+import { loadPageText } from '../http/page-text.ts'
+import { assertOneVerdict, assertWordingIsIgnored } from './one-verdict.ts'
+
+type State = Partial<ObjectRecord> & { facts?: Omit<ReportedWait, 'kind'>; missed?: boolean }
+
+const [CANARY] = MEMBERS as [string]
+const HEAD = { version: 2, hash: '2'.repeat(64) }
+const SOON = '2030-01-01T12:09:00.000Z'
+const SOON_S = Date.parse(SOON) / 1000
+const HOLD = { ...new FakeFleet().status.pauses[0]!, of: { peer: CANARY } }
+const FREELY: Schedule = { when: { kind: 'immediately' }, constraints: [] }
+
+const DONE: State = { version: 2, phase: 'idle', target: 0, reason: '' }
+const PAUSED: State = { reason: 'paused', why: { kind: 'pause', peers: [], statement: HOLD.hash } }
+const waits = (kind: string, facts: State['facts'] = {}, ...peers: string[]): State => ({
+  reason: 'it waits',
+  why: { kind, peers },
+  facts
+})
+
+/** Returns the status of two peers that upgrade from version 1 to version 2. */
+function fleetOf(states: State[], schedule = FREELY): Status {
+  const { status } = new FakeFleet()
+  status.log.push({ ...status.log[0]!, ...HEAD, schedules: { IntSet: schedule } })
+  const peers = states.map(({ facts, missed = false, ...record }, at) => ({
+    ...status.peers[at]!,
+    ...{ name: `web-${at + 1}`, head: HEAD, missed },
+    objects: { IntSet: { ...status.peers[at]!.objects['IntSet']!, ...record } },
+    waits: { ...(facts && { IntSet: { kind: record.why!.kind, ...facts } }) }
+  }))
+  for (const one of status.tally.objects[0]!.versions)
+    one.run = peers.filter(({ objects }) => objects.IntSet.version === one.version).length
+  const rosters = [{ group: 'g', number: 1, members: [...MEMBERS] }]
+  return withRemedies({ ...status, head: HEAD, peers, rosters, pauses: states.includes(PAUSED) ? [HOLD] : [] })
+}
+
+const BEHIND_PAUSED_CANARY = [PAUSED, waits('canary', { deadline: SOON_S }, CANARY)]
+
+describe('C51: the forecast', () => {
+  let page: (status: Status) => string
+  before(async () => {
+    page = await loadPageText()
+  })
+
+  const FAILED: State = { ...DONE, version: 1, reason: 'it threw', failed: [{ version: 2, reason: 'it threw' }] }
+  const NEEDED = ['needs-operator', 'waits for you', null, false]
+  /** Each row expects the state, the outcome, the time, and whether the fleet continues by itself. */
+  const rows: [string, State[], unknown[], Schedule?][] = [
+    ['all peers serve the version', [DONE, DONE], ['done', 'done', null, false]],
+    ['a peer migrates', [DONE, { phase: 'transforming' }], ['moving', null, null, true]],
+    ['the canary soaks', [DONE, waits('canary', { until: SOON_S })], ['waiting', null, SOON, true]],
+    ['a peer with a deadline waits for a paused canary', BEHIND_PAUSED_CANARY, NEEDED.with(2, SOON)],
+    [
+      'one peer is held while another migrates',
+      [PAUSED, { phase: 'transforming' }],
+      ['needs-operator', null, null, true]
+    ],
+    ['an approval is missing', [DONE, waits('manual')], NEEDED],
+    ['an approval has a deadline', [DONE, waits('manual', { deadline: SOON_S })], ['waiting', null, SOON, true]],
+    [
+      'an approval will follow the soak',
+      [DONE, waits('canary', { until: SOON_S })],
+      ['needs-operator', null, null, true],
+      { ...FREELY, when: { kind: 'sequence', of: [{ kind: 'after', delayMs: 1 }, { kind: 'manual' }] } }
+    ],
+    ['a wait of a later release needs an operator', [DONE, waits('tide', { endedBy: 'operator' })], NEEDED],
+    ['the canary has failed', [FAILED, waits('canary', { deadline: SOON_S }, CANARY)], NEEDED.with(1, 'rolled back')],
+    ['a peer has no way to the version', [DONE, { ...DONE, version: 1, reason: 'no path' }], NEEDED],
+    ['a member is unreachable', [waits('permit', {}, MEMBERS[1]!), { missed: true }], NEEDED]
+  ]
+  for (const [what, states, expected, schedule] of rows)
+    it(`all views agree, whatever the wording, if ${what}`, async () => {
+      const status = fleetOf(states, schedule)
+      const { state, outcome, until, remedy } = status.forecast!
+      assert.deepEqual([state, outcome, until, status.continuesByItself], expected)
+      assert.equal(remedy.length > 0, state === 'needs-operator')
+      await assertOneVerdict(status, page)
+      assertWordingIsIgnored(status)
+    })
+
+  it('names the pause of the canary, its remedy, and the time at which the others stop waiting', () => {
+    const { text, remedy } = fleetOf(BEHIND_PAUSED_CANARY).forecast!
+    assert.match(text, /a pause \(lunch\) keeps web-1 \S+ from installing version 2; .* at 2030-01-01T12:09:00Z$/)
+    assert.match(formatCommand(remedy[0]!.steps[0]!.command!), /^upstart resume/)
+    assert.match(statusText(fleetOf(BEHIND_PAUSED_CANARY)), /^1 thing needs you/)
+  })
+
+  it('J3: reads the deadline of a peer of an earlier release from its sentence', () => {
+    const stateFor = (reason: string) => {
+      const status = fleetOf([DONE, { ...waits('manual'), reason }])
+      delete status.peers[1]!.waits
+      return withRemedies(status).forecast!.state
+    }
+    const reasons = ['waits for approval', 'waits for approval; until 2030-01-01T12:09:00Z at the latest']
+    assert.deepEqual(reasons.map(stateFor), ['needs-operator', 'waiting'])
+  })
+
+  it('ignores the facts in an annex that is about an earlier wait', () => {
+    const status = fleetOf([DONE, waits('manual')])
+    status.peers[1]!.waits = { IntSet: { kind: 'canary', deadline: SOON_S } }
+    assert.equal(withRemedies(status).forecast!.state, 'needs-operator')
+  })
+
+  it('covers a version that has not been injected', async () => {
+    const content = { version: 3, classes: [{ from: 'IntSet', to: 'IntSet', schedule: FREELY }] } as Manifest
+    const stateAfter = async (status: Status) => {
+      const source = { status: async () => status, upgrade: () => assert.fail('the status has the schedules') }
+      return (await forecastDeployment(source, status, { hash: '3'.repeat(64), content })).state
+    }
+    assert.equal(await stateAfter(fleetOf([DONE, DONE])), 'moving')
+    assert.equal(await stateAfter({ ...fleetOf([DONE, DONE]), pauses: [HOLD] }), 'needs-operator')
+    assert.equal(await stateAfter(fleetOf([FAILED, DONE])), 'needs-operator')
+  })
+
+  it('a person is shown at most three options, and no command twice', () => {
+    const undo = step('roll back', upstart`undo`)
+    const remedy = [
+      ...advise('inspect', 'see examples', upstart`findings web-1`),
+      option('roll-back', null, undo),
+      option('replace', null, undo, step('deploy', upstart`deploy`)),
+      ...advise('inspect', 'see its output', upstart`logs Cart`),
+      ...advise('retry', 'retry', upstart`retry 2`),
+      ...advise('accept', 'accept', upstart`accept 2`)
+    ]
+    assert.deepEqual(usualOptions(remedy), [remedy[0], remedy[1], remedy[4]])
+  })
+})
