@@ -31,7 +31,7 @@ export class Inspector implements AsyncDisposable {
     try {
       // SQLite has to write to a copy in order to recover it.
       this.#process ??= host.warmInspection(MODULE, [snapshot, work])
-      return (await (await this.#process).run(name, ...(args as string[]))) as ReturnType<Inspections[Name]>
+      return (await (await this.#process).run(name, ...args)) as ReturnType<Inspections[Name]>
     } catch (cause) {
       await this[Symbol.asyncDispose]()
       throw new NotInspected(`a copy of the state could not be read: ${errorMessage(cause)}`, { cause })

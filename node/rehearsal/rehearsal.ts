@@ -42,7 +42,7 @@ import { judgeRelease, type Rewrite } from './release-verdict.ts'
 import { type ListWritten, Replay } from './replay.ts'
 import type { Gap, RehearsalReport } from './report.ts'
 import { hasCurrentRules } from './settings.ts'
-import { currentOf, type Stage } from './stage.ts'
+import { currentOf, type Run, type Stage } from './stage.ts'
 import { Steps } from './steps.ts'
 import type { Written } from './written-values.ts'
 
@@ -80,7 +80,7 @@ class Rehearsal {
   readonly #restored: Outcome[] = []
   /** For a release from a service file, the comparisons before the rollback. */
   readonly #migrated: Outcome[] = []
-  #isDataChanged: boolean | undefined
+  #installation: Pick<RehearsalReport, 'isDataChanged' | 'replacedFiles'> = {}
   /** The changes that the old version makes to its data by merely running. */
   readonly #ownChanges: Outcome[] = []
   /** Why the comparison of the data cannot be completed, once that is known. */
@@ -179,7 +179,7 @@ class Rehearsal {
   #judge(findings: Finding[]): Finding[] {
     const { release } = this.#plan.declared
     if (release === undefined) return findings
-    const isKnown = this.#isMigrationListed || this.#isDataChanged === false
+    const isKnown = this.#isMigrationListed || this.#installation.isDataChanged === false
     const rewrite: Rewrite = this.#findRewrites().length > 0 || (isKnown ? false : undefined)
     return judgeRelease(findings, release, rewrite)
   }
@@ -209,9 +209,9 @@ class Rehearsal {
     const { next, rollback, isIsolated } = this.#plan
     const { legs } = this.#steps
     const [version, directory] = [after === 'upgrade' ? next : rollback!, await this.#stage.newDirectory()]
-    const migrated = async (isDataChanged: boolean | undefined): Promise<void> => {
+    const migrated: Run['migrated'] = async ({ isDataChanged, replacedFiles }) => {
       if (after === 'rollback' || isDataChanged === undefined) return
-      this.#isDataChanged = isDataChanged
+      this.#installation = { isDataChanged, replacedFiles }
       await this.#checkpoint()
     }
     const run = { version, from, directory, migrated, isMigrationOnly: noService !== undefined }
@@ -321,7 +321,7 @@ class Rehearsal {
       findings: this.#judge(mergeFindings(outcome.findings)).sort(worstFirst),
       coverage,
       obstacle: findObstacle(coverage),
-      ...(this.#isDataChanged !== undefined && { isDataChanged: this.#isDataChanged }),
+      ...this.#installation,
       compared: {
         ...replayed.counts,
         ...{ rows: total('row'), entries: total('entry'), files: total('file') },

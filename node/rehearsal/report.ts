@@ -121,6 +121,8 @@ export interface RehearsalReport {
   obstacle: Obstacle | null
   /** Whether the `migrate` command of a service file has changed the data. It is missing until that command has run. */
   isDataChanged?: boolean
+  /** Some of the shipped files that the service had rewritten, and that a release from a service file replaces. */
+  replacedFiles?: readonly string[]
   compared: Compared
   /** `coverage.notCompared` in words, with the most serious gaps first. */
   skipped: string[]

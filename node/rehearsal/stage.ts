@@ -35,7 +35,7 @@ export interface Run {
   /** Whether to stop after the migration. @default false */
   isMigrationOnly?: boolean
   /** Is called after the migration. Only a release from a service file tells whether it has changed the data. */
-  migrated?(isDataChanged: boolean | undefined): Promise<void>
+  migrated?(outcome: Pick<Trial, 'isDataChanged' | 'replacedFiles'>): Promise<void>
   /** Runs while the object is serving. */
   use?(target: Target): Promise<void>
 }
@@ -134,7 +134,7 @@ export class Stage {
       // The object's code may need the network as soon as it is imported.
       if (isMigrationOnly !== true) await trial.warm()
       await trial.migrate()
-      await migrated?.(undefined)
+      await migrated?.(trial)
       if (leg !== undefined)
         Object.assign(leg, { transformMs: trial.transformMs, newStateBytes: await sizeOf(directory) })
       if (isMigrationOnly === true) return

@@ -92,6 +92,7 @@ interface Observed extends Pick<RehearsalDetails, 'failures' | 'skipped' | 'igno
   compared: string | undefined
   obstacle: Obstacle | null
   isDataChanged: boolean | undefined
+  replacedFiles?: readonly string[] | undefined
 }
 
 /** Describes the first changes, and names the places of the others. What the rollback merely shows again is left out. */
@@ -106,7 +107,7 @@ function describeChanges(reported: readonly Finding[]): string[] {
 }
 
 function conclude({ object, version, scope, mustCompareData, isRelease }: Subject, observed: Observed): Rehearsed {
-  const { compared, obstacle, isDataChanged, failures, skipped, ignored } = observed
+  const { compared, obstacle, isDataChanged, replacedFiles = [], failures, skipped, ignored } = observed
   const counts = { data: 0, failures: 0, values: 0, presentation: 0 }
   const halting: HaltingFinding[] = []
   const detailed: DetailedFinding[] = []
@@ -134,12 +135,16 @@ function conclude({ object, version, scope, mustCompareData, isRelease }: Subjec
   }
   const passing = sorted.filter(({ halts }) => !halts)
   const { reported = [], noted = [] } = Object.groupBy(passing, ({ isReported }) => (isReported ? 'reported' : 'noted'))
+  const rewritten =
+    replacedFiles.length === 0
+      ? []
+      : [`the service had rewritten ${formatSome(replacedFiles)}, which this release replaces`]
   const result: RehearsalResult = {
     version,
     scope,
     ...haltedBy(halting),
     ...(compared !== undefined && { compared: clip(compared) }),
-    notes: fitLines(noted.map(summarize)),
+    notes: fitLines([...rewritten, ...noted.map(summarize)]),
     ...(reported.length > 0 && { changes: describeChanges(reported) }),
     ...(sorted.some(({ kind }) => kind === 'irreversible') && { isIrreversible: true }),
     skipped: fitLines(skipped),
@@ -154,7 +159,7 @@ function conclude({ object, version, scope, mustCompareData, isRelease }: Subjec
 }
 
 function observe(report: RehearsalReport): Observed {
-  const { findings, obstacle, isDataChanged, skipped, ignored, oldFailure, upgrade, rollback } = report
+  const { findings, obstacle, isDataChanged, replacedFiles, skipped, ignored, oldFailure, upgrade, rollback } = report
   const hasCompared = Object.values(report.compared).some((count) => typeof count === 'number' && count > 0)
   const failed = [
     ['the old version', oldFailure],
@@ -171,6 +176,7 @@ function observe(report: RehearsalReport): Observed {
     compared: hasCompared ? describeCompared(report) : undefined,
     obstacle,
     isDataChanged,
+    replacedFiles,
     failures,
     skipped,
     ignored

@@ -32,6 +32,8 @@ interface Release extends Partial<typeof OLD>, Partial<ReleaseRules> {
   everyStart?: string
   /** The rehearsal runs out of time at this start of a version. The old version has the first start. */
   lastStart?: number
+  /** The shipped files that the service has rewritten. */
+  replaced?: string[]
   isNumbered?: boolean
 }
 
@@ -74,13 +76,13 @@ function createHost(release: Release, stop: () => void) {
     }
     return { start, call, health: nothing, serve: nothing, stop: nothing, kill: nothing, ended: new Promise(nothing) }
   }
+  const sqlOf = (module: string | null) => (module === 'migrate' ? release.migrate : release.revert)
   const warmTransform = async ({ oldDirectory, newDirectory, module }: TransformPlan) => ({
     run: async () => {
-      const sql = module === 'migrate' ? release.migrate : release.revert
       cpSync(oldDirectory!, newDirectory, { recursive: true, filter: (path) => !path.endsWith('generated') })
-      run(newDirectory, sql ?? '')
-      return { isDataChanged: sql !== undefined }
+      run(newDirectory, sqlOf(module) ?? '')
     },
+    outcome: { isDataChanged: sqlOf(module) !== undefined, replaced: release.replaced ?? [] },
     kill: nothing
   })
   return { warm, warmTransform, warmInspection: async () => ({ run: inspect, kill: nothing }) }
@@ -123,6 +125,7 @@ async function rehearse(release: Release) {
 /** Each release, with the ids of the findings that halt it, and the number of changes that are reported. */
 const CASES: [what: string, release: Release, halts: string[], reported?: number][] = [
   ['the same behaviour', {}, []],
+  ['a rewritten file', { replaced: ['db/schema.rb'] }, []],
   ['changed values', { read: DOUBLED }, [], 1],
   ['changed values with strict', { read: DOUBLED, strict: true }, ['response:list']],
   ['changed values behind an adapter', { read: DOUBLED, hasAdapter: true }, ['response:list']],
@@ -220,12 +223,17 @@ describe('Q40 the verdict on a release from a service file', function () {
     ])
   })
 
+  it('notes the shipped files that it replaces', () => {
+    assert.match(verdicts.get('a rewritten file')!.result.notes.join(), /had rewritten db\/schema.rb/)
+  })
+
   it('lists the stored values that vary as not compared', () => {
     assert.match(verdicts.get('the same behaviour')!.result.skipped.join(), /table orders token.* also vary/)
   })
 
   it('halts at the time limit only if the migration has changed something, or has not run', async () => {
     const migrate = 'ALTER TABLE orders ADD city'
+    assert.deepEqual((await rehearse({ lastStart: 2 })).halts, [])
     assert.deepEqual((await rehearse({ lastStart: 2, migrate })).halts, ['not-compared:time'])
     assert.deepEqual((await rehearse({ lastStart: 1 })).halts, ['not-compared:time'])
   })
