@@ -109,7 +109,8 @@ function formatTicks(_: uPlot, ticks: number[]): string[] {
         ? { hour: '2-digit', minute: '2-digit' }
         : { day: 'numeric', month: 'short' }
   const formatter = new Intl.DateTimeFormat(undefined, { ...format, hourCycle: 'h23' })
-  return ticks.map((seconds) => formatter.format(seconds * 1000))
+  // A tick between two seconds would repeat the previous label.
+  return ticks.map((seconds) => (Number.isInteger(seconds) ? formatter.format(seconds * 1000) : ''))
 }
 
 function options(width: number, height: number, hasTimes: boolean, series: uPlot.Series[]): uPlot.Options {

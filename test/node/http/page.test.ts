@@ -39,6 +39,19 @@ async function assertAccessible(page: Page, where: string): Promise<void> {
   )
 }
 
+/** Asserts that the label of a service is much closer to its own bar than to the bar of a second service. */
+async function assertLabelsBelongToBars(page: Page): Promise<void> {
+  await page.evaluate("{ const one = document.querySelector('.census'); one.after(one.cloneNode(true)) }")
+  const boxOf = async (selector: string, at: number) => (await page.locator(selector).nth(at).boundingBox())!
+  const otherBar = await boxOf('.census .bar', 0)
+  const label = await boxOf('.census .legend', 1)
+  const ownBar = await boxOf('.census .bar', 1)
+  await page.evaluate("document.querySelectorAll('.census')[1].remove()")
+  const toOwn = ownBar.y - (label.y + label.height)
+  const toOther = label.y - (otherBar.y + otherBar.height)
+  assert.ok(toOwn >= 0 && toOther > 3 * toOwn, `${toOwn} pixels to its own bar, and ${toOther} to the other bar`)
+}
+
 describe('the dashboard, in a real browser', function () {
   this.timeout(180_000)
   let fleet: LiveFleet | undefined
@@ -73,6 +86,7 @@ describe('the dashboard, in a real browser', function () {
     const first = await peers.pack('v1', join(FIXTURES, 'v1'))
     await page.setInputFiles('input[type=file]', first.path)
     await headline('All 6 peers run version 1')
+    await assertLabelsBelongToBars(page)
 
     const pause = peers.statement({ what: 'pause', target: null })
     await drop(page, 'night.pause', pause)
