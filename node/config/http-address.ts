@@ -38,11 +38,32 @@ export interface Pinned {
   place: Place
 }
 
-export const LISTENER_FORM = 'SERVICE@VERSION=HOST:PORT or SERVICE@VERSION=unix:PATH'
+/** A listener as it is configured. If it has no version, it is for the first version of its class. */
+export type ConfiguredListener = Omit<Pinned, 'version'> & { version: number | undefined }
 
-export function pinnedOf(text: string): Pinned | undefined {
-  const [, name, version, where] = /^([^@=]+)@(\d+)=(.+)$/.exec(text) ?? []
+export const LISTENER_FORM = 'SERVICE[@VERSION]=HOST:PORT or SERVICE[@VERSION]=unix:PATH'
+
+export function pinnedOf(text: string): ConfiguredListener | undefined {
+  const [, name, digits, where] = /^([^@=]+)(?:@(\d+))?=(.+)$/.exec(text) ?? []
   const place = where === undefined ? undefined : placeOf(where)
-  const isNamed = nameSchema.safeParse(name).success && versionSchema.safeParse(Number(version)).success
-  return isNamed && place != null ? { class: name!, version: Number(version), place } : undefined
+  const version = digits === undefined ? undefined : Number(digits)
+  const isNamed = nameSchema.safeParse(name).success && versionSchema.optional().safeParse(version).success
+  return isNamed && place != null ? { class: name!, version, place } : undefined
+}
+
+/** Returns the first version that has a class of this name, or undefined if the fleet has none yet. */
+export type FirstVersion = (className: string) => number | undefined
+
+/**
+ * Resolves the version of a listener. A listener is often opened before its service is deployed, so the version is looked up
+ * whenever it is read. Until the service exists, every version is equally unknown, and 1 stands for it.
+ */
+export function pin({ class: name, version, place }: ConfiguredListener, firstVersion?: FirstVersion): Pinned {
+  return {
+    class: name,
+    place,
+    get version() {
+      return version ?? firstVersion?.(name) ?? 1
+    }
+  }
 }

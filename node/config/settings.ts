@@ -352,12 +352,12 @@ export const configurationSchema = z.strictObject({
     about: "add libp2p's metrics to /metrics; this makes startup slightly slower"
   }),
   gateway: pinned().register(fieldHelp, {
-    value: 'SERVICE@VERSION=WHERE',
-    about: `HOST:PORT or unix:PATH at which local programs call the methods of SERVICE at VERSION over HTTP`
+    value: 'SERVICE[@VERSION]=WHERE',
+    about: `HOST:PORT or unix:PATH at which local programs call the methods of SERVICE at VERSION (by default its first) over HTTP`
   }),
   proxy: pinned().register(fieldHelp, {
-    value: 'SERVICE@VERSION=WHERE',
-    about: `HOST:PORT or unix:PATH at which clients send plain HTTP requests to SERVICE at VERSION`
+    value: 'SERVICE[@VERSION]=WHERE',
+    about: `HOST:PORT or unix:PATH at which clients send plain HTTP requests to SERVICE at VERSION (by default its first)`
   }),
   allowedHosts: hostNames().register(fieldHelp, {
     flag: 'allowed-host',

@@ -103,6 +103,13 @@ export class Schema {
     return undefined
   }
 
+  /** Returns the first version that has a class with this name. */
+  firstVersionOf(className: string): number | undefined {
+    for (const versions of this.lineages.values())
+      for (const one of versions) if (one.className === className) return one.version
+    return undefined
+  }
+
   versions(lineage: string): readonly LineageVersion[] {
     return this.lineages.get(lineage) ?? []
   }

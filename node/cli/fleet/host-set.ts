@@ -88,7 +88,9 @@ export async function awaitListeners(setup: HostSetup, host: FleetHost): Promise
     if (listeners === undefined || reportsAll !== true) return undefined
     const isReported = (text: string): boolean => {
       const { class: name, version } = pinnedOf(text)!
-      return listeners.some((one) => one.class === name && one.version === version && one.address === addressOf(text))
+      return listeners.some(
+        (one) => one.class === name && one.version === (version ?? one.version) && one.address === addressOf(text)
+      )
     }
     return wanted.every(isReported) ? undefined : `${host.name} has not opened its listeners yet`
   })

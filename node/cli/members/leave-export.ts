@@ -229,11 +229,10 @@ async function fetchStatuses(connect: Connect, options: LeaveOptions, peer: stri
 }
 
 function findPort(proxies: readonly string[], className: string, version: number): number | undefined {
-  for (const text of proxies) {
-    const { class: name, version: at, place } = pinnedOf(text)!
-    if (name === className && at === version && 'port' in place) return place.port
-  }
-  return undefined
+  const own = proxies.map((text) => pinnedOf(text)!).filter((one) => one.class === className && 'port' in one.place)
+  // A listener without a version is the usual port of a service, whichever release it runs.
+  const { place } = own.find((one) => one.version === version) ?? own.find((one) => one.version === undefined) ?? {}
+  return place !== undefined && 'port' in place ? place.port : undefined
 }
 
 /**

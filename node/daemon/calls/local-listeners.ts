@@ -229,6 +229,7 @@ async function callingPeer(init: LocalListenersInit): Promise<CallingPeer> {
     call: (request) => router.call(request),
     callFromGateway: (request, onAttempt) => router.callFromGateway(request, onAttempt),
     interfaceOf: (name, version) => core.resolve(name, version)?.upgrade.interface,
+    firstVersionOf: (name) => core.log.schema.firstVersionOf(name),
     route: (name, version) => routes.route(name, version),
     settledRoute: (...wanted) => routes.settledRoute(...wanted),
     countRefusal: (...refused) => routes.countRefusal(...refused)

@@ -26,7 +26,9 @@ export function connectClientReports(init: ClientReportsInit): void {
   const { snapshot, now, annex, problems, listeners } = init
   const stopped = (snapshot.get(STOPPED_TRAFFIC) ?? []) as Record<string, number>[]
   const [flows, servers] = [new FlowWatches(stopped[0]), new FlowWatches(stopped[1])]
-  const use = new ListenerUse((snapshot.get(LISTENER_USE) ?? {}) as Record<string, number>, flows)
+  const use = new ListenerUse((snapshot.get(LISTENER_USE) ?? {}) as Record<string, number>, flows, (name) =>
+    init.core.log.schema.firstVersionOf(name)
+  )
   let shortage: Shortage | undefined
   annex.addFields(() => {
     // The descriptors are counted only here, because the sources of problems also run for every status request.

@@ -1,6 +1,6 @@
 /** Remembers which `--gateway` and `--proxy` listeners have clients, so that `upstart retire` does not cut them off. */
 import { MAX_FAULT_TEXT, type ReportedListener } from '../../../src/overlay/protocol/annex.ts'
-import { pinnedOf } from '../../config/http-address.ts'
+import { type FirstVersion, pin, pinnedOf } from '../../config/http-address.ts'
 import type { Addresses, Listed } from '../../http/gateway/gateway.ts'
 import { FlowWatches } from './traffic-flow.ts'
 
@@ -14,9 +14,11 @@ export class ListenerUse {
   /** For each listener, the last hour in which it had a client, counted from the Unix epoch. */
   #lastHours: Readonly<Record<string, number>>
   readonly #flows: FlowWatches
+  readonly #firstVersion: FirstVersion | undefined
 
   /** @param stored the value of `lastHours` before the restart */
-  constructor(stored: Readonly<Record<string, number>>, flows = new FlowWatches()) {
+  constructor(stored: Readonly<Record<string, number>>, flows = new FlowWatches(), firstVersion?: FirstVersion) {
+    this.#firstVersion = firstVersion
     this.#lastHours = stored
     this.#flows = flows
   }
@@ -50,7 +52,7 @@ export class ListenerUse {
     }
     const flows = this.#flows.poll(requests, now)
     const reported = all.map((one): ReportedListener => {
-      const { class: className, version } = pinnedOf(one.text)!
+      const { class: className, version } = pin(pinnedOf(one.text)!, this.#firstVersion)
       const address = addressOf(one.text).slice(0, MAX_FAULT_TEXT)
       const [inUse, traffic] = [keyOf(one) in this.#lastHours, flows.get(keyOf(one))]
       return {

@@ -7,7 +7,7 @@ import { advise, ITS_HOST, option, step, upstart, withFix } from '../../../src/r
 import { parseTicket } from '../../../src/trust/signed-metadata.ts'
 import { checkTicket, isLater, type Ticket } from '../../../src/trust/ticket.ts'
 import { missingPermissions, NETWORK, OUTSIDE_NETWORK } from '../../../src/upgrade/permissions.ts'
-import { pinnedOf } from '../../config/http-address.ts'
+import { pin, pinnedOf } from '../../config/http-address.ts'
 import type { Problem } from '../../config/setting-problems.ts'
 import type { Sandbox } from '../../host/sandbox.ts'
 import { signRoster } from '../../operator/peer-remedies.ts'
@@ -49,7 +49,7 @@ export function sandboxProblems(source: string, value: string, sandbox: Sandbox)
 export function listenerProblems(core: Peer, source: string, listeners: readonly string[]): Problem[] {
   if (core.log.size === 0) return []
   return listeners.flatMap((value) => {
-    const { class: name, version } = pinnedOf(value)!
+    const { class: name, version } = pin(pinnedOf(value)!, (one) => core.log.schema.firstVersionOf(one))
     const about = listenerProblem(core, name, version)
     return about === undefined ? [] : [{ source, value, grade: 'bad', ...about }]
   })

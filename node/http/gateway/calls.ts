@@ -4,7 +4,7 @@ import type { CallError } from '../../../src/errors.ts'
 import type { Interface } from '../../../src/upgrade/manifest.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
 import type { RoutedRequest, Router } from '../../calls/router.ts'
-import type { Pinned } from '../../config/http-address.ts'
+import type { FirstVersion, Pinned } from '../../config/http-address.ts'
 import { decodeForeign } from '../../encoding/cbor.ts'
 import { encodeValue } from '../../encoding/value-codec.ts'
 import { HttpError, refusedProblem } from '../../http1/problem.ts'
@@ -26,6 +26,8 @@ export interface CallingPeer {
   /** Like `call`, but keeps a call without a target with this peer's data (SPEC N29). @default `call` */
   callFromGateway?: Router['callFromGateway']
   interfaceOf(className: string, version: number): Interface | undefined
+  /** It is needed only by listeners without a version. */
+  firstVersionOf?: FirstVersion
   readonly id: string
   /** Returns the current route for an HTTP request to the object. */
   route(className: string, version: number): Route
@@ -39,12 +41,14 @@ const WARNING_HEADER = 'upstart-warning'
 
 export function addCalls(
   app: FastifyInstance,
-  { class: className, version }: Pinned,
+  pinned: Pinned,
   { call, callFromGateway = call, interfaceOf }: Pick<CallingPeer, 'call' | 'callFromGateway' | 'interfaceOf'>,
   budget: MemoryBudget
 ): void {
+  const className = pinned.class
   app.addHook('onRequest', async (_, reply) => void reply.header('cache-control', 'no-store'))
   route(app, 'GET', '/openapi.json', () => {
+    const { version } = pinned
     const known = interfaceOf(className, version)
     if (known !== undefined) return openApi(className, version, known)
     const detail = `this peer has not received version ${version} of ${className} yet; try again later`
@@ -59,14 +63,14 @@ export function addCalls(
     const onAttempt = (_: string, warning?: string): void => {
       if (warning !== undefined) reply.header(WARNING_HEADER, warning)
     }
-    const called = { class: className, version, method }
+    const called = { class: className, version: pinned.version, method }
     const answer = await perform(called, (request) => callFromGateway(request, onAttempt), { headers, body, signal })
     budget.track(reply.raw)(answer.body.length)
     reply.type(answer.type)
     return answer.body
   })
   app.setNotFoundHandler(() => {
-    const detail = `this listener serves only POST /call/${className}/METHOD (for version ${version}) and GET /openapi.json`
+    const detail = `this listener serves only POST /call/${className}/METHOD (for version ${pinned.version}) and GET /openapi.json`
     throw new HttpError({ status: 404, title: 'NoSuchMethod', detail })
   })
 }

@@ -7,7 +7,7 @@ import { Server } from 'node:net'
 import { setTimeout as delay, setImmediate } from 'node:timers/promises'
 import type { Logger } from 'pino'
 import { Refusal } from '../../../src/errors.ts'
-import { isOwnHost, type Pinned, pinnedOf } from '../../config/http-address.ts'
+import { isOwnHost, type Pinned, pin, pinnedOf } from '../../config/http-address.ts'
 import { pollUntil } from '../../os/polling.ts'
 import type { HeldSockets } from '../held-sockets.ts'
 import { formatListenerUrl, isAddressMissing, openPort } from '../listener.ts'
@@ -125,7 +125,7 @@ export async function openGateway(
     for (const one of wanted) {
       if (isClosed) return
       if ([...listeners].some(isSame(one))) continue
-      const pinned = pinnedOf(one.text)!
+      const pinned = pin(pinnedOf(one.text)!, peer.firstVersionOf)
       const listener = new PinnedListener(one, pinned, await endpointOf(one.flag, pinned), log, options.activation)
       listeners.add(listener)
       await listener.open(isAwaited)
