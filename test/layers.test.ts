@@ -64,6 +64,7 @@ const LAYERS = {
     'node/authoring/types',
     'node/authoring/pack',
     'node/authoring/scaffold',
+    'node/authoring/application',
     'node/authoring/check',
     'node/authoring/rehearse',
     'node/authoring/dev',

@@ -38,7 +38,7 @@ export const FIXED_HEADER = {
  * Validates the file names of an archive. It rejects unsafe paths, names that differ only in case, and names used for both a
  * file and a directory.
  */
-class Names {
+export class Names {
   readonly #files = new Set<string>()
   readonly #directories = new Set<string>()
 

@@ -144,12 +144,8 @@ export function bare(word: string): WrittenSchedule | undefined {
 
 export const takesArguments = (word: string): boolean => word in functions && functions[word]!.length > 0
 
-/**
- * A condition, or `{ when, constraints }`. A bare word is returned as it is, because a named schedule takes precedence over a
- * combinator.
- */
-export const scheduleOrName = z.unknown().transform((value, context): WrittenSchedule | string => {
-  if (typeof value === 'string') return value
+/** Reads a condition, or `{ when, constraints }`. */
+function readSchedule(value: unknown, context: z.core.$RefinementCtx): WrittenSchedule {
   try {
     const whole = isMap(value) && ('when' in value || 'constraints' in value) ? value : { when: value }
     const inWhen = whole === value ? ['when'] : []
@@ -182,4 +178,11 @@ export const scheduleOrName = z.unknown().transform((value, context): WrittenSch
     context.issues.push({ code: 'custom', input: value, path, message })
     return z.NEVER
   }
-})
+}
+
+export const writtenScheduleSchema = z.unknown().transform(readSchedule)
+
+/** A bare word is returned as it is, because a named schedule takes precedence over a combinator. */
+export const scheduleOrName = z
+  .unknown()
+  .transform((value, context) => (typeof value === 'string' ? value : readSchedule(value, context)))

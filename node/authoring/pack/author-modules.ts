@@ -9,6 +9,7 @@ import { withScratchDirectory } from '../../files/temporary-directories.ts'
 import { type Built, buildModules, bundledPath } from './build.ts'
 import { type DeclaredClass, readStatics } from './interfaces.ts'
 import { type Inspection, inspect, type ModuleRole, type Statics } from './module-exports.ts'
+import { isProgramArchive } from './shared-files.ts'
 
 export async function findUpgrade(source: string): Promise<string> {
   const candidates = [source, join(source, 'upgrade.ts'), join(source, 'upgrade.js')]
@@ -61,7 +62,10 @@ export async function readDeclarations(
     for (const module of [object, future, past]) if (isModule(module)) roles.set(module, 'class')
   }
   const inspections = [...roles].map(([name, role]) => ({ role, name, path: bundledPath(name) }))
-  const found = await inspectBuilt(new Map([...modules].filter(([path]) => !archives.has(path))), inspections)
+  const found = await inspectBuilt(
+    new Map([...modules].filter(([path]) => !archives.has(path) && !isProgramArchive(path))),
+    inspections
+  )
   const declared: Declared = new Map()
   for (const [at, { name, role }] of inspections.entries()) {
     if (role !== 'class') continue

@@ -1,12 +1,14 @@
 /** Extracts the code of a class, and the files that it needs, from the upgrade file of an earlier version. */
+import { hash } from 'node:crypto'
 import { readdir, readFile } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
+import { Readable } from 'node:stream'
 import { Refusal } from '../../../src/errors.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { ClassUpgrade, Manifest } from '../../../src/upgrade/manifest.ts'
-import { readEntry } from '../../bundles/upgrade-file.ts'
-import { withScratchDirectory } from '../../files/temporary-directories.ts'
-import { unpackUpgrade } from './parent-files.ts'
+import { Names } from '../../bundles/archive.ts'
+import { openUpgradeFile, readEntry } from '../../bundles/upgrade-file.ts'
+import { listArchive } from './shared-files.ts'
 
 /** The current version of a class, and the upgrade log entry that introduced it. */
 export interface ClassInForce {
@@ -44,17 +46,27 @@ export function classesInForce(parents: readonly Envelope<Manifest>[]): Map<stri
 export async function formerCode({ upgrade, entry }: ClassInForce, paths: readonly string[]): Promise<BundledFiles> {
   for (const path of paths) {
     if ((await readEntry(path)).hash !== entry.hash) continue
-    return await withScratchDirectory('former', async (directory) => {
-      const unpacked = join(directory, 'bundle')
-      await unpackUpgrade(path, unpacked)
-      return collectModuleFiles(upgrade.object, await allFiles(unpacked))
-    })
+    return collectModuleFiles(upgrade.object, await readBundledFiles(path))
   }
   throw new Refusal(
     'UnknownClass',
     `this upgrade needs the code of ${upgrade.to} from version ${entry.content.version}`,
     { fix: "pass that version's upgrade file with --parent" }
   )
+}
+
+/** Reads the files of an upgrade's bundle into memory, which is much faster than unpacking them to disk. */
+async function readBundledFiles(path: string): Promise<BundledFiles> {
+  await using file = await openUpgradeFile(path)
+  const bundle = Buffer.concat(await Readable.from(file.bundle()).toArray())
+  if (hash('sha256', bundle) !== file.envelope.content.bundle.sha256)
+    throw new Refusal('WrongBundle', `${path}: the bundle is damaged, or does not match the entry`, {
+      fix: 'fetch the file again'
+    })
+  const listed = await listArchive(bundle, 0)
+  const names = new Names()
+  for (const { name } of listed) names.add(name)
+  return new Map(listed.map(({ name, offset, length }) => [name, bundle.subarray(offset, offset + length)]))
 }
 
 export async function allFiles(directory: string): Promise<Map<string, Uint8Array>> {

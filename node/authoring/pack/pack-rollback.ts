@@ -13,12 +13,10 @@
  */
 import { existsSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { Readable } from 'node:stream'
 import { Refusal } from '../../../src/errors.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import { MAX_BUNDLE_BYTES, type Manifest } from '../../../src/upgrade/manifest.ts'
 import { findServer } from '../../../src/upgrade/server.ts'
-import { openUpgradeFile } from '../../bundles/upgrade-file.ts'
 import { withScratchDirectory } from '../../files/temporary-directories.ts'
 import { findUpgrade, readDefinition } from './author-modules.ts'
 import type { BuiltUpgrade } from './built-upgrade.ts'
@@ -65,7 +63,7 @@ async function findWrittenRollback(source: string): Promise<WrittenRollback | un
 
 /** Packs an upgrade together with its rollback, hand-written or derived. */
 export async function packWithRollback(options: PackOptions): Promise<Packed> {
-  const found = await findWrittenRollback(options.source)
+  const found = options.given === undefined ? await findWrittenRollback(options.source) : undefined
   if (found === undefined) return await packWithDerived(options)
   const { source, lack } = found
   const written = async (init: PackOptions): Promise<Packed> => {
@@ -92,7 +90,7 @@ export async function packWithRollback(options: PackOptions): Promise<Packed> {
       const packIt = (init: PackOptions) => written({ ...init, retired: options.retired })
       return await packRollback(packIt, upgrade, built, { ...options, files: [...(options.files ?? []), own] }, source)
     })
-  if (lack === undefined) return await pack({ ...options, beside })
+  if (lack === undefined) return await pack({ ...options, beside, readsDraft: true })
   const packed = await pack(options)
   return { ...packed, lack, warnings: [...packed.warnings, lack] }
 }
@@ -181,6 +179,7 @@ async function packRollback(
 ): Promise<ReadonlyMap<string, Uint8Array>> {
   return await withScratchDirectory('undo', async (work) => {
     const out = join(work, 'undo.upgrade')
+    let bundle: Uint8Array | undefined
     const { manifest } = await packIt({
       source,
       fleet,
@@ -189,11 +188,14 @@ async function packRollback(
       files,
       expiresMs,
       out,
-      isRollback: true
+      isRollback: true,
+      verify: async (finished) => {
+        bundle = finished.bundle
+      }
     })
     const known = finishRollback(manifest, upgrade, parents, name)
-    await using file = await openUpgradeFile(out)
-    return await storeRollback(known, Buffer.concat(await Readable.from(file.bundle()).toArray()), built.modules)
+    const isOfApplication = built.classes.some(({ application }) => application !== undefined)
+    return await storeRollback(known, bundle!, built.modules, isOfApplication)
   })
 }
 

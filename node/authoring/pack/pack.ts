@@ -45,6 +45,8 @@ export { findUpgrade, readDefinition } from './author-modules.ts'
 export interface PackOptions {
   /** The path of `upgrade.ts`, or of its directory. */
   source: string
+  /** The definition, if it does not come from `source`, with the directory of its modules and further files for the bundle. */
+  given?: { definition: UpgradeDefinition; directory: string; files: ReadonlyMap<string, Uint8Array> }
   /** The hash that identifies the fleet. */
   fleet: string
   /**
@@ -64,7 +66,7 @@ export interface PackOptions {
   signers?: readonly Signer[]
   /**
    * Returns additional files for the bundle, such as the rollback. The function receives the upgrade as it would be packed
-   * without those files, and can call `writeTo` to save that upgrade as an unsigned file.
+   * without those files. With `readsDraft`, it can call `writeTo` to save that upgrade as an unsigned file.
    * @default none
    */
   beside?: (
@@ -72,13 +74,15 @@ export interface PackOptions {
     built: BuiltUpgrade,
     writeTo: (path: string) => Promise<void>
   ) => Promise<ReadonlyMap<string, Uint8Array>>
+  /** Whether `beside` needs the bundle of the upgrade that it receives. Otherwise that bundle is empty. @default false */
+  readsDraft?: boolean
   /** The parents' upgrade files. Classes with a form take the previous version's code from these files. @default none */
   files?: readonly string[]
   /** The newest version that the fleet has retired. Its callers no longer have to be served. @default none */
   retired?: number | undefined
   /**
    * Whether this is a derived rollback. Its `ways` are correct by construction, so it can be packed without the whole upgrade
-   * log.
+   * log. No file is written for it, because its caller takes the bundle from `verify`.
    * @default false
    */
   isDerived?: boolean
@@ -292,7 +296,9 @@ function checkInterfaces(
   const ofServer = checkServerUpgrade(one, upgrade, former)
   if (ofServer !== undefined) return ofServer
   const faults = checkClass(one, version, { before: former, object, future, past, callers })
-  faults.push(...adviseServer(upgrade))
+  // The ordinary release of an application has no clients of its own, so it does not lack a future adapter.
+  if (one.application !== undefined && past === 'subtype') faults.length = 0
+  if (one.application === undefined) faults.push(...adviseServer(upgrade))
   // This is only a warning, because classes written for earlier releases may use `static metrics` for their own purposes.
   const { metricsFault } = declared.get(one.object)!.statics
   if (metricsFault !== undefined)
@@ -347,11 +353,17 @@ function readCheckFields(
  * @throws Refusal that names the faulty file and the fix
  */
 export async function pack(options: PackOptions): Promise<Packed> {
-  const upgrade = await findUpgrade(options.source)
-  const definition = await readDefinition(upgrade)
-  return await packBuilt(options, definition, (before) =>
-    buildUpgrade(definition, dirname(upgrade), before, options.files, options.retired)
-  )
+  const { definition, directory, files } = options.given ?? (await readSource(options.source))
+  return await packBuilt(options, definition, async (before) => {
+    const built = await buildUpgrade(definition, directory, before, options.files, options.retired)
+    for (const [path, contents] of files) built.modules.set(path, contents)
+    return built
+  })
+}
+
+async function readSource(source: string): Promise<NonNullable<PackOptions['given']>> {
+  const upgrade = await findUpgrade(source)
+  return { definition: await readDefinition(upgrade), directory: dirname(upgrade), files: new Map() }
 }
 
 /**
@@ -392,7 +404,8 @@ export async function packBuilt(
   if (options.isRollback !== true) addRehearsalSettings(built, upgrades, options.isRehearsed === true)
   const restored = classesInForce(options.isDerived === true ? options.parents.slice(0, -1) : [])
   await addRoutingFile(built, upgrades, restored, options.files ?? [])
-  let bundle = await createArchive(modules)
+  // Hashing a large bundle takes long, and a derived rollback needs no more than some hash for the upgrade that it replaces.
+  let bundle = await createArchive(options.beside !== undefined && options.readsDraft !== true ? new Map() : modules)
   let manifest: Manifest = {
     format: 1,
     fleet: options.fleet,
@@ -421,7 +434,7 @@ export async function packBuilt(
   checkReplaced(upgrade, options, earlier)
   await options.verify?.({ upgrade, bundle, ...readCheckFields(defined, upgrades, options.parents) })
   const { out } = options
-  await withUnfinishedFile(`${out}.partial`, () => writeWith(out, entry, bundle))
+  if (options.isDerived !== true) await withUnfinishedFile(`${out}.partial`, () => writeWith(out, entry, bundle))
   const { hash } = upgrade
   const untried = [...built.untried].flatMap(([name, notes]) =>
     options.checked?.classes.includes(name) === true ? [] : notes

@@ -12,7 +12,7 @@ export type FileRange = [file: string, offset: number, length: number]
 export const LEAST_SHARED_BYTES = 8 * 1024
 
 /** Returns whether a file is a program's archive, judging by the name that `pack` gives to such archives. */
-const isProgramArchive = (name: string): boolean => /\.(server|object|transform|undo|from-\w+)\.tar$/.test(name)
+export const isProgramArchive = (name: string): boolean => /\.(server|object|transform|undo|from-\w+)\.tar$/.test(name)
 
 interface ArchivedFile {
   name: string
@@ -20,14 +20,15 @@ interface ArchivedFile {
   length: number
 }
 
-async function listArchive(archive: Uint8Array): Promise<ArchivedFile[]> {
+/** Lists the files of an archive that have at least `leastBytes`. */
+export async function listArchive(archive: Uint8Array, leastBytes = LEAST_SHARED_BYTES): Promise<ArchivedFile[]> {
   const extract = tarExtract()
   extract.end(Buffer.from(archive.buffer, archive.byteOffset, archive.length))
   const files: ArchivedFile[] = []
   for await (const entry of extract) {
     // tar-stream reports `byteOffset`, but its type declarations omit it.
     const { name, type, size = 0, byteOffset } = entry.header as typeof entry.header & { byteOffset: number }
-    if (type === 'file' && size >= LEAST_SHARED_BYTES) files.push({ name, offset: byteOffset, length: size })
+    if (type === 'file' && size >= leastBytes) files.push({ name, offset: byteOffset, length: size })
     entry.resume()
   }
   return files

@@ -1,12 +1,13 @@
 /**
  * Stores a rollback's bundle inside the bundle of its upgrade (SPEC U12). It is usually stored as a single file, which
- * every release can read. A server's rollback may instead be stored as a list of byte ranges that refer to other files in the
- * bundle. That is safe because releases that do not understand this format cannot run servers anyway.
+ * every release can read. The rollback of a server or an application may instead be stored as a list of byte ranges that refer to
+ * other files in the bundle. That is safe because releases that do not understand this format cannot run either kind anyway.
  */
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { findDowngrade } from '../../../src/upgrade/server.ts'
 import { ROLLBACK_BUNDLE, ROLLBACK_MANIFEST } from '../../bundles/rollback.ts'
 import { RANGES } from '../../bundles/rollback-code.ts'
+import { findArchiveRanges } from './archive-ranges.ts'
 import { type FileRange, listLargeFiles, SharedFiles } from './shared-files.ts'
 
 /** The file that holds the parts of the rollback that are not found in any other file. */
@@ -20,11 +21,15 @@ const encode = (value: unknown): Uint8Array => new TextEncoder().encode(JSON.str
 export async function storeRollback(
   manifest: Manifest,
   bundle: Uint8Array,
-  others: ReadonlyMap<string, Uint8Array>
+  others: ReadonlyMap<string, Uint8Array>,
+  isOfApplication = false
 ): Promise<Map<string, Uint8Array>> {
   const files = new Map([[ROLLBACK_MANIFEST, encode(manifest)]])
-  if (manifest.classes.every((one) => findDowngrade(one) === undefined)) return files.set(ROLLBACK_BUNDLE, bundle)
-  const { ranges, own } = await findRanges(bundle, others)
+  if (!isOfApplication && manifest.classes.every((one) => findDowngrade(one) === undefined))
+    return files.set(ROLLBACK_BUNDLE, bundle)
+  const { ranges, own } = await (isOfApplication
+    ? findArchiveRanges(bundle, others, OWN_BYTES)
+    : findRanges(bundle, others))
   if (bundle.length - own.length < LEAST_SAVED_BYTES) return files.set(ROLLBACK_BUNDLE, bundle)
   return files.set(RANGES, encode(ranges)).set(OWN_BYTES, own)
 }

@@ -235,8 +235,8 @@ export function formatProgramUpgrade(
       past: 'subtype'`
     : `past: ${adapter}`
   const { command, files, exclude, environment, directory, methods, calls, health, http, listen } = program
-  const { early, writesWithin, failureStatuses, healthPath, interchangeable } = program
-  const code = { command, files: unlessEmpty(files), directory, exclude, environment }
+  const { early, writesWithin, failureStatuses, healthPath, interchangeable, application } = program
+  const code = { command, files: unlessEmpty(files), directory, exclude, environment, application }
   const api = {
     methods: unlessEmpty(methods),
     calls: unlessEmpty(calls),
@@ -247,11 +247,15 @@ export function formatProgramUpgrade(
   }
   const serving = { listen: listen === 'socket' ? undefined : listen, early: early || undefined }
   const fields = formatFields({ ...code, ...api, ...serving, writesWithin, failureStatuses }, ' '.repeat(8))
+  const state =
+    application === undefined
+      ? 'The new program opens the existing state. If the format changes, add a migration, and a reverse migration for "upstart undo".'
+      : 'The commands in "application" migrate the data. To write a migration and its reverse by hand instead, remove that field.'
   return `    ${name}: {
       object: {
 ${fields.replace(/,\n$/, '')}
       },
-      // The new program opens the existing state. If the format changes, add a migration, and a reverse migration for "upstart undo".
+      // ${state}
       // Each can be a module, as below, or a command.
       // transform: './transform.ts',
       // undo: './undo/transform.ts',${waysField(fileNameOf(name), ways)}

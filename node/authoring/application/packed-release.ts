@@ -1,0 +1,75 @@
+/**
+ * Reads what `deploy` needs from the bundles of earlier releases. It keeps no files between runs, so it downloads as little as
+ * possible: the record of a release is at the start of its bundle, and most of its code is in the new release too.
+ */
+import { hash } from 'node:crypto'
+import { Readable } from 'node:stream'
+import { text } from 'node:stream/consumers'
+import { extract as tarExtract } from 'tar-stream'
+import { z } from 'zod'
+import { Refusal } from '../../../src/errors.ts'
+import { hashSchema } from '../../../src/names.ts'
+import { tryParseJson } from '../../../src/text-decoding.ts'
+import type { Envelope } from '../../../src/trust/signed-metadata.ts'
+import type { Manifest } from '../../../src/upgrade/manifest.ts'
+import { cutByContent } from '../../../src/upgrade/piece-table.ts'
+import { RECORD_FILE } from '../../bundles/release-record.ts'
+
+/** Later releases of upstart-peer may add fields. */
+const recordSchema = z.object({
+  /** The hash of everything that determines what runs: the files, the settings and the hosts. */
+  contents: hashSchema,
+  /** The checked-out commit, or null without git. */
+  commit: z
+    .string()
+    .regex(/^[0-9a-f]{40,64}$/)
+    .nullable(),
+  hasUncommitted: z.boolean(),
+  /** The hash of the source of the past adapter, or null if the release has none. */
+  adapter: hashSchema.nullable()
+})
+
+export type ReleaseRecord = z.infer<typeof recordSchema>
+
+/** An upgrade of the fleet, whose pieces are verified when they are read. */
+export interface RemoteUpgrade {
+  envelope: Envelope<Manifest>
+  piece(index: number): Promise<Uint8Array>
+}
+
+/** Returns the record of a release, or undefined if the version does not come from a service file. */
+export async function readRecord({ envelope, piece }: RemoteUpgrade): Promise<ReleaseRecord | undefined> {
+  const entries = tarExtract()
+  const source = Readable.from([await piece(0)])
+  source.pipe(entries, { end: false })
+  for await (const entry of entries) {
+    if (entry.header.name !== RECORD_FILE) return undefined
+    const record = recordSchema.safeParse(tryParseJson(await text(entry)))
+    if (record.success) return record.data
+    throw new Refusal('Malformed', `${RECORD_FILE} in version ${envelope.content.version} cannot be read`, {
+      fix: 'use the release of upstart that deployed that version'
+    })
+  }
+  return undefined
+}
+
+const DOWNLOADS_IN_FLIGHT = 4
+
+/** Returns the pieces of a bundle. @param similar bytes that probably contain most of them, which are then not downloaded */
+export async function gatherPieces({ envelope, piece }: RemoteUpgrade, similar: Uint8Array): Promise<Uint8Array[]> {
+  const { length, pieces: hashes, lengths = [] } = envelope.content.bundle
+  const wanted = new Set(lengths)
+  const known = new Map<string, Uint8Array>()
+  let offset = 0
+  for (const bytes of cutByContent(similar, length).lengths) {
+    const part = similar.subarray(offset, offset + bytes)
+    if (wanted.has(bytes)) known.set(hash('sha256', part), part)
+    offset += bytes
+  }
+  const left = hashes.entries()
+  const download = async (): Promise<void> => {
+    for (const [index, one] of left) if (!known.has(one)) known.set(one, await piece(index))
+  }
+  await Promise.all(Array.from({ length: DOWNLOADS_IN_FLIGHT }, download))
+  return hashes.map((one) => known.get(one)!)
+}

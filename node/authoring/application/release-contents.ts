@@ -1,0 +1,78 @@
+/** Builds an application, and turns its directory into the archive and the description of a release. It needs no fleet. */
+import { hash } from 'node:crypto'
+import { existsSync } from 'node:fs'
+import { isAbsolute, join, normalize } from 'node:path'
+import { Refusal } from '../../../src/errors.ts'
+import { shortenAtWord } from '../../../src/format.ts'
+import { findNeededPrograms } from '../../os/shell-line.ts'
+import { createTreeArchive, type FoundFile } from '../pack/file-trees.ts'
+import type { CollectedFiles } from '../pack/programs.ts'
+import { PROGRAM } from '../pack/secrets.ts'
+import { findStarted } from '../pack/started-program.ts'
+import { type BuildOutput, runBuild } from './build-command.ts'
+import { Checkout, type Commit } from './git.ts'
+import type { ServiceFile } from './service-file.ts'
+import { collectFiles } from './shipped-files.ts'
+
+export interface ReleaseContents extends CollectedFiles {
+  checkout: Checkout | undefined
+  commit: Commit | undefined
+  hasUncommitted: boolean
+  /** What `status` and `history` show for the release. */
+  description: string
+  notes: string[]
+}
+
+const SHORT_HASH = 7
+const MAX_SUBJECT = 200
+
+export const shortCommit = (commit: string): string => commit.slice(0, SHORT_HASH)
+
+function describe(commit: Commit | undefined, hasUncommitted: boolean, sha256: string): string {
+  if (commit === undefined) return `files ${shortCommit(sha256)}, not from a commit`
+  const subject = shortenAtWord(commit.subject.replaceAll(/\p{Cc}/gu, ' '), MAX_SUBJECT).toWellFormed()
+  return `${shortCommit(commit.hash)}${hasUncommitted ? ' with uncommitted changes' : ''} ${subject}`.trim()
+}
+
+/** Lists the files of the application without which a shell line certainly fails, and whether each has to be executable. */
+function listNeededFiles(line: string): { path: string; isRun: boolean }[] {
+  const programs = findNeededPrograms(['sh', '-c', line])
+    .filter(({ name, isAfterOthers }) => name.includes('/') && !isAfterOthers)
+    .map(({ name }) => ({ path: name, isRun: true }))
+  // Only in the simplest lines is the word after the interpreter certainly a script in this directory.
+  const { code = '', kind } = findStarted(line) ?? {}
+  const isScript = kind === 'script' && PROGRAM.test(code) && line.split(' ')[1] === code
+  const needed = isScript ? [...programs, { path: code, isRun: false }] : programs
+  return needed.filter(({ path }) => !isAbsolute(path)).map((one) => ({ ...one, path: normalize(one.path) }))
+}
+
+/** @throws Refusal if a command starts a file of the application that the hosts would not have, or could not run */
+function checkCommands({ settings, directory, placeOf }: ServiceFile, files: readonly FoundFile[]): void {
+  for (const key of ['command', 'migrate', 'revert', 'health'] as const)
+    for (const { path, isRun } of listNeededFiles(settings[key] ?? '')) {
+      const found = files.find(
+        (one) => one.path === path || (one.type === 'symlink' && path.startsWith(`${one.path}/`))
+      )
+      if (found !== undefined && (!isRun || (found.mode & 0o100) !== 0)) continue
+      const [problem, fix] =
+        found !== undefined
+          ? ['is not executable', `run "chmod +x ${path}"`]
+          : existsSync(join(directory, path))
+            ? ['is not among the shipped files', 'add it to "include", or remove it from "exclude"']
+            : ['does not exist', 'correct the command, or let "build" create the file']
+      throw new Refusal('Usage', `${placeOf(key)}: ${key}: ${path} ${problem}`, { fix })
+    }
+}
+
+export async function buildContents(service: ServiceFile, output: BuildOutput): Promise<ReleaseContents> {
+  const { directory, settings } = service
+  const checkout = await Checkout.find(directory)
+  const commit = await checkout?.readCommit()
+  if (settings.build !== undefined) await runBuild(settings.build, directory, output)
+  const { files, hasUncommitted, notes } = await collectFiles(service, checkout)
+  checkCommands(service, files)
+  const archive = await createTreeArchive(directory, files, '.')
+  const sha256 = hash('sha256', archive)
+  const description = describe(commit, hasUncommitted, sha256)
+  return { files, archive, sha256, checkout, commit, hasUncommitted, description, notes }
+}

@@ -1,0 +1,108 @@
+/** Decides which peers run a service from a service file, and by which schedule they take a release (SPEC U32). */
+import { Refusal } from '../../../src/errors.ts'
+import { formatSome } from '../../../src/format.ts'
+import { advise, upstart } from '../../../src/remedy.ts'
+import { all, defaultSchedule, lock, where } from '../../../src/schedule/dsl.ts'
+import { PEER_LABEL } from '../../../src/schedule/peer-label.ts'
+import { placesOf, type Schedule } from '../../../src/schedule/schedule.ts'
+import { isGone, nameOf } from '../../operator/peer-status.ts'
+import type { PeerStatus } from '../../operator/status.ts'
+import { fileNameOf } from '../scaffold/scaffold.ts'
+import type { ServiceFile, ServiceSettings } from './service-file.ts'
+
+export interface ReleaseHosts {
+  peers: PeerStatus[]
+  /** The label that selects the host, or undefined if each host runs the service. */
+  labels: Record<string, string> | undefined
+}
+
+/** The first release of upstart-peer whose peers can install and rehearse a service file. */
+const NEEDED_RELEASE = [0, 5] as const
+
+const namesOf = (peers: readonly PeerStatus[]): string => formatSome(peers.map(nameOf).sort())
+
+function chooseOne({ settings, placeOf }: ServiceFile, peers: PeerStatus[], object: string): ReleaseHosts {
+  const label = fileNameOf(settings.name)
+  const holders = peers.filter(({ objects }) => (objects[object]?.version ?? 0) > 0)
+  const labelled = peers.filter(({ labels }) => labels[label] === 'here')
+  if (holders.length > 1)
+    throw new Refusal(
+      'Usage',
+      `${placeOf('hosts')}: "hosts" is "one", but ${settings.name} runs on ${namesOf(holders)}, each with its own data`,
+      { fix: 'write "hosts: each"' }
+    )
+  const meant = [...new Set([...holders, ...labelled])]
+  if (meant.length > 1) {
+    const [holder] = holders
+    const strays = labelled.filter((peer) => peer !== holder)
+    const problem =
+      holder === undefined
+        ? `${namesOf(labelled)} all have the label ${label}=here, but ${settings.name} runs on one host`
+        : `the data of ${settings.name} is on ${nameOf(holder)}, but the label ${label}=here is on ${namesOf(strays)}, where it would start empty`
+    throw new Refusal('Usage', problem, {
+      fix: 'remove the label from all other hosts, with "upstart host add HOST --set label=" if it is their only one'
+    })
+  }
+  if (labelled.length === 1) return { peers: labelled, labels: { [label]: 'here' } }
+  const [only, ...others] = holders.length === 1 ? holders : peers
+  if (only === undefined || others.length > 0)
+    throw new Refusal(
+      'Usage',
+      `${settings.name} runs on one host, but none of ${namesOf(peers)} has the label ${label}=here`,
+      {
+        fix: advise('repair', 'choose the host', upstart`host add HOST --set label+=${label}=here`)
+      }
+    )
+  // Without this, a host that joins later would start a second instance with no data.
+  return { peers: [only], labels: { [PEER_LABEL]: only.peer } }
+}
+
+/**
+ * @param object the name that the service has across all of its versions
+ * @throws Refusal if the service is for one host, and it is not clear for which
+ */
+export function chooseHosts(service: ServiceFile, known: readonly PeerStatus[], object: string): ReleaseHosts {
+  const peers = known.filter((peer) => !isGone(peer))
+  if (service.settings.hosts === 'one') return chooseOne(service, peers, object)
+  const { schedule } = service.settings
+  const places = schedule && placesOf(schedule.when)
+  const wanted = Object.entries(places?.kind === 'where' ? places.labels : {})
+  const isWanted = ({ labels }: PeerStatus): boolean =>
+    wanted.every(([label, values]) => values.includes(labels[label] ?? ''))
+  return { peers: peers.filter(isWanted), labels: undefined }
+}
+
+function isRecent({ release }: PeerStatus): boolean {
+  const [major = 0, minor = 0] = (release ?? '').split('.').map(Number)
+  return major > NEEDED_RELEASE[0] || (major === NEEDED_RELEASE[0] && minor >= NEEDED_RELEASE[1])
+}
+
+/** @throws Refusal if a peer that would run the service is not known to be recent enough. The other peers only pass it on. */
+export function checkPeerReleases({ peers }: ReleaseHosts): void {
+  const earlier = peers.filter((peer) => !isRecent(peer))
+  if (earlier.length === 0) return
+  const listed = earlier.map((peer) => `${nameOf(peer)} (${peer.release?.split('+')[0] ?? 'release not known'})`)
+  throw new Refusal(
+    'Usage',
+    `nothing was signed, because a service file needs upstart-peer ${NEEDED_RELEASE.join('.')}.0 or newer on ${formatSome(listed.sort())}`,
+    { fix: advise('repair', 'update the peers', upstart`host update`) }
+  )
+}
+
+/** The schedule in the file is for releases. A first installation interrupts nothing, so only the choice of hosts applies to it. */
+export function scheduleRelease(
+  { schedule: written }: ServiceSettings,
+  { labels }: ReleaseHosts,
+  kind: 'first' | 'next' | 'replacement'
+): Schedule {
+  const usual = defaultSchedule(kind === 'replacement')
+  // A single instance has no canaries, and no other instance that would have to stay up.
+  const defaults: Schedule =
+    labels === undefined
+      ? usual
+      : { when: lock({ timeout: '1d' }), constraints: usual.constraints.filter((one) => one.kind !== 'rolling') }
+  const own = written?.when ?? defaults.when
+  const when = labels === undefined ? own : all(where(labels), own)
+  if (kind === 'first') return { when: placesOf(when), constraints: [] }
+  return { when, constraints: written?.constraints ?? defaults.constraints }
+}

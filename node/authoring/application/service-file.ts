@@ -1,0 +1,225 @@
+/**
+ * Reads the service file, which describes an application in its own repository (SPEC U30). The file is the same for every release.
+ * The JSON Schema for editors is generated from the schema here.
+ */
+import { existsSync } from 'node:fs'
+import { readFile } from 'node:fs/promises'
+import { basename, dirname, isAbsolute, join, normalize, resolve } from 'node:path'
+import { z } from 'zod'
+import { didYouMean } from '../../../src/did-you-mean.ts'
+import { attempt, Refusal } from '../../../src/errors.ts'
+import { deepest, describeIssue, show } from '../../../src/field-issues.ts'
+import { nameSchema } from '../../../src/names.ts'
+import { DURATION_FORM, parseDuration } from '../../../src/schedule/duration.ts'
+import { MAX_PORT } from '../../../src/schedule/schedule.ts'
+import { applicationSchema } from '../../../src/upgrade/application.ts'
+import { filePathSchema, needsSchema } from '../../../src/upgrade/permissions.ts'
+import { objectProgramSchema } from '../../../src/upgrade/program.ts'
+import { variableNameSchema } from '../../../src/upgrade/program-fields.ts'
+import { writtenScheduleSchema } from '../../../src/upgrade/written-schedule.ts'
+import { parseYamlFile } from '../../encoding/yaml-file.ts'
+import { unreadable } from '../../os/system-errors.ts'
+import { SYSTEM } from '../pack/file-trees.ts'
+
+export const SERVICE_FILE = 'upstart-service.yaml'
+
+const MAX_PATHS = 64
+const MAX_LINE = 3900
+
+export const EXTERNAL_DATABASE =
+  '"migrate" is only for the files in "data". An external database, such as PostgreSQL, is not copied, rehearsed or rolled back'
+
+/** Keys of similar tools and of upgrade.ts, whose spelling does not suggest the right key. */
+const SYNONYMS: Readonly<Record<string, string>> = {
+  env: 'variables',
+  environment: 'secrets',
+  start: 'command',
+  run: 'command',
+  release: 'migrate',
+  transform: 'migrate',
+  undo: 'revert',
+  volumes: 'data',
+  ignore: 'exclude',
+  files: 'include',
+  listen: 'port',
+  permissions: 'needs'
+}
+/** Keys that would apply to one release only. */
+const PER_RELEASE: Readonly<Record<string, string>> = {
+  version: '"deploy" takes the next number of the fleet',
+  description: '"deploy" takes the subject of the commit',
+  past: 'pass the adapter with "upstart deploy --past FILE"',
+  future: 'pass the adapter with "upstart deploy --future FILE"'
+}
+
+function mapping<Shape extends z.ZodRawShape>(shape: Shape) {
+  const error: z.core.$ZodErrorMap = (issue) => {
+    if (issue.code !== 'unrecognized_keys') return undefined
+    const [key, keys] = [issue.keys[0]!, Object.keys(shape)]
+    if (Object.hasOwn(PER_RELEASE, key)) return `unknown key; remove it, because ${PER_RELEASE[key]}`
+    const meant = keys.find((one) => one === SYNONYMS[key]) ?? key
+    return `unknown key${didYouMean(meant, keys) || `; the keys are ${keys.join(', ')}`}`
+  }
+  return z.strictObject(shape, { error })
+}
+
+const orMissing =
+  (fix: string): z.core.$ZodErrorMap =>
+  ({ input }) =>
+    `${input === undefined ? 'this key is missing' : `${show(input)} is not valid`}; ${fix}`
+
+const line = (example: string) =>
+  z
+    .string({ error: orMissing(`write a shell line, such as "${example}"`) })
+    .trim()
+    .min(1)
+    .max(MAX_LINE)
+    .regex(/^[^\0]*$/)
+
+/** A single value may stand for a list. */
+const list = <Item extends z.ZodType>(item: Item) =>
+  z.preprocess((given) => (typeof given === 'string' ? [given] : given), z.array(item).max(MAX_PATHS)).default([])
+
+const isOutside = (path: string): boolean => isAbsolute(path) || /^(~|\.\.)(\/|$)/.test(normalize(path))
+
+/** A path inside the application, which is normalized. */
+const innerPath = (fixIfOutside: string) =>
+  z
+    .string()
+    .min(1)
+    .max(200)
+    .refine((path) => !isOutside(path), {
+      error: ({ input }) => `${input} is outside of the application's directory; ${fixIfOutside}`,
+      abort: true
+    })
+    .overwrite(normalize)
+    .refine((path) => !/^\.\/?$/.test(path), {
+      error: 'this is the whole application; list single files and directories',
+      abort: true
+    })
+
+const rehearsing = z.enum(['canaries', 'all', 'none'])
+const duration = z
+  .string()
+  .refine((text) => (parseDuration(text) ?? 0) > 0, `this is not a duration; write ${DURATION_FORM}`)
+const program = objectProgramSchema.shape
+const application = applicationSchema.shape
+const DATA_OUTSIDE = 'let the service keep its data below its working directory, and write a relative path'
+
+export const serviceSchema = mapping({
+  name: z
+    .string({ error: orMissing('write the name of the service, such as "name: Shop"') })
+    .pipe(nameSchema)
+    .describe('The name of the service.'),
+  command: line('node server.js').describe('The shell line that starts the service. It must listen on $PORT.'),
+  hosts: z
+    .enum(['one', 'each'], {
+      error: orMissing('write "hosts: one" for a single instance, or "hosts: each" to give every host its own data')
+    })
+    .describe('Whether one host or each host runs the service. Each host has its own data.'),
+  build: line('npm ci').optional().describe('A shell line that `deploy` runs on the deploying machine first.'),
+  include: list(innerPath('let "build" copy it into that directory')).describe(
+    'Paths or glob patterns to ship although git ignores them, such as the output of `build`.'
+  ),
+  exclude: list(
+    z
+      .string()
+      .min(1)
+      .max(200)
+      .refine((pattern) => !pattern.startsWith('!'), 'a pattern cannot be negated; list what to leave out')
+  ).describe('Glob patterns not to ship. A pattern without a slash matches at any depth.'),
+  data: list(innerPath(DATA_OUTSIDE).pipe(application.data.element)).describe(
+    'The files and directories that every release keeps. They are never shipped.'
+  ),
+  scratch: list(application.scratch.unwrap().element).describe(
+    'Patterns for caches and logs that a release may drop, in addition to the usual ones.'
+  ),
+  migrate: line('python3 manage.py migrate')
+    .optional()
+    .describe('A shell line that converts the files in `data` before a release starts.'),
+  revert: line('./bin/revert').optional().describe('A shell line that reverses `migrate` before a rollback.'),
+  variables: application.variables.describe(
+    'Environment variables for all commands on the hosts. Every peer can read them.'
+  ),
+  secrets: mapping({ file: filePathSchema, names: list(variableNameSchema) })
+    .optional()
+    .describe('An environment `file` on each host, and the `names` that it must set.'),
+  needs: mapping(needsSchema.shape)
+    .optional()
+    .describe('Whether the service uses the `network`, and the `files` of the host that it reads.'),
+  healthPath: program.healthPath.describe(
+    'The path that must respond with a status below 500. The default is /health.'
+  ),
+  health: line('./bin/check')
+    .refine(
+      (text) => !/^\/\S*$/.test(text) || SYSTEM.test(text),
+      'this key takes a command; write the path of a request as "healthPath"'
+    )
+    .optional()
+    .describe('A shell line that exits with 0 if the service is healthy. It replaces `healthPath`.'),
+  port: z.int().min(1).max(MAX_PORT).optional().describe('The fixed port of a service that ignores $PORT.'),
+  writesWithin: program.writesWithin.describe(
+    'How long the service needs after a response to write its data, up to 3s.'
+  ),
+  failureStatuses: program.failureStatuses.describe('The HTTP statuses that count as failures. The default is [5xx].'),
+  schedule: writtenScheduleSchema.optional().describe('When each peer upgrades. By default, a canary goes first.'),
+  rehearse: z
+    .union([rehearsing, mapping({ peers: rehearsing.optional(), limit: duration.optional() })])
+    .optional()
+    .describe('Which peers rehearse a release: canaries (the default), all or none.'),
+  strict: application.strict.describe('Whether every changed response halts the roll-out.')
+})
+  .refine(({ migrate, revert }) => migrate !== undefined || revert === undefined, {
+    path: ['revert'],
+    error: 'there is no "migrate" to reverse; add that key, or remove this one'
+  })
+  .refine(({ migrate, data }) => migrate === undefined || data.length > 0, {
+    path: ['migrate'],
+    error: `${EXTERNAL_DATABASE}; list the service's database in "data", or remove this key`
+  })
+
+export type ServiceSettings = z.infer<typeof serviceSchema>
+
+export interface ServiceFile {
+  /** The path as the user would write it. */
+  path: string
+  /** The absolute path of the application's directory. */
+  directory: string
+  settings: ServiceSettings
+  /** Returns the file, line and column of a key, for error messages. */
+  placeOf(key: keyof ServiceSettings): string
+}
+
+/** Returns the service file that a path names, as the file itself or as its directory. */
+export function findServiceFile(path: string): string | undefined {
+  if (/\.ya?ml$/.test(basename(path))) return path
+  return existsSync(join(path, SERVICE_FILE)) ? join(path, SERVICE_FILE) : undefined
+}
+
+/** The keys whose values stay as they are written, although YAML would read 3.10 or true as another type. */
+const TEXT_KEYS = new Set('name command build include exclude data scratch migrate revert variables health'.split(' '))
+
+/** @throws Refusal Malformed, with the position of the first mistake and its fix */
+export function parseServiceFile(path: string, bytes: Buffer): ServiceFile {
+  const format = { flag: '', example: 'name: Shop', isText: (key: string) => TEXT_KEYS.has(key) }
+  const read = attempt(() => parseYamlFile(path, bytes, format))
+  if (read instanceof Refusal)
+    throw new Refusal('Malformed', read.problem, {
+      fix: read.fix ?? 'correct the YAML, and put a value that contains ": " or begins with a symbol in quotes'
+    })
+  // A key without a value counts as absent, as when all entries of a list are commented out.
+  const given = Object.entries(read.values).filter(([key, value]) => value !== null || !(key in serviceSchema.shape))
+  const parsed = serviceSchema.safeParse(Object.fromEntries(given), { error: describeIssue })
+  if (parsed.success)
+    return { path, directory: resolve(dirname(path)), settings: parsed.data, placeOf: (key) => read.placeOf([key]) }
+  const { path: keys, message } = deepest(parsed.error.issues)
+  const [problem, ...fix] = message.split('; ')
+  const name = keys.filter((key) => typeof key === 'string').join('.')
+  throw new Refusal('Malformed', `${read.placeOf(keys)}: ${name}: ${problem}`, {
+    fix: fix.join('; ') || 'correct the value (docs/reference/service-file.md)'
+  })
+}
+
+export async function readServiceFile(path: string): Promise<ServiceFile> {
+  return parseServiceFile(path, await readFile(path).catch(unreadable(path, 'write it with "upstart init --app"')))
+}

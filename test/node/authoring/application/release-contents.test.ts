@@ -1,0 +1,187 @@
+import assert from 'node:assert/strict'
+import { generateKeyPairSync } from 'node:crypto'
+import { chmodSync, mkdtempSync, rmSync, symlinkSync, utimesSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { Checkout } from '../../../../node/authoring/application/git.ts'
+import { checkNativeCode } from '../../../../node/authoring/application/native-code.ts'
+import { buildContents } from '../../../../node/authoring/application/release-contents.ts'
+import { readServiceFile } from '../../../../node/authoring/application/service-file.ts'
+import { removeDirectory } from '../../../harness/removal.ts'
+import { Repository } from '../../../harness/repository.ts'
+
+const FILE = 'upstart-service.yaml'
+const BASE = 'name: Desk\ncommand: node server.js\nhosts: one\n'
+const KEY = generateKeyPairSync('ed25519').privateKey.export({ format: 'pem', type: 'pkcs8' }).toString()
+
+describe('the contents of a release', () => {
+  let top: string
+  let app: Repository
+  beforeEach(() => {
+    top = mkdtempSync(join(tmpdir(), 'upstart-contents-'))
+    app = new Repository(join(top, 'app')).write({ [FILE]: BASE, 'server.js': '' })
+  })
+  afterEach(() => removeDirectory(top))
+
+  const quiet = { progress: () => undefined, failure: () => undefined }
+  const build = async (of = app) => await buildContents(await readServiceFile(of.path(FILE)), quiet)
+  const shipped = async (of = app): Promise<string[]> =>
+    (await build(of)).files.flatMap(({ path, type }) =>
+      type === 'directory' || path === FILE || path === 'server.js' ? [] : path
+    )
+
+  it('U31: it has the files that git does not ignore, plus "include", minus "exclude"', async () => {
+    app.commit('first', {
+      [FILE]: `${BASE}build: mkdir -p out/lib && echo x > out/lib/a.js && echo x > out/lib/a.map
+include: [out/lib]\nexclude: ['*.map', /docs]`,
+      '.gitignore': 'out\nignored\n',
+      'docs/a.md': '',
+      'src/docs/a.md': '',
+      'gone.js': ''
+    })
+    app.write({ 'new file.js': '', ignored: '', 'out/other.js': '' })
+    rmSync(app.path('gone.js'))
+    assert.deepEqual(await shipped(), ['.gitignore', 'new file.js', 'out/lib/a.js', 'src/docs/a.md'])
+  })
+
+  for (const isInGit of [true, false])
+    it(`U31: it never has data, the fleet's files, environment files or private keys, ${isInGit ? 'even if they are committed' : 'without git'}`, async () => {
+      const never = ['db.sqlite3', 'db.sqlite3-wal', 'media/a.png', '.upstart/release', 'upstart-fleet.yaml', '.env']
+      const more = ['lib/.env.production', 'undo-2.upgrade', 'lib/__pycache__/a.pyc', 'lib/node_modules/a/.env']
+      app.write(Object.fromEntries([...never, ...more].map((name) => [name, 'x'])))
+      app.write({ [FILE]: `${BASE}data: [db.sqlite3, media]\ninclude: [lib, lib/innocent]`, '.env.example': '' })
+      app.write({ 'lib/innocent': KEY, 'lib/node_modules/a/test.pem': KEY })
+      new Repository(top).write({ 'outer.env': 'A=b' })
+      symlinkSync('../outer.env', app.path('settings'))
+      if (isInGit) app.commit('first')
+      assert.deepEqual(await shipped(), ['.env.example'])
+      assert.match((await build()).notes.join(), /not shipped: \.env \(an environment file\)/)
+    })
+
+  it('U31: a private key in source code is refused, and only that of a package can be included', async () => {
+    app.write({ 'node_modules/ssh/keys.js': `exports.key = \`${KEY}\`` })
+    await assert.rejects(build(), { name: 'Usage', message: /node_modules\/ssh\/keys.js contains a private key/ })
+    app.write({ [FILE]: `${BASE}include: [node_modules/ssh/keys.js, own.js]`, 'own.js': '' })
+    assert.deepEqual(await shipped(), ['node_modules/ssh/keys.js', 'own.js'])
+    app.write({ 'own.js': `exports.key = \`${KEY}\`` })
+    await assert.rejects(build(), { name: 'Usage', message: /^own.js contains a private key/ })
+  })
+
+  it('U31: "include" refuses what is missing, and what is never shipped', async () => {
+    app.write({ '.env': '', db: '' })
+    for (const path of ['packages', '.env', '.upstart', 'db']) {
+      app.write({ [FILE]: `${BASE}include: [${path}]\ndata: [db]` })
+      await assert.rejects(build(), { name: 'Usage', message: new RegExp(`:4:1: include: ${path} `) })
+    }
+  })
+
+  it('U31: in a subdirectory, only that directory and its changes count', async () => {
+    const whole = new Repository(top)
+    const commit = whole.commit('Add the desk', { '.gitignore': '*.bak', 'other/a.js': '', 'app/a.bak': '' })
+    whole.write({ 'other/a.js': 'changed' })
+    assert.deepEqual([await shipped(), (await build()).description], [[], `${commit.slice(0, 7)} Add the desk`])
+    app.write({ 'server.js': 'changed' })
+    assert.equal((await build()).description, `${commit.slice(0, 7)} with uncommitted changes Add the desk`)
+  })
+
+  it('U31: new files are uncommitted changes, but the output of the build and data are not', async () => {
+    app.commit('first', { [FILE]: `${BASE}build: touch built\ninclude: [built]\ndata: [db]`, db: 'old' })
+    app.write({ db: 'new', 'debug.log': '' })
+    assert.equal((await build()).hasUncommitted, false)
+    app.write({ 'new.js': '' })
+    assert.equal((await build()).hasUncommitted, true)
+  })
+
+  it('U31: the archive depends neither on times nor on the umask', async () => {
+    const { sha256 } = await build()
+    chmodSync(app.path('server.js'), 0o600)
+    utimesSync(app.path('server.js'), 1, 1)
+    assert.equal((await build()).sha256, sha256)
+    chmodSync(app.path('server.js'), 0o700)
+    assert.notEqual((await build()).sha256, sha256)
+  })
+
+  it('U31: a symlink stays one unless it leaves the application', async () => {
+    new Repository(top).write({ 'shared/lib/a.js': 'shared' })
+    symlinkSync('lib/a.js', join(top, 'shared/main.js'))
+    symlinkSync('../shared', app.path('common'))
+    symlinkSync(app.path('server.js'), app.path('start.js'))
+    const found = (await build()).files.map(({ path, target, contents }) => [path, target ?? contents?.toString()])
+    const { 'common/lib/a.js': copied, 'common/main.js': inner, 'start.js': own } = Object.fromEntries(found)
+    assert.deepEqual([copied, inner, own], ['shared', 'lib/a.js', 'server.js'])
+    app.write({ [FILE]: `${BASE}data: [common/db]` })
+    await assert.rejects(build(), { name: 'Usage', message: /leads through a symlink/ })
+    app.write({ [FILE]: BASE })
+    symlinkSync('..', app.path('loop'))
+    await assert.rejects(build(), { name: 'UnsafePath' })
+  })
+
+  it('U31: the files of a submodule are shipped, and a missing submodule is refused', async () => {
+    new Repository(app.path('vendor')).commit('library', { 'a.js': '', '.gitignore': 'b.js', 'b.js': '' })
+    app.commit('first')
+    assert.deepEqual(await shipped(), ['vendor/.gitignore', 'vendor/a.js'])
+    removeDirectory(app.path('vendor'))
+    await assert.rejects(build(), { name: 'Usage', message: /submodule vendor is not checked out/ })
+  })
+
+  it('a command whose file the hosts would lack is refused', async () => {
+    app.commit('first', { '.gitignore': 'dist', 'dist/main.js': '', 'run.sh': '' })
+    for (const [command, message] of [
+      ['node dist/main.js', /:2:1: command: dist\/main.js is not among the shipped files; add it to "include"/],
+      ['node main.js', /main.js does not exist/],
+      ['./run.sh --port $PORT', /run.sh is not executable; run "chmod \+x run.sh"/]
+    ] as const) {
+      app.write({ [FILE]: BASE.replace('node server.js', command) })
+      await assert.rejects(build(), { name: 'Usage', message })
+    }
+  })
+
+  it('a build that fails, or whose program is missing, has one cause and one fix', async () => {
+    app.write({ [FILE]: `${BASE}build: |\n  echo broken; false\n  true` })
+    await assert.rejects(build(), { name: 'CheckFailed', message: /exited with code 1: broken; correct/ })
+    app.write({ [FILE]: `${BASE}build: no-such-program` })
+    await assert.rejects(build(), { name: 'CheckFailed', message: /no-such-program: .*not found; install/ })
+  })
+
+  it('U33: git tells how two commits are related, or that a shallow clone cannot tell', async () => {
+    const [first, second] = [app.commit('first'), app.commit('second')]
+    app.git('clone', '--quiet', '--depth=1', `file://${app.directory}`, '../shallow')
+    const compare = async (hash: string, directory = app.directory) =>
+      (await Checkout.find(directory))!.compareWith(hash)
+    assert.deepEqual([await compare(first), await compare('1'.repeat(40))], ['descends', 'not-fetched'])
+    assert.equal(await compare(first, join(top, 'shallow')), 'shallow')
+    app.git('checkout', '--quiet', first)
+    assert.equal(await compare(second), 'older')
+    app.commit('other')
+    assert.equal(await compare(second), 'diverged')
+  })
+})
+
+describe('native code', () => {
+  const elf = (machine: number): Buffer => Buffer.from([0x7f, 69, 76, 70, 2, 1, ...Array(12).fill(0), machine, 0])
+  const starting = (hex: string): Buffer => Buffer.from(hex.padEnd(40, '0'), 'hex')
+  const [X64, ARM64, MAC, WINDOWS] = [elf(62), elf(183), starting('cffaedfe'), starting('4d5a')]
+  const check = (files: Record<string, Buffer>, ...architectures: string[]): void =>
+    checkNativeCode(
+      Object.entries(files).map(([path, contents]) => ({ path, contents, tree: path.split('/')[0]! })),
+      architectures
+    )
+
+  it('U31: code for another system or another CPU is refused', () => {
+    for (const foreign of [MAC, WINDOWS, ARM64])
+      assert.throws(() => check({ 'node_modules/a/a.node': foreign, 'node_modules/b/b.node': X64 }, 'x64'), {
+        name: 'Usage',
+        message: /runs on Linux x64, .* node_modules\/a\/a.node \(\w/
+      })
+    assert.throws(() => check({ 'packages/yaml/_yaml.so': X64 }, 'x64', 'arm64'), { message: /runs on Linux arm64/ })
+  })
+
+  it('U31: builds for several platforms, Windows launchers and Java classes are accepted', () => {
+    check({ 'node_modules/a/prebuilds/darwin/a.node': MAC, 'node_modules/a/prebuilds/linux-x64/a.node': X64 }, 'x64')
+    check(
+      { 'node_modules/@img/sharp-darwin-arm64/a.node': MAC, 'node_modules/@img/sharp-linux-x64/a.node': X64 },
+      'x64'
+    )
+    check({ 'packages/pip/t64.exe': WINDOWS, 'classes/Main.class': starting('cafebabe00000041') }, 'x64')
+  })
+})

@@ -1,0 +1,74 @@
+import assert from 'node:assert/strict'
+import { parseServiceFile } from '../../../../node/authoring/application/service-file.ts'
+import { attempt, Refusal } from '../../../../src/errors.ts'
+
+const MINIMAL = 'name: Desk\ncommand: node server.js\nhosts: one\n'
+const parse = (text: string) => parseServiceFile('upstart-service.yaml', Buffer.from(text))
+
+describe('the service file', () => {
+  it('U30: it reads all keys of an application', () => {
+    const { settings } = parse(`${MINIMAL}variables: { PYTHONPATH: packages, VERSION: 3.10, DEBUG: false }
+build: true
+include: packages
+exclude:
+data: [./db.sqlite3, media/]
+migrate: python3 manage.py migrate
+secrets: { file: /etc/desk.env, names: [SECRET_KEY] }
+needs: { network: true }
+healthPath: /up
+strict: true
+schedule: { canary: { count: 1, soak: 10m } }
+`)
+    assert.deepEqual(settings.variables, { PYTHONPATH: 'packages', VERSION: '3.10', DEBUG: 'false' })
+    assert.deepEqual([settings.build, settings.include, settings.exclude], ['true', ['packages'], []])
+    assert.deepEqual(settings.data, ['db.sqlite3', 'media/'])
+    assert.deepEqual(settings.schedule?.when, { kind: 'canary', share: { count: 1 }, soakMs: 600_000 })
+    assert.deepEqual([settings.strict, settings.needs], [true, { network: true }])
+  })
+
+  const mistakes: [what: string, text: string, problem: RegExp, fix: RegExp][] = [
+    ['a misspelt key', 'name: Desk\ncomand: x\nhosts: one', /:2:1: comand: unknown key$/, /did you mean command\?/],
+    ['the key of another tool', `${MINIMAL}env: { A: b }`, /:4:1: env: unknown key/, /did you mean variables\?/],
+    ['a misspelt inner key', `${MINIMAL}needs: { netwrok: true }`, /needs\.netwrok: unknown key/, /mean network/],
+    ['a version number', `${MINIMAL}version: 3`, /version: unknown key/, /next number/],
+    ['an adapter', `${MINIMAL}past: past.ts`, /past: unknown key/, /--past FILE/],
+    ['a missing command', 'name: Desk\nhosts: one', /command: this key is missing/, /shell line/],
+    [
+      'a command as a list',
+      'name: Desk\nhosts: one\ncommand: [node, a.js]',
+      /:3:1: command: .* not valid/,
+      /shell line/
+    ],
+    [
+      'missing hosts',
+      'name: Desk\ncommand: x\nhosts: # later',
+      /hosts: this key is missing/,
+      /"hosts: one".*"hosts: each"/
+    ],
+    ['an invalid name', MINIMAL.replace('Desk', 'help-desk'), /:1:1: name: a name must be/, /correct/],
+    [
+      'data above the directory',
+      `${MINIMAL}data: [a, b/../../db]`,
+      /:4:11: data: b\/..\/..\/db is outside/,
+      /relative path/
+    ],
+    ['data at an absolute path', `${MINIMAL}data: [/var/lib/db]`, /data: \/var\/lib\/db is outside/, /relative path/],
+    ['the whole directory as data', `${MINIMAL}data: [.]`, /data: this is the whole application/, /single files/],
+    ['a migration without data', `${MINIMAL}migrate: x`, /:4:1: migrate: .*external database/, /list .* in "data"/],
+    ['a lone reverse migration', `${MINIMAL}revert: x`, /revert: there is no "migrate"/, /add that key/],
+    ['a path as the health command', `${MINIMAL}health: /up`, /health: this key takes a command/, /healthPath/],
+    ['a misspelt schedule', `${MINIMAL}schedule: manul`, /:4:1: schedule: there is no condition/, /mean manual/],
+    ['invalid YAML', `${MINIMAL}build: echo a: b`, /^upstart-service.yaml:4:\d+: /, /quotes/],
+    ['a repeated key', `${MINIMAL}hosts: each`, /:4:1: .*unique/, /correct the YAML/],
+    ['an empty file', '', /name: this key is missing/, /name: Shop/]
+  ]
+  for (const [what, text, problem, fix] of mistakes)
+    it(`U30: it gives one cause and one fix for ${what}`, () => {
+      const refusal = attempt(() => parse(text))
+      assert.ok(refusal instanceof Refusal)
+      assert.equal(refusal.code, 'Malformed')
+      assert.match(refusal.problem, problem)
+      assert.match(refusal.fix!, fix)
+      assert.ok(!refusal.message.includes('\n'))
+    })
+})
