@@ -97,8 +97,10 @@ export const undoCommand = defineCommand<UndoOptions>({
 export const initCommand = defineCommand<InitOptions>({
   name: 'init',
   summary: 'generate the sources of a version',
-  description: 'generate the sources for the first or next version of a service',
+  description:
+    'write the service file of an application, or generate the sources for the first or next version of a service',
   examples: {
+    'init --app --one': 'write the service file of the application in this directory, for a single instance',
     'init shop': 'create version 1 of a service in shop/v1',
     'init shop --class Cart': 'create version 1 with a class named Cart',
     'init shop --parent v1.upgrade': 'create version 2 from the interface and code of version 1',
@@ -109,10 +111,12 @@ export const initCommand = defineCommand<InitOptions>({
   },
   answer: {
     directory: '',
-    version: '',
+    version: 'null with `--app`',
     classes: '',
     files: '',
     next: 'the commands to run next',
+    'guesses?': 'with `--app`: each guessed `key`, with its `value` and `source`',
+    'missing?': 'with `--app`: the keys that you have to fill in',
     replaces: 'aborted versions that this one replaces',
     notes: '',
     data: 'with `--service`: the `path` of each data file or directory, and its `name` in the state directory'
@@ -128,6 +132,10 @@ export const initCommand = defineCommand<InitOptions>({
           '--class <name>',
           'generate this service (repeatable; default: Notes, or those of the directory)',
           collect
+        )
+        .option(
+          '--app',
+          'write upstart-service.yaml, so that "upstart deploy" releases the application in this directory'
         )
         .option('--replicated', 'generate classes that replicate their state to a majority of their group')
         .option(

@@ -49,6 +49,13 @@ export async function readIntactEntry(path: string): Promise<Envelope<Manifest> 
   return entry instanceof Refusal ? undefined : entry
 }
 
+/** Returns the addresses of the other peers that may have a bundle. */
+export const listOtherSources = ({ peers }: Status): string[][] =>
+  peers
+    .filter(({ self, missed, gone, addresses }) => !self && !missed && !gone && addresses.length > 0)
+    .slice(0, MAX_ASKED)
+    .map(dialAddresses)
+
 export interface Downloads {
   status: Status
   terminal: Terminal
@@ -69,11 +76,8 @@ export async function provideUpgrade(hash: string, path: string, downloads: Down
     moveDurably(path, `${path}.unused`)
   }
   onFetch?.()
-  const others = status.peers.filter(
-    ({ self, missed, gone, addresses }) => !self && !missed && !gone && addresses.length > 0
-  )
   let first: Refusal | undefined
-  for (const addresses of [undefined, ...others.slice(0, MAX_ASKED).map(dialAddresses)]) {
+  for (const addresses of [undefined, ...listOtherSources(status)]) {
     const failure = await connected(addresses, (connection) => fetchUpgrade(connection, hash, path, terminal)).catch(
       toRefusal
     )

@@ -9,6 +9,7 @@ import { basename, dirname, join, relative } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { advise, formatCommand, option, step, upstart } from '../../../src/remedy.ts'
 import { findServer } from '../../../src/upgrade/server.ts'
+import { SERVICE_FILE } from '../../authoring/application/service-file.ts'
 import { readParents } from '../../authoring/pack/parent-files.ts'
 import { firstReplicated } from '../../authoring/scaffold/replicated-scaffold.ts'
 import { dataOf, type ServiceData } from '../../authoring/scaffold/running-service.ts'
@@ -40,9 +41,10 @@ import { type DescribedServer, describeServer } from './init-server.ts'
 import { checkClassName, isOfService, readService, type ServiceOptions } from './init-service.ts'
 import { undoSources } from './init-undo.ts'
 import { classesAfter, PreviousSources } from './previous-sources.ts'
-import { ServiceDirectories } from './service-directories.ts'
+import { listServices, ServiceDirectories } from './service-directories.ts'
 
 export interface InitOptions extends HistoryOptions, ServiceOptions {
+  app?: boolean
   undo?: boolean
   again?: number
   repack?: boolean
@@ -420,12 +422,33 @@ function checkOneTask(options: InitOptions): void {
     throw new Refusal('Usage', '--again always copies every service in the version', { fix: 'omit --class' })
 }
 
+/** Numbered directories next to a service file would become a part of its next release. */
+function refuseServiceFile(named: string | undefined, { running, again }: InitOptions): void {
+  if ((running !== true && again === undefined) || !existsSync(join(named ?? '.', SERVICE_FILE))) return
+  if (named === undefined && listServices(undefined).length > 0) return
+  throw new Refusal(
+    'Usage',
+    `${join(named ?? '.', SERVICE_FILE)} describes every release, so there is nothing to generate`,
+    {
+      fix: [
+        option('replace', null, step('commit your changes, and deploy them', upstart`deploy`)),
+        option(
+          'repair',
+          'to move to numbered directories',
+          step('name a new directory', upstart`init DIRECTORY --running`)
+        )
+      ]
+    }
+  )
+}
+
 export async function init(
   connect: Connect,
   named: string | undefined,
   options: InitOptions,
   terminal: Terminal
 ): Promise<Answer> {
+  if (options.app === true) return await (await import('./init-app.ts')).initApp(named, options, terminal)
   checkOneTask(options)
   const service = named ?? '.'
   const { client } = options
@@ -436,6 +459,7 @@ export async function init(
     })
   if (options.manage !== undefined) return await writeManaged(connect, service, options, terminal)
   if (options.server === true || isOfService(options)) return await writeRunning(connect, service, options, terminal)
+  refuseServiceFile(named, options)
   const write = options.again !== undefined ? writeAgain : options.undo === true ? writeUndo : writeNext
   if (options.running === true || (options.again !== undefined && options.parent === undefined)) {
     const directories = new ServiceDirectories(named, options.contextFile)

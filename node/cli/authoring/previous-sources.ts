@@ -11,6 +11,7 @@ import { placesOf } from '../../../src/schedule/schedule.ts'
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
 import { filesOf, type Program } from '../../../src/upgrade/program.ts'
 import { asCalled } from '../../../src/versions/form-methods.ts'
+import { type PackedRelease, readPackedRelease } from '../../authoring/application/release-sources.ts'
 import { BANNER } from '../../authoring/pack/build.ts'
 import { allFiles, type BundledFiles, collectModuleFiles } from '../../authoring/pack/former-code.ts'
 import { type Parent, unpackUpgrade } from '../../authoring/pack/parent-files.ts'
@@ -27,6 +28,7 @@ import {
   type WayStep
 } from '../../authoring/scaffold/scaffold.ts'
 import type { NextServer } from '../../authoring/scaffold/server-scaffold.ts'
+import { FILES } from '../../authoring/scaffold/service-copy.ts'
 import type { Hop, UpgradePath } from '../../authoring/scaffold/upgrade-paths.ts'
 import { typesFile } from '../../authoring/types/client-plan.ts'
 import { unpackBundle } from '../../bundles/archive.ts'
@@ -94,6 +96,8 @@ export class PreviousSources {
   readonly #extracted = new Map<string, string | Uint8Array>()
   /** The origin of each file or directory that a program needs, by its path in the new directory. */
   readonly #copies = new Map<string, string>()
+  /** The releases from service files, by the directory that receives their files. */
+  readonly #releases = new Map<string, PackedRelease>()
   readonly #rivals: readonly Parent[]
 
   constructor(service: string, version: number, directories: ServiceDirectories, rivals: readonly Parent[] = []) {
@@ -114,7 +118,8 @@ export class PreviousSources {
       const path = join(this.directory, name)
       await cp(origin, path, { recursive: true, verbatimSymlinks: true }).catch(unwritable(path))
     }
-    return [...this.#extracted.keys(), ...this.#copies.keys()]
+    for (const [name, release] of this.#releases) await release.writeTo(join(this.directory, name))
+    return [...this.#extracted.keys(), ...this.#copies.keys(), ...this.#releases.keys()]
   }
 
   async describeClass(running: RunningClass, paths: readonly UpgradePath[] = []): Promise<Running> {
@@ -148,13 +153,15 @@ export class PreviousSources {
     return { ...found, code: `./${module}.js` }
   }
 
-  /** Describes a running program. This requires its sources, because the bundle contains only the build output. */
+  /** Describes a running program. Unless it comes from a service file, this requires its sources, because the bundle contains only the build output. */
   async describeProgram(running: RunningClass, paths: readonly UpgradePath[] = []): Promise<RunningProgram> {
     const { upgrade } = running
     const { to: name, access, needs } = upgrade
-    const program = await this.#copyProgram(running, upgrade.object)
+    const program = (await this.#takeRelease(running)) ?? (await this.#copyProgram(running, upgrade.object))
     if (program?.role !== 'object') throw this.#lackSources(running, 'program')
-    const ways = await this.#provideWays(running, paths)
+    // The migration tool of an application converts the data of any earlier version.
+    const needed = program.application === undefined ? paths : paths.map(({ name }) => ({ name, hops: [] }))
+    const ways = await this.#provideWays(running, needed)
     return { name, interface: upgrade.interface, program, ways, hosts: findHosts(upgrade), access, needs }
   }
 
@@ -178,6 +185,15 @@ export class PreviousSources {
       (await this.#findModule(packed, module)) ??
       this.#extract(await readBundle(packed.entry), module, 'former', declaration)
     )
+  }
+
+  /** Plans to take the files of a release from its bundle. Returns undefined unless the version comes from a service file. */
+  async #takeRelease({ upgrade, entry }: PackedClass): Promise<Program | undefined> {
+    const release = await readPackedRelease(entry.path, upgrade.object)
+    if (release === undefined) return undefined
+    const name = this.#releases.size === 0 && !this.#copies.has(FILES) ? FILES : `${FILES}-${fileNameOf(upgrade.to)}`
+    this.#releases.set(name, release)
+    return { ...release.program, role: 'object', directory: `./${name}` }
   }
 
   #lackSources({ upgrade, entry }: PackedClass, kind: string): Refusal {

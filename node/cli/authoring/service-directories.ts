@@ -37,21 +37,26 @@ export function findNewestVersion(service: string): number {
 }
 
 /** Reading a definition runs its code, so the search skips directories that another user may have put into a shared place. */
-function search(directory: string, depth: number): string[] {
-  const own = findNewestVersion(directory) > 0 ? [directory] : []
+function search(directory: string, depth: number, isService: (directory: string) => boolean): string[] {
+  const own = isService(directory) ? [directory] : []
   if (depth === 0) return own
   const owners = [0, process.getuid?.(), statSync(directory).uid]
   const below = listEntries(directory)
     .filter((one) => one.isDirectory() && !/^(\.|node_modules$|v\d+$)/.test(one.name))
     .map(({ name }) => join(directory, name))
     .filter((path) => owners.includes(statSync(path, { throwIfNoEntry: false })?.uid ?? -1))
-  return [...own, ...below.flatMap((path) => search(path, depth - 1))]
+  return [...own, ...below.flatMap((path) => search(path, depth - 1, isService))]
 }
 
 /** Lists the directories of services in and below the current directory and the directory of the context file. */
-export function listServices(contextFile: string | undefined): string[] {
+export function listServices(
+  contextFile: string | undefined,
+  isService = (directory: string): boolean => findNewestVersion(directory) > 0
+): string[] {
   const roots = new Set([resolve('.'), resolve(dirname(contextFile ?? '.'))])
-  return [...new Set([...roots].flatMap((root) => search(root, MAX_DEPTH)))].map((one) => relative('.', one) || '.')
+  return [...new Set([...roots].flatMap((root) => search(root, MAX_DEPTH, isService)))].map(
+    (one) => relative('.', one) || '.'
+  )
 }
 
 /** Returns the only candidate, or the current directory if it is a candidate or if there is none. @throws Refusal if there are several */

@@ -7,10 +7,9 @@
  */
 
 import { readdir } from 'node:fs/promises'
-import { basename, dirname, join } from 'node:path'
-import { canonicalHash } from '../../../src/canonical-json.ts'
-import { attempt, Refusal, toRefusal } from '../../../src/errors.ts'
-import { advise, formatCommand, formatRemedy, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
+import { basename, join } from 'node:path'
+import { Refusal } from '../../../src/errors.ts'
+import { advise, formatCommand, formatRemedy, option, step, upstart } from '../../../src/remedy.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { Trust } from '../../../src/trust/trust.ts'
 import type { UpgradeDefinition } from '../../../src/upgrade/define.ts'
@@ -35,31 +34,17 @@ import {
   upgradePath
 } from '../authoring/fleet-upgrades.ts'
 import { replacementFor } from '../authoring/init-history.ts'
-import { adviseSigning, withNextSteps } from '../authoring/next-steps.ts'
 import { type CheckedUpgrade, type PackOptions, packAndCheck, WITHOUT_ROLLBACK } from '../authoring/pack.ts'
 import { chooseService, findNewestVersion, isVersionDirectory, listServices } from '../authoring/service-directories.ts'
-import { undo } from '../authoring/undo.ts'
+import { selectServiceFile } from '../authoring/service-files.ts'
 import type { Invocation } from '../command.ts'
-import { type Answer, EXIT_CODES, withNotes } from '../command-output.ts'
-import type { FleetOptions } from '../fleet-selection.ts'
-import { signUpgradeFile } from '../keys/sign.ts'
-import { conflict, readSigners } from '../options.ts'
-import { injectUpgrade } from '../rollout/inject.ts'
-import { withObstacles } from '../rollout/obstacles.ts'
+import { type Answer, withNotes } from '../command-output.ts'
+import { conflict } from '../options.ts'
+import { Delivery, type DeployOptions, holdsUpgrade, isSameUpgrade } from './deploy-delivery.ts'
 import { DeployReport } from './deploy-report.ts'
 import { Steps } from './steps.ts'
 
-export interface DeployOptions extends FleetOptions {
-  for: number
-  class?: string
-  strict: boolean
-  effort?: string
-  undo: boolean
-  undoOnFailure?: boolean
-  dryRun?: boolean
-  verbose?: boolean
-  settle?: number
-}
+export type { DeployOptions }
 
 interface Sources {
   /** The parent directory of all versions, which also holds their upgrade files. */
@@ -148,15 +133,6 @@ function chooseBranch({ directory, version, definition }: Sources, { status, dis
 }
 
 /**
- * Returns whether two manifests come from the same sources. Check and rehearsal results are ignored, because they only inform
- * the signers.
- */
-function isSameUpgrade(a: Manifest, b: Manifest): boolean {
-  const hashOf = ({ checked: _, rehearsed: __, ...content }: Manifest) => canonicalHash(content)
-  return hashOf(a) === hashOf(b)
-}
-
-/**
  * Rewrites the advice for a failed check to use the flags of `deploy`. The original advice mentions `pack` flags that `deploy`
  * does not have.
  */
@@ -198,6 +174,7 @@ class Deployment {
   readonly #trust: Trust
   readonly #file: string
   readonly #report: DeployReport
+  readonly #delivery: Delivery
   readonly #fork: ReturnType<typeof splitFork>
   /** In a dry run, the temporary directory that receives every file. */
   readonly #scratch: string | undefined
@@ -213,6 +190,16 @@ class Deployment {
     this.#trust = fleet.trust
     this.#report = new DeployReport(steps, sources.definition, fleet.status)
     this.#file = upgradePath(sources.service, sources.version)
+    const { service, directory, version } = sources
+    this.#delivery = new Delivery(steps, options, {
+      version,
+      file: this.#file,
+      rollbackFile: join(service, `undo-${version}.upgrade`),
+      source: directory,
+      correction: advise('replace', 'correct a copy of it', upstart`init ${service} --again ${version}`),
+      trust: fleet.trust,
+      report: this.#report
+    })
     this.#scratch = scratch
     this.#draft = `${upgradePath(scratch ?? sources.service, sources.version)}.draft`
     this.#fork = chooseBranch(sources, fleet)
@@ -225,26 +212,13 @@ class Deployment {
     if (injected !== undefined) {
       const manifest = await this.#compareWithFleet(injected)
       if (this.#scratch !== undefined)
-        return this.#answerDryRun([], [`"deploy" would only wait for version ${version}`])
-      return await this.#awaitOutcome(manifest)
+        return this.#delivery.answerDryRun([], [`"deploy" would only wait for version ${version}`])
+      return await this.#awaitEarlier(manifest)
     }
     refusePlaceholders(this.#sources)
     this.#report.begin(directory, this.#scratch !== undefined)
     if (this.#scratch !== undefined) return await this.#plan(this.#scratch)
-    const manifest = await this.#pack()
-    const incomplete = await this.#sign()
-    if (incomplete !== undefined) return incomplete
-    this.#steps.begin(`sending version ${version}`)
-    const { sent, obstacles } = await injectUpgrade(
-      this.#steps.connect,
-      this.#file,
-      this.#options,
-      this.#steps.terminal
-    )
-    const warned = withObstacles(sent, obstacles)
-    this.#report.injected(sent, obstacles)
-    const answer = await this.#awaitOutcome(manifest)
-    return { ...answer, json: { obstacles: warned.json['obstacles'], ...answer.json } }
+    return await this.#delivery.send(await this.#pack())
   }
 
   /** Packs and checks the sources as usual, and describes what the peers would do with the result. */
@@ -265,13 +239,17 @@ class Deployment {
         return file && join(scratch, hash)
       }
     })
-    return this.#answerDryRun(services, [...services.map(describePlan), ...this.#report.describeChecks()])
+    return this.#delivery.answerDryRun(services, [...services.map(describePlan), ...this.#report.describeChecks()])
   }
 
-  #answerDryRun(services: readonly object[], lines: readonly string[]): Answer {
-    const reason = 'this was a dry run, so nothing was written, signed or injected'
-    const json = { outcome: 'dry run', version: this.#sources.version, path: this.#file, reason, next: [], services }
-    return { json, text: [...lines, reason].join('\n') }
+  /** Waits for a version that an earlier command has injected. */
+  async #awaitEarlier(manifest: Manifest): Promise<Answer> {
+    const { version, service } = this.#sources
+    const { head } = this.#status
+    const answer = await this.#delivery.awaitOutcome(manifest)
+    if (answer.json['outcome'] !== 'done' || head.version <= version) return answer
+    const start = formatCommand(upstart`init ${service} --running`)
+    return withNotes(answer, [`the fleet already has version ${head.version}; start the next version: ${start}`])
   }
 
   async #readFromFleet(hash: string): Promise<Envelope<Manifest>> {
@@ -404,114 +382,13 @@ class Deployment {
     const draft = this.#draft
     try {
       const { manifest } = await this.#packDraft()
-      const existing = await readIntactEntry(this.#file)
-      if (existing !== undefined && this.#isUsable(existing) && isSameUpgrade(existing.content, manifest))
+      if (await holdsUpgrade(this.#file, manifest, this.#trust))
         this.#steps.detail(`${this.#file} already has this code, so it is kept with its signatures`)
       else moveDurably(draft, this.#file)
       return manifest
     } finally {
       removeFile(draft)
     }
-  }
-
-  #isUsable(entry: Envelope<Manifest>): boolean {
-    const count = attempt(() => this.#trust.signatures('targets', entry))
-    return !(count instanceof Refusal) && entry.expires > Date.now()
-  }
-
-  /** Signs the upgrade file with the available keys. @returns The final result of the command if signatures are still missing. */
-  async #sign(): Promise<Answer | undefined> {
-    const count = async () => this.#trust.signatures('targets', (await readIntactEntry(this.#file))!)
-    const { sign, signWith } = this.#options
-    const before = await count()
-    // The root file may be older than the fleet's root, so the signatures are counted here and not by `sign`.
-    if (before.present < before.threshold && (sign !== undefined || signWith !== undefined)) {
-      this.#steps.begin(`signing ${this.#file}`)
-      await signUpgradeFile(this.#file, await readSigners(this.#options), null)
-    }
-    const { present, threshold } = await count()
-    if (present >= threshold) return undefined
-    const { version, directory } = this.#sources
-    const flags = [
-      ...(this.#options.strict ? [] : ['--no-strict']),
-      ...(this.#options.effort === undefined ? [] : ['--effort', this.#options.effort]),
-      ...(this.#options.undo ? [] : ['--no-undo']),
-      ...(this.#options.undoOnFailure === true ? ['--undo-on-failure'] : [])
-    ]
-    const reason = `${this.#file} has ${present} of ${threshold} signatures, so it was not injected`
-    const json = { outcome: 'needs signatures', version, path: this.#file, reason }
-    return withNextSteps(
-      { json, text: [...this.#report.describeChecks(), reason].join('\n'), code: EXIT_CODES['waits for you'] },
-      adviseSigning(this.#file, step('continue', upstart`deploy ${directory} ${flags}`))
-    )
-  }
-
-  async #awaitOutcome(manifest: Manifest): Promise<Answer> {
-    const { version, service } = this.#sources
-    const waited = await this.#report.wait(version, this.#options)
-    const { outcome, reason, halt, remedy } = waited.json
-    const json = { outcome, version, path: this.#file, reason, next: [], remedy }
-    const { head } = this.#status
-    const isBlamed = outcome === 'rolled back' || (outcome === 'waits for you' && halt?.blamesVersion === true)
-    const undoes = this.#options.undoOnFailure === true && outcome !== 'done'
-    const answer = await this.#report.conclude({ ...waited, json }, waited.json, manifest)
-    if (undoes && isBlamed) return await this.#undo(answer)
-    if (undoes)
-      return withNotes(answer, [
-        `nothing was rolled back, because no guard has found version ${version} to be at fault`
-      ])
-    if (outcome !== 'done' || head.version <= version) return answer
-    const start = formatCommand(upstart`init ${service} --running`)
-    return withNotes(answer, [`the fleet already has version ${head.version}; start the next version: ${start}`])
-  }
-
-  async #undo(failed: Answer): Promise<Answer> {
-    const { version, service } = this.#sources
-    const notUndone = (why: string, remedy: Remedy): Answer =>
-      withNextSteps({ ...failed, text: `${failed.text}\nversion ${version} was not rolled back: ${why}` }, remedy)
-    // `undo` acts on the newest version, and someone else may have injected a newer version in the meantime.
-    const { head, health = [] } = await this.#steps.connected(this.#options.peer, (connection) => connection.status())
-    if (head.version !== version) return notUndone(`the fleet already has version ${head.version}`, [])
-    const origins = health.flatMap(({ versions }) =>
-      versions.flatMap((one) => (one.version === version ? (one.origin ?? []) : []))
-    )
-    if (origins.length > 0 && origins.every((origin) => origin === 'host'))
-      return notUndone(
-        'the fault was caused by a host, not by the version',
-        advise('inspect', 'see the cause', upstart`status`)
-      )
-    this.#steps.begin(`rolling back version ${version}`)
-    const path = join(dirname(this.#file), `undo-${version}.upgrade`)
-    const undone = await undo(
-      this.#steps.connect,
-      undefined,
-      { ...this.#options, out: path },
-      this.#steps.terminal
-    ).catch(toRefusal)
-    if (undone instanceof Refusal)
-      return notUndone(undone.remedy === undefined ? undone.message : undone.problem, undone.remedy?.slice(0, 1) ?? [])
-    if (!undone.json.injected)
-      return notUndone(`${path} needs more signatures`, adviseSigning(path, step('send it', upstart`inject ${path}`)))
-    this.#steps.detail(undone.text)
-    const waited = await this.#report.wait(version + 1, this.#options)
-    const isComplete = waited.json.outcome === 'done'
-    const state = isComplete
-      ? `version ${version} was rolled back`
-      : `the rollback of version ${version} is not complete`
-    const remedy = isComplete
-      ? advise('replace', 'correct a copy of it', upstart`init ${service} --again ${version}`)
-      : advise('wait', 'see its progress', upstart`wait ${version + 1}`)
-    const answer = {
-      json: {
-        ...failed.json,
-        outcome: isComplete ? 'undone' : 'undoing',
-        rollback: waited.json,
-        ...(undone.json.obstacles && { obstacles: undone.json.obstacles })
-      },
-      text: `${failed.text}\n${state}: ${waited.text}`,
-      code: EXIT_CODES[isComplete ? 'rolled back' : 'waits for you']
-    }
-    return withNextSteps(answer, remedy)
   }
 }
 
@@ -523,6 +400,11 @@ export async function deploy(
   if (options.undoOnFailure === true && !options.undo)
     throw conflict('--undo-on-failure needs a rollback, but --no-undo omits it')
   const steps = new Steps(invocation, options)
+  const service = await selectServiceFile(path, options.class, invocation.context?.file)
+  if (service !== undefined) return await (await import('./deploy-release.ts')).deployRelease(steps, service, options)
+  const misplaced = (['past', 'future', 'force'] as const).find((name) => options[name] !== undefined)
+  if (misplaced !== undefined)
+    throw conflict(`--${misplaced} is only for a service file, and not for numbered directories`)
   const sources = await selectSources(path, options.class, invocation.context?.file)
   const { classes } = sources.definition
   if (options.undoOnFailure === true && forbidsRollback(classes) && classes.some(({ from }) => from !== null))

@@ -102,6 +102,8 @@ export const deployCommand = defineCommand<DeployOptions>({
   description:
     'check, pack, sign and inject the next version of a service, and wait for the outcome. The exit codes are the same as for "upstart wait". The command also exits with 5 if signatures are missing',
   examples: {
+    deploy: 'release the application here, as its upstart-service.yaml describes it',
+    'deploy --past old-api.ts': 'release a breaking change of that application, with an adapter for its old clients',
     'deploy shop': 'deploy the newest version in the directory shop',
     'deploy shop --dry-run': 'show what would change, and which members would restart',
     'deploy shop --undo-on-failure --for 2h': 'roll the version back if it causes the roll-out to halt'
@@ -110,9 +112,10 @@ export const deployCommand = defineCommand<DeployOptions>({
     outcome:
       'as for `upstart wait`, or `dry run`, `needs signatures`, `undone`, or `undoing` if the rollback is not complete',
     version: '',
-    path: 'the upgrade file',
+    path: 'the upgrade file, or null if none is kept',
     reason: '',
     next: 'the commands to run next',
+    'unchanged?': 'true if the fleet already had the contents of the service file',
     'remedy?': 'the advice in the text, as a list of options',
     'obstacles?': 'as for `upstart inject`',
     'rehearsals?': 'for each peer and service, what was `compared`, the `findings`, and what was `skipped`',
@@ -126,7 +129,7 @@ export const deployCommand = defineCommand<DeployOptions>({
     withSigning(withFleet(command))
       .argument(
         '[directory]',
-        'directory of the version to deploy; for a service directory, the newest version is deployed (default: the current directory, or the service below it with the highest version)'
+        'directory with a service file, or of the version to deploy; for a service directory, the newest version is deployed (default: the current directory, the nearest service file, or the service below it with the highest version)'
       )
       .option('--class <name>', 'deploy the directory whose newest version has this service')
       .option('--no-strict', 'deploy even if callers can notice a change that upgrade.ts does not list under "changes"')
@@ -136,6 +139,12 @@ export const deployCommand = defineCommand<DeployOptions>({
         )
       )
       .option('--dry-run', 'only check the version and show what the peers would do; no signing key is needed')
+      .option('--past <file>', 'with a service file: ship this adapter, which serves the clients of the previous API')
+      .option(
+        '--future <file>',
+        'with --past: ship this adapter, which serves the new API on hosts that run the old code'
+      )
+      .option('--force', 'with a service file: deploy a commit that does not descend from the running one')
       .option('--no-undo', 'deploy the version without a rollback')
       .option('--undo-on-failure', 'roll the version back if it causes the roll-out to halt')
       .option('-v, --verbose', 'also print each step, the complete report of the checks, and what each peer does')

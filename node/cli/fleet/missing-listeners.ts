@@ -15,6 +15,42 @@ export interface ListenerAdvice {
   next: string[]
 }
 
+const listPorts = (listeners: readonly { address: string }[]): Set<number> =>
+  new Set(listeners.map(({ address }) => Number(address.split(':').at(-1))))
+
+function takePort(taken: Set<number>): number {
+  let port = FIRST_PORT
+  while (taken.has(port)) port += 1
+  taken.add(port)
+  return port
+}
+
+function adviseOpening(
+  reason: string,
+  { flag, pinned, port }: { flag: string; pinned: string; port: number },
+  hasHosts: boolean
+): ListenerAdvice {
+  if (!hasHosts) return { notes: [`${reason}. Start a peer with --${flag} ${pinned}=127.0.0.1:${port}`], next: [] }
+  return {
+    notes: [`${reason}. The next command opens port ${port} to everyone who can reach the hosts`],
+    next: [formatCommand(upstart`host add --set ${flag}+=${pinned}=0.0.0.0:${port}`)]
+  }
+}
+
+/** Returns the listener for the clients of a breaking change. A service without any listener gets the advice below instead. */
+export function adviseOnNewClients(
+  name: string,
+  version: number,
+  { peers }: Pick<Status, 'peers'>,
+  hasHosts: boolean
+): ListenerAdvice {
+  const listeners = peers.flatMap((peer) => (isGone(peer) ? [] : (peer.listeners ?? [])))
+  const own = listeners.filter((one) => one.class === name)
+  if (own.length === 0 || own.some((one) => one.version >= version)) return { notes: [], next: [] }
+  const listener = { flag: 'proxy', pinned: `${name}@${version}`, port: takePort(listPorts(listeners)) }
+  return adviseOpening(`the listeners of ${name} keep the old API, so new clients need their own`, listener, hasHosts)
+}
+
 /**
  * Gives no advice unless every peer has reported its listeners.
  * @param hasHosts whether the fleet's hosts are managed over ssh. Otherwise only HTTP services are mentioned, because a practice
@@ -32,7 +68,7 @@ export function adviseOnListeners(
   const logged = log.flatMap((one) => one.classes)
   const objectOf = (name: string): string => logged.findLast((one) => one.name === name)?.object ?? name
   const newest = [...new Map(logged.map((one) => [one.object, one])).values()]
-  const takenPorts = new Set(listeners.map(({ address }) => Number(address.split(':').at(-1))))
+  const takenPorts = listPorts(listeners)
   for (const upgrade of classes) {
     const { to: name } = upgrade
     const object = objectOf(name)
@@ -42,16 +78,11 @@ export function adviseOnListeners(
       listeners.some((one) => objectOf(one.class) === object) ||
       newest.some((one) => one.object !== object && Object.keys(one.calls).map(objectOf).includes(object))
     if (isReached || (!isHttp && !hasHosts)) continue
-    let port = FIRST_PORT
-    while (takenPorts.has(port)) port += 1
-    takenPorts.add(port)
-    const [flag, pinned] = [isHttp ? 'proxy' : 'gateway', `${name}@${version}`]
     const effect = isHttp ? 'no client can reach it' : 'only "upstart call" and client libraries can call it'
-    const fix = hasHosts
-      ? `The next command opens port ${port} to everyone who can reach the hosts`
-      : `Start a peer with --${flag} ${pinned}=127.0.0.1:${port}`
-    advice.notes.push(`${name} has no listener, so ${effect}. ${fix}`)
-    if (hasHosts) advice.next.push(formatCommand(upstart`host add --set ${flag}+=${pinned}=0.0.0.0:${port}`))
+    const listener = { flag: isHttp ? 'proxy' : 'gateway', pinned: `${name}@${version}`, port: takePort(takenPorts) }
+    const { notes, next } = adviseOpening(`${name} has no listener, so ${effect}`, listener, hasHosts)
+    advice.notes.push(...notes)
+    advice.next.push(...next)
   }
   return advice
 }

@@ -1,0 +1,75 @@
+/** Implements `init --app`, which writes the service file of an application. */
+import { existsSync } from 'node:fs'
+import { readdir } from 'node:fs/promises'
+import { join } from 'node:path'
+import { Refusal } from '../../../src/errors.ts'
+import { formatCommand, upstart } from '../../../src/remedy.ts'
+import { SERVICE_FILE } from '../../authoring/application/service-file.ts'
+import { guessService } from '../../authoring/application/service-guess.ts'
+import { writeWhole } from '../../files/whole-file.ts'
+import { unreadable, unwritable } from '../../os/system-errors.ts'
+import { type Answer, noteLines, type Terminal } from '../command-output.ts'
+import { conflict } from '../options.ts'
+import { checkClassName, type ServiceOptions } from './init-service.ts'
+
+/** The options that describe numbered directories, or a service that is already running. */
+const FOREIGN = [
+  ...['replicated', 'server', 'manage', 'parent', 'running', 'latest', 'undo', 'again', 'repack', 'client'],
+  ...['service', 'port', 'network', 'pid', 'unit', 'env', 'include']
+]
+
+async function chooseHosts({ one, eachHost }: ServiceOptions, terminal: Terminal): Promise<string | undefined> {
+  if (one === true && eachHost === true) throw conflict('--one and --each-host cannot be used together')
+  if (one === true || eachHost === true) return one === true ? 'one' : 'each'
+  const answer = await terminal.ask?.('does one host run the service, or each host with its own data (one/each)', '')
+  return answer === 'one' || answer === 'each' ? answer : undefined
+}
+
+export async function initApp(named: string | undefined, options: ServiceOptions, terminal: Terminal): Promise<Answer> {
+  const foreign = Object.entries(options).find(([name, value]) => FOREIGN.includes(name) && value !== undefined)
+  if (foreign !== undefined) throw conflict(`--app and --${foreign[0]} cannot be used together`)
+  const [name, ...others] = options.class ?? []
+  if (others.length > 0) throw conflict('a service file describes one service, so --class can be given only once')
+  if (name !== undefined) checkClassName(name)
+  const directory = named ?? '.'
+  const path = join(directory, SERVICE_FILE)
+  await readdir(directory).catch(unreadable(directory, 'name the directory of the application'))
+  if (existsSync(path)) throw new Refusal('Usage', `${path} exists`, { fix: 'edit it, or remove it first' })
+  const hosts = await chooseHosts(options, terminal)
+  const data = options.writes?.filter((one) => one !== 'nothing')
+  const {
+    text,
+    name: service,
+    guesses,
+    missing,
+    notes
+  } = guessService(directory, { name, command: options.command, data, hosts })
+  await writeWhole(path, Buffer.from(text)).catch(unwritable(path))
+  const origins = [...Map.groupBy(guesses, ({ source }) => source)].map(
+    ([source, some]) => `${some.map(({ key }) => key).join(', ')} from ${source}`
+  )
+  const lines = [
+    `wrote ${path}:`,
+    text.trimEnd().replaceAll(/^/gm, '  '),
+    ...(origins.length === 0 ? [] : [`check these guesses: ${origins.join('; ')}`]),
+    ...noteLines(notes),
+    ...(missing.length === 0 ? [] : [`fill in ${missing.map((key) => `"${key}"`).join(' and ')} before you deploy`])
+  ]
+  const next = [formatCommand(upstart`deploy ${named === undefined ? [] : [named]}`)]
+  return {
+    json: {
+      directory,
+      version: null,
+      classes: service === undefined ? [] : [service],
+      files: [SERVICE_FILE],
+      replaces: [],
+      data: [],
+      guesses,
+      missing,
+      notes,
+      next
+    },
+    text: lines.join('\n'),
+    next
+  }
+}

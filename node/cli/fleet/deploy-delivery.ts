@@ -1,0 +1,198 @@
+/** The steps of `deploy` that follow the packing, whatever the version was packed from: sign, inject, wait, and roll back if asked. */
+import { mkdir } from 'node:fs/promises'
+import { dirname } from 'node:path'
+import { canonicalHash } from '../../../src/canonical-json.ts'
+import { attempt, Refusal, toRefusal } from '../../../src/errors.ts'
+import { advise, type Remedy, step, upstart } from '../../../src/remedy.ts'
+import type { Trust } from '../../../src/trust/trust.ts'
+import type { Manifest } from '../../../src/upgrade/manifest.ts'
+import type { ReleaseOptions } from '../../authoring/application/release-plan.ts'
+import { readEntry } from '../../bundles/upgrade-file.ts'
+import { unwritable } from '../../os/system-errors.ts'
+import { readIntactEntry } from '../authoring/fleet-upgrades.ts'
+import { adviseSigning, withNextSteps } from '../authoring/next-steps.ts'
+import { undo } from '../authoring/undo.ts'
+import { type Answer, EXIT_CODES, withNotes } from '../command-output.ts'
+import type { FleetOptions } from '../fleet-selection.ts'
+import { signUpgradeFile } from '../keys/sign.ts'
+import { readSigners } from '../options.ts'
+import { injectUpgrade } from '../rollout/inject.ts'
+import { withObstacles } from '../rollout/obstacles.ts'
+import type { DeployReport } from './deploy-report.ts'
+import type { Steps } from './steps.ts'
+
+export interface DeployOptions extends FleetOptions, ReleaseOptions {
+  for: number
+  class?: string
+  strict: boolean
+  effort?: string
+  undo: boolean
+  undoOnFailure?: boolean
+  dryRun?: boolean
+  verbose?: boolean
+  settle?: number
+}
+
+/**
+ * Returns whether two manifests come from the same sources. Check and rehearsal results are ignored, because they only inform
+ * the signers.
+ */
+export function isSameUpgrade(a: Manifest, b: Manifest): boolean {
+  const hashOf = ({ checked: _, rehearsed: __, ...content }: Manifest) => canonicalHash(content)
+  return hashOf(a) === hashOf(b)
+}
+
+/** Whether a file has this upgrade and can still be injected. Such a file is kept, because other people may have signed it. */
+export async function holdsUpgrade(path: string, manifest: Manifest, trust: Trust): Promise<boolean> {
+  const entry = await readIntactEntry(path)
+  if (entry === undefined || entry.expires <= Date.now() || !isSameUpgrade(entry.content, manifest)) return false
+  return !(attempt(() => trust.signatures('targets', entry)) instanceof Refusal)
+}
+
+export interface DeliveryInit {
+  version: number
+  /** The upgrade file. */
+  file: string
+  /** Whether that file is removed when the command exits. */
+  isTemporary?: boolean
+  /** Where `--undo-on-failure` writes the rollback. */
+  rollbackFile: string
+  /** The argument with which `deploy` finds the sources again. */
+  source: string
+  /** What to do after the version has been rolled back. */
+  correction: Remedy
+  trust: Trust
+  report: DeployReport
+}
+
+export class Delivery {
+  readonly #steps: Steps
+  readonly #options: DeployOptions
+  readonly #init: DeliveryInit
+  readonly #file: string
+  readonly #keptFile: string | null
+
+  constructor(steps: Steps, options: DeployOptions, init: DeliveryInit) {
+    this.#steps = steps
+    this.#options = options
+    this.#init = init
+    this.#file = init.file
+    this.#keptFile = init.isTemporary === true ? null : init.file
+  }
+
+  async send(manifest: Manifest): Promise<Answer> {
+    const incomplete = await this.#sign()
+    if (incomplete !== undefined) return incomplete
+    this.#steps.begin(`sending version ${this.#init.version}`)
+    const { sent, obstacles } = await injectUpgrade(
+      this.#steps.connect,
+      this.#file,
+      this.#options,
+      this.#steps.terminal
+    )
+    const warned = withObstacles(sent, obstacles)
+    this.#init.report.injected(sent, obstacles)
+    const answer = await this.awaitOutcome(manifest)
+    return { ...answer, json: { obstacles: warned.json['obstacles'], ...answer.json } }
+  }
+
+  answerDryRun(services: readonly object[], lines: readonly string[]): Answer {
+    const reason = 'this was a dry run, so nothing was written, signed or injected'
+    const json = { outcome: 'dry run', version: this.#init.version, path: this.#keptFile, reason, next: [], services }
+    return { json, text: [...lines, reason].join('\n') }
+  }
+
+  /** Signs the upgrade file with the available keys. @returns The final result of the command if signatures are still missing. */
+  async #sign(): Promise<Answer | undefined> {
+    const count = async () => this.#init.trust.signatures('targets', await readEntry(this.#file))
+    const { sign, signWith } = this.#options
+    const before = await count()
+    // The root file may be older than the fleet's root, so the signatures are counted here and not by `sign`.
+    if (before.present < before.threshold && (sign !== undefined || signWith !== undefined)) {
+      this.#steps.begin(`signing ${this.#file}`)
+      await signUpgradeFile(this.#file, await readSigners(this.#options), null)
+    }
+    const { present, threshold } = await count()
+    if (present >= threshold) return undefined
+    const { version, source } = this.#init
+    const { past, future, force } = this.#options
+    const flags = [
+      ...(past === undefined ? [] : ['--past', past]),
+      ...(future === undefined ? [] : ['--future', future]),
+      ...(force === true ? ['--force'] : []),
+      ...(this.#options.strict ? [] : ['--no-strict']),
+      ...(this.#options.effort === undefined ? [] : ['--effort', this.#options.effort]),
+      ...(this.#options.undo ? [] : ['--no-undo']),
+      ...(this.#options.undoOnFailure === true ? ['--undo-on-failure'] : [])
+    ]
+    const reason = `${this.#file} has ${present} of ${threshold} signatures, so it was not injected`
+    const json = { outcome: 'needs signatures', version, path: this.#file, reason }
+    return withNextSteps(
+      { json, text: [...this.#init.report.describeChecks(), reason].join('\n'), code: EXIT_CODES['waits for you'] },
+      adviseSigning(this.#file, step('continue', upstart`deploy ${source} ${flags}`))
+    )
+  }
+
+  async awaitOutcome(manifest: Manifest): Promise<Answer> {
+    const { version } = this.#init
+    const waited = await this.#init.report.wait(version, this.#options)
+    const { outcome, reason, halt, remedy } = waited.json
+    const json = { outcome, version, path: this.#keptFile, reason, next: [], remedy }
+    const isBlamed = outcome === 'rolled back' || (outcome === 'waits for you' && halt?.blamesVersion === true)
+    const undoes = this.#options.undoOnFailure === true && outcome !== 'done'
+    const answer = await this.#init.report.conclude({ ...waited, json }, waited.json, manifest)
+    if (undoes && isBlamed) return await this.#undo(answer)
+    if (undoes)
+      return withNotes(answer, [
+        `nothing was rolled back, because no guard has found version ${version} to be at fault`
+      ])
+    return answer
+  }
+
+  async #undo(failed: Answer): Promise<Answer> {
+    const { version, rollbackFile: path, correction } = this.#init
+    const notUndone = (why: string, remedy: Remedy): Answer =>
+      withNextSteps({ ...failed, text: `${failed.text}\nversion ${version} was not rolled back: ${why}` }, remedy)
+    // `undo` acts on the newest version, and someone else may have injected a newer version in the meantime.
+    const { head, health = [] } = await this.#steps.connected(this.#options.peer, (connection) => connection.status())
+    if (head.version !== version) return notUndone(`the fleet already has version ${head.version}`, [])
+    const origins = health.flatMap(({ versions }) =>
+      versions.flatMap((one) => (one.version === version ? (one.origin ?? []) : []))
+    )
+    if (origins.length > 0 && origins.every((origin) => origin === 'host'))
+      return notUndone(
+        'the fault was caused by a host, not by the version',
+        advise('inspect', 'see the cause', upstart`status`)
+      )
+    this.#steps.begin(`rolling back version ${version}`)
+    await mkdir(dirname(path), { recursive: true }).catch(unwritable(dirname(path)))
+    const undone = await undo(
+      this.#steps.connect,
+      undefined,
+      { ...this.#options, out: path },
+      this.#steps.terminal
+    ).catch(toRefusal)
+    if (undone instanceof Refusal)
+      return notUndone(undone.remedy === undefined ? undone.message : undone.problem, undone.remedy?.slice(0, 1) ?? [])
+    if (!undone.json.injected)
+      return notUndone(`${path} needs more signatures`, adviseSigning(path, step('send it', upstart`inject ${path}`)))
+    this.#steps.detail(undone.text)
+    const waited = await this.#init.report.wait(version + 1, this.#options)
+    const isComplete = waited.json.outcome === 'done'
+    const state = isComplete
+      ? `version ${version} was rolled back`
+      : `the rollback of version ${version} is not complete`
+    const remedy = isComplete ? correction : advise('wait', 'see its progress', upstart`wait ${version + 1}`)
+    const answer = {
+      json: {
+        ...failed.json,
+        outcome: isComplete ? 'undone' : 'undoing',
+        rollback: waited.json,
+        ...(undone.json.obstacles && { obstacles: undone.json.obstacles })
+      },
+      text: `${failed.text}\n${state}: ${waited.text}`,
+      code: EXIT_CODES[isComplete ? 'rolled back' : 'waits for you']
+    }
+    return withNextSteps(answer, remedy)
+  }
+}

@@ -1,0 +1,170 @@
+/** Implements `deploy` for a service file (SPEC C61). It writes nothing into the application's directory, except through `build`. */
+import { existsSync } from 'node:fs'
+import { mkdir } from 'node:fs/promises'
+import { homedir } from 'node:os'
+import { dirname, join } from 'node:path'
+import { Refusal } from '../../../src/errors.ts'
+import { shortHash } from '../../../src/names.ts'
+import { advise, option, step, upstart } from '../../../src/remedy.ts'
+import type { Trust } from '../../../src/trust/trust.ts'
+import type { Manifest } from '../../../src/upgrade/manifest.ts'
+import { packRelease } from '../../authoring/application/pack-release.ts'
+import type { FleetUpgrades } from '../../authoring/application/release-history.ts'
+import { planRelease, type Release } from '../../authoring/application/release-plan.ts'
+import type { ServiceFile } from '../../authoring/application/service-file.ts'
+import { unpackUpgrade } from '../../authoring/pack/parent-files.ts'
+import { openUpgradeFile, readEntry, writeUpgradeFile } from '../../bundles/upgrade-file.ts'
+import { removeFile } from '../../files/removed-trees.ts'
+import { withScratchDirectory } from '../../files/temporary-directories.ts'
+import { unwritable } from '../../os/system-errors.ts'
+import type { CheckedUpgrade } from '../authoring/pack.ts'
+import { type Answer, noteLines, withNotes } from '../command-output.ts'
+import { expiry, readSigners, UPGRADE_LIFETIME } from '../options.ts'
+import { Delivery, type DeployOptions, holdsUpgrade } from './deploy-delivery.ts'
+import { DeployReport } from './deploy-report.ts'
+import { FleetReader } from './fleet-reader.ts'
+import { adviseOnNewClients } from './missing-listeners.ts'
+import type { Steps } from './steps.ts'
+
+type Fleet = FleetUpgrades & { trust: Trust }
+
+class ReleaseDeployment {
+  readonly #steps: Steps
+  readonly #options: DeployOptions
+  readonly #fleet: Fleet
+  readonly #release: Release
+  readonly #report: DeployReport
+  /** Where the upgrade file waits for the signatures of other people. */
+  readonly #keptFile: string
+
+  constructor(steps: Steps, options: DeployOptions, fleet: Fleet, release: Release) {
+    this.#steps = steps
+    this.#options = options
+    this.#fleet = fleet
+    this.#release = release
+    this.#report = new DeployReport(steps, release.definition, fleet.status)
+    const cache = process.env['XDG_CACHE_HOME'] || join(homedir(), '.cache')
+    this.#keptFile = join(cache, 'upstart', shortHash(fleet.trust.fleet), `${release.service.settings.name}.upgrade`)
+  }
+
+  #deliver(file: string): Delivery {
+    const { definition, service } = this.#release
+    const source = service.path
+    return new Delivery(this.#steps, this.#options, {
+      version: definition.version,
+      file,
+      isTemporary: file !== this.#keptFile,
+      rollbackFile: this.#keptFile.replace(/upgrade$/, 'undo.upgrade'),
+      source,
+      correction: advise('replace', 'commit a correction, and deploy it', upstart`deploy ${source}`),
+      trust: this.#fleet.trust,
+      report: this.#report
+    })
+  }
+
+  /** A version with the same contents may still be on its way, for example if an earlier command was killed. */
+  async awaitUnchanged(): Promise<Answer> {
+    const { content } = this.#release.previous!.entry
+    const delivery = this.#deliver('')
+    this.#steps.say(
+      `there is nothing to deploy: version ${content.version} has these contents (${content.description})`
+    )
+    const answer = this.#options.dryRun === true ? delivery.answerDryRun([], []) : await delivery.awaitOutcome(content)
+    const unchanged = { ...answer, json: { ...answer.json, unchanged: true } }
+    return this.#options.past === undefined ? unchanged : this.#withNewListener(unchanged, content)
+  }
+
+  async deploy(scratch: string): Promise<Answer> {
+    const { contents, notes } = this.#release
+    this.#report.begin(contents.description, this.#options.dryRun === true)
+    for (const line of noteLines(notes)) this.#steps.say(line)
+    const packed = await this.#pack(join(scratch, 'release.upgrade'))
+    this.#report.packed(packed)
+    if (this.#options.dryRun === true) return await this.#plan(packed, scratch)
+    await this.#refuseOvertaken()
+    const file = await this.#chooseFile(packed)
+    const answer = await this.#deliver(file).send(packed.manifest)
+    if (answer.json['outcome'] === 'needs signatures') return answer
+    removeFile(file)
+    return this.#withNewListener({ ...answer, json: { ...answer.json, path: null } }, packed.manifest)
+  }
+
+  #withNewListener(answer: Answer, { version, classes }: Manifest): Answer {
+    const { to, past } = classes[0]!
+    if (answer.json['outcome'] !== 'done' || past === null || past === 'subtype') return answer
+    const hasHosts = this.#steps.context?.hosts.some(({ ssh }) => ssh !== undefined) === true
+    const advice = adviseOnNewClients(to, version, this.#fleet.status, hasHosts)
+    const next = [...(answer.next ?? []), ...advice.next]
+    return withNotes({ ...answer, json: { ...answer.json, next }, next }, advice.notes)
+  }
+
+  async #pack(out: string): Promise<CheckedUpgrade> {
+    const { undo, dryRun } = this.#options
+    const { definition, previous } = this.#release
+    const signers = dryRun === true || existsSync(this.#keptFile) ? [] : await readSigners(this.#options)
+    this.#steps.begin(`packing version ${definition.version}`)
+    const expiresMs = expiry(UPGRADE_LIFETIME, Date.now())
+    const target = { fleet: this.#fleet.trust.fleet, out, expiresMs, signers, hasRollback: undo }
+    const packed = await packRelease(this.#release, this.#fleet, target)
+    const lacksRollback = undo && previous !== undefined && definition.replaces.length === 0 && !packed.rollback
+    if (lacksRollback)
+      throw new Refusal('CheckFailed', `version ${definition.version} would have no rollback: ${packed.lack}`, {
+        fix: [option('force', 'to release it without a rollback', step('pass --no-undo'))]
+      })
+    const types = { errors: [], unchecked: 'the application has a build of its own', isOptional: true as const }
+    return { ...packed, hints: [], chains: [], types, signatures: signers.length }
+  }
+
+  async #plan({ path, hash, rollback }: CheckedUpgrade, scratch: string): Promise<Answer> {
+    const { describePlan, planDeployment } = await import('./deploy-plan.ts')
+    const { status, chain, rivals } = this.#fleet
+    const unpacked = join(scratch, hash)
+    await unpackUpgrade(path, unpacked)
+    const services = await planDeployment({
+      status,
+      chain: [...chain.map(({ envelope }) => envelope), await readEntry(path)],
+      rivals: rivals.map(({ envelope }) => envelope),
+      hasRollback: rollback,
+      unpack: async (wanted) => (wanted === hash ? unpacked : undefined)
+    })
+    return this.#deliver(path).answerDryRun(services, services.map(describePlan))
+  }
+
+  /** Two versions with one number would fork the upgrade log, and a build leaves much time for that. */
+  async #refuseOvertaken(): Promise<void> {
+    const { head, log } = await this.#steps.connected(this.#options.peer, (connection) => connection.status())
+    if (head.hash === this.#fleet.status.head.hash) return
+    const problem = `version ${head.version} (${log.at(-1)?.description}) was deployed during the build, so nothing was sent`
+    throw new Refusal('StaleParent', problem, {
+      fix: advise('repair', 'deploy again', upstart`deploy ${this.#release.service.path}`)
+    })
+  }
+
+  /** Returns the file to sign and inject. A file that lacks signatures has to outlast this command. */
+  async #chooseFile({ path, manifest }: CheckedUpgrade): Promise<string> {
+    const [kept, { trust }] = [this.#keptFile, this.#fleet]
+    await using draft = await openUpgradeFile(path)
+    const { present, threshold } = trust.signatures('targets', draft.envelope)
+    if (present >= threshold) return path
+    if (await holdsUpgrade(kept, manifest, trust)) return kept
+    await mkdir(dirname(kept), { recursive: true, mode: 0o700 }).catch(unwritable(dirname(kept)))
+    await writeUpgradeFile(kept, draft.envelope.bytes, draft.bundle(), draft.bundleLength)
+    return kept
+  }
+}
+
+export async function deployRelease(steps: Steps, service: ServiceFile, options: DeployOptions): Promise<Answer> {
+  await using reader = new FleetReader(steps)
+  const fleet = await reader.read(service.settings.name)
+  if (service.settings.build !== undefined) steps.begin(`building: ${service.settings.build}`)
+  const release = await planRelease(service, fleet, options, {
+    progress: (line) =>
+      options.verbose === true ? steps.detail(line) : steps.terminal.progress?.(`building: ${line}`),
+    failure: (lines) => {
+      if (options.verbose !== true) for (const line of lines) steps.say(`  ${line}`)
+    }
+  })
+  const deployment = new ReleaseDeployment(steps, options, fleet, release)
+  if (release.isUnchanged) return await deployment.awaitUnchanged()
+  return await withScratchDirectory('release', (scratch) => deployment.deploy(scratch))
+}
