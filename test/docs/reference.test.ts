@@ -10,6 +10,7 @@ import { FIGURES } from '../../node/http/metrics.ts'
 import { commandsPage } from '../../scripts/src/docs/commands.ts'
 import { configurationPage } from '../../scripts/src/docs/configuration.ts'
 import { dependenciesPage } from '../../scripts/src/docs/dependencies.ts'
+import { serviceSchemaFile } from '../../scripts/src/docs/service-schema.ts'
 import { signalsPage } from '../../scripts/src/docs/signals.ts'
 import { CALL_ERRORS, REFUSALS } from '../../src/errors.ts'
 import { ALARMS } from '../../src/overlay/protocol/alarms.ts'
@@ -21,6 +22,11 @@ const FIX = 'run "node scripts/reference.ts"'
 
 describe('reference pages', () => {
   it('docs/reference/commands.md is current', () => assert.equal(read('commands.md'), commandsPage(), FIX))
+  it('the JSON Schema of the service file is current, and the page of that file has the same keys', () => {
+    assert.equal(read('service-file.schema.json'), serviceSchemaFile(), FIX)
+    const documented = [...read('service-file.md').matchAll(/^\| `(\w+)` \|/gm)].map(([, key]) => key)
+    assert.deepEqual(documented, Object.keys(JSON.parse(serviceSchemaFile()).properties))
+  })
   it('docs/reference/dependencies.md is current, and lists the shipped packages but not the development tools', () => {
     const page = read('dependencies.md')
     assert.equal(page, dependenciesPage(), FIX)
