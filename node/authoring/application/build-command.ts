@@ -16,7 +16,7 @@ function buildEnvironment(line: string): NodeJS.ProcessEnv {
   const inherited = Object.entries(process.env).filter(([name]) => !name.startsWith('UPSTART_'))
   // Without this setting, pip leaves the packages in its target as they are, although the requirements have changed.
   const pip = line.includes('--target') ? { PIP_UPGRADE: '1' } : {}
-  // Peers run `node` with their own Node.js, so native packages have to be built for that version and not for the user's.
+  // Peers run `node` with their own Node, so native packages have to be built for that version and not for the user's.
   const path = `${dirname(process.execPath)}${delimiter}${process.env['PATH'] ?? ''}`
   return { ...pip, ...Object.fromEntries(inherited), PATH: path }
 }

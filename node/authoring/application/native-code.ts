@@ -6,7 +6,7 @@ import { packageOf } from '../pack/file-trees.ts'
 const ELF = 0x7f454c46
 const ELF_BIG_ENDIAN = 2
 const ELF_MACHINE_AT = 18
-/** The machine numbers of ELF, with the names that Node.js gives to the architectures. */
+/** The machine numbers of ELF, with the names that Node gives to the architectures. */
 const MACHINES: Readonly<Record<number, string>> = {
   3: 'ia32',
   21: 'ppc64',

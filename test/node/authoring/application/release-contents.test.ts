@@ -160,7 +160,7 @@ include: [out/lib]\nexclude: ['*.map', /docs]`,
 describe('native code', () => {
   const elf = (machine: number): Buffer => Buffer.from([0x7f, 69, 76, 70, 2, 1, ...Array(12).fill(0), machine, 0])
   const starting = (hex: string): Buffer => Buffer.from(hex.padEnd(40, '0'), 'hex')
-  const [X64, ARM64, MAC, WINDOWS] = [elf(62), elf(183), starting('cffaedfe'), starting('4d5a')]
+  const [INTEL, ARM, MAC, WINDOWS] = [elf(62), elf(183), starting('cffaedfe'), starting('4d5a')]
   const check = (files: Record<string, Buffer>, ...architectures: string[]): void =>
     checkNativeCode(
       Object.entries(files).map(([path, contents]) => ({ path, contents, tree: path.split('/')[0]! })),
@@ -168,18 +168,18 @@ describe('native code', () => {
     )
 
   it('U31: code for another system or another CPU is refused', () => {
-    for (const foreign of [MAC, WINDOWS, ARM64])
-      assert.throws(() => check({ 'node_modules/a/a.node': foreign, 'node_modules/b/b.node': X64 }, 'x64'), {
+    for (const foreign of [MAC, WINDOWS, ARM])
+      assert.throws(() => check({ 'node_modules/a/a.node': foreign, 'node_modules/b/b.node': INTEL }, 'x64'), {
         name: 'Usage',
         message: /runs on Linux x64, .* node_modules\/a\/a.node \(\w/
       })
-    assert.throws(() => check({ 'packages/yaml/_yaml.so': X64 }, 'x64', 'arm64'), { message: /runs on Linux arm64/ })
+    assert.throws(() => check({ 'packages/yaml/_yaml.so': INTEL }, 'x64', 'arm64'), { message: /runs on Linux arm64/ })
   })
 
   it('U31: builds for several platforms, Windows launchers and Java classes are accepted', () => {
-    check({ 'node_modules/a/prebuilds/darwin/a.node': MAC, 'node_modules/a/prebuilds/linux-x64/a.node': X64 }, 'x64')
+    check({ 'node_modules/a/prebuilds/darwin/a.node': MAC, 'node_modules/a/prebuilds/linux-x64/a.node': INTEL }, 'x64')
     check(
-      { 'node_modules/@img/sharp-darwin-arm64/a.node': MAC, 'node_modules/@img/sharp-linux-x64/a.node': X64 },
+      { 'node_modules/@img/sharp-darwin-arm64/a.node': MAC, 'node_modules/@img/sharp-linux-x64/a.node': INTEL },
       'x64'
     )
     check({ 'packages/pip/t64.exe': WINDOWS, 'classes/Main.class': starting('cafebabe00000041') }, 'x64')
