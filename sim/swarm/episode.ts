@@ -42,21 +42,39 @@ export type Deed =
   | { what: 'undo' | 'abort' | 'retry' | 'hasten' | 'finish' | 'retire' | 'pause' | 'resume' }
   /** With `only`, the operator accepts the findings of these ranks by their ids. */
   | { what: 'accept'; only?: ('data' | 'values')[] }
-  | { what: 'restart' | 'reload' | 'roster' | 'join' }
-  /** `lose` destroys a host for good. `exclude` does the same, and tells the fleet. */
-  | { what: 'hold' | 'restore' | 'leave' | 'lose' | 'exclude' | 'kill-server'; node: number }
+  | { what: 'restart' | 'reload' | 'roster' }
+  /** All spare hosts start at once. With `isUnlisted`, the roster is left to a later step or to a remedy. */
+  | { what: 'join'; isUnlisted?: boolean }
+  /** `lose` destroys a host. */
+  | { what: 'hold' | 'restore' | 'leave' | 'lose' | 'kill-server'; node: number }
+  /** The host is destroyed first, unless the operator is mistaken and it keeps running. */
+  | { what: 'exclude'; node: number; isMistaken?: boolean }
+  /** The excluded hosts come back. With `isUnlisted`, the roster is left to a later step or to a remedy. */
+  | { what: 'readmit'; isUnlisted: boolean }
+  /** A majority of the members is destroyed, beginning with `node`. The operator may exclude them all. */
+  | { what: 'lose-majority'; node: number; excludes: boolean }
   /** A `node` of null starts the command on all hosts, as cron would. */
   | ({ what: 'maintain'; node: number | null } & Maintenance)
   | { what: 'kill-peer' | 'cut-power' | 'stop-unit'; node: number; downMs: number | null }
   | { what: 'hang-server'; node: number }
   | ({ what: 'break-hook' } & WrongHook)
 
-export type Step = { atMs: number } & Deed
+/** A step that waits in the background for a planned stop. The steps after it do not wait. */
+export interface Ambush {
+  /** The time from the beginning of the planned stop to the step. */
+  afterMs: number
+  /** Whether the step's `node` is the member that is being stopped. Otherwise it is another member. */
+  isSameMember: boolean
+}
+
+export type Step = { atMs: number; ambush?: Ambush } & Deed
 
 export interface Episode {
   seed: number
-  /** The initial size of the group. One more host stands by for `join`. */
+  /** The initial size of the group. */
   members: number
+  /** The number of hosts that stand by for `join`. @default 1 */
+  spares?: number
   /** The toy server under the peer or under its own unit, or a class. */
   service: 'server' | 'unit' | 'class'
   quirks: ClusterQuirks
@@ -68,45 +86,102 @@ export interface Episode {
 
 type Setting = Pick<Episode, 'members' | 'service' | 'quirks'>
 
+const SIZES = [
+  { members: 1, spares: 2 },
+  { members: 3, spares: 1 },
+  { members: 3, spares: 1 },
+  { members: 3, spares: 1 },
+  { members: 3, spares: 2 },
+  { members: 3, spares: 2 },
+  { members: 5, spares: 1 }
+]
+
 const OF_CLASS: ClusterQuirks = { readiness: 'self', needsBootstrap: false, catchUpMs: 0, drainMs: null, hooks: [] }
 
-type Weighted = Exclude<Deed['what'], 'hang-server'>
+export const countHosts = ({ members, spares = 1 }: Pick<Episode, 'members' | 'spares'>): number => members + spares
+
+type Kind = Deed['what']
 
 /** How often each kind of step is drawn, relative to the others. */
-const WEIGHTS: Readonly<Record<Weighted, number>> = {
+export const WEIGHTS: Readonly<Record<Kind, number>> = {
   ...{ deploy: 8, undo: 2, abort: 1, retry: 1, accept: 1, hasten: 1, finish: 1, retire: 1 },
   ...{ pause: 1, resume: 1, hold: 1, restart: 3, reload: 1, maintain: 6, restore: 1 },
-  ...{ roster: 1, join: 1, leave: 1, lose: 1, exclude: 1 },
-  ...{ 'kill-server': 1, 'kill-peer': 2, 'cut-power': 2, 'stop-unit': 2, 'break-hook': 3 }
+  ...{ roster: 1, join: 1, leave: 1, lose: 1, exclude: 1, readmit: 1, 'lose-majority': 1 },
+  ...{ 'kill-server': 2, 'hang-server': 2, 'kill-peer': 2, 'cut-power': 2, 'stop-unit': 2, 'break-hook': 3 }
 }
-const INAPPLICABLE: Readonly<Record<Episode['service'], readonly Deed['what'][]>> = {
+const INAPPLICABLE: Readonly<Record<Episode['service'], readonly Kind[]>> = {
   unit: ['accept'],
   server: ['accept', 'stop-unit'],
-  class: ['finish', 'reload', 'stop-unit', 'break-hook']
+  class: ['finish', 'reload', 'stop-unit', 'break-hook', 'hang-server']
+}
+
+const FAULTS: readonly Kind[] = [
+  'kill-server',
+  'hang-server',
+  'hang-server',
+  'kill-peer',
+  'kill-peer',
+  'cut-power',
+  'stop-unit'
+]
+const REPAIRS: readonly Kind[] = ['restart', 'restart', 'undo', 'deploy', 'maintain']
+const STOPS: readonly Kind[] = ['deploy', 'undo', 'restart', 'maintain']
+
+/**
+ * Independent steps seldom meet a group that is already in trouble. So a step may have a sequel: a fault strikes during a planned
+ * stop, the operator reacts to a fault, or the roster changes while members take turns.
+ */
+function drawSequel(random: Generator, { atMs, what }: Step, setting: Setting): Step[] {
+  const draw = (kinds: readonly Kind[]): Deed =>
+    drawDeed(random, random.pick(kinds.filter((one) => !INAPPLICABLE[setting.service].includes(one))), setting)
+  const ambush = { afterMs: random.pick([0, 2, 10]) * TICK_MS, isSameMember: random.chance(0.3) }
+  const laterMs = atMs + random.pick([15, 70, 70]) * TICK_MS
+  if (what === 'deploy' && random.chance(0.3)) return [{ atMs: laterMs, what: 'hasten' }]
+  if (STOPS.includes(what)) return [{ atMs, ambush, ...draw([...FAULTS, 'exclude']) }]
+  if (FAULTS.includes(what)) return [{ atMs: laterMs, ...draw(REPAIRS) }]
+  if (what === 'exclude') return [{ atMs: laterMs, ...draw(['readmit']) }]
+  if (what !== 'join' && what !== 'readmit') return []
+  const cron = { what: 'maintain', node: null, purpose: 'maintenance', workMs: 40 * TICK_MS, isForced: false } as const
+  return [
+    { atMs: laterMs, ...cron },
+    { atMs: laterMs, ambush, what: 'roster' }
+  ]
+}
+
+function drawSteps(random: Generator, setting: Setting): Step[] {
+  // Each episode omits some kinds of steps, so that the remaining kinds meet each other more often.
+  const kinds = (Object.keys(WEIGHTS) as Kind[])
+    .filter((what) => !INAPPLICABLE[setting.service].includes(what) && (what === 'deploy' || random.chance(0.6)))
+    .flatMap((what) => Array.from({ length: WEIGHTS[what] }, () => what))
+  const steps: Step[] = []
+  const add = (step: Step, chance: number): void => {
+    steps.push(step)
+    if (random.chance(chance)) for (const next of drawSequel(random, step, setting)) add(next, chance / 2)
+  }
+  const count = random.between(2, 14)
+  // Nothing can be asked of a single member, so its group grows first.
+  if (setting.members === 1) add({ atMs: 30_000, ...drawDeed(random, 'join', setting) }, 0.8)
+  while (steps.length < count) {
+    const atMs = (steps.at(-1)?.atMs ?? 30_000) + random.below(random.pick([500, 10_000, 60_000, 180_000]))
+    add({ atMs, ...drawDeed(random, random.pick(kinds), setting) }, 0.6)
+  }
+  return steps.sort((a, b) => a.atMs - b.atMs)
 }
 
 export function drawEpisode(seed: number): Episode {
   const random = new Generator(seed, 64)
   const service = random.pick(['server', 'server', 'unit', 'unit', 'class'] as const)
   const quirks = service === 'class' ? OF_CLASS : drawClusterQuirks(random, TICK_MS)
-  const setting = { members: random.pick([3, 3, 3, 5]), service, quirks }
-  // Each episode omits some kinds of steps, so that the remaining kinds meet each other more often.
-  const kinds = (Object.keys(WEIGHTS) as Weighted[])
-    .filter((what) => !INAPPLICABLE[service].includes(what) && (what === 'deploy' || random.chance(0.6)))
-    .flatMap((what) => Array.from({ length: WEIGHTS[what] }, () => what))
-  let atMs = 30_000
-  const steps = Array.from({ length: random.between(2, 14) }, (): Step => {
-    atMs += random.below(random.pick([500, 10_000, 60_000, 180_000]))
-    return { atMs, ...drawDeed(random, random.pick(kinds), setting) }
-  })
-  const first = random.chance(0.4) ? drawCode(random, setting) : {}
-  // Hangs and assessments are drawn last, so that the seeds in the tests keep their other steps.
-  while (service !== 'class' && random.chance(0.2))
-    steps.push({ atMs: random.between(30_000, atMs + 1), what: 'hang-server', node: random.below(setting.members) })
+  const size = random.pick(SIZES)
+  // A single member could not even be upgraded without a bootstrap.
+  if (size.members === 1) quirks.needsBootstrap = false
+  const setting = { ...size, service, quirks }
+  const steps = drawSteps(random, setting)
+  const first = random.chance(0.25) ? drawCode(random, setting) : {}
   const share = service === 'class' ? 0 : random.pick([1, 1, 1, 0.5, 0])
-  const assessing = Array.from({ length: setting.members + 1 }, (_, node) => node).filter(() => random.chance(share))
+  const assessing = Array.from({ length: countHosts(setting) }, (_, node) => node).filter(() => random.chance(share))
   for (const step of steps) if (step.what === 'deploy' && random.chance(share / 2)) step.code.changesOnlyHooks = true
-  return { seed, ...setting, assessing, first, steps: steps.sort((a, b) => a.atMs - b.atMs) }
+  return { seed, ...setting, assessing, first, steps }
 }
 
 function drawCode(random: Generator, { service, quirks, members }: Setting): Code {
@@ -115,8 +190,8 @@ function drawCode(random: Generator, { service, quirks, members }: Setting): Cod
   return random.pick<Code>([{}, {}, { losesData: true }, { isBroken: true }, { defect }])
 }
 
-function drawDeed(random: Generator, what: Weighted, setting: Setting): Deed {
-  const node = random.below(setting.members)
+function drawDeed(random: Generator, what: Kind, setting: Setting): Deed {
+  const node = random.below(Math.max(3, setting.members))
   switch (what) {
     case 'deploy':
       return { what, code: drawCode(random, setting), replaces: random.chance(0.3), isInterrupted: random.chance(0.1) }
@@ -135,12 +210,19 @@ function drawDeed(random: Generator, what: Weighted, setting: Setting): Deed {
         : { what, only: node === 1 ? ['values'] : node === 3 ? ['data'] : ['data', 'values'] }
     case 'break-hook':
       return { what, ...drawWrongHook(random, setting.quirks, setting.members) }
+    case 'join':
+    case 'readmit':
+      return { what, isUnlisted: random.chance(0.6) }
+    case 'exclude':
+      return { what, node, isMistaken: random.chance(0.3) }
+    case 'lose-majority':
+      return { what, node, excludes: random.chance(0.5) }
     case 'hold':
     case 'restore':
     case 'leave':
     case 'lose':
-    case 'exclude':
     case 'kill-server':
+    case 'hang-server':
       return { what, node }
     default:
       return { what }

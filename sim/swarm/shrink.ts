@@ -66,7 +66,7 @@ export function shrinkEpisode(failing: Episode, breaks: (candidate: Episode) => 
     )
     takes({ ...best, first: {} })
     if (best.service === 'unit') takes({ ...best, service: 'server' })
-    for (const plain of [{ readiness: 'self' }, { needsBootstrap: false }, { drainMs: null }] as const)
+    for (const plain of [{ readiness: 'self' }, { needsBootstrap: false }, { drainMs: null }, { replayMs: 0 }] as const)
       takes({ ...best, quirks: { ...best.quirks, ...plain } })
     for (const hook of best.quirks.hooks.filter((one) => one !== 'ready'))
       takes({ ...best, quirks: { ...best.quirks, hooks: best.quirks.hooks.filter((one) => one !== hook) } })

@@ -5,13 +5,19 @@
 import type { HookName } from '../../src/upgrade/server-recipe.ts'
 import { peerName } from '../names.ts'
 import type { ClusterQuirks, WrongHook } from '../toy/quirks.ts'
-import { type HookResult, isServing, runHook, type Situation, type ToyProcess } from '../toy/rules.ts'
-import { type Observation, StopJudge, type Taking } from '../toy/stop-judge.ts'
-import type { Code, Episode } from './episode.ts'
+import { findExit, type HookResult, isServing, runHook, type Situation, type ToyProcess } from '../toy/rules.ts'
+import { describeHook, type Observation, StopJudge, type Taking } from '../toy/stop-judge.ts'
+import { type Code, countHosts, type Episode } from './episode.ts'
 import type { Journal } from './journal.ts'
 
 /** A peer notices a broken connection within five seconds, and the news of an exit needs a probe and a message. */
 const NOTICE_MS = 8000
+export const MINUTE_MS = 60_000
+/** A version keeps crashing once this many of its processes in a row have exited. */
+const CRASH_LOOP = 3
+
+/** These observations would flood the journal. */
+const FREQUENT = new Set<Observation['what']>(['ready', 'not-alive', 'cannot-reverse'])
 
 export interface ToyMember {
   readonly node: number
@@ -21,6 +27,12 @@ export interface ToyMember {
   /** The version that ran last, or 0. */
   version: number
   isServing: boolean
+  /** Whether its last process ended without a stop signal. */
+  hasCrashed: boolean
+  /** How many processes of its version in a row have exited because of their defect. */
+  ownExits: number
+  /** The versions that kept crashing on other members when a planned stop took this member in good health. */
+  crashingAtStop: number[]
   /** When it last lost its process other than by a planned stop. */
   failedAtMs: number
   /** Whether clients have written to it. */
@@ -40,20 +52,37 @@ export class ToyCluster {
   progressMs = 0
   /** Whether the primary is down for a planned stop that began in a healthy cluster, and nothing else has gone wrong since. */
   isPrimaryAway = false
+  /** The last planned stop that took a serving member. */
+  lastTaking: { node: number; atMs: number } | undefined
+  /** When a member last responded to a client, or undefined if none ever has. */
+  answeredAtMs: number | undefined
   readonly #journal: Journal
   readonly #now: () => number
-  readonly #judge = new StopJudge({ limit: 1, noticeMs: NOTICE_MS })
+  readonly #judge: StopJudge
   #hasStoppedEntirely = false
 
-  constructor({ quirks, members, assessing = [] }: Episode, journal: Journal, now: () => number) {
+  constructor(episode: Episode, journal: Journal, now: () => number) {
+    const { quirks, members, assessing = [] } = episode
+    const canReverse = quirks.hooks.includes('afterAbort')
+    this.#judge = new StopJudge({ limit: 1, noticeMs: NOTICE_MS, minuteMs: MINUTE_MS, canReverse })
     this.quirks = quirks
     this.assessing = assessing
     this.#journal = journal
     this.#now = now
-    this.members = Array.from({ length: members + 1 }, (_, node) => ({
-      ...{ node, isListed: node < members, version: 0, isServing: false },
+    this.members = Array.from({ length: countHosts(episode) }, (_, node) => ({
+      ...{
+        node,
+        isListed: node < members,
+        version: 0,
+        isServing: false,
+        hasCrashed: false,
+        ownExits: 0,
+        crashingAtStop: []
+      },
       ...{ failedAtMs: Number.NEGATIVE_INFINITY, hasWrites: false, wrongHooks: [] }
     }))
+    for (const { node } of this.members.slice(members))
+      this.#judge.observe({ atMs: 0, member: peerName(node), what: 'removed' })
   }
 
   get listed(): ToyMember[] {
@@ -63,7 +92,7 @@ export class ToyCluster {
   add(node: number): void {
     const member = this.members[node]!
     member.isListed = true
-    if (member.isServing) this.#observe(member, 'serving')
+    this.#observe(member, 'added')
   }
 
   remove(node: number): void {
@@ -79,10 +108,17 @@ export class ToyCluster {
         'law 1',
         `${peerName(node)} has lost acknowledged writes in the migration to version ${version}`
       )
+    if (version !== member.version) member.ownExits = 0
+    if (member.crashingAtStop.splice(0).some((one) => one === version && one !== member.version))
+      this.#journal.report(
+        'law 2',
+        `${peerName(node)} was healthy, and is stopped for a version that keeps crashing elsewhere`
+      )
     if (member === this.listed[0]) this.isPrimaryAway = false
     if (version !== member.version) this.progressMs = this.#now()
+    const mustReplay = member.version > 0 && (member.hasCrashed || !this.haveSameProgram(member.version, version))
     member.version = version
-    member.process = { startedAtMs: this.#now(), defect }
+    member.process = { startedAtMs: this.#now(), defect, mustReplay }
     this.#observe(member, 'started', `version ${version}`)
     this.update()
   }
@@ -121,6 +157,8 @@ export class ToyCluster {
   /** Sends the stop signal of a planned stop. */
   signal(node: number, purpose: string, isExempt: boolean): void {
     const member = this.members[node]!
+    if (member.isListed && member.isServing && !isExempt && this.#isSound(member))
+      member.crashingAtStop = this.listed.filter((one) => this.#keepsCrashing(one)).map(({ version }) => version)
     this.take(node, 'stop', purpose, isExempt)
     member.process!.isStopping = true
     const isKnownDown = ({ process, failedAtMs }: ToyMember): boolean =>
@@ -134,7 +172,10 @@ export class ToyCluster {
   exit(node: number, cause: string): void {
     const member = this.members[node]!
     if (member.process === undefined) return
-    if (member.process.isStopping !== true) member.failedAtMs = this.#now()
+    const exit = findExit(this.quirks, member.process)
+    member.ownExits = exit !== undefined && exit.atMs <= this.#now() ? member.ownExits + 1 : 0
+    member.hasCrashed = member.process.isStopping !== true
+    if (member.hasCrashed) member.failedAtMs = this.#now()
     member.process = undefined
     member.isServing = false
     this.#observe(member, 'exited', cause)
@@ -148,6 +189,11 @@ export class ToyCluster {
     this.update()
   }
 
+  /** A unit outlives its peer, and nobody is then left to reverse its drain. */
+  onPeerKilled(node: number): void {
+    this.#observe(this.members[node]!, 'cannot-reverse')
+  }
+
   bootstrap(): void {
     if (this.#hasStoppedEntirely && this.quirks.needsBootstrap)
       this.#journal.note('the operator bootstraps the cluster')
@@ -156,12 +202,9 @@ export class ToyCluster {
 
   take(node: number, what: Taking, purpose: string, isExempt: boolean): void {
     this.update()
-    const isSound = ({ node: one, version, process }: ToyMember): boolean =>
-      process !== undefined &&
-      process.defect === undefined &&
-      this.predict(one, 'ready', version).outcome === 'succeeds'
     if (what === 'stop' && this.quirks.readiness === 'primary')
-      this.isPrimaryAway = node === this.listed[0]!.node && !isExempt && this.listed.every(isSound)
+      this.isPrimaryAway = node === this.listed[0]!.node && !isExempt && this.listed.every((one) => this.#isSound(one))
+    if (this.members[node]!.isServing) this.lastTaking = { node, atMs: this.#now() }
     this.#observe(this.members[node]!, what, purpose, isExempt)
   }
 
@@ -179,7 +222,10 @@ export class ToyCluster {
   }
 
   run(node: number, hook: HookName, version: number): HookResult['outcome'] {
-    const { outcome, effect } = this.predict(node, hook, version)
+    const result = this.predict(node, hook, version)
+    const { outcome, effect } = result
+    const sighting = describeHook(hook, result)
+    if (sighting !== undefined) this.#observe(this.members[node]!, sighting)
     if (effect === 'reverse') this.reverseDrain(node)
     if (effect === 'drain') {
       this.take(node, 'drain', 'beforeStop', false)
@@ -203,28 +249,32 @@ export class ToyCluster {
       member.hasWrites = true
       this.#observe(member, member.isServing ? 'serving' : 'not-serving')
     }
+    if (this.listed.some((one) => one.isServing)) this.answeredAtMs = this.#now()
+    this.#report('reversal', this.#judge.findOverdueDrain(this.#now()))
   }
 
-  /** If readiness depends on the primary, nothing fails over: the first member is the primary until the operator removes it. */
-  #situationOf(member: ToyMember): Situation {
-    const { quirks, listed } = this
-    const running = listed.filter(({ process }) => process !== undefined && process.isStopping !== true)
-    const leader = quirks.readiness === 'primary' && running[0] !== listed[0] ? undefined : running[0]
-    const primary = leader === undefined ? 'none' : leader === member ? 'self' : 'other'
-    const view = {
-      size: listed.length,
-      running: running.length,
-      primary,
-      hasStoppedEntirely: this.#hasStoppedEntirely
-    } as const
-    return { quirks, process: member.process, view, nowMs: this.#now() }
+  #isSound({ node, version, process }: ToyMember): boolean {
+    if (process === undefined || process.defect !== undefined) return false
+    return this.predict(node, 'ready', version).outcome === 'succeeds'
   }
 
-  #observe({ node, isListed }: ToyMember, what: Observation['what'], detail = '', isExempt = false): void {
+  #keepsCrashing({ ownExits, failedAtMs }: ToyMember): boolean {
+    return ownExits >= CRASH_LOOP && this.#now() - failedAtMs < MINUTE_MS
+  }
+
+  #situationOf({ process }: ToyMember): Situation {
+    const cluster = this.listed.map((one) => one.process)
+    return { quirks: this.quirks, process, cluster, hasStoppedEntirely: this.#hasStoppedEntirely, nowMs: this.#now() }
+  }
+
+  #observe({ node }: ToyMember, what: Observation['what'], detail = '', isExempt = false): void {
     const member = peerName(node)
-    this.#journal.note(`${member} ${what}${detail && ` (${detail})`}`)
-    const breach = isListed ? this.#judge.observe({ atMs: this.#now(), member, what, isExempt }) : undefined
+    if (!FREQUENT.has(what)) this.#journal.note(`${member} ${what}${detail && ` (${detail})`}`)
+    this.#report(detail, this.#judge.observe({ atMs: this.#now(), member, what, isExempt }))
+  }
+
+  #report(purpose: string, breach: string | undefined): void {
     if (breach !== undefined)
-      this.#journal.report('law 2', `${detail}: ${breach}`, `${detail}: ${breach.replace(/ and P\d.*/, '')}`)
+      this.#journal.report('law 2', `${purpose}: ${breach}`, `${purpose}: ${breach.replace(/ and P\d.*/, '')}`)
   }
 }

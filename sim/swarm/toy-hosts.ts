@@ -51,6 +51,7 @@ export class ToyHosts {
 
   killPeer(node: number, downMs: number | null): void {
     this.#fleet.machines[node]!.crash()
+    this.#cluster.onPeerKilled(node)
     // A pause ends with the processes that were paused.
     if (this.#commands.get(node)?.request.purpose === 'backup') this.endCommand(node)
     this.after(downMs, () => this.start(node))
@@ -66,6 +67,12 @@ export class ToyHosts {
   destroy(node: number): void {
     this.#fleet.machines[node]!.departed = true
     this.cutPower(node, null)
+  }
+
+  /** Brings back a host that was destroyed, unless its peer has left the fleet. Its disk stands for a backup from the moment of its loss. */
+  bringBack(node: number): void {
+    this.#fleet.machines[node]!.departed = false
+    this.start(node)
   }
 
   stopUnit(node: number, downMs: number | null): void {

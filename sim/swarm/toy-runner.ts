@@ -9,14 +9,14 @@ import { EventKind } from '../kernel/event-queue.ts'
 import type { Course, HookOutcome, HostClusters } from '../machine/cluster-interface.ts'
 import { objectName } from '../names.ts'
 import type { ServerVersion } from '../scenario.ts'
-import { findExit, savingMs } from '../toy/rules.ts'
+import { findExit, savingMs, startLimitMs } from '../toy/rules.ts'
 import type { ToyCluster } from './toy-cluster.ts'
 
 export const LINEAGE = 'Toy'
 export const OBJECT = objectName(LINEAGE)
 export const UNIT = 'toy.service'
 
-/** The recipe's `start.within` and `stop.within`. */
+/** The recipe's usual `start.within`, and its `stop.within`. */
 const [START_MS, STOP_MS] = [60_000, 30_000]
 /** The time limits of `ready`, `alive` and `leader`, and of the other hooks. */
 const [PROBE_LIMIT_MS, HOOK_LIMIT_MS] = [10_000, 60_000]
@@ -101,9 +101,10 @@ export class ToyRunner implements HostClusters {
     } else if (member.version < version && this.#cluster.haveSameProgram(member.version, version))
       this.#cluster.keep(node, version)
     host.isStoppedByPeer = host.wasStoppedBefore = false
+    const dueAtMs = now + startLimitMs(this.#cluster.quirks, START_MS)
     host.watch = {
-      ...{ version, ready: false, overdue: false, overdueAtMs: now + START_MS, readySinceMs: 0, pendingMs: [] },
-      ...{ aliveAtMs: now + ALIVE_INTERVAL_MS, sparedUntilMs: now + START_MS, failures: 0 }
+      ...{ version, ready: false, overdue: false, overdueAtMs: dueAtMs, readySinceMs: 0, pendingMs: [] },
+      ...{ aliveAtMs: now + ALIVE_INTERVAL_MS, sparedUntilMs: dueAtMs, failures: 0 }
     }
   }
 
@@ -161,6 +162,7 @@ export class ToyRunner implements HostClusters {
   #beginHook(node: number, { command, version }: HookCommand): Course | undefined {
     if (command === 'reload' || this.#cluster.predict(node, HOOK_OF[command], version).outcome !== 'hangs')
       return undefined
+    this.#cluster.run(node, HOOK_OF[command], version)
     const durationMs = command === 'probe' || command === 'leader' ? PROBE_LIMIT_MS : HOOK_LIMIT_MS
     return { durationMs, reason: `the "${HOOK_OF[command]}" hook did not exit in time` }
   }
@@ -214,8 +216,8 @@ export class ToyRunner implements HostClusters {
     this.#cluster.update()
     for (const { node, process } of this.#cluster.members) {
       const host = this.#hosts[node]!
-      const exit = findExit(this.#cluster.quirks, process?.defect)
-      if (exit !== undefined && now >= process!.startedAtMs + exit.afterMs)
+      const exit = process && findExit(this.#cluster.quirks, process)
+      if (exit !== undefined && now >= exit.atMs)
         this.end(node, exit.code === 0 ? 'zero' : 'crash', `code ${exit.code}`)
       if (host.restartsAtMs !== undefined && now >= host.restartsAtMs) this.startUnit(node)
       if (host.watch !== undefined) this.#probeAlive(node, host.watch, now)

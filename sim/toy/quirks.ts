@@ -7,12 +7,19 @@ import type { HookName } from '../../src/upgrade/server-recipe.ts'
 
 /** The quirks that all versions and members of a cluster have. */
 export interface ClusterQuirks {
-  /** What `ready` needs in addition to a member that has caught up. With `quorum`, serving needs the quorum too. */
-  readiness: 'self' | 'quorum' | 'primary'
+  /**
+   * What `ready` needs in addition to a member that has caught up. With `quorum`, serving needs the quorum too. With `cluster`, the
+   * hook asks whether all members work, as a check for under-replicated partitions does.
+   */
+  readiness: 'self' | 'quorum' | 'primary' | 'cluster'
+  /** A member that hangs or replays its log does not count for the quorum. Otherwise every process counts. */
+  dropsSilentMembers?: boolean
   /** After all members have stopped, none serves until somebody bootstraps the cluster, as with Galera. */
   needsBootstrap: boolean
   /** The time from the start of a process until it can serve. */
   catchUpMs: number
+  /** How long a process replays its log before it catches up, if it follows a crash or another version. */
+  replayMs?: number
   /** How long `beforeStop` responds "not yet" after it has begun a drain, or null if that hook does not drain. */
   drainMs: number | null
   /** The `RestartSec` of a simulated unit, if it is not the usual one. With 0, the peer never sees the unit without a process. */
@@ -55,10 +62,12 @@ export function drawClusterQuirks(random: Generator, tickMs: number): ClusterQui
   const optional = (['check', 'alive', 'leader', 'beforeStop', 'finish'] as const).filter(() => random.chance(0.6))
   const hasBeforeStop = optional.includes('beforeStop')
   return {
-    readiness: random.pick(['self', 'quorum', 'primary'] as const),
+    readiness: random.pick(['self', 'quorum', 'quorum', 'primary', 'cluster', 'cluster'] as const),
+    dropsSilentMembers: random.chance(0.8),
     needsBootstrap: random.chance(0.3),
     catchUpMs: random.pick([1, 3, 15]) * tickMs,
-    drainMs: hasBeforeStop && random.chance(0.6) ? random.pick([0, 3, 20]) * tickMs : null,
+    ...(random.chance(0.4) && { replayMs: 150 * tickMs }),
+    drainMs: hasBeforeStop && random.chance(0.7) ? random.pick([0, 3, 20, 20]) * tickMs : null,
     hooks: ['ready', ...optional, ...(hasBeforeStop && random.chance(0.7) ? (['afterAbort'] as const) : [])]
   }
 }

@@ -9,6 +9,8 @@ import type { ClusterQuirks, Defect, WrongHook } from './quirks.ts'
 export interface ToyProcess {
   startedAtMs: number
   defect?: Defect | undefined
+  /** The process follows a crash or another version, so it has to replay its log. */
+  mustReplay?: boolean | undefined
   drainedAtMs?: number | undefined
   /** The process has received its stop signal. */
   isStopping?: boolean | undefined
@@ -16,34 +18,40 @@ export interface ToyProcess {
   isHung?: boolean | undefined
 }
 
-/** The cluster as one member sees it. */
-export interface ClusterView {
-  /** The number of members, whether or not they run. */
-  size: number
-  /** The number of members with a process that this member reaches, including itself. */
-  running: number
-  /** Where the primary runs, or `none` if this member does not reach it. */
-  primary: 'self' | 'other' | 'none'
-  /** All members have been stopped at once since the cluster was last bootstrapped. */
-  hasStoppedEntirely: boolean
-}
-
 export interface Situation {
   quirks: ClusterQuirks
   /** The member's process, or undefined if it has none. */
   process: ToyProcess | undefined
-  view: ClusterView
+  /** The process of each member of the cluster, in the order in which they become the primary. It contains `process` itself. */
+  cluster: readonly (ToyProcess | undefined)[]
+  /** All members have been stopped at once since the cluster was last bootstrapped. */
+  hasStoppedEntirely: boolean
   nowMs: number
 }
 
-export const hasQuorum = ({ size, running }: ClusterView): boolean => 2 * running > size
+const isRunning = (process: ToyProcess | undefined): process is ToyProcess =>
+  process !== undefined && process.isStopping !== true
+
+const replayedAtMs = ({ replayMs = 0 }: ClusterQuirks, { startedAtMs, mustReplay }: ToyProcess): number =>
+  startedAtMs + (mustReplay === true ? replayMs : 0)
+
+function hasQuorum({ quirks, cluster, nowMs }: Situation): boolean {
+  const isSilent = (one: ToyProcess): boolean => one.isHung === true || nowMs < replayedAtMs(quirks, one)
+  const voters = cluster.filter((one) => isRunning(one) && !(quirks.dropsSilentMembers === true && isSilent(one)))
+  return 2 * voters.length > cluster.length
+}
+
+/** If readiness depends on the primary, nothing fails over: the first member is the primary until the operator removes it. */
+const findPrimary = ({ quirks, cluster }: Situation): ToyProcess | undefined =>
+  (quirks.readiness === 'primary' ? cluster.slice(0, 1) : cluster).find(isRunning)
 
 /** Whether the member could serve if it were not drained. */
-function isWorking({ quirks, process, view, nowMs }: Situation): boolean {
-  if (process === undefined || process.isStopping === true || process.isHung === true) return false
-  if (quirks.needsBootstrap && view.hasStoppedEntirely) return false
-  if (quirks.readiness === 'quorum' && !hasQuorum(view)) return false
-  const caughtUpMs = nowMs - process.startedAtMs - quirks.catchUpMs
+function isWorking(situation: Situation): boolean {
+  const { quirks, process, hasStoppedEntirely, nowMs } = situation
+  if (!isRunning(process) || process.isHung === true) return false
+  if (quirks.needsBootstrap && hasStoppedEntirely) return false
+  if (quirks.readiness === 'quorum' && !hasQuorum(situation)) return false
+  const caughtUpMs = nowMs - replayedAtMs(quirks, process) - quirks.catchUpMs
   if (caughtUpMs < 0) return false
   return process.defect?.kind !== 'flaps' || Math.floor(caughtUpMs / process.defect.afterMs) % 2 === 0
 }
@@ -52,20 +60,26 @@ function isWorking({ quirks, process, view, nowMs }: Situation): boolean {
 export const isServing = (situation: Situation): boolean =>
   isWorking(situation) && situation.process?.drainedAtMs === undefined
 
-export const acceptsWrites = (situation: Situation): boolean => isServing(situation) && hasQuorum(situation.view)
+export const acceptsWrites = (situation: Situation): boolean => isServing(situation) && hasQuorum(situation)
 
 /** What a correct `ready` hook reports. A drained member is still ready, because it keeps up with its cluster. */
-export const isReady = (situation: Situation): boolean =>
-  isWorking(situation) && (situation.quirks.readiness !== 'primary' || situation.view.primary !== 'none')
-
-/** Returns how long after its start a process exits by itself, and with which code, or undefined if it keeps running. */
-export function findExit(
-  { catchUpMs }: ClusterQuirks,
-  defect: Defect | undefined
-): { afterMs: number; code: number } | undefined {
-  if (defect?.kind !== 'crashes-late' && defect?.kind !== 'exits-zero') return undefined
-  return { afterMs: catchUpMs + defect.afterMs, code: defect.kind === 'exits-zero' ? 0 : 1 }
+function isReady(situation: Situation): boolean {
+  const { quirks, cluster } = situation
+  if (!isWorking(situation)) return false
+  if (quirks.readiness === 'cluster') return cluster.every((process) => isWorking({ ...situation, process }))
+  return quirks.readiness !== 'primary' || findPrimary(situation) !== undefined
 }
+
+/** Returns when a process exits by itself, and with which code, or undefined if it keeps running. */
+export function findExit(quirks: ClusterQuirks, process: ToyProcess): { atMs: number; code: number } | undefined {
+  const { defect } = process
+  if (defect?.kind !== 'crashes-late' && defect?.kind !== 'exits-zero') return undefined
+  const atMs = replayedAtMs(quirks, process) + quirks.catchUpMs + defect.afterMs
+  return { atMs, code: defect.kind === 'exits-zero' ? 0 : 1 }
+}
+
+/** Returns the recipe's `start.within`. The author knows how long a replay takes. */
+export const startLimitMs = ({ replayMs = 0 }: ClusterQuirks, usualMs: number): number => usualMs + replayMs
 
 /** Returns the time from the stop signal until the process exits. */
 export const savingMs = (defect: Defect | undefined): number => (defect?.kind === 'saves-slowly' ? defect.afterMs : 0)
@@ -81,7 +95,7 @@ export interface HookResult {
 export function runHook(hook: HookName, member: number, wrong: readonly WrongHook[], situation: Situation): HookResult {
   const mistake = wrong.find((one) => one.hook === hook && (one.member ?? member) === member)
   if (mistake !== undefined) return { outcome: mistake.how }
-  const { quirks, process, view, nowMs } = situation
+  const { quirks, process, nowMs } = situation
   const respond = (isYes: boolean): HookResult => ({ outcome: isYes ? 'succeeds' : 'declines' })
   if (hook === 'check') return respond(true)
   if (process === undefined) return { outcome: 'fails' }
@@ -93,7 +107,7 @@ export function runHook(hook: HookName, member: number, wrong: readonly WrongHoo
     case 'ready':
       return respond(isReady(situation))
     case 'leader':
-      return respond(view.primary === 'self')
+      return respond(findPrimary(situation) === process)
     case 'afterAbort':
       return { outcome: 'succeeds', effect: 'reverse' }
     case 'beforeStop':

@@ -3,6 +3,7 @@ import { request } from 'node:http'
 import { text } from 'node:stream/consumers'
 import type { Breach } from './breach.ts'
 import type { Service } from './episode.ts'
+import { patientNow } from './patience.ts'
 import { KEY_PREFIX } from './services/sources.ts'
 
 const TIMEOUT_MS = 15_000
@@ -15,6 +16,8 @@ export class ServiceClient {
   acknowledged = 0
   /** Why the last call has failed. */
   failure = ''
+  /** When the service last responded, on the patient clock, or undefined if it never has. */
+  answeredAtMs: number | undefined
   readonly #port: number
   /** The keys that must be readable, with the times at which they were acknowledged. */
   readonly #expected = new Map<string, number>()
@@ -68,13 +71,17 @@ export class ServiceClient {
         this.failure = message
         resolve(undefined)
       }
+      const succeed = (value: unknown): void => {
+        this.answeredAtMs = patientNow()
+        resolve(value)
+      }
       request(
         { host: '127.0.0.1', port: this.#port, path, method, signal: AbortSignal.timeout(TIMEOUT_MS) },
         (response) =>
           text(response)
             .then((body) =>
               response.statusCode === 200
-                ? resolve(JSON.parse(body))
+                ? succeed(JSON.parse(body))
                 : fail({ message: `${response.statusCode} ${body.trim()}` })
             )
             .catch(fail)

@@ -37,13 +37,19 @@ export type Deed =
   | { what: 'deploy'; service: Service; code: Code; replaces: boolean; undoesOnFailure: boolean }
   /** The command is killed when it has printed this many lines, and is then run again. */
   | { what: 'interrupted-deploy'; service: Service; lines: number }
-  | { what: 'undo' | 'abort' | 'retry' | 'hasten' | 'finish' | 'pause' | 'resume' | 'roster' | 'join' }
+  | { what: 'undo' | 'abort' | 'retry' | 'hasten' | 'finish' | 'pause' | 'resume' | 'roster' }
+  /** The new hosts start at once, and one roster adds them all. */
+  | { what: 'join'; count?: number }
+  /** The excluded hosts come back. With `isUnlisted`, the roster is left to a later step or to a remedy. */
+  | { what: 'readmit'; isUnlisted: boolean }
+  /** A majority of the members is destroyed, beginning with `member`. The operator may try to exclude them all. */
+  | { what: 'lose-majority'; member: number; excludes: boolean }
   /** With `usesRemedy`, the operator runs the commands that the status offers for single findings. */
   | { what: 'accept'; usesRemedy: boolean }
   | { what: 'retire'; movesClients: boolean }
   | { what: 'restart'; service: Service }
   /** `exclude` first destroys the host. */
-  | { what: 'hold' | 'backup' | 'restore' | 'leave' | 'exclude' | 'kill-server'; member: number }
+  | { what: 'hold' | 'backup' | 'restore' | 'leave' | 'exclude' | 'kill-server' | 'hang-server'; member: number }
   /** A `member` of null starts the command on all hosts, as cron would. */
   | { what: 'maintain'; member: number | null; workMs: number; isForced: boolean }
   /** With a `downMs` of null, only a remedy starts the peer again. */
@@ -71,13 +77,14 @@ export interface Episode {
 export const WEIGHTS: Readonly<Record<Deed['what'], number>> = {
   ...{ deploy: 6, 'interrupted-deploy': 1, undo: 2, abort: 1, retry: 1, accept: 1, hasten: 1, finish: 1, retire: 1 },
   ...{ pause: 1, resume: 1, hold: 1, restart: 4, maintain: 5, backup: 1, restore: 1 },
-  ...{ roster: 1, join: 1, leave: 1, exclude: 1, 'kill-server': 1, 'kill-peer': 4, 'break-hook': 4 }
+  ...{ roster: 1, join: 1, leave: 1, exclude: 2, readmit: 1, 'lose-majority': 1 },
+  ...{ 'kill-server': 2, 'hang-server': 3, 'kill-peer': 4, 'break-hook': 4 }
 }
 
-/** The steps that destroy state come from a random stream of their own, so that they do not change the other steps of a seed. */
 export function drawEpisode(seed: number): Episode {
-  const [episode, random] = [drawEpisodeWithoutLosses(seed), new Generator(seed, 65)]
-  const insert = (deed: StateDeed, from = 0): number => {
+  const random = new Generator(seed, 64)
+  const episode = drawCommands(random, seed)
+  const insert = (deed: Deed | StateDeed, from = 0): number => {
     const at = from + random.below(episode.steps.length + 1 - from)
     episode.steps.splice(at, 0, { ...deed, pauseMs: 0, isAwaited: false })
     return at
@@ -86,11 +93,12 @@ export function drawEpisode(seed: number): Episode {
     insert({ what: 'delete-files', member: random.below(MEMBERS), service: random.pick(['Notes', 'Toy'] as const) })
   const member = random.below(MEMBERS)
   if (random.chance(0.3)) insert({ what: 'old-copy', member }, insert({ what: 'copy-data', member }) + 1)
+  const exclusion = episode.steps.findIndex(({ what }) => what === 'exclude')
+  if (exclusion >= 0 && random.chance(0.6)) insert(drawDeed(random, 'readmit', episode.quirks), exclusion + 1)
   return episode
 }
 
-export function drawEpisodeWithoutLosses(seed: number): Episode {
-  const random = new Generator(seed, 64)
+function drawCommands(random: Generator, seed: number): Episode {
   const quirks = drawClusterQuirks(random, TICK_MS)
   // Each episode omits some kinds of steps, so that the remaining kinds meet each other more often.
   const kinds = (Object.keys(WEIGHTS) as Deed['what'][])
@@ -148,12 +156,19 @@ function drawDeed(random: Generator, what: Deed['what'], quirks: ClusterQuirks):
       }
     case 'break-hook':
       return { what, ...drawWrongHook(random, quirks, MEMBERS) }
+    case 'join':
+      return { what, count: random.between(1, 2) }
+    case 'readmit':
+      return { what, isUnlisted: random.chance(0.5) }
+    case 'lose-majority':
+      return { what, member, excludes: random.chance(0.5) }
     case 'hold':
     case 'backup':
     case 'restore':
     case 'leave':
     case 'exclude':
     case 'kill-server':
+    case 'hang-server':
       return { what, member }
     default:
       return { what }

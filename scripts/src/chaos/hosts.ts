@@ -16,7 +16,7 @@ export interface Host {
   readonly peer: string
   readonly listen: string
   readonly ports: Readonly<Record<Service, number>>
-  /** A host that is `lost` starts again only if its group has no majority without it. */
+  /** A host that is `lost` starts again only if it is readmitted, or if its group has no majority without it. */
   role: 'member' | 'leaving' | 'lost'
   daemon?: Daemon
   /** Set from the start of `upstart leave`. No other peer may exit by itself, whatever its exit code. */
@@ -32,6 +32,8 @@ const addressOf = ({ listen, peer }: Host): string => `${listen}/p2p/${peer}`
 
 export class Hosts {
   readonly all: Host[] = []
+  /** The hosts of a majority that has been destroyed. A remedy may bring them back. */
+  readonly lostMajority: Host[] = []
   readonly daemons = new Daemons(process.cwd(), resolve('root.json'))
   readonly #toy: ToyCluster
   readonly #trace: Trace
@@ -106,6 +108,7 @@ export class Hosts {
 
   /** Makes a lost host a member again. Its disk stands for a backup from the moment of its loss. */
   async bringBack(host: Host): Promise<void> {
+    if (host.role !== 'lost') return
     host.role = 'member'
     this.#toy.relist(host.name)
     this.#writeContext()

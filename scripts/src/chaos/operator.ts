@@ -99,7 +99,11 @@ export class Operator {
         await Promise.all(this.#background)
         return await (step.what === 'copy-data' ? this.#faults.copyData(host) : this.#faults.bringBackCopy(host))
       case 'join':
-        return await this.#join()
+        return await this.#join(step.count ?? 1)
+      case 'readmit':
+        return await this.#readmit(step)
+      case 'lose-majority':
+        return members.length >= MEMBERS && (await this.#loseMajority(step))
       case 'leave':
       case 'exclude':
         // At least two members remain, because law 2 says nothing about a single member.
@@ -109,6 +113,8 @@ export class Operator {
         return step.downMs === null ? this.#returns.delete(host) : this.#returns.set(host, Date.now() + step.downMs)
       case 'kill-server':
         return toy.kill(host.name)
+      case 'hang-server':
+        return toy.hang(host.name)
       case 'break-hook':
         for (const { name } of chosen) toy.setWrongHooks(name, [...toy.wrongHooksOf(name), { ...step, member: null }])
         return
@@ -207,18 +213,41 @@ export class Operator {
   }
 
   async #signRoster(): Promise<void> {
-    const members = this.#site.hosts.members.map(({ peer }) => peer).join(',')
-    await this.#site.commands.run('roster', '--group', GROUP, '--members', members)
+    const { hosts, commands } = this.#site
+    await commands.run('roster', '--group', GROUP, '--members', hosts.members.map(({ peer }) => peer).join(','))
+    await this.#site.readStatus()
   }
 
-  async #join(): Promise<void> {
-    const { hosts, commands } = this.#site
+  async #join(count: number): Promise<void> {
+    const { hosts } = this.#site
     if (hosts.members.length > MEMBERS || !hosts.members.some(isUp)) return
-    const host = await this.#site.addHost()
-    await hosts.start(host)
+    const added: Host[] = []
+    while (added.length < count) added.push(await this.#site.addHost())
+    await Promise.all(added.map((host) => hosts.start(host)))
+    await this.#welcome(added, true)
+  }
+
+  async #readmit({ isUnlisted }: StepOf<'readmit'>): Promise<void> {
+    const { hosts } = this.#site
+    const lost = hosts.all.filter(({ role, mayLeave }) => role === 'lost' && mayLeave !== true)
+    for (const host of lost) await hosts.bringBack(host)
+    if (lost.length > 0) await this.#welcome(lost, !isUnlisted)
+  }
+
+  async #welcome(started: readonly Host[], signsRoster: boolean): Promise<void> {
+    const { hosts, commands } = this.#site
     await commands.run('wait', '--peers', String(hosts.members.filter(isUp).length), ...LIMIT)
-    await this.#signRoster()
-    this.#site.startClients(host)
+    if (signsRoster) await this.#signRoster()
+    for (const host of started) this.#site.startClients(host)
+  }
+
+  async #loseMajority({ member, excludes }: StepOf<'lose-majority'>): Promise<void> {
+    const { hosts, commands } = this.#site
+    const { members } = hosts
+    const lost = [...members, ...members].slice(member, member + Math.ceil(members.length / 2))
+    for (const host of lost) await this.#destroy(host)
+    hosts.lostMajority.push(...lost)
+    if (excludes) for (const { name } of lost) await commands.run('exclude', name, '--group', GROUP)
   }
 
   async #leave(host: Host): Promise<void> {
@@ -231,9 +260,12 @@ export class Operator {
   }
 
   async #exclude(host: Host): Promise<void> {
-    const { hosts, commands } = this.#site
-    await hosts.stop(host, 'SIGKILL')
-    hosts.remove(host, 'lost')
-    await commands.run('exclude', host.name, '--group', GROUP)
+    await this.#destroy(host)
+    await this.#site.commands.run('exclude', host.name, '--group', GROUP)
+  }
+
+  async #destroy(host: Host): Promise<void> {
+    await this.#site.hosts.stop(host, 'SIGKILL')
+    this.#site.hosts.remove(host, 'lost')
   }
 }

@@ -4,10 +4,13 @@
  */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { setTimeout as delay } from 'node:timers/promises'
+import type { Status } from '../../../node/operator/status.ts'
 import type { Breach } from './breach.ts'
-import type { Episode } from './episode.ts'
+import { type Episode, SERVICES, type Service } from './episode.ts'
 import { Operator } from './operator.ts'
+import { patientNow } from './patience.ts'
 import { FleetRecovery } from './recovery.ts'
+import { judgeSilence } from './silence-law.ts'
 import { Site } from './site.ts'
 
 export interface Outcome {
@@ -20,19 +23,32 @@ export interface Outcome {
 }
 
 const LOOK_MS = 250
+const LISTEN_MS = 2_000
 
 const episode: Episode = JSON.parse(readFileSync('episode.json', 'utf8'))
 const site = new Site(episode)
 let steps = 0
+let isOver = false
 
 function look(): void {
   site.hosts.look()
   site.toy.look()
 }
 
+async function listen(service: Service): Promise<void> {
+  // The operator's steps use the connection for polling, so this command opens its own.
+  const status = async () => (await site.commands.run('status', '--json')).json as Status | undefined
+  while (!isOver) {
+    await delay(LISTEN_MS)
+    const clients = site.hosts.members.flatMap((host) => site.clientsOf(host)).filter((one) => one.service === service)
+    site.trace.report(await judgeSilence({ clients, now: patientNow, status }))
+  }
+}
+
 async function play(): Promise<undefined> {
   site.trace.note(JSON.stringify({ ...episode, steps: undefined }))
   await site.open(episode.first)
+  for (const service of SERVICES) site.trace.watch(listen(service))
   const operator = new Operator(site)
   for (const step of episode.steps) {
     steps += 1
@@ -40,6 +56,7 @@ async function play(): Promise<undefined> {
   }
   await operator.finish()
   site.trace.report(await new FleetRecovery(site).run())
+  isOver = true
   // The journal is judged one look late.
   await delay(LOOK_MS)
   look()

@@ -63,7 +63,7 @@ export class FleetRecovery implements Recovery {
   }
 
   async look(): Promise<Look> {
-    const { hosts, toy, commands, trace } = this.#site
+    const { hosts, toy, trace } = this.#site
     // Without any peer, there is no status that could have a remedy.
     if (!hosts.members.some(isUp)) await hosts.start(hosts.members[0]!)
     toy.bootstrap()
@@ -71,7 +71,7 @@ export class FleetRecovery implements Recovery {
     const clients = hosts.members.flatMap((host) => this.#site.clientsOf(host))
     this.#builds.clear()
     await Promise.all(clients.map((client) => this.#probe(client)))
-    this.#status = await commands.status()
+    this.#status = await this.#site.readStatus()
     // The free space belongs to the machine on which the episode runs.
     const problems = this.#status?.fleetProblems?.filter(({ kind }) => kind !== 'disk') ?? []
     const ailment = this.#findAilment(clients)

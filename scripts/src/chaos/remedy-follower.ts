@@ -62,7 +62,8 @@ export class RemedyFollower {
     if (action === 'remove-peer')
       return peers.length > 0 && this.#findHosts(peers).every(({ role }) => role !== 'member')
     const hosts = this.#findHosts(peers)
-    if (kind === 'unreachable' && hosts.every(({ role }) => role === 'lost')) return false
+    const isGone = (host: Host): boolean => host.role === 'lost' && !this.#site.hosts.lostMajority.includes(host)
+    if (kind === 'unreachable' && hosts.every(isGone)) return false
     // The hosts have neither systemd nor ssh.
     const isPossible = steps.every(
       ({ command }) =>
@@ -77,6 +78,8 @@ export class RemedyFollower {
     const hosts = this.#findHosts(place.at === 'host' && place.peer !== null ? [place.peer] : problem.peers)
     const [, name = '', ...flags] = command?.argv ?? []
     if (name === 'init') return (await site.draft(flags, {}, { isCorrected: true })).code === 0
+    if (command === null && (problem.kind === 'unreachable' || problem.kind === 'alone'))
+      for (const host of site.hosts.lostMajority.splice(0)) await site.hosts.bringBack(host)
     if (command === null && problem.kind === 'no-majority') await this.#restoreMajority(status)
     else if (command === null) for (const host of hosts) await this.#workByHand(problem.kind, host, status)
     else if (name === 'deploy') await site.deploy(...flags, ...NO_WAIT)

@@ -1,6 +1,7 @@
 /** Everything that an episode works with, in the current directory: the hosts, the clients, the author and the command line. */
 import { writeFileSync } from 'node:fs'
 import { setTimeout as delay } from 'node:timers/promises'
+import type { Status } from '../../../node/operator/status.ts'
 import { isGoodVersion } from '../../../sim/toy/quirks.ts'
 import { Author, type Codes, type Draft, SERVICE_DIRECTORY } from './author.ts'
 import { ServiceClient } from './clients.ts'
@@ -60,6 +61,13 @@ export class Site {
     const host = await this.hosts.add()
     this.clients.push(...SERVICES.map((service) => new ServiceClient(service, host.name, host.ports[service])))
     return host
+  }
+
+  /** Reads the status, and tells the judge of law 2 whom the operator's newest roster lists. */
+  async readStatus(): Promise<Status | undefined> {
+    const status = await this.commands.status()
+    for (const roster of status?.rosters ?? []) this.toy.onRoster(roster)
+    return status
   }
 
   clientsOf({ name }: Host): ServiceClient[] {

@@ -1,6 +1,7 @@
 /** Judges the toy server's journal by law 2, and by the clause of law 4 that only faults may make a bootstrap necessary. */
 import { StopJudge } from '../../../sim/toy/stop-judge.ts'
 import type { Breach } from './breach.ts'
+import { HOOK_LIMIT_MS } from './services/sources.ts'
 import type { Sighting } from './services/toy-files.ts'
 
 /** A time in which the stops of a member are the operator's own doing, such as a kill of its peer or a `--force`. */
@@ -16,33 +17,53 @@ export interface StopEvidence {
   /** How long the other members may take to notice a crash. */
   noticeMs: number
   needsBootstrap: boolean
+  /** Whether the recipe has an `afterAbort` hook. */
+  canReverse: boolean
+  /** The time up to which the journal is complete. */
+  untilMs: number
 }
 
-export function judgeStops({ journal, exemptions, noticeMs, needsBootstrap }: StopEvidence): Breach | undefined {
-  const judge = new StopJudge({ limit: 1, noticeMs })
+/** A peer gives up on a server after this many failures of `alive`. */
+const ALIVE_FAILURES = 3
+
+export function judgeStops(evidence: StopEvidence): Breach | undefined {
+  const { journal, exemptions, noticeMs, needsBootstrap, canReverse, untilMs } = evidence
+  const probingMs = ALIVE_FAILURES * HOOK_LIMIT_MS
+  // A shortened minute would hardly be longer than the time that the peers need to notice a crash.
+  const judge = new StopJudge({ limit: 1, noticeMs, minuteMs: 2 * noticeMs, probingMs, canReverse })
+  const judgeDrains = (atMs: number): Breach | undefined => {
+    const text = judge.findOverdueDrain(atMs)
+    return text === undefined ? undefined : { law: 2, kind: 'reversal', text }
+  }
   const running = new Map<string, number | undefined>()
   const removed = new Set<string>()
+  const countRunning = (): number => [...running.keys()].filter((member) => !removed.has(member)).length
   let [exitedAtMs, isBootstrapped] = [Number.POSITIVE_INFINITY, false]
   for (const seen of journal) {
     const { member, what, atMs, process: sender } = seen
     // The tester notices an exit late, so the member may have started its next process by then.
-    if (removed.has(member) || (what === 'exited' && running.get(member) !== sender)) continue
+    if (what === 'exited' && running.get(member) !== sender) continue
+    const overdue = judgeDrains(atMs)
+    if (overdue !== undefined) return overdue
     const isExempt =
       ('isExempt' in seen && seen.isExempt === true) ||
       exemptions.some((one) => one.member === member && one.fromMs <= atMs && atMs <= one.untilMs)
     const text = judge.observe({ ...seen, ...{ isExempt } })
     if (text !== undefined) return { law: 2, kind: what, text }
-    const isLast = running.size === 1 && atMs >= exitedAtMs + noticeMs
+    const isLast = countRunning() === 1 && !removed.has(member) && atMs >= exitedAtMs + noticeMs
     if (what === 'stop' && !isExempt && isLast && needsBootstrap && isBootstrapped)
       return {
         law: 4,
         kind: 'bootstrap',
         text: `a planned stop takes ${member}, the last member that runs, so the cluster needs a bootstrap`
       }
+    const before = countRunning()
     if (what === 'started') running.set(member, sender)
+    if (what === 'exited') running.delete(member)
     if (what === 'removed') removed.add(member)
-    if ((what === 'exited' || what === 'removed') && running.delete(member)) exitedAtMs = atMs
-    isBootstrapped = running.size > 0 && (isBootstrapped || what === 'serving')
+    if (what === 'added') removed.delete(member)
+    if (countRunning() < before) exitedAtMs = atMs
+    isBootstrapped = countRunning() > 0 && (isBootstrapped || (what === 'serving' && !removed.has(member)))
   }
-  return undefined
+  return judgeDrains(untilMs)
 }

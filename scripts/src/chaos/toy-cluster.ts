@@ -4,10 +4,11 @@ import { mkdirSync } from 'node:fs'
 import { type AddressInfo, createServer, type Socket } from 'node:net'
 import { resolve } from 'node:path'
 import { createInterface } from 'node:readline'
+import type { RosterStatus } from '../../../node/operator/status.ts'
 import type { ClusterQuirks, WrongHook } from '../../../sim/toy/quirks.ts'
 import type { Code } from './episode.ts'
 import { slowdown } from './patience.ts'
-import { listWrongHooks, type Sighting, ToyFiles, type ToySettings } from './services/toy-files.ts'
+import { listWrongHooks, type Sighting, ToyFiles, type ToyMember, type ToySettings } from './services/toy-files.ts'
 import { type Exemption, judgeStops } from './stop-law.ts'
 import type { Trace } from './trace.ts'
 
@@ -22,13 +23,14 @@ export class ToyCluster {
   /** The connection of each member's process. */
   readonly #processes = new Map<string, Socket>()
   readonly #builds = new Map<number, Code>()
+  /** The members that law 2 does not count, because the operator has removed them and no roster has listed them since. */
+  readonly #removed = new Set<string>()
   #senders = 0
   #noticeMs = NOTICE_MS
   #lookedAtMs = 0
-  #judged = 0
 
   constructor(quirks: ClusterQuirks, trace: Trace) {
-    this.#settings = { quirks, members: [], running: [], hasStoppedEntirely: false, journalPort: 0 }
+    this.#settings = { quirks, members: [], hasStoppedEntirely: false, journalPort: 0 }
     this.#trace = trace
     mkdirSync(this.files.directory)
   }
@@ -47,6 +49,12 @@ export class ToyCluster {
     this.#processes.get(name)?.end()
   }
 
+  hang(name: string): void {
+    const { process } = this.#find(name)
+    if (process !== undefined) process.isHung = true
+    this.#publish()
+  }
+
   add(name: string, peer: string, port: number): void {
     this.#settings.members.push({ name, peer, port, isListed: true, wrongHooks: [] })
     this.files.write(`${peer}.port`, port)
@@ -62,6 +70,7 @@ export class ToyCluster {
 
   remove(name: string): void {
     this.#record({ atMs: Date.now(), member: name, what: 'removed' })
+    this.#removed.add(name)
     this.#find(name).isListed = false
     this.#publish()
   }
@@ -69,6 +78,13 @@ export class ToyCluster {
   relist(name: string): void {
     this.#find(name).isListed = true
     this.#publish()
+  }
+
+  /** Lets law 2 count the members that have come back, once the operator has signed a roster that lists them. */
+  onRoster({ members, excluded = [] }: RosterStatus): void {
+    for (const { name, peer, isListed } of this.#settings.members)
+      if (isListed && members.includes(peer) && !excluded.includes(peer) && this.#removed.delete(name))
+        this.#record({ atMs: Date.now(), member: name, what: 'added' })
   }
 
   wrongHooksOf(name: string): readonly WrongHook[] {
@@ -99,26 +115,33 @@ export class ToyCluster {
 
   /** Judges the journal up to the previous look. Later sightings of other members may still be waiting in their sockets. */
   look(): void {
-    const journal = this.#journal.filter(({ atMs }) => atMs <= this.#lookedAtMs).sort((a, b) => a.atMs - b.atMs)
+    const untilMs = this.#lookedAtMs
+    const journal = this.#journal.filter(({ atMs }) => atMs <= untilMs).sort((a, b) => a.atMs - b.atMs)
     this.#lookedAtMs = Date.now()
     this.#noticeMs = Math.max(this.#noticeMs, NOTICE_MS * slowdown())
-    if (journal.length === this.#judged) return
-    this.#judged = journal.length
-    const { needsBootstrap } = this.#settings.quirks
-    this.#trace.report(judgeStops({ journal, exemptions: this.#exemptions, noticeMs: this.#noticeMs, needsBootstrap }))
+    const { needsBootstrap, hooks } = this.#settings.quirks
+    const limits = { noticeMs: this.#noticeMs, needsBootstrap, canReverse: hooks.includes('afterAbort') }
+    this.#trace.report(judgeStops({ journal, untilMs, exemptions: this.#exemptions, ...limits }))
   }
 
   #accept(socket: Socket): void {
     const sender = ++this.#senders
     const receive = (seen: Sighting): void => {
-      const { member, what } = seen
+      const { member, what, start } = seen
       this.#record({ ...seen, process: sender })
-      if (what !== 'started') return
+      const own = this.#find(member)
+      if (what === 'stop' && this.#processes.get(member) === socket) {
+        own.process!.isStopping = own.last!.isClean = true
+        this.#publish()
+      }
+      if (start === undefined) return
       this.#processes.set(member, socket)
+      own.process = start.state
+      own.last = { build: start.build, isClean: false }
       this.#publish()
       socket.on('close', () => {
         this.#record({ atMs: Date.now(), member, what: 'exited', process: sender })
-        if (this.#processes.get(member) === socket) this.#processes.delete(member)
+        if (this.#processes.get(member) === socket && this.#processes.delete(member)) own.process = undefined
         this.#settings.hasStoppedEntirely ||= this.#processes.size === 0
         this.#publish()
       })
@@ -135,7 +158,7 @@ export class ToyCluster {
   }
 
   #publish(): void {
-    this.files.write('settings', { ...this.#settings, running: [...this.#processes.keys()] })
+    this.files.write('settings', this.#settings)
   }
 
   /** Writes the outcome of the `check` hook of each build on each member. */
@@ -149,7 +172,7 @@ export class ToyCluster {
       }
   }
 
-  #find(name: string): ToySettings['members'][number] {
+  #find(name: string): ToyMember {
     return this.#settings.members.find((one) => one.name === name)!
   }
 }

@@ -194,9 +194,10 @@ export class Commands {
   }
 
   #signRoster({ rosters }: Status, members: string[]): void {
-    const { cluster, episode, fleet } = this.#site
-    // The operator reads the list, and signs none that brings a removed member back or drops a member that still exists.
-    const nodes = members.map(indexOfPeer).filter((node) => cluster.members[node]!.isListed || node === episode.members)
+    const { cluster, leavers, fleet } = this.#site
+    // The operator reads the list, and signs none that brings a destroyed member back or drops a member that still exists.
+    const mayJoin = (node: number): boolean => !fleet.machines[node]!.departed && !leavers.has(node)
+    const nodes = members.map(indexOfPeer).filter((node) => cluster.members[node]!.isListed || mayJoin(node))
     const dropped = cluster.listed.filter(({ node }) => !nodes.includes(node))
     if (dropped.some(({ node }) => !fleet.machines[node]!.departed)) return
     for (const { node } of dropped) cluster.remove(node)
@@ -213,6 +214,7 @@ export class Commands {
     if (!cluster.listed.some(({ node }) => node !== indexOfPeer(peer) && fleet.machines[node]!.up)) return
     cluster.remove(indexOfPeer(peer))
     if (what === 'exclude') return this.#sign({ what, group: GROUP, peer, roster: number })
+    this.#site.leavers.add(indexOfPeer(peer))
     if (members.includes(peer)) {
       for (const other of excluded)
         if (other !== peer) this.#sign({ what: 'exclude', group: GROUP, peer: other, roster: number + 1 })

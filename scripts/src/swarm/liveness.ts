@@ -8,12 +8,12 @@
 import type { DescribedProblem } from '../../../node/operator/problems/problem.ts'
 import type { Status } from '../../../node/operator/status.ts'
 import { indexOfPeer, peerName } from '../../../sim/names.ts'
+import { MINUTE_MS } from '../../../sim/swarm/toy-cluster.ts'
 import { OBJECT } from '../../../sim/swarm/toy-runner.ts'
 import type { Commands } from './commands.ts'
 import { RemedyFollower } from './remedy-follower.ts'
 import type { Site } from './site.ts'
 
-const MINUTE_MS = 60_000
 /** The interval at which the operator reads the status. It is prime, so that it does not keep step with a server that flaps. */
 const LOOK_MS = 47_000
 /** How long the operator lets a step or a remedy take effect, and how long if the status says that the fleet is still moving. */
@@ -63,14 +63,17 @@ function heal(site: Site, commands: Commands, follower: RemedyFollower): boolean
 }
 
 /** Returns why the fleet is not healthy, or undefined if every member serves the newest version. */
-function findAilment({ cluster, fleet }: Site): string | undefined {
+function findAilment({ cluster, fleet, leavers }: Site): string | undefined {
   const newest = fleet.world.entries.length
   for (const { node, version, isServing } of cluster.listed) {
     if (!fleet.machines[node]!.up) return `the peer of ${peerName(node)} is down`
     if (version !== newest) return `${peerName(node)} has version ${version} instead of ${newest}`
     if (!isServing) return `${peerName(node)} does not serve`
   }
-  return undefined
+  const outsider = cluster.members.find(
+    ({ node, isListed }) => !isListed && fleet.machines[node]!.up && !leavers.has(node)
+  )
+  return outsider && `${peerName(outsider.node)} is not in the group`
 }
 
 /** Whether the host or the toy server contradicts a problem. */

@@ -3,6 +3,7 @@
 import { peerName } from '../../../sim/names.ts'
 import type { Deed, Episode } from '../../../sim/swarm/episode.ts'
 import type { Journal } from '../../../sim/swarm/journal.ts'
+import { Ambushes } from './ambushes.ts'
 import { Commands } from './commands.ts'
 import type { SimulatedDaemon } from './daemon.ts'
 import { FINDING_IDS } from './daemon.ts'
@@ -16,17 +17,23 @@ const JOINING_MS = 5000
 export function play(episode: Episode, Daemon?: typeof SimulatedDaemon): Journal {
   const site = new Site(episode, Daemon)
   const commands = new Commands(site)
+  const take = (deed: Deed): void => {
+    site.journal.note(`STEP ${JSON.stringify(deed)}`)
+    if (isDisturbance(deed)) site.cluster.isPrimaryAway = false
+    perform(site, commands, deed)
+  }
+  const ambushes = new Ambushes(site, take)
   try {
     site.wait(JOINING_MS)
     commands.run('roster')
     commands.deploy(episode.first)
-    for (const { atMs, ...deed } of episode.steps) {
-      site.wait(Math.max(0, atMs - site.now))
+    for (const { atMs, ambush, ...deed } of episode.steps) {
+      ambushes.waitUntil(atMs)
       if (site.journal.breaches.length > 0) return site.journal
-      site.journal.note(`STEP ${JSON.stringify(deed)}`)
-      if (isDisturbance(deed)) site.cluster.isPrimaryAway = false
-      perform(site, commands, deed)
+      if (ambush === undefined) take(deed)
+      else ambushes.add(ambush, deed)
     }
+    ambushes.finish()
     recover(site, commands)
   } catch (error) {
     const { stack, message } = error as Error
@@ -39,7 +46,10 @@ const FAULTS = new Set<Deed['what']>([
   'restore',
   'leave',
   'lose',
+  'lose-majority',
   'exclude',
+  'readmit',
+  'join',
   'kill-server',
   'hang-server',
   'kill-peer',
@@ -66,18 +76,24 @@ function perform(site: Site, commands: Commands, deed: Deed): void {
     case 'hold':
       return commands.run('hold', peerName(deed.node))
     case 'join':
-      fleet.machines[episode.members]!.isSwitchedOff = false
-      hosts.start(episode.members)
-      return hosts.after(JOINING_MS, () => commands.run('roster'))
+    case 'readmit':
+      for (const { node, isListed } of cluster.members) {
+        const machine = fleet.machines[node]!
+        if (deed.what === 'join' && node >= episode.members) machine.isSwitchedOff = false
+        if (!isListed && !site.leavers.has(node) && (deed.what === 'readmit' || !machine.departed))
+          hosts.bringBack(node)
+      }
+      return deed.isUnlisted ? undefined : hosts.after(JOINING_MS, () => commands.run('roster'))
     case 'leave':
     case 'lose':
     case 'exclude':
-      // A majority of the first roster always remains.
-      if (2 * (countRemaining(site) - 1) <= episode.members) return
-      if (deed.what !== 'leave') hosts.destroy(deed.node)
+      if (!keepsMajority(site) || fleet.machines[deed.node]!.isSwitchedOff) return
+      if (deed.what === 'lose' || (deed.what === 'exclude' && !deed.isMistaken)) hosts.destroy(deed.node)
       return deed.what === 'lose' ? undefined : commands.run(deed.what, peerName(deed.node))
+    case 'lose-majority':
+      return loseMajority(site, commands, deed)
     case 'maintain':
-      for (const { node } of cluster.listed) if ((deed.node ?? node) === node) hosts.maintain(node, deed)
+      for (const { node } of cluster.members) if ((deed.node ?? node) === node) hosts.maintain(node, deed)
       return
     case 'restore':
       return hosts.restore(deed.node)
@@ -99,8 +115,21 @@ function perform(site: Site, commands: Commands, deed: Deed): void {
   }
 }
 
-const countRemaining = ({ cluster, fleet, episode }: Site): number =>
-  cluster.listed.filter(({ node }) => node < episode.members && !fleet.machines[node]!.departed).length
+/** Whether a majority of the first roster remains if one more member goes. A group of one counts with the size that it grows to. */
+function keepsMajority({ cluster, fleet, episode }: Site): boolean {
+  const size = Math.max(3, episode.members)
+  const remaining = cluster.listed.filter(({ node }) => node < size && !fleet.machines[node]!.departed)
+  return 2 * (remaining.length - 1) > size
+}
+
+function loseMajority(site: Site, commands: Commands, deed: Extract<Deed, { what: 'lose-majority' }>): void {
+  const { listed } = site.cluster
+  if (!keepsMajority(site)) return
+  const lost = [...listed, ...listed].slice(deed.node, deed.node + Math.ceil(listed.length / 2))
+  site.lostMajority.push(...lost.map(({ node }) => node))
+  for (const { node } of lost) site.hosts.destroy(node)
+  if (deed.excludes) for (const { node } of lost) commands.run('exclude', peerName(node))
+}
 
 function deploy(site: Site, commands: Commands, deed: Extract<Deed, { what: 'deploy' }>): void {
   if (deed.replaces) commands.run('abort')

@@ -13,6 +13,9 @@ const STEP_MS = 1000
 /** These commands change nothing in the fleet. */
 const PASSIVE = new Set(['init', 'logs', 'explain', 'findings', 'status', 'wait'])
 
+/** The remedies for these problems tell the operator to bring back the hosts that the group needs. */
+const ASKS_FOR_HOSTS = new Set(['no-majority', 'unreachable', 'alone'])
+
 export class RemedyFollower {
   followed = 0
   readonly #site: Site
@@ -60,6 +63,8 @@ export class RemedyFollower {
     const { hosts, cluster } = this.#site
     const nodes = (place.at === 'host' && place.peer !== null ? [place.peer] : problem.peers).map(indexOfPeer)
     const [program, name = '', ...rest] = command?.argv ?? []
+    if (command === null && ASKS_FOR_HOSTS.has(problem.kind))
+      for (const node of this.#site.lostMajority.splice(0)) hosts.bringBack(node)
     if (command === null) for (const node of nodes) this.#workByHand(problem.kind, node)
     else if (program === 'systemctl' && name === 'start') for (const node of nodes) hosts.startUnit(node)
     else if (name === 'maintain' && rest.includes('--end')) for (const node of nodes) hosts.endCommand(node)

@@ -59,9 +59,9 @@ export async function searchEpisodes({ seed, seeds, jobs, shrink, trace }: Searc
 function printShrunk({ seed, kind }: Failure, runs: number, isTraced: boolean): void {
   const isAlike = (one: Breach): boolean => one.kind === kind
   const small = shrinkEpisode(drawEpisode(seed), (candidate: Episode) => play(candidate).breaches.some(isAlike), runs)
-  const { steps, ...setting } = small
   const { lines, breaches } = play(small)
-  for (const one of [setting, ...steps]) console.log(`  ${JSON.stringify(one)}`)
+  // The list of fixed episodes takes this line as it is.
+  console.log(`  ${JSON.stringify(small)}`)
   const { atMs, text } = breaches.find(isAlike)!
   console.log(`  at ${Math.round(atMs)} ms: ${text}`)
   if (isTraced) console.log(lines.slice(0, lines.findIndex((line) => line.endsWith(text)) + 1).join('\n'))

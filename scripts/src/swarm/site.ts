@@ -1,10 +1,11 @@
 /** Sets the simulator up for an episode: the machines with their daemons, the toy server, and the clock that drives them. */
+import { unobservedIn } from '../../../node/operator/unobserved.ts'
 import { Simulator } from '../../../sim/fleet/simulator.ts'
 import { indexOfPeer, peerName } from '../../../sim/names.ts'
 import { scenario } from '../../../sim/scenario.ts'
-import { type Episode, TICK_MS } from '../../../sim/swarm/episode.ts'
+import { countHosts, type Episode, TICK_MS } from '../../../sim/swarm/episode.ts'
 import { Journal } from '../../../sim/swarm/journal.ts'
-import { ToyCluster } from '../../../sim/swarm/toy-cluster.ts'
+import { MINUTE_MS, ToyCluster } from '../../../sim/swarm/toy-cluster.ts'
 import { ToyHosts } from '../../../sim/swarm/toy-hosts.ts'
 import { LINEAGE, OBJECT, ToyRunner } from '../../../sim/swarm/toy-runner.ts'
 import { type DaemonHost, SimulatedDaemon } from './daemon.ts'
@@ -21,6 +22,10 @@ export class Site {
   readonly hosts: ToyHosts
   /** The versions that `undo` has shipped. They have no rollback of their own. */
   readonly rollbacks = new Set<number>()
+  /** The members that the operator has told to leave. No roster lists them again. */
+  readonly leavers = new Set<number>()
+  /** The hosts of a majority that has been destroyed. Only these hosts have a backup from which a remedy can restore them. */
+  readonly lostMajority: number[] = []
   runner!: ToyRunner
 
   /** @param Daemon lets a test plant a defect */
@@ -29,7 +34,7 @@ export class Site {
     this.episode = episode
     this.cluster = new ToyCluster(episode, this.journal, () => this.now)
     const empty = scenario({
-      ...{ seed, peers: members + 1, groupSize: members + 1, lineages: [LINEAGE], actions: [] },
+      ...{ seed, peers: countHosts(episode), groupSize: countHosts(episode), lineages: [LINEAGE], actions: [] },
       ...{ writesPerSecond: 0.5, strict: false, history: 0 },
       // Laws 2 and 4 take the place of the simulator's own count of stops and of its test for convergence.
       unavailable: Number.POSITIVE_INFINITY,
@@ -44,7 +49,7 @@ export class Site {
     })
     // The status shows the expiry as a date.
     Object.assign(this.fleet.world.roots[0]!, { expires: empty.startsAtMs + YEAR_MS })
-    this.fleet.machines[members]!.isSwitchedOff = true
+    for (const spare of this.fleet.machines.slice(members)) spare.isSwitchedOff = true
     this.hosts = new ToyHosts(this.fleet, this.cluster, this.runner)
     this.repeat(TICK_MS, () => {
       this.runner.tick()
@@ -53,6 +58,7 @@ export class Site {
     this.repeat(REPORT_MS, () => {
       for (const { peer } of this.fleet.machines) (peer as SimulatedDaemon | undefined)?.publishReports()
       this.#judgeReplicas()
+      this.#judgeSilence()
     })
   }
 
@@ -82,6 +88,17 @@ export class Site {
       if (record?.serving === false && record.version > 0 && record.reason !== '' && record.why === undefined)
         this.journal.report('law 3', `${peerName(node)} reports a fault during the planned stop of its primary`)
     }
+  }
+
+  /** If the service has responded to no client for a minute, no member's status may say that nothing is wrong. */
+  #judgeSilence(): void {
+    const { answeredAtMs = this.now, listed } = this.cluster
+    if (this.now - answeredAtMs < MINUTE_MS) return
+    // Each look asks one member, because a status is expensive.
+    const daemons = listed.flatMap(({ node }) => (this.fleet.machines[node]!.peer as SimulatedDaemon | undefined) ?? [])
+    const status = daemons[Math.floor(this.now / REPORT_MS) % daemons.length]?.status()
+    if (status?.fleetProblems?.length === 0 && unobservedIn(status).length === 0)
+      this.journal.report('law 3', 'no client has got a response for a minute, but the status reports no problem')
   }
 
   #hostOf(node: number): DaemonHost {

@@ -6,6 +6,7 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { buildSync } from 'esbuild'
 import type { ClusterQuirks } from '../../../../sim/toy/quirks.ts'
+import { startLimitMs } from '../../../../sim/toy/rules.ts'
 import type { Code, Service } from '../episode.ts'
 import { slowdown } from '../patience.ts'
 
@@ -13,6 +14,9 @@ import { slowdown } from '../patience.ts'
 export const KEY_PREFIX = 'client-'
 /** The key that a faulty migration drops. Clients write it before the first step, so every rehearsal can miss it. */
 export const FRAGILE_KEY = `${KEY_PREFIX}first`
+
+/** The time limit of the toy server's hooks, except for `check`. */
+export const HOOK_LIMIT_MS = 4_000
 
 export interface SourcesInit {
   build: number
@@ -92,7 +96,8 @@ createServer((request, response) => {
 
 let bundledServer: string | undefined
 
-function writeServer({ build, quirks: { hooks }, toyDirectory }: SourcesInit): Sources {
+function writeServer({ build, quirks, toyDirectory }: SourcesInit): Sources {
+  const { hooks } = quirks
   const entryPoints = [join(import.meta.dirname, 'toy-server.ts')]
   bundledServer ??= buildSync({ entryPoints, bundle: true, platform: 'node', format: 'cjs', write: false })
     .outputFiles[0]!.text
@@ -101,9 +106,9 @@ function writeServer({ build, quirks: { hooks }, toyDirectory }: SourcesInit): S
     command: ['node', 'server.cjs'],
     variables: { TOY_DIRECTORY: toyDirectory, TOY_BUILD: String(build) },
     ...Object.fromEntries(hooks.map((hook) => [hook, ['bash', 'hook.sh', hook]])),
-    timeouts: Object.fromEntries(hooks.map((hook) => [hook, hook === 'check' ? '10s' : '4s'])),
+    timeouts: Object.fromEntries(hooks.map((hook) => [hook, hook === 'check' ? '10s' : `${HOOK_LIMIT_MS}ms`])),
     minReady: { first: '2s', others: '1s' },
-    start: { within: '10s' }
+    start: { within: `${startLimitMs(quirks, 10_000)}ms` }
   }
   const hook = readFileSync(join(import.meta.dirname, 'hook.sh'), 'utf8')
   return {

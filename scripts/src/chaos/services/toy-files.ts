@@ -2,22 +2,32 @@
 import { readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { ClusterQuirks, WrongHook } from '../../../../sim/toy/quirks.ts'
+import type { ToyProcess } from '../../../../sim/toy/rules.ts'
 import type { Observation } from '../../../../sim/toy/stop-judge.ts'
 import type { Code } from '../episode.ts'
+
+export interface ToyMember {
+  name: string
+  peer: string
+  port: number
+  isListed: boolean
+  wrongHooks: WrongHook[]
+  process?: ToyProcess | undefined
+  /** The build of its newest process, and whether that process has received a stop signal. */
+  last?: { build: number; isClean: boolean }
+}
 
 export interface ToySettings {
   quirks: ClusterQuirks
   /** The first member that is listed is the primary. */
-  members: { name: string; peer: string; port: number; isListed: boolean; wrongHooks: WrongHook[] }[]
-  /** The names of the members that have a process. */
-  running: string[]
+  members: ToyMember[]
   hasStoppedEntirely: boolean
   /** The loopback port to which processes send their sightings, one per line, once the tester has greeted them. */
   journalPort: number
 }
 
 /** An entry of the journal. The tester adds `process`, which numbers the senders. */
-export type Sighting = Observation & { process?: number; note?: string }
+export type Sighting = Observation & { process?: number; note?: string; start?: { build: number; state: ToyProcess } }
 
 /** @param ofHost the hooks that a change on the member's host has broken */
 export const listWrongHooks = ({ wrongHook, isCorrected }: Code, ofHost: readonly WrongHook[]): WrongHook[] => [

@@ -11,6 +11,7 @@ import {
   savingMs,
   type ToyProcess
 } from '../../../../sim/toy/rules.ts'
+import { describeHook } from '../../../../sim/toy/stop-judge.ts'
 import type { HookName } from '../../../../src/upgrade/server-recipe.ts'
 import type { Code } from '../episode.ts'
 import { listWrongHooks, type Sighting, ToyFiles, type ToySettings } from './toy-files.ts'
@@ -22,27 +23,24 @@ const build = Number(process.env['TOY_BUILD'])
 const readSettings = (): ToySettings => files.read('settings')
 const readCode = (of: number): Code => files.read(`${of}.code`)
 const index = readSettings().members.findIndex(({ peer }) => peer === process.env['UPSTART_PEER'])
-const { name, port } = readSettings().members[index]!
-const own: ToyProcess = { startedAtMs: Date.now(), defect: readCode(build).defect }
+const { name, port, last } = readSettings().members[index]!
+const mustReplay = last !== undefined && !(last.isClean && last.build === build)
+const own: ToyProcess = { startedAtMs: Date.now(), defect: readCode(build).defect, mustReplay }
 const journal = new Socket().setNoDelay()
 /** Like a database, the server keeps its file open, and so does not notice if the file is deleted. */
 const writes = openSync('writes', 'a')
 let wasServing = false
+let lastHookSighting: Sighting['what'] | undefined
 
-const record = (what: Sighting['what'], more: { note?: string } = {}): void =>
+const record = (what: Sighting['what'], more: Pick<Sighting, 'note' | 'start'> = {}): void =>
   void journal.write(`${JSON.stringify({ atMs: Date.now(), member: name, what, ...more })}\n`)
 
 function describeSituation(): Situation {
-  const { quirks, members, hasStoppedEntirely, ...cluster } = readSettings()
-  const listed = members.filter((one) => one.isListed).map((one) => one.name)
-  const running = listed.filter((one) => one === name || cluster.running.includes(one))
-  const primary = listed[0] === name ? 'self' : running[0] === listed[0] ? 'other' : 'none'
-  return {
-    quirks,
-    process: own,
-    view: { size: listed.length, running: running.length, primary, hasStoppedEntirely },
-    nowMs: Date.now()
-  }
+  const { quirks, members, hasStoppedEntirely } = readSettings()
+  const published = members[index]!.process
+  own.isHung = published?.startedAtMs === own.startedAtMs && published.isHung
+  const cluster = members.filter((one) => one.isListed).map((one) => (one.name === name ? own : one.process))
+  return { quirks, process: own, cluster, hasStoppedEntirely, nowMs: Date.now() }
 }
 
 /** Every response is preceded by this, so nobody learns that the member serves before the journal says so. */
@@ -56,7 +54,12 @@ function look(): Situation {
 /** @param of the build whose recipe has the hook, which may be newer than this process */
 function respondToHook(hook: HookName, of: number, situation: Situation): string {
   const wrong = listWrongHooks(readCode(of), readSettings().members[index]!.wrongHooks)
-  const { outcome, effect } = runHook(hook, index, wrong, situation)
+  const result = runHook(hook, index, wrong, situation)
+  const { outcome, effect } = result
+  const sighting = describeHook(hook, result)
+  // The `ready` hook succeeds many times a second.
+  if (sighting !== undefined && (sighting !== 'ready' || lastHookSighting !== 'ready')) record(sighting)
+  lastHookSighting = sighting ?? lastHookSighting
   if (effect === 'drain') record('drain', { note: `beforeStop of build ${of} ${outcome}` })
   if (effect !== undefined) setDrain(effect === 'drain' ? situation.nowMs : undefined)
   return outcome
@@ -92,9 +95,12 @@ function serve(): void {
   // The tester cannot signal a process in a sandbox, so it closes the connection instead.
   journal.on('close', () => process.kill(process.pid, 'SIGKILL'))
   own.startedAtMs = Date.now()
-  record('started', { note: `build ${build}` })
-  const exit = findExit(readSettings().quirks, own.defect)
-  if (exit !== undefined) setTimeout(() => process.exit(exit.code), exit.afterMs)
+  record('started', {
+    note: `build ${build}${mustReplay ? ', after a crash or another build' : ''}`,
+    start: { build, state: own }
+  })
+  const exit = findExit(readSettings().quirks, own)
+  if (exit !== undefined) setTimeout(() => process.exit(exit.code), exit.atMs - own.startedAtMs)
   setInterval(look, LOOK_MS)
   createServer((request, response) => {
     const value = respond(request.url!.split('/').slice(1))

@@ -4,10 +4,12 @@ import { once } from 'node:events'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import type { DescribedProblem } from '../../../../node/operator/problems/problem.ts'
+import type { Status } from '../../../../node/operator/status.ts'
 import { ServiceClient } from '../../../../scripts/src/chaos/clients.ts'
 import { type CommandResult, judgeCommand } from '../../../../scripts/src/chaos/command-law.ts'
 import { heal, type Look } from '../../../../scripts/src/chaos/recovery-law.ts'
 import type { Sighting } from '../../../../scripts/src/chaos/services/toy-files.ts'
+import { judgeSilence, SILENCE_MS } from '../../../../scripts/src/chaos/silence-law.ts'
 import { judgeStops, type StopEvidence } from '../../../../scripts/src/chaos/stop-law.ts'
 
 describe('law 1 on real peers', () => {
@@ -43,7 +45,8 @@ describe('law 2 on real peers', () => {
       const [member, what, sender = 1] = line.split(' ')
       return { atMs, member, what, process: Number(sender) } as Sighting
     })
-    return judgeStops({ journal, exemptions: [], noticeMs: 1, needsBootstrap: false, ...more })?.law
+    const limits = { noticeMs: 1, needsBootstrap: false, canReverse: true, untilMs: journal.length }
+    return judgeStops({ journal, exemptions: [], ...limits, ...more })?.law
   }
 
   it('a second member may be taken only after the first one serves again', () => {
@@ -60,6 +63,19 @@ describe('law 2 on real peers', () => {
   it('the exit of an earlier process does not make a member count as down', () => {
     assert.equal(judge('a exited, b stop'), 2)
     assert.equal(judge('a started 2, a serving 2, a exited, b stop'), undefined)
+  })
+
+  it('a drain has to be reversed if another member has failed, even if nothing else happens', () => {
+    const story = 'b ready, b drain, a exited, a started 2'
+    assert.deepEqual(
+      [judge(story, { untilMs: 99 }), judge(`${story}, a serving 2`, { untilMs: 99, noticeMs: 9 })],
+      [2, undefined]
+    )
+  })
+
+  it('a member counts again once it has been readmitted', () => {
+    assert.equal(judge('a removed, a exited, b stop'), undefined)
+    assert.equal(judge('a removed, a exited, a added, b stop'), 2)
   })
 
   it('a planned stop that makes a bootstrap necessary breaks law 4', () => {
@@ -88,6 +104,18 @@ describe('laws 3 and 4 on real peers', () => {
 
   it('a problem whose cause is over breaks law 3, even if its remedy would end it', async () => {
     assert.equal(await judge({ outdated: problems }, 1), 3)
+  })
+
+  it('a status without a problem breaks law 3 if a service has responded to nobody for a minute', async () => {
+    const listen = async (nowMs: number, fleetProblems: DescribedProblem[], response?: number) => {
+      const clients = [{ service: 'Toy', answeredAtMs: 0, call: async () => response }] as const
+      const status = async () => ({ fleetProblems, unobserved: [] }) as unknown as Status
+      return (await judgeSilence({ clients, now: () => nowMs, status }))?.law
+    }
+    assert.equal(await listen(SILENCE_MS, []), 3)
+    assert.equal(await listen(SILENCE_MS - 1, []), undefined)
+    assert.equal(await listen(SILENCE_MS, problems), undefined)
+    assert.equal(await listen(SILENCE_MS, [], 1), undefined)
   })
 
   it('remedies that never help break law 4', async () => {

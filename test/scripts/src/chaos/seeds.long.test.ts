@@ -3,18 +3,24 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { trySandbox } from '../../../../node/host/sandbox.ts'
 import { PACKAGE_DIRECTORY } from '../../../../node/startup/package.ts'
-import { drawEpisodeWithoutLosses } from '../../../../scripts/src/chaos/episode.ts'
+import type { Episode } from '../../../../scripts/src/chaos/episode.ts'
 import { runEpisode } from '../../../../scripts/src/chaos/search.ts'
 
-/** These seeds pass whatever the timing. Add a seed here when the fault that it has found is fixed. */
-const SEEDS = [892035264, 892035269, 89, 750017, 760006]
+/**
+ * These episodes pass whatever the timing. Their steps are stored, so that a change of the random draws does not replace them. Add
+ * the `episode.json` of a failure as one line when its fault is fixed.
+ */
+const EPISODES: Episode[] = readFileSync(join(import.meta.dirname, 'episodes.jsonl'), 'utf8')
+  .trim()
+  .split('\n')
+  .map((line) => JSON.parse(line))
 
 describe('scripts/chaos --operator', () => {
-  for (const seed of SEEDS)
-    it(`seed ${seed} breaks no law, and the peers log their planned stops`, async function () {
+  for (const episode of EPISODES)
+    it(`the episode of seed ${episode.seed} breaks no law, and the peers log their planned stops`, async function () {
       if ((await trySandbox()).bwrap === null) return this.skip() // lacks: bubblewrap
-      const directory = join(PACKAGE_DIRECTORY, `.tmp/chaos/seed-${seed}`)
-      const { breach, error, acknowledged } = await runEpisode(drawEpisodeWithoutLosses(seed), () => directory)
+      const directory = join(PACKAGE_DIRECTORY, `.tmp/chaos/seed-${episode.seed}`)
+      const { breach, error, acknowledged } = await runEpisode(episode, () => directory)
       assert.equal(breach?.text ?? error, undefined, `${breach?.text ?? error}; the trace is in ${directory}`)
       assert.ok(acknowledged > 50, `only ${acknowledged} writes were acknowledged`)
       // Every episode upgrades the toy server.
