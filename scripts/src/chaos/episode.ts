@@ -15,6 +15,7 @@ import { Generator } from '../../../src/prng.ts'
 /** The factor by which the product's waiting times and the toy server's times are shorter than in the simulator. */
 export const SPEED = 10
 const TICK_MS = 1000 / SPEED
+export const MINUTE_MS = 60 * TICK_MS
 export const MEMBERS = 3
 /** An episode is over before optimized code repays its compilation, and concurrent episodes leave no core for helper threads. */
 export const NODE_FLAGS = ['--no-turbofan', '--no-maglev', '--single-threaded-gc', '--min-semi-space-size=8']

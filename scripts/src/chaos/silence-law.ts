@@ -3,11 +3,11 @@ import type { Status } from '../../../node/operator/status.ts'
 import { unobservedIn } from '../../../node/operator/unobserved.ts'
 import type { Breach } from './breach.ts'
 import type { ServiceClient } from './clients.ts'
-import { SPEED } from './episode.ts'
+import { MINUTE_MS } from './episode.ts'
 import { HOOK_LIMIT_MS } from './services/sources.ts'
 
 /** The shortened minute, and the times that are not shortened: a probe that hangs, and the interval of the peers' reports. */
-export const SILENCE_MS = 60_000 / SPEED + HOOK_LIMIT_MS + 2_000
+export const SILENCE_MS = MINUTE_MS + HOOK_LIMIT_MS + 2_000
 /** The clients pause during the recovery, so the judge calls a quiet service itself. */
 const QUIET_MS = 2_000
 

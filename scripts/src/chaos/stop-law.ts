@@ -16,6 +16,8 @@ export interface StopEvidence {
   exemptions: readonly Exemption[]
   /** How long the other members may take to notice a crash. */
   noticeMs: number
+  /** The shortened minute after which a member that has failed counts. */
+  minuteMs: number
   needsBootstrap: boolean
   /** Whether the recipe has an `afterAbort` hook. */
   canReverse: boolean
@@ -23,14 +25,12 @@ export interface StopEvidence {
   untilMs: number
 }
 
-/** A peer gives up on a server after this many failures of `alive`. */
-const ALIVE_FAILURES = 3
+/** A peer gives up on a server at the third failure of `alive`, which it runs at an interval that is not shortened. */
+const PROBING_MS = 2 * 10_000 + 3 * HOOK_LIMIT_MS
 
 export function judgeStops(evidence: StopEvidence): Breach | undefined {
-  const { journal, exemptions, noticeMs, needsBootstrap, canReverse, untilMs } = evidence
-  const probingMs = ALIVE_FAILURES * HOOK_LIMIT_MS
-  // A shortened minute would hardly be longer than the time that the peers need to notice a crash.
-  const judge = new StopJudge({ limit: 1, noticeMs, minuteMs: 2 * noticeMs, probingMs, canReverse })
+  const { journal, exemptions, noticeMs, minuteMs, needsBootstrap, canReverse, untilMs } = evidence
+  const judge = new StopJudge({ limit: 1, noticeMs, minuteMs, probingMs: PROBING_MS, canReverse })
   const judgeDrains = (atMs: number): Breach | undefined => {
     const text = judge.findOverdueDrain(atMs)
     return text === undefined ? undefined : { law: 2, kind: 'reversal', text }

@@ -6,7 +6,7 @@ import { resolve } from 'node:path'
 import { createInterface } from 'node:readline'
 import type { RosterStatus } from '../../../node/operator/status.ts'
 import type { ClusterQuirks, WrongHook } from '../../../sim/toy/quirks.ts'
-import type { Code } from './episode.ts'
+import { type Code, MINUTE_MS } from './episode.ts'
 import { slowdown } from './patience.ts'
 import { listWrongHooks, type Sighting, ToyFiles, type ToyMember, type ToySettings } from './services/toy-files.ts'
 import { type Exemption, judgeStops } from './stop-law.ts'
@@ -26,7 +26,8 @@ export class ToyCluster {
   /** The members that law 2 does not count, because the operator has removed them and no roster has listed them since. */
   readonly #removed = new Set<string>()
   #senders = 0
-  #noticeMs = NOTICE_MS
+  /** The greatest slowdown so far, because the whole journal is judged again at each look. */
+  #slowdown = 1
   #lookedAtMs = 0
 
   constructor(quirks: ClusterQuirks, trace: Trace) {
@@ -118,9 +119,10 @@ export class ToyCluster {
     const untilMs = this.#lookedAtMs
     const journal = this.#journal.filter(({ atMs }) => atMs <= untilMs).sort((a, b) => a.atMs - b.atMs)
     this.#lookedAtMs = Date.now()
-    this.#noticeMs = Math.max(this.#noticeMs, NOTICE_MS * slowdown())
+    this.#slowdown = Math.max(this.#slowdown, slowdown())
+    const times = { noticeMs: NOTICE_MS * this.#slowdown, minuteMs: MINUTE_MS * this.#slowdown }
     const { needsBootstrap, hooks } = this.#settings.quirks
-    const limits = { noticeMs: this.#noticeMs, needsBootstrap, canReverse: hooks.includes('afterAbort') }
+    const limits = { ...times, needsBootstrap, canReverse: hooks.includes('afterAbort') }
     this.#trace.report(judgeStops({ journal, untilMs, exemptions: this.#exemptions, ...limits }))
   }
 

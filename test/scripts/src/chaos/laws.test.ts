@@ -45,7 +45,7 @@ describe('law 2 on real peers', () => {
       const [member, what, sender = 1] = line.split(' ')
       return { atMs, member, what, process: Number(sender) } as Sighting
     })
-    const limits = { noticeMs: 1, needsBootstrap: false, canReverse: true, untilMs: journal.length }
+    const limits = { noticeMs: 1, minuteMs: 9, needsBootstrap: false, canReverse: true, untilMs: journal.length }
     return judgeStops({ journal, exemptions: [], ...limits, ...more })?.law
   }
 
@@ -67,10 +67,7 @@ describe('law 2 on real peers', () => {
 
   it('a drain has to be reversed if another member has failed, even if nothing else happens', () => {
     const story = 'b ready, b drain, a exited, a started 2'
-    assert.deepEqual(
-      [judge(story, { untilMs: 99 }), judge(`${story}, a serving 2`, { untilMs: 99, noticeMs: 9 })],
-      [2, undefined]
-    )
+    assert.deepEqual([judge(story, { untilMs: 99 }), judge(`${story}, a serving 2`, { untilMs: 99 })], [2, undefined])
   })
 
   it('a member counts again once it has been readmitted', () => {
