@@ -8,6 +8,7 @@ import {
   drawClusterQuirks,
   drawVersionQuirks,
   drawWrongHook,
+  isGoodVersion,
   type VersionQuirks,
   type WrongHook
 } from '../toy/quirks.ts'
@@ -115,35 +116,60 @@ const INAPPLICABLE: Readonly<Record<Episode['service'], readonly Kind[]>> = {
   class: ['finish', 'reload', 'stop-unit', 'break-hook', 'hang-server']
 }
 
-const FAULTS: readonly Kind[] = [
-  'kill-server',
-  'hang-server',
-  'hang-server',
-  'kill-peer',
-  'kill-peer',
-  'cut-power',
-  'stop-unit'
-]
-const REPAIRS: readonly Kind[] = ['restart', 'restart', 'undo', 'deploy', 'maintain']
+const FAULTS: readonly Kind[] = ['kill-server', 'hang-server', 'kill-peer', 'cut-power', 'stop-unit', 'break-hook']
 const STOPS: readonly Kind[] = ['deploy', 'undo', 'restart', 'maintain']
+const CRON = { what: 'maintain', node: null, purpose: 'maintenance', workMs: 40 * TICK_MS, isForced: false } as const
+
+const drawOneOf = (random: Generator, kinds: readonly Kind[], setting: Setting): Deed =>
+  drawDeed(random, random.pick(kinds.filter((one) => !INAPPLICABLE[setting.service].includes(one))), setting)
+
+/** Draws a step for a group that is still healthy. Later steps often find the group blocked, so this one has the most effect. */
+function drawOpening(random: Generator, setting: Setting): Deed {
+  // A single member has nobody to take turns with, so its group grows first.
+  if (setting.members === 1) return drawDeed(random, 'join', setting)
+  if (random.chance(0.2)) return CRON
+  if (random.chance(0.4)) return drawOneOf(random, ['deploy', 'deploy', 'restart', 'maintain'], setting)
+  if (setting.service === 'class') return drawOneOf(random, [...FAULTS, 'deploy', 'deploy'], setting)
+  if (random.chance(0.25)) return { what: 'break-hook', hook: 'ready', how: 'fails', member: null }
+  if (setting.service === 'unit' && random.chance(0.4))
+    return { what: 'stop-unit', node: random.below(setting.members), downMs: null }
+  return drawOneOf(random, FAULTS, setting)
+}
+
+/** Draws what an operator tries in quick succession during an incident. */
+function drawReactions(random: Generator, fromMs: number, setting: Setting): Step[] {
+  const deeds: Deed[] = [
+    { what: 'restart' },
+    { what: 'deploy', code: {}, replaces: true, isInterrupted: false },
+    { what: 'undo' },
+    { ...CRON, node: random.below(setting.members), isForced: random.chance(0.7) }
+  ]
+  let atMs = fromMs
+  return random.sample(deeds, random.between(1, 3)).map((deed, index) => {
+    if (index > 0) atMs += random.pick([10, 20]) * TICK_MS
+    return { atMs, ...deed }
+  })
+}
 
 /**
  * Independent steps seldom meet a group that is already in trouble. So a step may have a sequel: a fault strikes during a planned
  * stop, the operator reacts to a fault, or the roster changes while members take turns.
  */
-function drawSequel(random: Generator, { atMs, what }: Step, setting: Setting): Step[] {
-  const draw = (kinds: readonly Kind[]): Deed =>
-    drawDeed(random, random.pick(kinds.filter((one) => !INAPPLICABLE[setting.service].includes(one))), setting)
-  const ambush = { afterMs: random.pick([0, 2, 10]) * TICK_MS, isSameMember: random.chance(0.3) }
+function drawSequel(random: Generator, step: Step, setting: Setting): Step[] {
+  const { atMs, what } = step
+  const ambush = { afterMs: random.pick([0, 2, 10]) * TICK_MS, isSameMember: random.chance(0.2) }
   const laterMs = atMs + random.pick([15, 70, 70]) * TICK_MS
-  if (what === 'deploy' && random.chance(0.3)) return [{ atMs: laterMs, what: 'hasten' }]
-  if (STOPS.includes(what)) return [{ atMs, ambush, ...draw([...FAULTS, 'exclude']) }]
-  if (FAULTS.includes(what)) return [{ atMs: laterMs, ...draw(REPAIRS) }]
-  if (what === 'exclude') return [{ atMs: laterMs, ...draw(['readmit']) }]
+  if (step.what === 'deploy' && !isGoodVersion(step.code) && random.chance(0.6))
+    return [{ atMs: laterMs, what: 'hasten' }]
+  if (what === 'maintain' && random.chance(0.3))
+    return [{ atMs, ambush: { ...ambush, isSameMember: true }, what: 'kill-peer', node: 0, downMs: 500 }]
+  if (STOPS.includes(what))
+    return [{ atMs, ambush, ...drawOneOf(random, [...FAULTS, 'hang-server', 'exclude'], setting) }]
+  if (FAULTS.includes(what)) return drawReactions(random, laterMs, setting)
+  if (what === 'exclude') return [{ atMs: laterMs, ...drawDeed(random, 'readmit', setting) }]
   if (what !== 'join' && what !== 'readmit') return []
-  const cron = { what: 'maintain', node: null, purpose: 'maintenance', workMs: 40 * TICK_MS, isForced: false } as const
   return [
-    { atMs: laterMs, ...cron },
+    { atMs: laterMs, ...CRON },
     { atMs: laterMs, ambush, what: 'roster' }
   ]
 }
@@ -156,14 +182,13 @@ function drawSteps(random: Generator, setting: Setting): Step[] {
   const steps: Step[] = []
   const add = (step: Step, chance: number): void => {
     steps.push(step)
-    if (random.chance(chance)) for (const next of drawSequel(random, step, setting)) add(next, chance / 2)
+    if (random.chance(chance)) for (const next of drawSequel(random, step, setting)) add(next, chance / 4)
   }
   const count = random.between(2, 14)
-  // Nothing can be asked of a single member, so its group grows first.
-  if (setting.members === 1) add({ atMs: 30_000, ...drawDeed(random, 'join', setting) }, 0.8)
+  if (setting.members === 1 || random.chance(0.7)) add({ atMs: 30_000, ...drawOpening(random, setting) }, 1)
   while (steps.length < count) {
     const atMs = (steps.at(-1)?.atMs ?? 30_000) + random.below(random.pick([500, 10_000, 60_000, 180_000]))
-    add({ atMs, ...drawDeed(random, random.pick(kinds), setting) }, 0.6)
+    add({ atMs, ...drawOneOf(random, kinds, setting) }, 0.5)
   }
   return steps.sort((a, b) => a.atMs - b.atMs)
 }
@@ -187,7 +212,7 @@ export function drawEpisode(seed: number): Episode {
 function drawCode(random: Generator, { service, quirks, members }: Setting): Code {
   if (service !== 'class') return drawVersionQuirks(random, quirks, members, TICK_MS)
   const defect = { kind: 'crashes-late', afterMs: random.pick([3, 15, 90]) * TICK_MS } as const
-  return random.pick<Code>([{}, {}, { losesData: true }, { isBroken: true }, { defect }])
+  return random.pick<Code>([{}, {}, { losesData: true }, { isBroken: true }, { defect }, { defect }])
 }
 
 function drawDeed(random: Generator, what: Kind, setting: Setting): Deed {
