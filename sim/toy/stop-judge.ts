@@ -161,7 +161,7 @@ export class StopJudge {
     if (taking !== 'work') member.isServing = false
     member.isOnlyDrained = isJudged && taking === 'drain'
     member.reversibleAtMs = canReverse ? atMs + minuteMs : undefined
-    if (!isJudged || atMs < countsAtMs) return undefined
+    if (!isJudged || countsAtMs === Number.POSITIVE_INFINITY) return undefined
     const down = this.#describeOthers(name, atMs, (outage) => outage !== 'failed' || !hasFailed || taking === 'work')
     return down && `${name} was ${isServing ? 'serving' : 'only drained'} and ${TAKINGS[taking]}, although ${down}`
   }
