@@ -287,7 +287,13 @@ export class ToyRunner implements HostClusters {
   #report(node: number, watch: Watch, report: Report): void {
     const { version, ready, overdue, failures, sparedUntilMs } = watch
     const hangs = failures >= ALIVE_FAILURES && (sparedUntilMs === 0 || overdue)
-    const rest = { ...report, ...(hangs && { hang: 'its "alive" hook fails' }) }
+    const { process } = this.#cluster.members[node]!
+    const rest = {
+      ...report,
+      startMs: startLimitMs(this.#cluster.quirks, START_MS),
+      ...(this.#isUnit && process !== undefined && { run: `${process.startedAtMs}` }),
+      ...(hangs && { hang: 'its "alive" hook fails' })
+    }
     watch.last = report
     if (this.recipeOf(version) !== undefined)
       this.#fleet.machines[node]!.onEvent({ type: 'readiness', object: OBJECT, version, ready, overdue, ...rest })

@@ -98,7 +98,9 @@ export class RemedyFollower {
     if (name === 'rescue' && (flags.includes('--use-copy') || flags.includes('--discard')))
       for (const client of (places ?? []).flatMap((host) => this.#site.clientsOf(host)))
         if (client.service === flags[0]) client.forget(() => true)
-    const forced = stops && flags.includes('--force') ? (places ?? hosts.members) : []
+    const only = flags.includes('--node') ? flags[flags.indexOf('--node') + 1]! : ''
+    const named = hosts.members.filter((host) => host.name === only || host.peer.endsWith(only))
+    const forced = stops && flags.includes('--force') ? (places ?? named) : []
     const limit = forced.length > 0 ? FORCED_LIMIT : stops || flags.includes('--wait') ? LIMIT : []
     const args = [name, ...limit, ...flags]
     const ends = forced.map((host) => toy.exempt(host.name))

@@ -1,6 +1,6 @@
 /** Judges one clause of law 3: if a service has responded to no client for a minute, the status does not say that nothing is wrong. */
 import type { Status } from '../../../node/operator/status.ts'
-import { unobservedIn } from '../../../node/operator/unobserved.ts'
+import { saysNothingIsWrong } from '../swarm/reassurance.ts'
 import type { Breach } from './breach.ts'
 import type { ServiceClient } from './clients.ts'
 import { MINUTE_MS } from './episode.ts'
@@ -26,11 +26,9 @@ export async function judgeSilence({ clients, now, status }: Listener): Promise<
     (await Promise.all(clients.map((client) => client.call('build')))).every((one) => one === undefined)
   if (quietMs < QUIET_MS || !(await isSilent()) || quietMs < SILENCE_MS) return undefined
   const seen = await status()
-  // The free space belongs to the machine on which the episode runs.
-  if (seen?.fleetProblems?.every(({ kind }) => kind === 'disk') !== true || unobservedIn(seen).length > 0)
-    return undefined
+  if (seen === undefined || !saysNothingIsWrong(seen)) return undefined
   // The service may have come back while the status was on its way.
   if (!(await isSilent())) return undefined
-  const text = `${clients[0]!.service} has responded to no client for a minute, but the status reports no problem`
+  const text = `${clients[0]!.service} has responded to no client for a minute, but the status says that nothing is wrong`
   return { law: 3, kind: 'no response', text }
 }

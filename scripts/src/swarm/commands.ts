@@ -4,13 +4,14 @@
  */
 import { parseArgs } from 'node:util'
 import { RestartPlan } from '../../../node/cli/rollout/restart-plan.ts'
+import { predictLostMajority } from '../../../node/operator/lost-majority.ts'
 import { isGone } from '../../../node/operator/peer-status.ts'
 import { listRehearsals } from '../../../node/operator/rehearsal-status.ts'
 import { findMembers } from '../../../node/operator/server-rollback.ts'
 import type { Status } from '../../../node/operator/status.ts'
 import type { Said } from '../../../sim/fleet/operator.ts'
 import type { Machine } from '../../../sim/machine/machine.ts'
-import { groupName, indexOfPeer } from '../../../sim/names.ts'
+import { groupName, indexOfPeer, peerName } from '../../../sim/names.ts'
 import type { Code } from '../../../sim/swarm/episode.ts'
 import { LINEAGE, OBJECT, UNIT } from '../../../sim/swarm/toy-runner.ts'
 import { attempt, Refusal } from '../../../src/errors.ts'
@@ -206,10 +207,12 @@ export class Commands {
     this.#sign({ what: 'roster', group: GROUP, number, members: nodes.map((node) => fleet.machines[node]!.id).sort() })
   }
 
-  #remove({ rosters: [roster] }: Status, what: 'leave' | 'exclude', peer: string): void {
+  #remove(status: Status, what: 'leave' | 'exclude', peer: string): void {
+    const [roster] = status.rosters
     if (roster === undefined) return
     const { number, members, excluded = [] } = roster
     const { cluster, fleet } = this.#site
+    if (what === 'leave' && predictLostMajority(status, GROUP, { leaving: peer }) !== undefined) return
     // The operator connects only to members that stay, and a command that reaches no peer removes nobody.
     if (!cluster.listed.some(({ node }) => node !== indexOfPeer(peer) && fleet.machines[node]!.up)) return
     cluster.remove(indexOfPeer(peer))
@@ -223,8 +226,14 @@ export class Commands {
     this.#sign({ what, peer })
   }
 
-  #beginRestart(status: Status, { reload = false, again = false, force = false }: Flags): void {
-    const wish = { name: OBJECT, isReload: reload, isAgain: again, isForced: force }
+  #beginRestart(status: Status, { reload = false, again = false, force = false, node }: Flags): void {
+    const wish = {
+      name: OBJECT,
+      isReload: reload,
+      isAgain: again,
+      isForced: force,
+      only: node && peerName(indexOfPeer(node))
+    }
     const plan = attempt(() => new RestartPlan(status, wish))
     if (plan instanceof Refusal) return this.#site.journal.note(`restart refuses: ${plan.message}`)
     this.#restart = { plan, untilMs: this.#site.now + RESTART_MS, isForced: force }

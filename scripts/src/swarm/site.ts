@@ -1,5 +1,4 @@
 /** Sets the simulator up for an episode: the machines with their daemons, the toy server, and the clock that drives them. */
-import { unobservedIn } from '../../../node/operator/unobserved.ts'
 import { Simulator } from '../../../sim/fleet/simulator.ts'
 import { indexOfPeer, peerName } from '../../../sim/names.ts'
 import { scenario } from '../../../sim/scenario.ts'
@@ -9,6 +8,7 @@ import { MINUTE_MS, ToyCluster } from '../../../sim/swarm/toy-cluster.ts'
 import { ToyHosts } from '../../../sim/swarm/toy-hosts.ts'
 import { LINEAGE, OBJECT, ToyRunner } from '../../../sim/swarm/toy-runner.ts'
 import { type DaemonHost, SimulatedDaemon } from './daemon.ts'
+import { saysNothingIsWrong } from './reassurance.ts'
 
 const YEAR_MS = 365 * 24 * 3_600_000
 /** The interval at which a daemon publishes its problems. */
@@ -97,8 +97,11 @@ export class Site {
     // Each look asks one member, because a status is expensive.
     const daemons = listed.flatMap(({ node }) => (this.fleet.machines[node]!.peer as SimulatedDaemon | undefined) ?? [])
     const status = daemons[Math.floor(this.now / REPORT_MS) % daemons.length]?.status()
-    if (status?.fleetProblems?.length === 0 && unobservedIn(status).length === 0)
-      this.journal.report('law 3', 'no client has got a response for a minute, but the status reports no problem')
+    if (status !== undefined && saysNothingIsWrong(status))
+      this.journal.report(
+        'law 3',
+        'no client has got a response for a minute, but the status says that nothing is wrong'
+      )
   }
 
   #hostOf(node: number): DaemonHost {

@@ -103,10 +103,10 @@ describe('laws 3 and 4 on real peers', () => {
     assert.equal(await judge({ outdated: problems }, 1), 3)
   })
 
-  it('a status without a problem breaks law 3 if a service has responded to nobody for a minute', async () => {
-    const listen = async (nowMs: number, fleetProblems: DescribedProblem[], response?: number) => {
+  it('a status that says that nothing is wrong breaks law 3 if a service has responded to nobody for a minute', async () => {
+    const listen = async (nowMs: number, concerns: unknown[], response?: number) => {
       const clients = [{ service: 'Toy', answeredAtMs: 0, call: async () => response }] as const
-      const status = async () => ({ fleetProblems, unobserved: [] }) as unknown as Status
+      const status = async () => ({ concerns, peers: [], unobserved: [] }) as unknown as Status
       return (await judgeSilence({ clients, now: () => nowMs, status }))?.law
     }
     assert.equal(await listen(SILENCE_MS, []), 3)
