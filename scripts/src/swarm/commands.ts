@@ -79,7 +79,7 @@ export class Commands {
     if (status === undefined) return
     switch (name) {
       case 'undo':
-        return this.#undo(status)
+        return this.#undo()
       case 'restart':
         return this.#beginRestart(status, flags)
       case 'pause':
@@ -159,15 +159,23 @@ export class Commands {
     }
   }
 
-  #undo({ log }: Status): void {
-    const { fleet, cluster, rollbacks } = this.#site
+  /** Returns the code that `undo` would bring back and the versions that it would replace, or undefined if it would refuse. */
+  findRollback(): { code: Code; replaces: Entry[] } | undefined {
+    const { fleet, cluster } = this.#site
     const { entries } = fleet.world
+    const { log = [] } = this.status() ?? {}
     const newest = log.at(-1)
-    if (newest?.rollback !== true || log.length < entries.length) return
+    if (newest?.rollback !== true || log.length < entries.length) return undefined
     const kept = log.findLast((one) => one !== newest && !log.some(({ replaces }) => replaces.includes(one.hash)))
     const { losesData: _, ...code } = cluster.codes.get(kept?.version ?? newest.version - 1)!
-    rollbacks.add(newest.version + 1)
-    this.#ship(code, rollbackSchedule(defaultSchedule(true), undefined), entries.slice(kept?.version ?? 0))
+    return { code, replaces: entries.slice(kept?.version ?? 0) }
+  }
+
+  #undo(): void {
+    const rollback = this.findRollback()
+    if (rollback === undefined) return
+    this.#site.rollbacks.add(this.#site.fleet.world.entries.length + 1)
+    this.#ship(rollback.code, rollbackSchedule(defaultSchedule(true), undefined), rollback.replaces)
   }
 
   #ship(code: Code, { when, constraints }: Schedule, replaces: Entry[]): void {

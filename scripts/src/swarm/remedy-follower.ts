@@ -55,8 +55,16 @@ export class RemedyFollower {
   #applies({ peers }: DescribedProblem, { action, steps }: RemedyOption): boolean {
     // No version loses data on purpose.
     if (action === 'accept') return false
+    if (steps[0]?.command?.argv[1] === 'undo' && this.#wouldUndoCorrection()) return false
     if (action === 'remove-peer') return peers.every((peer) => this.#site.fleet.machines[indexOfPeer(peer)]!.departed)
     return steps.some(({ command }) => !PASSIVE.has(command?.argv[1] ?? ''))
+  }
+
+  /** The operator does not go back from a correction to the defect that it has corrected. */
+  #wouldUndoCorrection(): boolean {
+    const { cluster, fleet } = this.#site
+    const isCorrected = cluster.codes.get(fleet.world.entries.length)!.isCorrected === true
+    return isCorrected && this.#commands.findRollback()?.code.defect !== undefined
   }
 
   #take(problem: DescribedProblem, { command, place }: RemedyStep): void {

@@ -7,6 +7,7 @@ import { play } from '../../../../scripts/src/swarm/play.ts'
 import { type Deed, drawEpisode, type Episode } from '../../../../sim/swarm/episode.ts'
 import { shrinkEpisode } from '../../../../sim/swarm/shrink.ts'
 import type { Effect, Event } from '../../../../src/overlay/protocol/events.ts'
+import type { HookName } from '../../../../src/upgrade/server-recipe.ts'
 
 const episodeOf = (service: Episode['service'], ...deeds: Deed[]): Episode => ({
   ...{ seed: 3, members: 3, service, first: {} },
@@ -18,6 +19,11 @@ const episodeOf = (service: Episode['service'], ...deeds: Deed[]): Episode => ({
     hooks: service === 'class' ? [] : ['ready']
   },
   steps: deeds.map((deed, index) => ({ atMs: 30_000 * (index + 1), ...deed }))
+})
+
+const withQuirks = (episode: Episode, quirks: Partial<Episode['quirks']>): Episode => ({
+  ...episode,
+  quirks: { ...episode.quirks, ...quirks }
 })
 
 const withEvents = (change: (event: Event) => Event) =>
@@ -82,6 +88,51 @@ describe('scripts/swarm: the laws of an episode', function () {
       event.type === 'readiness' && event.hang !== undefined ? { ...event, ready: false, hasNoProcess: true } : event
     )
     assertFound(probed({ what: 'break-hook', hook: 'alive', how: 'fails', member: null }), Credulous, /^law 2: restart/)
+  })
+
+  it('law 2 fails if a member takes its turn while another one still replays its log after a crash', () => {
+    const episode = episodeOf(
+      'unit',
+      { what: 'kill-server', node: 0 },
+      { what: 'resume' },
+      { what: 'resume' },
+      { ...cron, node: 1 }
+    )
+    assertFound(withQuirks(episode, { replayMs: 150_000 }), Forcing, /^law 2: .*failed a minute ago/)
+  })
+
+  it('law 2 fails if a drain is not reversed while another member hangs', () => {
+    const Stubborn = class extends SimulatedDaemon {
+      override step(event: Event, now: number): Effect[] {
+        return super.step(event, now).filter((one) => one.type !== 'run' || one.command.command !== 'after-abort')
+      }
+    }
+    const episode = episodeOf('unit', { ...cron, node: 0 })
+    episode.steps.push({ atMs: 30_000, ambush: { afterMs: 2000, isSameMember: false }, what: 'hang-server', node: 0 })
+    const hooks: HookName[] = ['ready', 'alive', 'beforeStop', 'afterAbort']
+    assertFound(withQuirks(episode, { drainMs: 20_000, hooks }), Stubborn, /^law 2: reversal/)
+  })
+
+  it('law 3 fails if the status says that nothing is wrong while no member responds', () => {
+    const Calm = class extends SimulatedDaemon {
+      override status(): Status {
+        const status = super.status()
+        return { ...status, concerns: [], peers: status.peers.map((peer) => ({ ...peer, objects: {} })) }
+      }
+    }
+    const hangs = [0, 1, 2].map((node): Deed => ({ what: 'hang-server', node }))
+    assertFound(episodeOf('server', ...hangs), Calm, /^law 3: no client/)
+  })
+
+  it('the remedies bring back a lost majority, and readmit an excluded member', () => {
+    for (const excludes of [true, false])
+      assert.deepEqual(play(episodeOf('server', { what: 'lose-majority', node: 1, excludes })).breaches, [])
+    const returning = episodeOf('server', { what: 'exclude', node: 1 }, { what: 'readmit', isUnlisted: true })
+    assertFound(
+      returning,
+      withProblems(() => []),
+      /^law 3: no problem/
+    )
   })
 
   it('X2: servers that hang are restarted without an operator', () => {
