@@ -39,6 +39,8 @@ export interface PeerProgress {
   show(frame: ProgressFrame): void
   /** Leaves the last frame on the screen. Nothing else may be printed between `show` and this call. */
   close(): void
+  /** Like `close`, but removes the last frame from a terminal. */
+  erase(): void
 }
 
 /** The maximum number of peers that a terminal shows. The others are counted in one line. */
@@ -69,7 +71,8 @@ async function updateInPlace(screen: Screen): Promise<PeerProgress> {
       height = lines.length
       draw(lines.join('\n'))
     },
-    close: () => draw.done()
+    close: () => draw.done(),
+    erase: () => draw.clear()
   }
 }
 
@@ -124,6 +127,7 @@ function appendChanges(terminal: Terminal): PeerProgress {
       if (note !== undefined && note !== lastNote) print(safe(note))
       lastNote = note
     },
-    close: () => undefined
+    close: () => undefined,
+    erase: () => undefined
   }
 }

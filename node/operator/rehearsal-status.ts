@@ -42,7 +42,9 @@ export const RANK_NAMES: Readonly<Record<RankedFinding['rank'], string>> = {
 const RANKS = Object.keys(RANK_NAMES) as RankedFinding['rank'][]
 
 export const formatCounts = (counts: Readonly<Record<FindingRank, number>>): string =>
-  RANKS.flatMap((rank) => (rank === 'unknown' ? [] : `${RANK_NAMES[rank]}: ${counts[rank]}`)).join(', ')
+  RANKS.flatMap((rank) =>
+    rank === 'unknown' || counts[rank] === 0 ? [] : `${RANK_NAMES[rank]}: ${counts[rank]}`
+  ).join(', ')
 
 /** Lists the findings that still halt any of these rehearsals, each once, with the worst first. */
 export function listOpenFindings(rehearsals: readonly Pick<PeerRehearsal, 'result'>[]): RankedFinding[] {

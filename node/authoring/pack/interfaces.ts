@@ -252,11 +252,18 @@ export function checkClass(
     warnings.push(
       `${step}: no past adapter; calls at version ${version - 1} will fail with Retired on peers that have upgraded`
     )
-  if (future === null)
-    warnings.push(
-      `${step}: no future adapter; calls at version ${version} will fail with Unavailable on peers that have not upgraded`
-    )
-  if (definition.transform === null)
-    warnings.push(`${step}: no migration ("transform"); the new version opens the existing state unchanged`)
-  return warnings
+  return [...warnings, ...describeRoutine({ from, to, future, transform: definition.transform }, version)]
+}
+
+/** Returns the notes about the parts that most upgrades do without. `deploy` prints them only with `--verbose`. */
+export function describeRoutine(
+  { from, to, future, transform }: { from: string | null; to: string; future: unknown; transform: unknown },
+  version: number
+): string[] {
+  const step = from === to ? to : `${from} → ${to}`
+  return [
+    future === null &&
+      `${step}: no future adapter; calls at version ${version} will fail with Unavailable on peers that have not upgraded`,
+    transform === null && `${step}: no migration ("transform"); the new version opens the existing state unchanged`
+  ].filter((note) => note !== false)
 }

@@ -2,6 +2,7 @@
  * Works out what the peers would do with a packed version, for `deploy --dry-run`. It reads the bundles with the
  * functions that peers use, and never runs their code. What depends on a host or on the moment is listed as unknown.
  */
+
 import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { formatSome } from '../../../src/format.ts'
@@ -18,6 +19,7 @@ import type { PeerStatus, Status } from '../../operator/status.ts'
 import { readRehearsalSettings } from '../../rehearsal/settings.ts'
 import { recipeIn } from '../../relocation/export/packed-program.ts'
 import { type ComparedVersion, compareVersions, readContents, type TriedHook } from '../../server/version-change.ts'
+import { listPeersWithoutRollback, NO_PACKAGES } from '../rollout/server-summary.ts'
 
 /** What happens on the peers that take the version from the same earlier version. */
 export interface MemberPlan {
@@ -41,11 +43,13 @@ export interface ServicePlan {
   order: string[]
   rehearsal: 'canaries' | 'all' | 'none'
   rollback: 'yes' | 'no' | 'while-mixed' | 'until-finish'
+  /** The peers on which there is no rollback, although the version has one. If that is all of them, `rollback` is `no`. */
+  noRollbackOn: MemberPlan['peers']
   unknown: string[]
 }
 
 export interface PlanInput {
-  status: Pick<Status, 'peers'>
+  status: Pick<Status, 'peers' | 'log' | 'fleetProblems'>
   /** The versions on which the new version builds, oldest first, followed by the new version. */
   chain: readonly Envelope<Manifest>[]
   /** The versions on the other branches of a fork. */
@@ -102,13 +106,18 @@ class ServicePlanner {
     const { peers: rehearsal = 'none' } = await readRehearsalSettings((await unpack(entry.hash))!, upgrade.to)
     if (rehearsal !== 'none') this.#unknown.add('what the rehearsal will find')
     const limit = server?.undo === 'while-mixed' ? 'while-mixed' : server?.finish === true ? 'until-finish' : 'yes'
+    const lacking = listPeersWithoutRollback(upgrade, this.#input.status)
+    const upgraded = members.flatMap(({ from, peers }) => (from === null ? [] : peers))
+    const noRollbackOn = hasRollback ? upgraded.filter(({ peer }) => lacking.includes(peer)) : []
+    const isNowhere = noRollbackOn.length > 0 && noRollbackOn.length === upgraded.length
     return {
       class: upgrade.to,
       kind: server !== undefined ? 'server' : isProgram(upgrade) ? 'program' : 'class',
       members,
       order: steps.map(({ text }) => text),
       rehearsal,
-      rollback: hasRollback && upgrade.from !== null ? limit : 'no',
+      rollback: hasRollback && upgrade.from !== null && !isNowhere ? limit : 'no',
+      noRollbackOn,
       unknown: [...this.#unknown]
     }
   }
@@ -235,7 +244,9 @@ const ROLLBACKS = {
 }
 const MAX_CHANGES = 12
 
-export function describePlan({ class: name, kind, members, order, rehearsal, rollback, unknown }: ServicePlan): string {
+export function describePlan(plan: ServicePlan): string {
+  const { class: name, kind, members, order, rehearsal, rollback, noRollbackOn, unknown } = plan
+  const where = `${rollback === 'no' ? '' : ', with exceptions'}, because ${NO_PACKAGES} on ${formatSome(noRollbackOn.map(nameOf))}`
   return [
     `${name} (${kind})`,
     ...members.flatMap(describeMembers),
@@ -244,7 +255,7 @@ export function describePlan({ class: name, kind, members, order, rehearsal, rol
       : '  order:',
     ...order.map((text, at) => `    ${at + 1}. ${text}`),
     `  rehearsal: ${REHEARSALS[rehearsal]}`,
-    `  rollback: ${ROLLBACKS[rollback]}`,
+    `  rollback: ${ROLLBACKS[rollback]}${noRollbackOn.length === 0 ? '' : where}`,
     ...unknown.map((text) => `  not known: ${text}`)
   ].join('\n')
 }

@@ -1,30 +1,41 @@
-/** Decides what `deploy` prints. Each step hands its result to this report, which keeps the details for `--verbose`. */
+/**
+ * Decides what `deploy` prints. A success takes a few lines: what is released, what was checked, what was not, and the result.
+ * Each step hands its result to this report, which keeps the details for `--verbose`. Warnings are never left out.
+ */
 import { Refusal } from '../../../src/errors.ts'
-import { formatRemedy, type Remedy } from '../../../src/remedy.ts'
+import { formatCount } from '../../../src/format.ts'
+import { formatCommand, formatRemedy, upstart } from '../../../src/remedy.ts'
 import type { UpgradeDefinition } from '../../../src/upgrade/define.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
-import { chainLines } from '../../authoring/check/chain-text.ts'
+import { describeRoutine } from '../../authoring/pack/interfaces.ts'
 import type { Obstacle } from '../../operator/peer-obstacles.ts'
+import { listRehearsals } from '../../operator/rehearsal-status.ts'
 import type { Status } from '../../operator/status.ts'
-import type { HaltStatus } from '../../operator/traffic-status.ts'
+import { unobservedIn } from '../../operator/unobserved.ts'
 import { type CheckedUpgrade, describePacked } from '../authoring/pack.ts'
-import { type Answer, noteLines, withNotes } from '../command-output.ts'
-import { toUnreachable } from '../connection.ts'
-import { describeMinReadyGaps, describeMissingRollbacks } from '../rollout/server-summary.ts'
-import { type WaitOptions, wait } from '../watching/wait.ts'
+import { type Answer, withNotes } from '../command-output.ts'
+import { openPeerProgress } from '../peer-progress.ts'
+import { describeMinReadyGaps, describeMissingRollbacks, describeServers } from '../rollout/server-summary.ts'
+import { type WaitOptions, type WaitResult, wait } from '../watching/wait.ts'
+import { describeHalt } from './deploy-halt.ts'
+import { type Evidence, formatEvidence, summarizeChecks, summarizeRollout } from './deploy-summary.ts'
 import { adviseOnListeners } from './missing-listeners.ts'
-import { warnOfMissingGuards, warnOfMissingSpace, withRehearsals } from './rehearsal-verdict.ts'
+import { describeRehearsals, warnOfMissingGuards, warnOfMissingSpace } from './rehearsal-verdict.ts'
 import type { Steps } from './steps.ts'
 
-type WaitResult = { outcome: string; reason: string; remedy: Remedy; halt: HaltStatus | null }
+const POLL_MS = 1_000
+const MAX_LINES = 10
+/** The lines that name the fleet, the release and the result. */
+const FIXED_LINES = 3
 
 export class DeployReport {
   readonly #steps: Steps
   readonly #definition: UpgradeDefinition
   /** The status from before the deployment. */
   readonly #before: Status
-  /** It is undefined if the fleet already had the version, so that this command has checked nothing. */
-  #packed: CheckedUpgrade | undefined
+  /** What this command has checked. There is nothing if the fleet already had the version. */
+  readonly #evidence: Evidence[] = []
+  #warnings = 0
 
   constructor(steps: Steps, definition: UpgradeDefinition, before: Status) {
     this.#steps = steps
@@ -38,15 +49,20 @@ export class DeployReport {
     const names = definition.classes.map(({ to }) => to).join(', ')
     this.#steps.say(`${isDryRun ? 'checking' : 'deploying'} ${names}, version ${definition.version}, from ${source}`)
     this.#warn(describeMinReadyGaps(definition, status))
-    this.#warn(describeMissingRollbacks(definition, status))
+    // The plan of a dry run says this itself.
+    if (!isDryRun) this.#warn(describeMissingRollbacks(definition, status))
     this.#warn(warnOfMissingSpace(definition, status))
   }
 
   packed(packed: CheckedUpgrade): void {
-    this.#packed = packed
-    this.#steps.detail(describePacked(packed).text)
-    for (const line of noteLines(packed.warnings)) this.#steps.say(line)
-    this.#warn(warnOfMissingGuards(this.#definition, packed.manifest))
+    const { manifest, warnings, rollback } = packed
+    const { version, classes } = manifest
+    this.#evidence.push(summarizeChecks(packed))
+    if (this.#steps.options.verbose === true) this.#steps.say(describePacked(packed).text)
+    else this.#warn(warnings.filter((one) => !classes.flatMap((each) => describeRoutine(each, version)).includes(one)))
+    if (!rollback && classes.some(({ from }) => from !== null))
+      this.#warn([`version ${version} has no rollback, so "upstart undo" will be refused`])
+    this.#warn(warnOfMissingGuards(this.#definition, manifest))
   }
 
   injected(sent: Answer, obstacles: readonly Obstacle[]): void {
@@ -54,46 +70,77 @@ export class DeployReport {
     this.#warn(obstacles.map(({ text, remedy }) => `${text}; ${formatRemedy(remedy)}`))
   }
 
-  async wait(version: number, options: Omit<WaitOptions, 'interval'>): Promise<Answer<WaitResult>> {
-    const { connect, terminal } = this.#steps
-    return (await wait(
-      connect,
-      String(version),
-      { ...options, interval: 1000, json: false },
-      terminal
-    )) as Answer<WaitResult>
+  /** Waits for the outcome of a version. Without `--verbose`, only a terminal shows the progress, and it is erased afterwards. */
+  async wait(version: number, given: Omit<WaitOptions, 'interval'>): Promise<Answer<WaitResult>> {
+    const { connect, terminal, options } = this.#steps
+    const waiting = [connect, String(version), { ...given, interval: POLL_MS, json: false }, terminal] as const
+    const isBrief = options.verbose !== true
+    const progress = isBrief && terminal.screen?.() !== undefined ? await openPeerProgress(terminal) : undefined
+    const interrupt = (): void => {
+      this.#steps.say(`interrupted, but ${describeAccepted(version)}`)
+      process.kill(process.pid, 'SIGINT')
+    }
+    terminal.progress?.('')
+    process.once('SIGINT', interrupt)
+    try {
+      return await wait(...waiting, isBrief ? (frame) => progress?.show(frame) : undefined)
+    } finally {
+      process.off('SIGINT', interrupt)
+      progress?.erase()
+    }
   }
 
   describeChecks(): string[] {
-    return this.#packed?.chains.flatMap(chainLines) ?? []
+    return formatEvidence(this.#evidence, Number.POSITIVE_INFINITY).map((line) => this.#steps.fit(line))
   }
 
-  /** Adds what was checked and rehearsed, and after a success the listeners that are missing. */
+  /** Replaces the text of an outcome with the report, and adds what the peers have rehearsed to its JSON. */
   async conclude(outcome: Answer, waited: WaitResult, manifest: Manifest): Promise<Answer> {
     const steps = this.#steps
-    const status = await steps.connected(steps.options.peer, (connection) => connection.status()).catch(toUnreachable)
+    const { version } = manifest
+    const status = await steps.statusAt(steps.options.peer ?? [])
     // The version has been deployed, so a peer that stops responding now must not make the command fail.
     if (status instanceof Refusal)
       return withNotes(outcome, [`the rehearsals and the listeners were not checked: ${status.problem}`])
-    const rehearsed = this.#withTrialWarnings(withRehearsals(outcome, status, this.#definition), status)
-    const answer = { ...rehearsed, text: [...this.describeChecks(), rehearsed.text].join('\n') }
-    if (waited.outcome !== 'done') return answer
-    const hasHosts = steps.context?.hosts.some(({ ssh }) => ssh !== undefined) === true
-    const { notes, next } = adviseOnListeners(manifest, status, hasHosts)
-    return withNotes({ ...answer, json: { ...answer.json, next }, next }, notes)
-  }
-
-  /** Adds the hooks that have failed their trial since this command began, but have not halted the roll-out. */
-  #withTrialWarnings(answer: Answer, { alarms }: Status): Answer {
-    const warnings = alarms
+    for (const line of describeRehearsals(status, version)) steps.detail(line)
+    const rehearsals = listRehearsals(status, version).map(({ peer: { peer, name = null }, object, result }) => {
+      return { peer, name, object, ...result }
+    })
+    const warnings = status.alarms
       .filter(({ name, at }) => name === 'HookTrialFailed' && !this.#before.alarms.some((one) => one.at === at))
       .map(({ text }) => text)
-    if (warnings.length === 0) return answer
-    const text = [...warnings.map((one) => `warning: ${one}`), answer.text].join('\n')
-    return { ...answer, json: { ...answer.json, warnings }, text }
+    this.#warn(warnings)
+    const answer = { ...outcome, json: { ...outcome.json, rehearsals, ...(warnings.length > 0 && { warnings }) } }
+    if (waited.outcome === 'done') return this.#succeed(answer, waited, manifest, status)
+    if (waited.outcome === 'time is over')
+      return { ...answer, text: `${steps.fit(answer.text)}\n${describeAccepted(version)}` }
+    return { ...answer, text: await describeHalt(steps, status, waited) }
+  }
+
+  #succeed(answer: Answer, waited: WaitResult, manifest: Manifest, status: Status): Answer {
+    const steps = this.#steps
+    const hasHosts = steps.context?.hosts.some(({ ssh }) => ssh !== undefined) === true
+    const { notes, next } = adviseOnListeners(manifest, status, hasHosts)
+    const aboutListeners = (status.fleetProblems ?? []).filter(({ kind }) => kind === 'no-listener' && notes.length > 0)
+    const others = waited.otherConcerns.filter(({ keys }) => !aboutListeners.some(({ key }) => keys?.includes(key)))
+    const remarks = [
+      ...(others.length === 0 ? [] : [`"upstart status" lists ${formatCount(others.length, 'other problem')}`]),
+      ...unobservedIn(status).map(({ text }) => text),
+      ...describeServers(manifest)
+    ]
+    const evidence = [...this.#evidence, summarizeRollout(status, this.#definition), { notes: remarks }]
+    const room = MAX_LINES - FIXED_LINES - this.#warnings - notes.length - next.length
+    const lines = formatEvidence(evidence, steps.options.verbose === true ? Number.POSITIVE_INFINITY : room)
+    const text = [...lines, waited.forecast.text].join('\n')
+    const noted = withNotes({ ...answer, json: { ...answer.json, next }, text, next }, notes)
+    return { ...noted, text: steps.fit(noted.text) }
   }
 
   #warn(warnings: readonly string[]): void {
-    for (const warning of warnings) this.#steps.say(`warning: ${warning}`)
+    this.#warnings += warnings.length
+    for (const warning of warnings) this.#steps.say(this.#steps.fit(`warning: ${warning}`))
   }
 }
+
+const describeAccepted = (version: number): string =>
+  `the fleet has accepted version ${version}, and goes on without this command\nnext: ${formatCommand(upstart`wait ${version}`)}`

@@ -4,6 +4,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal } from '../../../src/errors.ts'
 import type { FleetContext, SigningRole } from '../../fleet/context-file.ts'
 import type { Status } from '../../operator/status.ts'
+import { wrapped } from '../../os/text-layout.ts'
 import type { Invocation } from '../command.ts'
 import { printMessage, type Terminal } from '../command-output.ts'
 import { type Connect, type Connection, toUnreachable, withConnection } from '../connection.ts'
@@ -38,6 +39,11 @@ export class Steps {
   say(text: string): void {
     this.terminal.progress?.('')
     printMessage(this.terminal, text)
+  }
+
+  /** Wraps text at the width of the terminal, if there is one. */
+  fit(text: string): string {
+    return wrapped(text, this.terminal.columns?.() || Number.POSITIVE_INFINITY)
   }
 
   /** Prints a line with `--verbose`, and nothing otherwise. */

@@ -65,7 +65,7 @@ function describeDetails(details: RehearsalDetails): string[] {
   const indented = (texts: readonly string[]): string[] => texts.map((text) => text.replaceAll(/^/gm, '    '))
   return [
     `${object}, version ${version}: compared ${compared}`,
-    ...(counts === undefined ? [] : [`  ${formatCounts(counts)}`]),
+    ...(counts === undefined || formatCounts(counts) === '' ? [] : [`  ${formatCounts(counts)}`]),
     ...findings.flatMap(({ id, rank, summary, halts, examples }) => [
       `  ${rank === 'unknown' ? 'INCOMPLETE' : halts ? 'FOUND' : 'note'}: ${summary}`,
       ...indented([...(halts && id !== undefined ? [`id: ${id}`] : []), ...examples])

@@ -1,7 +1,7 @@
 /** Summarizes the servers in an upgrade for the people who sign or inject it. */
 import { parseDuration } from '../../../src/schedule/duration.ts'
 import type { UpgradeDefinition } from '../../../src/upgrade/define.ts'
-import type { Manifest } from '../../../src/upgrade/manifest.ts'
+import type { ClassUpgrade, Manifest } from '../../../src/upgrade/manifest.ts'
 import { findDowngrade, findServer, findUnit } from '../../../src/upgrade/server.ts'
 import { isGone, namesIn } from '../../operator/peer-status.ts'
 import type { PeerStatus, Status } from '../../operator/status.ts'
@@ -36,22 +36,29 @@ export function describeServers({ classes }: Manifest): string[] {
   })
 }
 
-/** Names the hosts that cannot download the packages that an upgrade is going to replace. */
-export function describeMissingRollbacks(
-  { classes }: Pick<UpgradeDefinition, 'classes'>,
-  status: Pick<Status, 'peers' | 'log' | 'fleetProblems'>
+type Known = Pick<Status, 'peers' | 'log' | 'fleetProblems'>
+
+/** Lists the peers whose hosts cannot download the packages that an upgrade is going to replace. */
+export function listPeersWithoutRollback(
+  upgrade: Pick<ClassUpgrade, 'from' | 'schedule'>,
+  { log, fleetProblems = [] }: Known
 ): string[] {
-  const problems = (status.fleetProblems ?? []).filter(
-    ({ kind, subject }) => kind === 'unit-no-rollback' && subject.version === undefined
-  )
+  if (Object.keys(findUnit(upgrade)?.packages ?? {}).length === 0) return []
+  const object = log.flatMap(({ classes }) => classes).findLast(({ name }) => name === upgrade.from)?.object
+  return fleetProblems
+    .filter(
+      ({ kind, subject }) => kind === 'unit-no-rollback' && subject.version === undefined && subject.object === object
+    )
+    .flatMap(({ subject }) => subject.peer ?? [])
+}
+
+export const NO_PACKAGES = 'the installed packages cannot be downloaded'
+
+export function describeMissingRollbacks({ classes }: Pick<UpgradeDefinition, 'classes'>, status: Known): string[] {
   return classes.flatMap((one) => {
-    if (Object.keys(findUnit(one)?.packages ?? {}).length === 0) return []
-    const object = status.log.flatMap((logged) => logged.classes).findLast(({ name }) => name === one.from)?.object
-    const peers = problems.flatMap(({ subject }) => (subject.object === object ? (subject.peer ?? []) : []))
+    const peers = listPeersWithoutRollback(one, status)
     if (peers.length === 0) return []
-    return [
-      `an upgrade of the packages of ${one.to} has no rollback on ${namesIn(status, peers)}, because the installed packages cannot be downloaded there. To stop before the injection, press Ctrl-C; "upstart status" shows the fix`
-    ]
+    return `an upgrade of the packages of ${one.to} has no rollback on ${namesIn(status, peers)}, because ${NO_PACKAGES} there. To stop before the injection, press Ctrl-C; "upstart status" shows the fix`
   })
 }
 

@@ -77,6 +77,11 @@ async function openLog(options: LogsOptions, name: string, closed?: AbortSignal)
   return readRemoteLog(fleet, { host, name, data, last, follows: follow !== false }, closed)
 }
 
+export async function readLastLines(options: LogsOptions, name: string): Promise<OutputLine[]> {
+  for await (const { lines } of await openLog({ ...options, follow: false }, name)) return lines
+  return []
+}
+
 export async function logs(options: LogsOptions, name: string, terminal: Terminal): Promise<Answer> {
   const { follow, json } = options
   // A script that reads the output to its end would wait forever, so a hint is printed if stdout is not a terminal.

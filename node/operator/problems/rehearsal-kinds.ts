@@ -37,7 +37,9 @@ export const REHEARSAL_KINDS = {
     title: 'a rehearsal has halted the version',
     ...haltedBy(
       (result) => !isIncomplete(result),
-      ({ counts, findings }) => [...(counts === undefined ? [] : [formatCounts(counts)]), ...findings].join('; ')
+      // A single finding needs no summary.
+      ({ counts, findings }) =>
+        [...(counts && findings.length > 1 ? [formatCounts(counts)] : []), ...findings].join('; ')
     ),
     text: ({ subject, facts }, { peers }) =>
       `the rehearsal on ${formatCount(peers.length, 'peer')} has halted ${facts.className} ${subject.version} before its installation`,

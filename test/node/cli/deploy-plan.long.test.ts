@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { type Parent, readParents, unpackUpgrade } from '../../../node/authoring/pack/parent-files.ts'
-import { describePlan, planDeployment } from '../../../node/cli/fleet/deploy-plan.ts'
+import { describePlan, type PlanInput, planDeployment } from '../../../node/cli/fleet/deploy-plan.ts'
 import type { PeerStatus } from '../../../node/operator/status.ts'
 import { ContextFleet } from './context-fleet.ts'
 
@@ -46,9 +46,10 @@ describe('the plan of a deployment', function () {
       objects: { Db: record, Web: record }
     } as never
   }
-  const plan = (version: number, ...peers: PeerStatus[]) =>
+  const plan = (version: number, ...peers: PeerStatus[]) => planWith(version, { status: { peers, log: [] } })
+  const planWith = (version: number, more: Pick<PlanInput, 'status'> & Partial<PlanInput>) =>
     planDeployment({
-      ...{ status: { peers }, chain: chain.slice(0, version), rivals: [], hasRollback: false },
+      ...{ chain: chain.slice(0, version), rivals: [], hasRollback: false, ...more },
       unpack: async (hash) => {
         await unpackUpgrade(chain.find((one) => one.hash === hash)!.path, fleet.path(hash))
         return fleet.path(hash)
@@ -71,6 +72,19 @@ describe('the plan of a deployment', function () {
       ]
     )
     assert.deepEqual(db!.members[0]!.changes, ['ready.sh'])
+  })
+
+  it('promises no rollback on a host that cannot download its installed packages', async () => {
+    const rollbackLine = async (...lacking: string[]) => {
+      const fleetProblems = lacking.map((peer) => ({ kind: 'unit-no-rollback', subject: { peer, object: 'Db' } }))
+      const log = [{ classes: [{ name: 'Db', object: 'Db' }] }]
+      const status = { peers: [peerAt('a', 2), peerAt('b', 2)], log, fleetProblems } as never
+      const [db] = await planWith(3, { status, hasRollback: true })
+      return `${db!.rollback} | ${/rollback: (.*)/.exec(describePlan(db!))![1]}`
+    }
+    assert.equal(await rollbackLine(), 'yes | yes')
+    assert.match(await rollbackLine('b'), /^yes \| yes, with exceptions, because .* on b …b$/)
+    assert.match(await rollbackLine('a', 'b'), /^no \| no, because .* on a …a, b …b$/)
   })
 
   it('other packages and a program restart, and a member that lags takes the version in between first', async () => {

@@ -70,7 +70,10 @@ describe('upstart accept --only, with a migration that truncates amounts', funct
 
   it('waits for the operator if the rehearsal is killed, and rolls nothing back', async () => {
     const [said] = await Promise.all([site.upstart('deploy journal --undo-on-failure', 5), killRehearsal()])
-    assert.match(said, /INCOMPLETE: .*upstart retry 2.*upstart accept 2 --only Journal:not-compared:error --wait/s)
+    assert.match(
+      said,
+      /cause: .*not compared in full.*upstart retry 2.*upstart accept 2 --only Journal:not-compared:error --wait/s
+    )
     const { head, fleetProblems } = await site.client.status()
     assert.deepEqual([head.version, fleetProblems!.some(({ kind }) => kind === 'rehearsal-incomplete')], [2, true])
   })
@@ -79,7 +82,7 @@ describe('upstart accept --only, with a migration that truncates amounts', funct
     await site.upstart('retry 2')
     await untilOpen('data,values')
     const details = await site.upstart('findings --data a')
-    for (const text of [details, await site.upstart('status')]) assert.match(text, /lost data: 1, failing requests: 0/)
+    for (const text of [details, await site.upstart('status')]) assert.match(text, /lost data: 1, changed values: \d/)
     assert.doesNotMatch(details, /upgrade\.ts/)
     assert.match(await site.upstart('accept 2 --only Journal:lost:nothing', 3), /nothing was sent/)
     assert.match(await site.upstart('accept 2 --only $(id)', 2), /not the id of a finding/)
@@ -87,7 +90,7 @@ describe('upstart accept --only, with a migration that truncates amounts', funct
 
   it('still halts for the lost data once the changed values are accepted', async () => {
     const values = (await listCommands()).at(-1)!
-    assert.match(await site.upstart(values, 3), /FOUND: table entries/)
+    assert.match(await site.upstart(values, 3), /cause: table entries/)
     await untilOpen('data')
     assert.match(await site.upstart(values.replace(' --wait', '')), /already accepted/)
     assert.match(await site.upstart('history'), /upgrade 2 are accepted \(only Journal:response:/)

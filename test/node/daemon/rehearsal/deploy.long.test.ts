@@ -34,9 +34,8 @@ describe('upstart deploy, with a migration that truncates amounts', function () 
   it('halts before the commit, and shows counts and fields but no data', async () => {
     await site.edit('journal/v2/migrate.mjs', 'round(cents * 100)', 'floor(cents) * 100')
     const said = await site.upstart('deploy journal', 3)
-    assert.match(said, /rehearsal of Journal:\n {2}a …\w+: compared \d+ reads.*, \d+ rows/)
-    assert.match(said, /FOUND: .*euros/)
-    assert.match(said, /upstart undo.*upstart init --again 2.*upstart accept 2/)
+    assert.match(said, /^cause: .*euros.*found by the rehearsal on a\nfailed: /ms)
+    assert.match(said, /upstart undo.*upstart init --again 2.*upstart accept 2/s)
     const status = await site.client.status()
     assert.deepEqual([status.objects['Journal']!.version, await first()], [1, 12.34])
     const [daemon] = site.fleet.daemons
@@ -67,5 +66,31 @@ describe('upstart deploy, with a migration that truncates amounts', function () 
     }
     await site.upstart('discard Journal --data a')
     assert.deepEqual(globSync(site.at('a/previous/Journal/*')), [])
+  })
+})
+
+describe('what upstart deploy prints', function () {
+  this.timeout(600_000)
+  let site: Site
+  before(async function () {
+    if ((await trySandbox()).bwrap === null) return this.skip() // lacks: bubblewrap
+    site = await Site.create()
+    await site.copyJournal()
+  })
+  after(() => site?.close())
+
+  it('leaves a few lines after a success, and begins with the error of a migration that crashes', async () => {
+    const port = await freePort()
+    await site.start('a', ['--proxy', `Journal@1=127.0.0.1:${port}`])
+    const success = await site.upstart('deploy journal/v1')
+    assert.match(success, /^deploying Journal, version 1, .*\nnot checked: .*\nversion 1 runs on 1 of 1 peer\n$/)
+    await ask(port, 'PUT', '/entries/first', { euros: 12.34 })
+    await site.edit('journal/v2/migrate.mjs', 'round(cents * 100)', 'round(pennies * 100)')
+    const halt = await site.upstart('deploy journal --settle 1s', 3)
+    assert.match(halt, /^deploying .*\ncause: the migration failed\n/)
+    assert.match(halt, /^ {2}\| .*no such column: pennies/m)
+    assert.match(halt, /^failed: version 2 runs on 0 of 1 peer.*\n {2}fix: .*upstart undo/m)
+    assert.equal(halt.match(/upstart undo/g)!.length, 1)
+    assert.doesNotMatch(halt, /: 0\b/)
   })
 })

@@ -92,12 +92,12 @@ describe('upstart deploy, with a Django application', function () {
     const said = await site.upstart('deploy up', exitCode).catch(async (error: Error) => {
       throw new Error(`${error.message}\n${await site.upstart('findings --data a').catch(String)}`)
     })
-    console.log(said.slice(said.indexOf('rehearsal of Shop:')))
+    console.log(said)
     return said
   }
 
   for (const [name, change] of Object.entries(RELEASES))
     it(`installs ${name}`, async () => assert.match(await deploy(change, 0), /compared \d+ reads, \d+ write/))
   for (const [name, change] of Object.entries(MISTAKES))
-    it(`halts if ${name}`, async () => assert.match(await deploy(change, 3), /FOUND/))
+    it(`halts if ${name}`, async () => assert.match(await deploy(change, 3), /^cause: /m))
 })

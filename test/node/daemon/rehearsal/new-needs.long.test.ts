@@ -34,13 +34,13 @@ describe('upstart deploy, with a version that needs the network to start', funct
 
   it('halts before the commit if the migration loses rows', async () => {
     await site!.edit('journal/v2/migrate.mjs', 'cents * 100)', 'cents * 100); DELETE FROM entries WHERE rowid = 1')
-    assert.match(await site!.upstart('deploy journal', 3), /FOUND: .*entries.*1 of 2 rows/)
+    assert.match(await site!.upstart('deploy journal', 3), /cause: .*entries.*1 of 2 rows/)
     assert.equal((await site!.client.status()).objects['Journal']!.version, 1)
   })
 
   it('goes on otherwise, and says what was not compared', async () => {
     const said = await site!.upstart('deploy journal')
-    assert.match(said, /compared 2 rows, with the rollback/)
-    assert.match(said, /not compared: responses, because the upgrade failed/)
+    assert.match(said, /^checked: .*2 rows, with the rollback/m)
+    assert.match(said, /^not checked: .*responses, because the upgrade failed/m)
   })
 })

@@ -1,0 +1,102 @@
+/** Condenses the checks, the rehearsals and the canaries of a version into the few lines of a successful `deploy`. */
+
+import { formatCount, formatSome } from '../../../src/format.ts'
+import { formatCommand, upstart } from '../../../src/remedy.ts'
+import type { UpgradeDefinition } from '../../../src/upgrade/define.ts'
+import { isProgram } from '../../authoring/pack/former-code.ts'
+import { peerArgument } from '../../operator/peer-remedies.ts'
+import { listRehearsals, type PeerRehearsal } from '../../operator/rehearsal-status.ts'
+import type { Status } from '../../operator/status.ts'
+import type { CheckedUpgrade } from '../authoring/pack.ts'
+import { listFindings, listGaps } from './rehearsal-verdict.ts'
+
+/** What was observed about a version, and what was not. Each list has its most important item first. */
+export interface Evidence {
+  checked?: string[]
+  unchecked?: string[]
+  /** The differences that a release from a service file passes with. They are never left out. */
+  changed?: string[]
+  notes?: string[]
+}
+
+/** Two rows of a terminal. Further items of a list are only counted. */
+const MAX_LIST_LENGTH = 140
+
+/** @param room the number of lines. It is infinite if nothing may be left out. */
+export function formatEvidence(all: readonly Evidence[], room: number): string[] {
+  const collect = (part: keyof Evidence): string[] => [...new Set(all.flatMap((one) => one[part] ?? []))]
+  const list = (label: string, items: readonly string[]): string[] => {
+    if (room === Number.POSITIVE_INFINITY) return items.map((one) => `${label}: ${one}`)
+    const shown = items.filter((_, at) => at === 0 || items.slice(0, at + 1).join('; ').length <= MAX_LIST_LENGTH)
+    const more = shown.length < items.length ? `; and ${items.length - shown.length} more (--verbose)` : ''
+    return items.length === 0 ? [] : [`${label}: ${shown.join('; ')}${more}`]
+  }
+  const lines = [
+    ...list('checked', collect('checked')),
+    ...list('not checked', collect('unchecked')),
+    ...collect('changed').map((one) => `changed: ${one}`)
+  ]
+  const notes = collect('notes').map((one) => `note: ${one}`)
+  if (lines.length + notes.length <= room || notes.length <= 1) return [...lines, ...notes]
+  const shown = notes.slice(0, Math.max(0, room - lines.length - 1))
+  return [...lines, ...shown, `note: --verbose shows ${formatCount(notes.length - shown.length, 'more note')}`]
+}
+
+/** Summarizes the checks on this machine. They do not run programs and servers, which is not worth a remark. */
+export function summarizeChecks({ manifest, chains, types, hints }: CheckedUpgrade): Evidence {
+  const evidence: Required<Evidence> = { checked: [], unchecked: [], changed: [], notes: [] }
+  for (const { className, compared, methods, gaps, findings } of chains) {
+    if (manifest.classes.some((one) => one.to === className && isProgram(one))) continue
+    const specified = manifest.checked?.classes.includes(className) === true ? ', and its specification' : ''
+    if (compared > 0) evidence.checked.push(`${formatCount(compared, 'response')} of ${className}${specified}`)
+    const missed = new Set(methods.flatMap(({ method, gap }) => (gap === null ? [] : `${method}()`)))
+    if (missed.size > 0) evidence.unchecked.push(`${formatSome([...missed])} of ${className}`)
+    evidence.unchecked.push(...gaps)
+    evidence.notes.push(...findings.map(({ text }) => `${className}: ${text}`))
+  }
+  if (types.unchecked !== undefined && types.isOptional !== true)
+    evidence.unchecked.push(`the types, because ${types.unchecked}`)
+  evidence.notes.push(...types.errors.map((one) => `type error in ${one}`), ...hints)
+  return evidence
+}
+
+/** Summarizes what the peers have observed of a version that they now run. */
+export function summarizeRollout(status: Status, { version, classes }: UpgradeDefinition): Evidence {
+  const evidence: Required<Evidence> = { checked: [], unchecked: [], changed: [], notes: [] }
+  const { classes: logged = [], servers = [], ordered = [] } = status.log.find((one) => one.version === version) ?? {}
+  for (const { from, to, rehearse } of classes) {
+    const object = logged.find(({ name }) => name === to)?.object
+    const own = listRehearsals(status, version).filter((one) => one.object === object)
+    const skip = (why: string) => evidence.unchecked.push(`the data of ${to}, because ${why}`)
+    if (from === null) evidence.unchecked.push(`the behaviour of ${to}, because it has no earlier version`)
+    else if (servers.some((one) => one.object === object)) skip('servers are not rehearsed')
+    else if (rehearse?.peers === 'none') skip(`its definition has rehearse: 'none'`)
+    else if (own.length === 0) skip(ordered.includes('hasten') ? 'it was hastened' : 'no peer reports a rehearsal')
+    else addRehearsals(evidence, status, own)
+  }
+  for (const { served, unreported, version: tested } of status.canaries ?? []) {
+    if (tested !== version) continue
+    if (served > 0) evidence.checked.push(`${formatCount(served, 'real call')} on the canaries`)
+    else evidence.unchecked.push(`real traffic, because the canaries ${unreported > 0 ? 'reported' : 'had'} none`)
+  }
+  return evidence
+}
+
+/** A peer that had nothing to compare is mentioned only if that is true of all peers. */
+function addRehearsals(evidence: Required<Evidence>, status: Status, all: readonly PeerRehearsal[]): void {
+  const telling = all.filter(({ result }) => result.compared !== undefined)
+  const [first] = telling
+  if (first === undefined) evidence.unchecked.push('the data, because no rehearsal has compared anything')
+  else {
+    const others = telling.length > 1 ? `, and one on ${formatCount(telling.length - 1, 'more peer')}` : ''
+    evidence.checked.push(`a rehearsal on ${peerArgument(status, first.peer.peer)} (${first.result.compared})${others}`)
+  }
+  evidence.unchecked.push(...(first === undefined ? all : telling).flatMap(listGaps))
+  const changing = all.find(({ result }) => result.changes?.length)
+  if (changing !== undefined) {
+    evidence.changed.push(...all.flatMap(({ result }) => result.changes ?? []))
+    evidence.notes.push(`see examples: ${formatCommand(upstart`findings ${peerArgument(status, changing.peer.peer)}`)}`)
+  }
+  for (const one of all)
+    evidence.notes.push(...listFindings(one).map(({ text }) => `accepted: ${text}`), ...one.result.notes)
+}
