@@ -7,6 +7,7 @@ import { timingSafeEqual } from 'node:crypto'
 import { Refusal } from '../../src/errors.ts'
 import { checkFindingsAccess } from '../../src/trust/findings-access.ts'
 import { openForcedRestart } from '../../src/trust/forced-restart.ts'
+import { RECORD_FILE } from '../bundles/release-record.ts'
 import { ROLLBACK_MANIFEST } from '../bundles/rollback.ts'
 import { placeOf } from '../config/http-address.ts'
 import type { ObservedPeer } from '../http/readiness.ts'
@@ -119,6 +120,7 @@ export class OperatorEndpoints {
         quotaBytes: options.bundleQuotaMib * 2 ** 20,
         sentBytes: loop.bundles.uploads.sentBytes
       },
+      isFromServiceFile: ({ bundle }) => typeof bundles.textIn(bundle.sha256, RECORD_FILE) === 'string',
       rollbackIn: ({ content }) => bundles.textIn(content.bundle.sha256, ROLLBACK_MANIFEST),
       upMs: performance.now() - this.#startedAt,
       calls: router.counts(),

@@ -7,6 +7,7 @@ import { Refusal } from '../../src/errors.ts'
 import { isReplaceable, keptBytes } from '../../src/overlay/protocol/snapshot.ts'
 import { openTrust, type Trust } from '../../src/trust/trust.ts'
 import { type Bundles, openBundles } from '../bundles/bundles.ts'
+import { RECORD_FILE } from '../bundles/release-record.ts'
 import { ROLLBACK_MANIFEST } from '../bundles/rollback.ts'
 import { ROUTING_FILE } from '../calls/sharing.ts'
 import type { ConfigurationSource } from '../config/configuration-watch.ts'
@@ -116,7 +117,7 @@ export async function openResources(options: PeerOptions, opened: CloseStack): P
 
   const bundles = await openBundles(join(data, 'bundles'), {
     quotaBytes: options.bundleQuotaMib * MIB,
-    texts: [ROLLBACK_MANIFEST, ROUTING_FILE]
+    texts: [RECORD_FILE, ROLLBACK_MANIFEST, ROUTING_FILE]
   })
   opened.push(() => bundles.close())
   await mkdir(join(data, 'objects'), { recursive: true })

@@ -79,6 +79,8 @@ export interface StatusInit
   relaying: RelaysReport | undefined
   /** Returns the rollback that was packed with an upgrade, null if it has none, or undefined if its bundle is not on this peer. */
   rollbackIn(upgrade: { content: Manifest }): string | null | undefined
+  /** Whether the bundle of an upgrade is on this peer, and comes from a service file. @default no bundle does */
+  isFromServiceFile?(upgrade: Manifest): boolean
   unavailable(object: string): Pick<ObjectStatus, 'unavailableMs' | 'unavailableAt' | 'cutCalls'>
   progress(object: string): number
 }
@@ -163,6 +165,7 @@ function plainStatus(init: StatusInit): Status {
     root: rootStatus(peer),
     log: log.chain.map((entry) => ({
       ...loggedUpgrade(peer, entry),
+      ...(init.isFromServiceFile?.(entry.manifest) === true && { fromServiceFile: true as const }),
       ...(entry.hash === log.head.hash ? rollbackOf(entry, init) : {})
     })),
     fork: log.fork.map(({ version, hash }) => ({ version, hash })),
@@ -318,7 +321,9 @@ function peerStatus(
   const self = record.peer === peer.id
   const isConnected = self || peer.neighbours.isConnected(record.peer)
   const { duplicates, name, formerName, health, faults, finish, listeners = [], reportsAll } = peer.annexOf(record.peer)
-  const { takesTurns, repairsInTurn, takesAcceptances, turn, restarts, voting } = peer.annexOf(record.peer)
+  const { takesTurns, repairsInTurn, takesAcceptances, turn, restarts, voting, architecture } = peer.annexOf(
+    record.peer
+  )
   const { ports, previousStates, appliesMinReady, backupAt, rebootNeed, recentTurns, boot } = peer.annexOf(record.peer)
   const failed = isConnected ? undefined : failureOf(record, failure(record.peer))
   return {
@@ -347,6 +352,7 @@ function peerStatus(
     health: { ...health },
     finish: { ...finish },
     lastBackupAt: backupAt === undefined ? null : new Date(backupAt * 1000).toISOString(),
+    ...(architecture === undefined ? {} : { architecture }),
     ...(rebootNeed === undefined ? {} : { rebootNeed }),
     ...readRehearsals(peer.annexOf(record.peer)),
     ...(previousStates === undefined ? {} : { previousStates: [...previousStates] }),

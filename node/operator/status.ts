@@ -163,6 +163,8 @@ export interface PeerStatus {
   recentTurns?: readonly ReportedTurn[]
   /** A string that changes whenever the peer's host boots. Releases up to 0.3.0 omit this field. */
   boot?: string
+  /** The CPU architecture of the peer's host, such as `x64`. Releases up to 0.4.0 omit this field. */
+  architecture?: string
   /** The results of the peer's last restarts. */
   restarts?: readonly RestartResult[]
   /** A number that increases whenever the peer starts. Peers of earlier releases omit this field. */
@@ -240,6 +242,8 @@ export interface LoggedUpgrade {
   migrates?: string[]
   /** The schedule of each class, while a known peer has yet to upgrade to this version. Releases up to 0.4.0 omit this field. */
   schedules?: Record<string, Schedule>
+  /** Whether the version is a release from a service file. It is set only if the peer has its bundle. */
+  fromServiceFile?: true
   /** The rehearsal results by object. It is empty if none were recorded. */
   rehearsed: NonNullable<Manifest['rehearsed']>
   /** What still uses this version or an older one. It is null for the newest version, which cannot be retired. */

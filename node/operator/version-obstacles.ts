@@ -3,6 +3,7 @@
  * why its peer waits, and no record mentions a version that was injected a moment ago. Whatever follows from the upgrade log,
  * the statements and the schedule is therefore derived from those. Failures come from the problems in the status.
  */
+
 import {
   advise,
   formatCommand,
@@ -14,6 +15,7 @@ import {
   upstart
 } from '../../src/remedy.ts'
 import { unknownPeers } from '../../src/schedule/limits-of-schedules.ts'
+import { withPeerLabel } from '../../src/schedule/peer-label.ts'
 import { type Condition, childrenOf, type Schedule } from '../../src/schedule/schedule.ts'
 import { commandToLift, isHold } from '../../src/statements/describe.ts'
 import { appliesTo } from '../../src/statements/statement.ts'
@@ -113,7 +115,7 @@ export function findVersionObstacles(status: Status, pending: readonly Installat
     const when = scheduleOf(one)?.when
     return one.upgrade.ordered?.includes('approve') !== true && when !== undefined && needsApproval(when, one.classes)
   })
-  const labels = status.peers.filter((one) => !isGone(one)).map((one) => one.labels)
+  const labels = status.peers.filter((one) => !isGone(one)).map(withPeerLabel)
   return [
     ...status.pauses.flatMap((pause) => describePause(status, pause, pending)),
     ...findFailures(status, pending, fellows),

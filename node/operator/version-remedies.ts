@@ -121,7 +121,26 @@ export const stepsToRepeat = (version: number, deploy = DEPLOY): RemedyStep[] =>
   deploy
 ]
 
+/**
+ * Whether `deploy` gets past a version by itself. It does if that version, an aborted one before it, and all later ones are
+ * releases from the same service file, or their rollbacks.
+ */
+export function isCorrectedByDeploy(status: Pick<Known, 'log'>, { version, classes }: LoggedUpgrade): boolean {
+  const first = Math.min(version, findOpenAbort(status)?.version ?? version)
+  const isRelease = ({ fromServiceFile, replaces }: LoggedUpgrade): boolean =>
+    fromServiceFile === true || status.log.some((one) => one.fromServiceFile === true && replaces.includes(one.hash))
+  return status.log.every(
+    (one) => one.version < first || (isRelease(one) && one.classes[0]!.object === classes[0]!.object)
+  )
+}
+
 function listStepsToReplace(status: Known, upgrade: LoggedUpgrade): RemedyStep[] {
+  const steps = listStepsToGenerate(status, upgrade)
+  return isCorrectedByDeploy(status, upgrade) ? steps.filter(({ command }) => command?.argv[1] !== 'init') : steps
+}
+
+/** Returns the steps for numbered directories, in which `init` generates the correction. */
+function listStepsToGenerate(status: Known, upgrade: LoggedUpgrade): RemedyStep[] {
   const { version, rollback, replaces, classes, servers = [] } = upgrade
   const deploy = stepToDeploy(status, upgrade)
   // After a rollback, the corrected version is an ordinary upgrade, which has canaries and a rollback of its own. A server
@@ -143,6 +162,9 @@ const addsClass = ({ log }: Known, { version, classes }: LoggedUpgrade): boolean
 
 /** Returns the option that ships a corrected version in place of a faulty, aborted or forked one. */
 export function replaceVersion(status: Known, version: number, when: string | null): RemedyOption {
+  const newest = status.log.at(-1)
+  if (status.fork.length > 0 && newest?.fromServiceFile === true && !hasOtherClasses(status, newest))
+    return option('replace', when, step('merge the commits of all branches, and deploy the result', upstart`deploy`))
   if (status.fork.length > 0)
     return option(
       'replace',

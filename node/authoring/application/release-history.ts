@@ -163,17 +163,30 @@ export class ReleaseHistory {
    * @throws Refusal StaleParent if the commit does not descend from the running one, unless that is forced
    */
   async checkAncestry(
-    { checkout, commit }: ReleaseContents,
+    contents: ReleaseContents,
     replaced: readonly Envelope<Manifest>[],
     isForced: boolean
   ): Promise<string[]> {
-    const running = this.versions.findLast((one) => !replaced.includes(one.entry) || this.#isInstalled(one))
-    if (running === undefined) return []
+    const { status, rivals } = this.fleet
+    // The branches of a fork are the work of colleagues too, whether or not a peer has installed them.
+    const isKept = (one: ServiceVersion): boolean =>
+      status.fork.length > 0 || !replaced.includes(one.entry) || this.#isInstalled(one)
+    const notes: string[] = []
+    for (const one of [...this.versions.filter(isKept).slice(-1), ...listVersions(rivals, this.#name)])
+      notes.push(...(await this.#checkDescent(contents, one, isForced)))
+    return notes
+  }
+
+  async #checkDescent(
+    { checkout, commit }: ReleaseContents,
+    running: ServiceVersion,
+    isForced: boolean
+  ): Promise<string[]> {
     const record = await this.recordOf(running)
     const unchecked = `it could not be checked whether this release contains the changes of version ${running.version}`
     if (record?.commit == null) return commit === undefined ? [] : [`${unchecked}, because that version has no commit`]
     if (commit === undefined) return [`${unchecked}, because this directory has no commit`]
-    const theirs = `${shortCommit(record.commit)}, which version ${running.version} runs`
+    const theirs = `${shortCommit(record.commit)}, from which version ${running.version} was deployed`
     const ancestry = await checkout!.compareWith(record.commit)
     if (ancestry === 'shallow') return [`${unchecked}, because this clone is shallow`]
     if (ancestry === 'descends')

@@ -72,6 +72,11 @@ export function chooseHosts(service: ServiceFile, known: readonly PeerStatus[], 
   return { peers: peers.filter(isWanted), labels: undefined }
 }
 
+/** A peer whose report has not arrived is taken to have the CPU of this machine. */
+export const listArchitectures = ({ peers }: ReleaseHosts): string[] => [
+  ...new Set(peers.map(({ architecture = process.arch }) => architecture))
+]
+
 function isRecent({ release }: PeerStatus): boolean {
   const [major = 0, minor = 0] = (release ?? '').split('.').map(Number)
   return major > NEEDED_RELEASE[0] || (major === NEEDED_RELEASE[0] && minor >= NEEDED_RELEASE[1])

@@ -24,7 +24,7 @@ import { checkNativeCode } from './native-code.ts'
 import type { ReleaseRecord } from './packed-release.ts'
 import { buildContents, type ReleaseContents } from './release-contents.ts'
 import { type FleetUpgrades, hasAdapter, ReleaseHistory, type ServiceVersion } from './release-history.ts'
-import { checkPeerReleases, chooseHosts, scheduleRelease } from './release-hosts.ts'
+import { checkPeerReleases, chooseHosts, listArchitectures, scheduleRelease } from './release-hosts.ts'
 import type { ServiceFile } from './service-file.ts'
 
 /** What applies to one release only. The paths are relative to the working directory. */
@@ -201,7 +201,7 @@ export async function planRelease(
     return { ...release, isUnchanged: true, definition: define(previous!.version, []), notes: [] }
   const replaced = await history.listReplaced()
   const ancestry = await history.checkAncestry(contents, replaced, options.force === true)
-  checkNativeCode(contents.files, [process.arch])
+  checkNativeCode(contents.files, listArchitectures(hosts))
   const { again, notes } = describeReturn(history, past)
   return {
     ...release,

@@ -50,6 +50,7 @@ export function connectReports(below: Below): LostPeers {
   watchData(below)
   watchObjects(below)
   watchDisk(below)
+  annex.addFields(() => ({ architecture: process.arch }))
   problems.add(() => below.stateGuard.problems())
   // Only systemd sets this variable. A peer on a developer's machine has no business reporting that machine's updates.
   if (process.env['NOTIFY_SOCKET']) watchRebootNeed(below)

@@ -165,6 +165,8 @@ export const reportFields = {
   rehearsalNeedsMib: lenient(byObjectSchema(count)),
   /** The first digits of the kernel's boot id. */
   boot: lenient(z.string().max(8)),
+  /** The CPU architecture of the peer's host, such as `x64`. */
+  architecture: lenient(z.string().regex(/^\w{1,12}$/)),
   recentTurns: lenient(z.array(recentTurnSchema).max(MAX_RECENT_TURNS)),
   /** The lists behind `rehearsals`. They are reports of their own, so that a long list never displaces a result. */
   findings: lenient(z.array(rankedFindingSchema.extend({ object: nameSchema }))),

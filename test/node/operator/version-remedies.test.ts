@@ -32,6 +32,15 @@ describe('the ways on from a faulty version', () => {
       assert.deepEqual(listWays(second), ['abort 2; init --running; deploy'])
   })
 
+  it('generate nothing for a release from a service file, unless another service has to be replaced too', () => {
+    const release = { fromServiceFile: true as const }
+    assert.deepEqual(listWays(release), ['undo', 'undo; deploy'])
+    assert.deepEqual(listWays({ ...release, rollback: false }), ['abort 2; deploy'])
+    assert.deepEqual(listWays({ ...release, aborted: true }, { ...ROLLBACK, aborted: true }), ['deploy'])
+    const other = { classes: [{ name: 'Db', object: 'Db', calls: {} }] }
+    assert.match(listWays({ ...release, aborted: true }, other).at(-1)!, /^init --running; deploy/)
+  })
+
   it('wait for a rollback only if it can arrive', () => {
     assert.deepEqual(listWays({ aborted: true }, ROLLBACK), ['wait 3'])
     assert.deepEqual(listWays({ aborted: true }, { ...ROLLBACK, aborted: true }), ['init --running; deploy'])

@@ -1,0 +1,63 @@
+import assert from 'node:assert/strict'
+import {
+  checkPeerReleases,
+  chooseHosts,
+  listArchitectures,
+  scheduleRelease
+} from '../../../../node/authoring/application/release-hosts.ts'
+import { parseServiceFile } from '../../../../node/authoring/application/service-file.ts'
+import type { PeerStatus } from '../../../../node/operator/status.ts'
+import { defaultSchedule, where } from '../../../../src/schedule/dsl.ts'
+import { conditionsOf, placesOf } from '../../../../src/schedule/schedule.ts'
+
+const serviceFor = (hosts: string, more = '') =>
+  parseServiceFile('file', Buffer.from(`name: Desk\ncommand: x\nhosts: ${hosts}\n${more}`))
+const peer = (name: string, more: object = {}) =>
+  ({ peer: `id-${name}`, name, gone: false, labels: {}, objects: {}, release: '0.5.0+1a2b', ...more }) as PeerStatus
+const LABELLED = { labels: { desk: 'here' } }
+const HOLDER = { objects: { Desk: { version: 3 } } }
+const choose = (hosts: string, ...peers: PeerStatus[]) => chooseHosts(serviceFor(hosts), peers, 'Desk')
+
+describe('the hosts of a release', () => {
+  it('U32: a label chooses the host, and without one the only host or the host with the data is named', () => {
+    assert.deepEqual(choose('one', peer('a'), peer('b', LABELLED)).labels, { desk: 'here' })
+    assert.deepEqual(choose('one', peer('a'), peer('b', { gone: true })).labels, { 'upstart.peer': 'id-a' })
+    assert.deepEqual(choose('one', peer('a'), peer('b', HOLDER)).labels, { 'upstart.peer': 'id-b' })
+  })
+
+  it('U32: it refuses if the choice is open, or if a second instance would run', () => {
+    for (const [first, second, message] of [
+      [{}, {}, /none of a \S+, b \S+ has the label .*upstart host add HOST --set label\+=desk=here$/],
+      [LABELLED, LABELLED, /a \S+, b \S+ all have the label/],
+      [HOLDER, LABELLED, /data of Desk is on a \S+, but the label desk=here is on b/],
+      [HOLDER, HOLDER, /write "hosts: each"/]
+    ] as const)
+      assert.throws(() => choose('one', peer('a', first), peer('b', second)), { name: 'Usage', message })
+  })
+
+  it('U30: it refuses peers before 0.5.0, but only those that would run the service', () => {
+    const older = [peer('b', { release: '0.4.0+538c682e' }), peer('c', { release: null })]
+    checkPeerReleases(choose('one', peer('a', LABELLED), ...older))
+    checkPeerReleases(choose('each', peer('a', { release: '0.10.0' }), peer('b', { release: '1.0.0' })))
+    assert.throws(() => checkPeerReleases(choose('each', peer('a'), ...older)), {
+      name: 'Usage',
+      message: /0\.5\.0 or newer on b \S+ \(0\.4\.0\), c \S+ \(release not known\); .*upstart host update$/
+    })
+  })
+
+  it('only the CPUs of those peers count', () => {
+    const peers = [peer('a', { architecture: 'arm64', ...LABELLED }), peer('b', { architecture: 'x64' })]
+    assert.deepEqual(listArchitectures(choose('one', ...peers)), ['arm64'])
+    assert.deepEqual(listArchitectures(choose('each', ...peers)), ['arm64', 'x64'])
+  })
+
+  it("the file's schedule applies to releases and stays on the host, and a first installation starts at once", () => {
+    const { settings } = serviceFor('one', 'schedule: manual')
+    const hosts = choose('one', peer('a', LABELLED))
+    assert.deepEqual(scheduleRelease(settings, hosts, 'first'), { when: where({ desk: 'here' }), constraints: [] })
+    const { when, constraints } = scheduleRelease(settings, hosts, 'next')
+    assert.ok([...conditionsOf(when)].some(({ kind }) => kind === 'manual'))
+    assert.deepEqual([placesOf(when), constraints.map(({ kind }) => kind)], [where({ desk: 'here' }), ['guard']])
+    assert.deepEqual(scheduleRelease(serviceFor('each').settings, choose('each', peer('a')), 'next'), defaultSchedule())
+  })
+})
