@@ -9,6 +9,7 @@ import { formatSome } from '../../../src/format.ts'
 import { advise, formatRemedy, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { formatTime } from '../../../src/schedule/duration.ts'
 import type { Trust } from '../../../src/trust/trust.ts'
+import { runsRevert } from '../../../src/upgrade/application.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { releaseOf } from '../../../src/upgrade/same-release.ts'
 import { findDowngrade, findServer } from '../../../src/upgrade/server.ts'
@@ -29,7 +30,7 @@ import {
   stepsToRepeat,
   stepToDeploy
 } from '../../operator/version-remedies.ts'
-import { type Answer, type Terminal, withNotes } from '../command-output.ts'
+import { type Answer, printMessage, type Terminal, withNotes } from '../command-output.ts'
 import { type Connect, type Connection, type ConnectionOptions, refuseLapsed, withConnection } from '../connection.ts'
 import { conflict, readSigners, type SigningOptions } from '../options.ts'
 import { type FetchedUpgrade, streamBundle } from '../rollout/inject.ts'
@@ -280,6 +281,19 @@ function refuseWithoutRollback(status: Status, undone: LoggedUpgrade, { classes 
   })
 }
 
+/** Only each peer knows whether `migrate` has changed its data, so the warning states the condition. */
+const describeRevert = (names: readonly string[], undone: number): string =>
+  `warning: this rollback runs the "revert" command of ${names.join(', ')} on each host where version ${undone} has migrated the data. Whatever was written to new tables and columns since then is dropped`
+
+/** A script cannot be asked, and has asked for the rollback. @throws Refusal if the operator does not agree */
+async function confirmRevert(terminal: Terminal, path: string): Promise<void> {
+  const answer = (await terminal.ask?.('Roll back anyway? Type "yes" or "no"', 'no'))?.toLowerCase() ?? 'yes'
+  if (answer === 'yes' || answer === 'y') return
+  throw new Refusal('Usage', 'the rollback was not sent', {
+    fix: advise('roll-back', 'to send it later, run', upstart`inject ${path}`)
+  })
+}
+
 async function send(
   connection: Connection,
   trust: Trust,
@@ -298,11 +312,14 @@ async function send(
     classes: classes.map(({ from, to }) => ({ from, to }))
   }
   const missing = lacksSignatures(trust, bytes)
+  const reverting = classes.filter(runsRevert).map(({ to }) => to)
+  if (reverting.length > 0) printMessage(terminal, describeRevert(reverting, undone))
   if (missing !== undefined) {
     const remedy = adviseSigning(path, step('send it', upstart`inject ${path}`))
     const text = `${path}: ${what}\nnot sent yet: ${missing}`
     return withNextSteps({ json: { ...json, injected: false, answer: null }, text }, remedy)
   }
+  if (reverting.length > 0) await confirmRevert(terminal, path)
   const answer = await connection.injectUpgrade(file, (done, of) =>
     terminal.progress?.(`sending version ${version}`, done / of)
   )
