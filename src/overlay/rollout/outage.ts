@@ -81,7 +81,7 @@ interface StageMemory {
   agreed: number
   /** In `handing over`: since when the drained member has not been allowed to stop. */
   blockedSince?: number | undefined
-  /** In `reversing`: the permit that a restart is waiting for. */
+  /** The permit that a drained member is waiting for. */
   wish?: Claim | undefined
   /** In `recovering`: since when all objects have been up, the servers that a final probe has confirmed, and the setbacks so far. */
   steady?: { since: number; probed: string[] } | undefined
@@ -326,6 +326,8 @@ export class Outage {
     // An agreement may be outdated by the time the other member is back.
     memory.agreed = memory.work!.hooks.findIndex(({ hook }) => hook.command === 'hand-over')
     memory.reason = obstacle
+    // An exclusion has ended the permit under which the drain began.
+    if (!this.keepsPermit) memory.wish = claim
     memory.blockedSince ??= now
     const hasOtherFailed = obstacle.peers?.some((peer) => this.#host.permit.hasFailed(peer)) === true
     const dueAt = memory.blockedSince + shortened(LASTING_MS)

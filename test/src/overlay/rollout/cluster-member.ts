@@ -14,7 +14,7 @@ const GROUP = 'cluster'
 type Recipe = Omit<ServerConstraint, 'kind'> & { afterAbort?: true }
 /**
  * `head` is the newest version that the member knows. It defaults to the newest one that exists. With `holds` the member holds a
- * permit, and with `denies` it gives no grant.
+ * permit of the first roster, and with `denies` it gives no grant.
  */
 type Fellow = Partial<ObjectRecord> &
   Pick<Annex, 'finish' | 'rolledBack' | 'stayedReady' | 'turn' | 'conditions' | 'unreadiness'> & {
@@ -150,7 +150,7 @@ export class ClusterMember extends LonePeer {
     ] of this.#fellows) {
       const { asking, askedUnder } = this.peer.permit
       const grant = { holder: 'peer-a', attempt: asking, roster: askedUnder, unavailable: 1, own: true }
-      const idle = { asking: 0, askedUnder: 0, unavailable: 1, holding: holds === true, released: 0 }
+      const idle = { asking: 0, askedUnder: holds ? 1 : 0, unavailable: 1, holding: holds === true, released: 0 }
       const permit = {
         group: GROUP,
         adopted: this.#roster,

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { noPermits, type PermitState, permitRecord } from '../../../../src/overlay/rollout/permits.ts'
 import { LonePeer } from '../lone-peer.ts'
 import { PeerNetwork } from '../peer-network.ts'
-import { ClusterMember } from './cluster-member.ts'
+import { B, ClusterMember } from './cluster-member.ts'
 import { orderChecked, request, stageOf } from './turn-steps.ts'
 
 const permitOf = ({ durable }: LonePeer): PermitState => durable.get('permit') as PermitState
@@ -97,6 +97,28 @@ describe('a member that is excluded while it holds the permit (SPEC P10)', () =>
     member.changeRoster()
     member.answer('hand-over')
     assert.ok(!member.pending.includes('drain'), member.pending.join())
+  })
+
+  it('P10: it asks for a new permit if it cannot reverse its drain', () => {
+    const member = new ClusterMember({ beforeStop: true })
+    request(member)
+    exclude(member)
+    member.answer('hand-over')
+    member.changeRoster()
+    member.exchange()
+    member.answer('hand-over')
+    assert.deepEqual([stageOf(member), member.holdsPermit], ['working', true])
+  })
+
+  it('P10: the others count it as down until it has released that permit, which earlier releases do only after the work', () => {
+    const member = new ClusterMember()
+    member.fellows({ holds: true }, [B])
+    member.state({ what: 'exclude', group: 'cluster', peer: B, roster: 1 })
+    member.changeRoster()
+    request(member)
+    assert.equal(stageOf(member), 'waiting')
+    member.fellows({}, [B])
+    assert.equal(stageOf(member), 'working')
   })
 
   it('P10: an exclusion from an earlier roster does not end a later permit', () => {
