@@ -33,9 +33,9 @@ export class ServerExcuse {
     const { host, unreadySince = now } = this.#owner
     // Two members that are both in an outage would otherwise excuse each other for good.
     if (host.outage.affects(this.#owner)) return 'void'
+    if (hasLeader && isOverdue && this.#leads(unreadySince, now)) return 'void'
     if (!this.#isOtherStopped()) return 'over'
-    if (now >= unreadySince + shortened(LONGEST_TURN_MS)) return 'void'
-    return hasLeader && isOverdue && this.#leads(unreadySince, now) ? 'void' : 'valid'
+    return now >= unreadySince + shortened(LONGEST_TURN_MS) ? 'void' : 'valid'
   }
 
   /** Handles the result of any `leader` hook. A hook that fails counts as "is the leader". */

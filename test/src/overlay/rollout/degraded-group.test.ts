@@ -237,6 +237,18 @@ describe('a degraded group: who is excused (SPEC X4)', () => {
       assert.deepEqual([isBlamed(member), member.pending], [expected, []])
     })
 
+  it('X4: the leader gets no time to catch up with a follower whose stop ends just after the lapse has begun', () => {
+    const member = new ClusterMember({ leader: true })
+    member.fellows(STARTING, [B])
+    report(member, { overdue: false, startMs: 600_000 })
+    member.fellows({}, [B])
+    member.passes(DOWN_MS)
+    report(member, { startMs: 600_000 })
+    member.answer('leader')
+    member.passes(1_000)
+    assert.equal(isBlamed(member), true)
+  })
+
   it('X4: a member that was a follower a moment ago may have taken over from the member that has stopped', () => {
     const member = new ClusterMember({ leader: true })
     request(member, { unlessLeader: true })
