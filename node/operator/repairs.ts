@@ -81,8 +81,10 @@ export function findRepairObstacle(status: Fleet, member: PeerStatus, object: st
       const isInItsWay = own === 'stalled' || (condition === 'stalled' && holdsItUp)
       if (!isInItsWay && awaitsRepair(status, other, name)) continue
       const keepsPermit = other.holdsPermit === true && condition === 'stalled' && !awaitsRepair(status, other, name)
-      if (!isServing && !keepsPermit && mayRepairNextTo(hasFailed(member, object), readUnreadiness(other, name)))
-        continue
+      // A member of release 0.4.0 cannot stop next to one that says that it has failed.
+      const isKnown = member.unreadiness !== undefined || other.unreadiness === undefined
+      const mayRepair = mayRepairNextTo(isKnown && hasFailed(member, object), readUnreadiness(other, name))
+      if (!isServing && !keepsPermit && mayRepair) continue
       if (condition === 'stalled') return `${nameOf(other)} has not recovered`
       if (condition === 'stopped') return `${name} of ${nameOf(other)} has no process`
       if (condition === 'unready') return `${nameOf(other)} ${hasFailed(other, name) ? 'has failed' : 'is not ready'}`

@@ -15,14 +15,7 @@ import { shortened } from '../../../src/waiting-times.ts'
 import { findRosterObstacles } from '../../operator/peer-obstacles.ts'
 import { hostOf, removePeer, seeOutput } from '../../operator/peer-remedies.ts'
 import { isDown, isSwitching, nameIn, nameOf, namer, namesIn } from '../../operator/peer-status.ts'
-import {
-  findRepairObstacle,
-  forceMember,
-  forceRestart,
-  hasFailed,
-  runsServer,
-  skipsPermit
-} from '../../operator/repairs.ts'
+import { findRepairObstacle, forceMember, forceRestart, runsServer, skipsPermit } from '../../operator/repairs.ts'
 import { findMembers } from '../../operator/server-rollback.ts'
 import type { PeerStatus, Status } from '../../operator/status.ts'
 import type { PeerLine } from '../peer-progress.ts'
@@ -38,6 +31,8 @@ const BLOCKED_MS = 20_000
 const MAX_DECLINES = 2
 /** After a member has recovered this often before its order could begin, it counts as unstable. */
 const MAX_RECOVERIES = 3
+/** The order of repairs. Release 0.4.0 does not say if a member has failed, and gets no permit next to one that has. */
+const FAILURES = ['failed', 'starting', 'unknown'] as const
 
 export interface PlannedOrder extends RestartOrder {
   readonly peer: string
@@ -261,6 +256,15 @@ export class RestartPlan {
     return !hasBegun(turn) || turn?.hasFailed === true || turn?.basis === 'down'
   }
 
+  #failureOf(member: Member): (typeof FAILURES)[number] | undefined {
+    const { unreadiness, conditions, objects, repairsInTurn } = member.status
+    const cause = unreadiness?.[this.object]
+    if (cause !== undefined) return cause === 'lapsed' ? undefined : cause
+    if (conditions?.[this.object] !== undefined) return conditions[this.object] === 'unready' ? 'unknown' : undefined
+    // A queried peer of release 0.4.0 shows no condition for a member that has failed.
+    return repairsInTurn === true && isDown(objects[this.object]!) && this.#isDown(member) ? 'failed' : undefined
+  }
+
   /** Returns the unreachable member that keeps this member from restarting, which may be the member itself. */
   #findBlocker(member: Member): Member | undefined {
     const { group } = member.status
@@ -281,20 +285,21 @@ export class RestartPlan {
       turn?.stage !== 'waiting' && sent?.onlyIfDown !== true && turn?.basis !== 'down'
     const down = active.some(isAway) ? [] : reachable.filter(isStopped)
     if (down.length > 0) return down.map((member) => this.#order(member, { onlyIfDown: true, unlessLeader: false }))
-    const hasRelapsed = ({ isDone, status }: Member): boolean => isDone && !status.objects[this.object]!.serving
-    const isFailed = ({ status }: Member): boolean => hasFailed(status, this.object)
-    const failed = reachable.find(isFailed)
+    const [failed] = FAILURES.flatMap((failure) => reachable.filter((member) => this.#failureOf(member) === failure))
+    const isBehind = (member: Member): boolean =>
+      failed !== undefined &&
+      this.#failureOf(member) !== 'failed' &&
+      this.#failureOf(member) !== this.#failureOf(failed)
     // A member that fails during the procedure keeps the one that has its order from getting the permit.
-    const isOvertaken = (member: Member): boolean =>
-      failed !== undefined && !isFailed(member) && member.status.turn?.stage === 'waiting'
-    if (!active.every(isOvertaken) || this.#members.some(hasRelapsed)) return []
+    if (!active.every((member) => isBehind(member) && member.status.turn?.stage === 'waiting')) return []
+    const relapsed = this.#members.filter(({ isDone, status }) => isDone && !status.objects[this.object]!.serving)
+    if (!relapsed.every((member) => isBehind(member) && this.#failureOf(failed!) === 'failed')) return []
     if (reachable.some((member) => skipsPermit(fleet, member.status, this.object))) return []
     const stalled = reachable.filter((member) => conditionOf(member) === 'stalled')
     const ailing =
       stalled.find(({ status }) => status.holdsPermit) ??
       stalled[0] ??
       failed ??
-      reachable.find(({ status }) => status.unreadiness?.[this.object] === 'starting') ??
       reachable.find((member) => this.#isDown(member))
     if (ailing !== undefined)
       return [this.#order(ailing, { onlyIfDown: conditionOf(ailing) !== 'stalled', unlessLeader: false })]

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { type PlannedOrder, RestartPlan } from '../../../node/cli/rollout/restart-plan.ts'
+import { findRepairObstacle } from '../../../node/operator/repairs.ts'
 import type { PeerStatus, Status } from '../../../node/operator/status.ts'
 import type { RestartResult } from '../../../src/overlay/protocol/turn.ts'
 import { decodeRestartOrder, encodeRestartOrder, isOrderFor } from '../../../src/statements/restart-order.ts'
@@ -21,7 +22,7 @@ class Group {
 
   get status(): Status {
     this.#now += 1000
-    const log = [{ version: 1, classes: [{ name: 'Db', object: 'Db' }], servers: this.servers }]
+    const log = [{ version: 1, classes: [{ name: 'Db', object: 'Db' }], servers: this.servers, replaces: [] }]
     const rosters = [{ group: 'db', members: this.peers.map(({ peer }) => peer) }]
     return structuredClone({
       at: new Date(this.#now).toISOString(),
@@ -156,6 +157,40 @@ describe('the plan of a restart (SPEC X22)', () => {
     assert.deepEqual(orderedBy(group, plan), [])
     group.peers[2]!.unreadiness = { Db: 'failed' }
     assert.deepEqual([orderedBy(group, plan), orderedBy(group, plan)], [['c'], []])
+  })
+
+  it('X5: an unready member of release 0.4.0 follows one that has failed, next to which it gets no permit', () => {
+    for (const cause of ['failed', 'starting'] as const) {
+      const group = degraded('lapsed', 'lapsed', cause)
+      delete group.peers[1]!.unreadiness
+      assert.deepEqual(orderedBy(group, new RestartPlan(group.status, WISH)), ['c'])
+    }
+    const group = degraded('lapsed', 'lapsed', 'lapsed')
+    delete group.peers[1]!.unreadiness
+    const plan = new RestartPlan(group.status, WISH)
+    assert.deepEqual(orderedBy(group, plan), ['b'])
+    group.peers[1]!.turn = { purpose: 'restart', stage: 'waiting', since: 1 }
+    assert.equal(findRepairObstacle(group.status, group.peers[1]!, 'Db'), undefined)
+    group.peers[2]!.unreadiness = { Db: 'failed' }
+    assert.match(findRepairObstacle(group.status, group.peers[1]!, 'Db')!, /^c .* has failed/)
+    assert.deepEqual(orderedBy(group, plan), ['c'])
+  })
+
+  it('X5: the member that has failed also goes first if the queried peer runs release 0.4.0', () => {
+    const group = degraded('lapsed', 'lapsed', 'failed')
+    for (const peer of group.peers) delete peer.unreadiness
+    delete group.peers[2]!.conditions
+    assert.deepEqual(orderedBy(group, new RestartPlan(group.status, WISH)), ['c'])
+  })
+
+  it('X5: a member that has failed is repaired although it has made one that has restarted unready', () => {
+    const group = degraded('lapsed', 'lapsed', 'lapsed')
+    const plan = new RestartPlan(group.status, WISH)
+    group.respond(group.step(plan).orders[0]!, 'done')
+    group.peers[0]!.objects['Db']!.serving = false
+    assert.deepEqual(orderedBy(group, plan), [])
+    group.peers[2]!.unreadiness = { Db: 'failed' }
+    assert.deepEqual(orderedBy(group, plan), ['c'])
   })
 
   it('X23: a forced restart can be limited to one member, which must be reachable and not ready', () => {
