@@ -220,7 +220,14 @@ async function extendRoster(setup: HostSetup, hosts: readonly FleetHost[]): Prom
     staying ?? status.peers.filter((one) => one.group === group && !one.left && !one.gone).map((one) => one.peer)
   const ids = [...new Set([...earlier, ...added.map(peerOfHost)])].sort()
   steps.say(`> signing the roster of group ${group}`)
-  const change = { group, members: ids, limitMs: setup.options.for, report: (text: string) => steps.report(text) }
+  const forced = upstart`roster --group ${group} --members ${ids.join(',')} --force`
+  const change = {
+    group,
+    members: ids,
+    forced,
+    limitMs: setup.options.for,
+    report: (text: string) => steps.report(text)
+  }
   const changed = await changeMembers(steps.connect, steps.statementFor('operator', peer), change).catch(toRefusal)
   if (changed instanceof Refusal) {
     if (changed.code !== 'StillNeeded') throw changed

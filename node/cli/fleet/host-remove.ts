@@ -48,7 +48,8 @@ export async function removeHost(invocation: Invocation, name: string, options: 
   const admission = isPrivate ? steps.statementFor('admission', peer) : undefined
   const status = await steps.connected(peer, (connection) => connection.status())
   const record = status.peers.find((one) => one.peer === id)
-  if (options.failed === true && options.force !== true) requireMajority(status, id, host.name)
+  if (options.failed === true && options.force !== true)
+    requireMajority(status, id, host.name, await findSilent(setup, host))
   const isRunning = record?.left !== true && !((await setup.statusOf(host).catch(toRefusal)) instanceof Refusal)
   if (isRunning && options.failed !== true) await letLeave(setup, host, status, options.force === true)
   else await exclude(setup, host, status, options.failed === true)
@@ -71,10 +72,17 @@ export async function removeHost(invocation: Invocation, name: string, options: 
   }
 }
 
+/** The connections of a host that has lost its power stay open for a while, so each other member has to respond by itself. */
+async function findSilent(setup: HostSetup, { name, group }: FleetHost): Promise<string[]> {
+  const others = setup.context.hosts.filter((one) => one.group === group && one.name !== name)
+  const statuses = await Promise.all(others.map((one) => setup.statusOf(one)))
+  return others.filter((_, at) => statuses[at] instanceof Refusal).map(peerOfHost)
+}
+
 /** @throws Refusal `StillNeeded` if the other members could never get a permit again without the peer (SPEC P13). */
-export function requireMajority(status: Status, id: string, name: string): void {
+export function requireMajority(status: Status, id: string, name: string, silent: readonly string[] = []): void {
   const { group, number } = status.rosters.find((roster) => roster.members.includes(id)) ?? {}
-  const lost = group === undefined ? undefined : predictLostMajority(status, group, { failed: [id] })
+  const lost = group === undefined ? undefined : predictLostMajority(status, group, { failed: [id, ...silent] })
   if (lost === undefined) return
   const force = option(
     'force',
@@ -161,7 +169,8 @@ async function exclude(
   if (hasFailed && group !== undefined) await excludeMember(steps.connect, id, { ...options, group, roster: number! })
   if (others.length > 0) {
     const change = { group: group!, members: others, keepsExclusions: true, force: setup.options.force }
-    const { caution } = await changeMembers(steps.connect, options, change)
+    const waiting = { limitMs: setup.options.for, report: (text: string) => steps.report(text) }
+    const { caution } = await changeMembers(steps.connect, options, { ...change, ...waiting })
     if (caution !== undefined) setup.notes.push(caution)
   } else if (group === undefined) await sendLeave(steps.connect, options, id)
 }

@@ -29,7 +29,7 @@ export interface MemberChange {
   isSingle?: boolean
   /** Signs one roster, whatever that does to a replicated class. @default false */
   force?: boolean | undefined
-  /** The command that forces the change. @default `upstart roster --force` */
+  /** The command that forces the change. @default the same command with `--force` */
   forced?: RemedyCommand
   /** How long to wait for the group before each step. */
   limitMs?: number
@@ -75,9 +75,12 @@ function describeObstacle(status: Status, { cause, className, peers }: RosterObs
 
 /** @throws Refusal unless the step is possible now, and reaches the wanted members if it has to */
 function requireStep(status: Status, change: MemberChange, next: RosterStep | RosterObstacle): RosterStep {
-  const { group, members, isSingle } = change
-  const forced = upstart`roster --group ${group} --members ${members.join(',')} --force`
-  const force = option('force', 'to risk an outage and the loss of writes', step('run', change.forced ?? forced))
+  const { group, isSingle, forced } = change
+  const force = option(
+    'force',
+    'to risk an outage and the loss of writes',
+    step(forced ? 'run' : 'pass --force', forced)
+  )
   if ('cause' in next) {
     const retry = option('inspect', null, step('find the cause', upstart`status`), step('run this command again'))
     const problem = `the members of group ${group} were not changed, because ${describeObstacle(status, next)}`
@@ -109,7 +112,7 @@ export async function checkRoster(
   status: Status,
   content: Extract<Content, { what: 'roster' }>
 ): Promise<void> {
-  const change = { ...content, isSingle: true, forced: upstart`inject FILE --force` }
+  const change = { ...content, isSingle: true }
   const { roster, next } = await plan(connection, status, change)
   if (roster?.number === content.number - 1) requireStep(status, change, next)
 }

@@ -480,15 +480,19 @@ function suggestFirstStart(port: RosterPort, silent: readonly string[]): string 
     option(
       'remove-peer',
       'only if the group has never had any state',
-      step('sign a roster without them', rosterCommand(port, present))
+      step('sign a roster without them', rosterCommand(port, present, ['--force']))
     )
   ])
 }
 
 type RosterPort = Pick<MemberPort<Entry>, 'group' | 'members'>
 
-const rosterCommand = ({ group }: RosterPort, members: readonly string[]): RemedyCommand | null =>
-  group === null ? null : upstart`roster --group ${group} --members ${members.join()}`
+const rosterCommand = (
+  { group }: RosterPort,
+  members: readonly string[],
+  flags: string[] = []
+): RemedyCommand | null =>
+  group === null ? null : upstart`roster --group ${group} --members ${members.join()} ${flags}`
 
 const horizonOf = (bound: Ballot): Ballot => (bound === NO_BALLOT ? NO_BALLOT : atTime(timeOf(bound) - HORIZON_MS))
 

@@ -160,7 +160,7 @@ describe('a replicated group', () => {
     b.start()
     await world.run(world.pause(10_000))
     for (const node of [a, b])
-      assert.match(node.failure, /no state and cannot reach m2, .*upstart roster --group g --members m0,m1/)
+      assert.match(node.failure, /no state and cannot reach m2, .*upstart roster --group g --members m0,m1 --force/)
     c.start()
     await world.run(settled(world))
   })

@@ -161,7 +161,9 @@ describe('upstart leave --export, in every state of a peer', function () {
       '--export',
       at('p3.out')
     ]
-    const first = spawn(process.execPath, [UPSTART, 'leave', ...own, '--sign', key], { stdio: 'pipe' })
+    // Of the two members that remain, one is down.
+    assert.match((await upstart('leave', ...own, '--sign', key)).error, /would be left without a majority/)
+    const first = spawn(process.execPath, [UPSTART, 'leave', ...own, '--sign', key, '--force'], { stdio: 'pipe' })
     let said = ''
     first.stderr.on('data', (part) => {
       said += part
