@@ -28,13 +28,21 @@ const GEAR = Uint32Array.from({ length: 256 }, (_, byte) =>
   createHash('sha256').update(Uint8Array.of(byte)).digest().readUInt32LE()
 )
 
+/** Returns the minimum length with which a bundle certainly has few enough pieces. */
+const leastFor = (length: number): number => Math.max(LEAST_BYTES, Math.ceil(length / MAX_PIECES))
+
+/** Returns the minimum length with which a bundle was split. It cannot be read from a table whose pieces may have the largest size. */
+export const leastOf = ({ length, pieceLength, lengths }: BundleTable): number =>
+  lengths === undefined || pieceLength === MAX_PIECE_BYTES
+    ? leastFor(length)
+    : Math.max(LEAST_BYTES, Math.ceil(pieceLength / 4))
+
 /**
  * Splits a bundle wherever the rolling hash of the last 32 bytes is below a threshold. Pieces average twice the minimum length
  * and never exceed four times that minimum. An edit moves only the boundaries near it.
- * @param length the length of the bundle whose boundaries are sought, if `bundle` only resembles that bundle
+ * @param least the minimum length of a piece
  */
-export function cutByContent(bundle: Uint8Array, length = bundle.length): { lengths: number[]; most: number } {
-  const least = Math.max(LEAST_BYTES, Math.ceil(length / MAX_PIECES))
+export function cutByContent(bundle: Uint8Array, least = leastFor(bundle.length)): { lengths: number[]; most: number } {
   const most = Math.min(4 * least, MAX_PIECE_BYTES)
   const low = 2 ** 32 / least
   const lengths: number[] = []
@@ -116,9 +124,23 @@ export class PieceHasher {
   }
 }
 
-/** Builds the piece table of a bundle. A bundle of up to 256 KiB is a single piece. */
-export function pieceTable(bundle: Uint8Array): BundleTable {
-  const hasher = new PieceHasher(bundle.length, bundle.length > MIN_PIECE_BYTES ? cutByContent(bundle) : undefined)
+/**
+ * Splits a bundle with the minimum length of its predecessor, unless the size has changed too much for that. A minimum that
+ * differs by only half a percent moves the boundaries of a fifth of the pieces.
+ */
+function cutLike(bundle: Uint8Array, earlier: BundleTable | undefined): ReturnType<typeof cutByContent> {
+  const own = leastFor(bundle.length)
+  const inherited = earlier === undefined ? own : leastOf(earlier)
+  const cut = inherited > own / 2 && inherited < 2 * own ? cutByContent(bundle, inherited) : undefined
+  return cut !== undefined && cut.lengths.length <= MAX_PIECES ? cut : cutByContent(bundle, own)
+}
+
+/**
+ * Builds the piece table of a bundle. A bundle of up to 256 KiB is a single piece.
+ * @param earlier the table of the previous version, whose pieces the peers already have
+ */
+export function pieceTable(bundle: Uint8Array, earlier?: BundleTable): BundleTable {
+  const hasher = new PieceHasher(bundle.length, bundle.length > MIN_PIECE_BYTES ? cutLike(bundle, earlier) : undefined)
   hasher.update(bundle)
   return hasher.finish()
 }

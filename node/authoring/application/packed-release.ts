@@ -12,7 +12,7 @@ import { hashSchema } from '../../../src/names.ts'
 import { tryParseJson } from '../../../src/text-decoding.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
-import { cutByContent } from '../../../src/upgrade/piece-table.ts'
+import { cutByContent, leastOf } from '../../../src/upgrade/piece-table.ts'
 import { RECORD_FILE } from '../../bundles/release-record.ts'
 
 /** Later releases of upstart-peer may add fields. */
@@ -57,11 +57,11 @@ const DOWNLOADS_IN_FLIGHT = 4
 
 /** Returns the pieces of a bundle. @param similar bytes that probably contain most of them, which are then not downloaded */
 export async function gatherPieces({ envelope, piece }: RemoteUpgrade, similar: Uint8Array): Promise<Uint8Array[]> {
-  const { length, pieces: hashes, lengths = [] } = envelope.content.bundle
+  const { pieces: hashes, lengths = [] } = envelope.content.bundle
   const wanted = new Set(lengths)
   const known = new Map<string, Uint8Array>()
   let offset = 0
-  for (const bytes of cutByContent(similar, length).lengths) {
+  for (const bytes of cutByContent(similar, leastOf(envelope.content.bundle)).lengths) {
     const part = similar.subarray(offset, offset + bytes)
     if (wanted.has(bytes)) known.set(hash('sha256', part), part)
     offset += bytes

@@ -404,6 +404,8 @@ export async function packBuilt(
   if (options.isRollback !== true) addRehearsalSettings(built, upgrades, options.isRehearsed === true)
   const restored = classesInForce(options.isDerived === true ? options.parents.slice(0, -1) : [])
   await addRoutingFile(built, upgrades, restored, options.files ?? [])
+  // A derived rollback has the code of the version before its parent.
+  const formerTable = (restored.get(upgrades[0]!.to) ?? [...before.values()][0])?.entry.content.bundle
   // Hashing a large bundle takes long, and a derived rollback needs no more than some hash for the upgrade that it replaces.
   let bundle = await createArchive(options.beside !== undefined && options.readsDraft !== true ? new Map() : modules)
   let manifest: Manifest = {
@@ -415,7 +417,7 @@ export async function packBuilt(
     ...(replaces.length > 0 ? { replaces: replaces.map((name) => entryNamed(name, earlier).hash) } : {}),
     classes: upgrades,
     ...(options.checked === undefined ? {} : { checked: options.checked }),
-    bundle: pieceTable(bundle)
+    bundle: pieceTable(bundle, formerTable)
   }
   checkSchedules(
     manifest,
@@ -427,7 +429,7 @@ export async function packBuilt(
     contents.push(...[...files].map(describeOwnFile))
     contents.sort(largestFirst)
     bundle = await createArchive(new Map([...modules, ...files]))
-    manifest = { ...manifest, bundle: pieceTable(bundle) }
+    manifest = { ...manifest, bundle: pieceTable(bundle, formerTable) }
   }
   const entry = signEntry(manifest, options.expiresMs, options.signers ?? [])
   const upgrade = parseEntry(entry)

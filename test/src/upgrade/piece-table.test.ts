@@ -47,6 +47,15 @@ describe('piece tables', () => {
     )
   })
 
+  it('U3: a large bundle that grows a little keeps the pieces of its predecessor @long', function () {
+    this.timeout(60_000)
+    const whole = createHash('shake256', { outputLength: 72e6 }).update('bundle').digest()
+    const before = pieceTable(whole.subarray(0, 71e6))
+    const countNew = ({ pieces }: typeof before): number => pieces.filter((one) => !before.pieces.includes(one)).length
+    const after = bundleSchema.parse(pieceTable(whole, before))
+    assert.ok(countNew(after) <= after.pieces.length - before.pieces.length + 1)
+  })
+
   it('U3: older tables with pieces of equal length stay valid, and give the right ranges', () => {
     const bundle = randomBytes(3 * MIN_PIECE_BYTES + 1)
     const hasher = new PieceHasher(bundle.length)
