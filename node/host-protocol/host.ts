@@ -191,6 +191,8 @@ export interface ObjectProcess {
   readonly failureStatuses?: readonly FailureStatus[] | undefined
   /** The path of health checks, if the author has specified one. This is known after `start`. */
   readonly healthPath?: string | undefined
+  /** Called after a client has requested the path of health checks, so that its line in the output is not taken for the peer's. */
+  onClientProbe?(): void
   /**
    * Opens a connection for a `--proxy` client of this version (SPEC Y8). The connection leads either to the program or to the
    * object's process, where simulation objects translate the requests.

@@ -20,6 +20,15 @@ export interface OutputLine {
   by: string
   text: string
   fields?: Record<string, Value>
+  /** Whether the line only logs one of the peer's own health checks. Releases up to 0.4.0 omit this field. */
+  isHealthCheck?: true
+}
+
+export interface LineSelection {
+  /** The number of earlier lines. */
+  last: number
+  /** Whether to leave out the lines that log the peer's health checks. They then do not count towards `last`. @default false */
+  hidesChecks?: boolean | undefined
 }
 
 /** The size at which a log file is rotated. Each object has at most two files. */
@@ -29,6 +38,9 @@ const MAX_WAITING_BYTES = 1024 * 1024
 const POLL_MS = 200
 const ENDING = '.log'
 const OLDER = '.1'
+
+/** The variable with which `upstart logs --host` asks a host for `hidesChecks`. Earlier releases would refuse a flag. */
+export const HIDE_CHECKS = 'UPSTART_HIDE_CHECKS'
 
 export const outputDirectory = (data: string): string => join(data, 'logs')
 
@@ -138,22 +150,25 @@ export async function printingObjects(directory: string): Promise<string[]> {
   return [...new Set(newer)].filter((name) => name.endsWith(ENDING)).map((name) => name.slice(0, -ENDING.length))
 }
 
-/** Returns the last `count` lines of an object's output, oldest first. @param bytes how much of the current file to read */
+/** Returns the last lines of an object's output, oldest first. @param bytes how much of the current file to read */
 export async function lastLines(
   directory: string,
   object: string,
-  count: number,
+  { last, hidesChecks }: LineSelection,
   bytes = Number.POSITIVE_INFINITY
 ): Promise<OutputLine[]> {
   const path = pathOf(directory, object)
   const older = (await ifThere(readFile(`${path}${OLDER}`, 'utf8'))) ?? ''
   const newer = (await ifThere(readFile(path)))?.subarray(0, bytes).toString() ?? ''
-  return count === 0 ? [] : linesIn(`${older}\n${newer}`).slice(-count)
+  return last === 0 ? [] : linesIn(`${older}\n${newer}`, hidesChecks).slice(-last)
 }
 
 /** Parses log lines, skipping any partial line left by a peer that was killed. */
-const linesIn = (text: string): OutputLine[] =>
-  text.split('\n').flatMap((line) => (line === '' ? [] : ((tryParseJson(line) as OutputLine | undefined) ?? [])))
+const linesIn = (text: string, hidesChecks = false): OutputLine[] =>
+  text
+    .split('\n')
+    .flatMap((line) => (line === '' ? [] : ((tryParseJson(line) as OutputLine | undefined) ?? [])))
+    .filter(({ isHealthCheck }) => !(hidesChecks && isHealthCheck))
 
 async function whenThere(path: string): Promise<FileHandle> {
   for (;;) {
@@ -163,11 +178,11 @@ async function whenThere(path: string): Promise<FileHandle> {
   }
 }
 
-/** Yields the last `count` lines of an object's output and then each new line, until the signal is aborted. */
+/** Yields the last lines of an object's output and then each new line, until the signal is aborted. */
 export async function* followLines(
   directory: string,
   object: string,
-  count: number,
+  selection: LineSelection,
   signal?: AbortSignal
 ): AsyncGenerator<OutputLine[]> {
   const path = pathOf(directory, object)
@@ -175,7 +190,7 @@ export async function* followLines(
   let position = found === undefined ? 0 : (await found.stat()).size
   let file = found ?? (await whenThere(path))
   try {
-    yield await lastLines(directory, object, count, position)
+    yield await lastLines(directory, object, selection, position)
     let rest = Buffer.alloc(0)
     let isReplaced = false
     while (signal?.aborted !== true) {
@@ -183,7 +198,7 @@ export async function* followLines(
       position += bytesRead
       rest = Buffer.concat([rest, buffer.subarray(0, bytesRead)])
       const end = rest.lastIndexOf('\n') + 1
-      if (end > 0) yield linesIn(rest.subarray(0, end).toString())
+      if (end > 0) yield linesIn(rest.subarray(0, end).toString(), selection.hidesChecks)
       rest = rest.subarray(end)
       if (bytesRead > 0) continue
       if (isReplaced) {

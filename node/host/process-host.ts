@@ -7,12 +7,11 @@ import { z } from 'zod'
 import { cached } from '../../src/caches.ts'
 import { isSystemError } from '../../src/error-codes.ts'
 import { CallError } from '../../src/errors.ts'
-import { type FailureStatus, HTTP_METHOD } from '../../src/http-method.ts'
+import { DEFAULT_HEALTH_PATH, type FailureStatus, HTTP_METHOD } from '../../src/http-method.ts'
 import { nameSchema, versionSchema } from '../../src/names.ts'
 import type { ScheduleFacts } from '../../src/schedule/custom-api.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
 import { grantedNeeds, type Needs } from '../../src/upgrade/permissions.ts'
-import type { Value } from '../../src/versions/author-api.ts'
 import { MAX_HELP_LENGTH, MAX_SERIES } from '../../src/versions/class-metrics.ts'
 import { Encoded } from '../encoding/encoded-value.ts'
 import { makeDurableDirectory } from '../files/state-files.ts'
@@ -39,10 +38,11 @@ import { obstacle } from '../os/system-errors.ts'
 import { RELEASE } from '../startup/package.ts'
 import { CallLane } from './call-lane.ts'
 import { EtcCopies } from './etc-copies.ts'
+import { HealthCheckLines } from './health-check-lines.ts'
 import { HostedProcess, type Settings } from './hosted-process.ts'
 import { HOST_DEFAULTS, type HostOptions } from './options.ts'
 import { endSurvivors, ProcessRecords } from './orphans.ts'
-import type { OutputLog } from './output-log.ts'
+import type { OutputLine, OutputLog } from './output-log.ts'
 import { type Reach, resolveSandbox } from './sandbox.ts'
 import type { ServerHost, ServerLaunch } from './server-host.ts'
 import { type HeldTemporary, ServerTemporaries } from './server-temporaries.ts'
@@ -174,7 +174,8 @@ export class ProcessHost implements ServerHost {
     // The sandbox can only mount directories that exist when the process starts.
     await makeDurableDirectory(plan.attemptDirectory)
     const current = plan.links.find((link) => link.role === 'current')
-    const log = this.#logOf(plan.object, titleOf(current), (message, fields) => outward.log(message, fields))
+    const checks = new HealthCheckLines((line) => this.#keep(plan.object, line))
+    const log = this.#logOf(plan.object, titleOf(current), (message, fields) => outward.log(message, fields), checks)
     const role = ['object', plan.object, String(current?.version)]
     const gone = new AbortController()
     const { links, needs } = plan
@@ -200,7 +201,15 @@ export class ProcessHost implements ServerHost {
     this.#note(plan.object, `${titleOf(current)} starts`)
     void hosted.ended.then((reason) => this.#note(plan.object, `${titleOf(current)} has ended: ${reason}`))
     const hasInstallation = (await this.#ready(hosted, 'warm', plan)) === true
-    return new ChildObject(hosted, plan, outward, this.#settings, (module) => this.probe(module), hasInstallation)
+    return new ChildObject(
+      hosted,
+      plan,
+      outward,
+      this.#settings,
+      (module) => this.probe(module),
+      hasInstallation,
+      checks
+    )
   }
 
   async warmTransform(plan: TransformPlan, log: Log = () => undefined): Promise<TransformProcess> {
@@ -375,19 +384,22 @@ export class ProcessHost implements ServerHost {
   }
 
   /** Returns a logger that writes hosted code's output to the peer's log and, with a higher rate limit, to the object's log file. */
-  #logOf(object: string, by: string, log: Log): ThrottledLog {
+  #logOf(object: string, by: string, log: Log, checks?: HealthCheckLines): ThrottledLog {
     const limited = throttled(log)
     if (this.#settings.outputDirectory === undefined) return limited
-    const keep = throttled(
-      (text, fields) => this.#keep(object, by, text, fields),
-      new RateLimit(KEPT_PER_SECOND, KEPT_AT_ONCE)
-    )
+    const store: Log = (text, fields) => {
+      const line = { at: new Date().toISOString(), by, text, ...(Object.keys(fields).length > 0 ? { fields } : {}) }
+      if (checks === undefined) this.#keep(object, line)
+      else checks.add(line)
+    }
+    const keep = throttled(store, new RateLimit(KEPT_PER_SECOND, KEPT_AT_ONCE))
     const both: Log = (message, fields) => {
       keep(message, fields)
       limited(message, fields)
     }
     const flush = (): void => {
       keep.flush()
+      checks?.flush()
       limited.flush()
     }
     return Object.assign(both, { flush })
@@ -395,13 +407,12 @@ export class ProcessHost implements ServerHost {
 
   /** Writes a message from the host itself to the object's log file. */
   #note(object: string, text: string): void {
-    this.#keep(object, 'peer', text, {})
+    this.#keep(object, { at: new Date().toISOString(), by: 'peer', text })
   }
 
-  #keep(object: string, by: string, text: string, fields: Record<string, Value>): void {
+  #keep(object: string, line: OutputLine): void {
     const { outputDirectory } = this.#settings
     if (outputDirectory === undefined) return
-    const line = { at: new Date().toISOString(), by, text, ...(Object.keys(fields).length > 0 ? { fields } : {}) }
     // This is loaded on demand, because a peer without objects does not need it.
     this.#output ??= import('./output-log.ts').then(({ OutputLog }) => new OutputLog(outputDirectory))
     this.#output.then(
@@ -544,6 +555,7 @@ class ChildObject implements ObjectProcess {
   readonly #settings: Settings
   readonly #probe: (module: string) => Promise<void>
   readonly #hasInstallation: boolean
+  readonly #checks: HealthCheckLines
   readonly #locking: CallLane
   readonly #concurrent: CallLane
   /** The links in ascending order of version. */
@@ -561,7 +573,8 @@ class ChildObject implements ObjectProcess {
     outward: Outward,
     settings: Settings,
     probe: (module: string) => Promise<void>,
-    hasInstallation: boolean
+    hasInstallation: boolean,
+    checks: HealthCheckLines
   ) {
     this.#hasInstallation = hasInstallation
     this.#hosted = hosted
@@ -569,6 +582,7 @@ class ChildObject implements ObjectProcess {
     this.#outward = outward
     this.#settings = settings
     this.#probe = probe
+    this.#checks = checks
     this.ended = hosted.ended
     this.#links = plan.links
     this.#locking = new CallLane(plan.object)
@@ -610,7 +624,12 @@ class ChildObject implements ObjectProcess {
   }
 
   async health(): Promise<void> {
-    await this.#ask(this.#settings.healthTimeoutMs, 'health')
+    const path = this.healthPath ?? DEFAULT_HEALTH_PATH
+    await this.#checks.watch(path, () => this.#ask(this.#settings.healthTimeoutMs, 'health'))
+  }
+
+  onClientProbe(): void {
+    this.#checks.onClientProbe()
   }
 
   serve(): void {

@@ -196,7 +196,7 @@ export const logsCommand = defineCommand<LogsOptions>({
   answer: {
     object: '',
     lines:
-      '`at`, `by` (the code that printed it, or `peer`), `text`, `fields`; one JSON object per line unless `--no-follow` is given'
+      '`at`, `by` (the code that printed it, or `peer`), `text`, `fields`, `isHealthCheck`; one JSON object per line unless `--no-follow` is given'
   },
   isLocal: true,
   options: (command) =>
@@ -205,6 +205,7 @@ export const logsCommand = defineCommand<LogsOptions>({
       .addOption(dataOption())
       .option('--host <name>', 'read the log of this host from the context file, over ssh')
       .option('--last <n>', 'number of earlier lines', wholeNumber, 40)
+      .option('--all', "include the lines that log the peer's own health checks, as --json does")
       .option('--follow', 'keep printing new lines (the default)')
       .option('--no-follow', 'exit after the last line'),
   run: async (options, [object], { terminal }, command) => {

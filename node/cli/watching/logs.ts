@@ -4,7 +4,15 @@ import { readdir } from 'node:fs/promises'
 import { stripVTControlCharacters } from 'node:util'
 import { didYouMean } from '../../../src/did-you-mean.ts'
 import { Refusal } from '../../../src/errors.ts'
-import type { OutputLine } from '../../host/output-log.ts'
+import {
+  followLines,
+  HIDE_CHECKS,
+  type LineSelection,
+  lastLines,
+  type OutputLine,
+  outputDirectory,
+  printingObjects
+} from '../../host/output-log.ts'
 import { escaped } from '../../os/control-characters.ts'
 import { unreadable } from '../../os/system-errors.ts'
 import { type Answer, jsonLine, printable, type Terminal } from '../command-output.ts'
@@ -17,6 +25,7 @@ export interface LogsOptions {
   /** The value of `--context`. */
   context?: string
   last: number
+  all?: boolean
   follow?: boolean
   json?: boolean
 }
@@ -32,11 +41,10 @@ export function lineText({ at, by, text, fields = {} }: OutputLine): string {
 
 /** Resolves a name to an object. An object is named after its first class, but the name of a later class is accepted too. */
 async function findObject(directory: string, name: string): Promise<string> {
-  const { lastLines, printingObjects } = await import('../../host/output-log.ts')
   const objects = await printingObjects(directory)
   if (objects.includes(name)) return name
   for (const object of objects) {
-    const lines = await lastLines(directory, object, Number.POSITIVE_INFINITY)
+    const lines = await lastLines(directory, object, { last: Number.POSITIVE_INFINITY })
     if (lines.some(({ by }) => by.startsWith(`${name}@`))) return object
   }
   const known = objects.length === 0 ? 'no service has started' : `the services are ${objects.join(', ')}`
@@ -49,22 +57,28 @@ async function findObject(directory: string, name: string): Promise<string> {
 /** The lines of a log as they arrive. A log that is not followed has exactly one batch, which names the object. */
 type Batches = AsyncIterable<{ object?: string; lines: OutputLine[] }>
 
-async function* readLocalLog({ data, last, follow }: LogsOptions, name: string, closed?: AbortSignal): Batches {
+/** Scripts that read the JSON get every line, as they did from earlier releases. */
+const selectLines = ({ last, all, json }: LogsOptions): LineSelection => ({
+  last,
+  hidesChecks: all !== true && (json !== true || process.env[HIDE_CHECKS] === '1')
+})
+
+async function* readLocalLog(options: LogsOptions, name: string, closed?: AbortSignal): Batches {
+  const { data, follow } = options
   if (data === undefined)
     throw new Refusal('Usage', 'the command does not specify whose log to read', {
       fix: 'pass --data DIR for a peer on this host, or --host NAME for a host in the context file'
     })
-  const { followLines, lastLines, outputDirectory } = await import('../../host/output-log.ts')
   const fix = 'specify the data directory of a peer on this host with --data, and use the account that the peer runs as'
   await readdir(data).catch(unreadable(data, fix))
   const directory = outputDirectory(data)
   const object = await findObject(directory, name)
-  if (follow === false) yield { object, lines: await lastLines(directory, object, last) }
-  else for await (const lines of followLines(directory, object, last, closed)) yield { lines }
+  if (follow === false) yield { object, lines: await lastLines(directory, object, selectLines(options)) }
+  else for await (const lines of followLines(directory, object, selectLines(options), closed)) yield { lines }
 }
 
 async function openLog(options: LogsOptions, name: string, closed?: AbortSignal): Promise<Batches> {
-  const { host, data, last, follow, context } = options
+  const { host, data, follow, context } = options
   if (host === undefined) return readLocalLog(options, name, closed)
   const fleet = await findContext(context)
   // The peers of a practice fleet run on this machine.
@@ -74,7 +88,7 @@ async function openLog(options: LogsOptions, name: string, closed?: AbortSignal)
     if (existsSync(local)) return readLocalLog({ ...options, data: local }, name, closed)
   }
   const { readRemoteLog } = await import('./remote-logs.ts')
-  return readRemoteLog(fleet, { host, name, data, last, follows: follow !== false }, closed)
+  return readRemoteLog(fleet, { host, name, data, ...selectLines(options), follows: follow !== false }, closed)
 }
 
 export async function readLastLines(options: LogsOptions, name: string): Promise<OutputLine[]> {

@@ -8,7 +8,7 @@ import { advise, option, step, upstart } from '../../../src/remedy.ts'
 import { quoteWords } from '../../../src/shell-words.ts'
 import type { FleetContext } from '../../fleet/context-file.ts'
 import { Ssh } from '../../fleet/ssh.ts'
-import type { OutputLine } from '../../host/output-log.ts'
+import { HIDE_CHECKS, type LineSelection, type OutputLine } from '../../host/output-log.ts'
 
 /**
  * Without a terminal, ssh does not end the remote command when its connection closes, and a quiet log would keep it waiting
@@ -23,7 +23,8 @@ const lineSchema = z.object({
   at: z.string(),
   by: z.string(),
   text: z.string(),
-  fields: z.record(z.string(), z.any()).optional()
+  fields: z.record(z.string(), z.any()).optional(),
+  isHealthCheck: z.literal(true).optional()
 })
 const outputSchema = z.union([
   lineSchema,
@@ -31,13 +32,12 @@ const outputSchema = z.union([
   z.object({ error: z.object({ name: z.string(), message: z.string() }) })
 ])
 
-export interface RemoteLog {
+export interface RemoteLog extends LineSelection {
   /** A name in the context file, or an ssh destination that is listed there. */
   host: string
   name: string
   /** The data directory on the host. @default the one in the configuration of its peer */
   data: string | undefined
-  last: number
   follows: boolean
 }
 
@@ -74,14 +74,14 @@ function findDestination(context: FleetContext | undefined, name: string, object
 /** Yields the lines as they arrive. `object` is known only if the log is not followed. */
 export async function* readRemoteLog(
   context: FleetContext | undefined,
-  { host, name, data, last, follows }: RemoteLog,
+  { host, name, data, last, hidesChecks, follows }: RemoteLog,
   closed?: AbortSignal
 ): AsyncIterable<{ object?: string; lines: OutputLine[] }> {
   const ssh = new Ssh(findDestination(context, host, name))
   const options = ['--json', '--last', `${last}`, follows ? '--follow' : '--no-follow']
   const words = ['upstart', 'logs', ...options, ...(data === undefined ? [] : ['--data', data]), '--', name]
   // The peer's account can replace the files of the log with symlinks, so root must not read them.
-  const command = `runuser -u upstart-peer -- ${quoteWords(words)}`
+  const command = `${hidesChecks ? `${HIDE_CHECKS}=1 ` : ''}runuser -u upstart-peer -- ${quoteWords(words)}`
   const source = ssh.stream(`reading the log of ${name}`, follows ? withWatchdog(command) : command)
   const ended = source.ended.then(
     () => undefined,

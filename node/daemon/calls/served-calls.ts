@@ -16,7 +16,7 @@ import { FailureStreak } from './failure-streak.ts'
 interface Served {
   readonly attempt: number
   readonly version: number
-  readonly process?: Pick<ObjectProcess, 'failureStatuses' | 'healthPath'>
+  readonly process?: Pick<ObjectProcess, 'failureStatuses' | 'healthPath' | 'onClientProbe'>
 }
 
 /** An HTTP request is a `probe` of the health path, or was `rejected` with a 4xx status, or was `accepted`. */
@@ -101,10 +101,11 @@ export class ServedCalls {
     return {
       count: (error, durationMs, http) => {
         totals.lastCallMs = now()
+        const kind = http && kindOf(http, error, process)
+        if (kind === 'probe') process?.onClientProbe?.()
         // A request that ends after the next version has started says nothing about that version.
         const latest = this.#latest.get(object)!
-        if (latest.attempt === attempt)
-          metrics.onCallEnded(object, attempt, error, durationMs, http && kindOf(http, error, process))
+        if (latest.attempt === attempt) metrics.onCallEnded(object, attempt, error, durationMs, kind)
         if (error === ABANDONED_CONNECTION) totals.abandoned = (totals.abandoned ?? 0) + 1
         if (isCancellation(error)) return
         if (latest.attempt === attempt) latest.streak.count(isFault(error), totals.lastCallMs)

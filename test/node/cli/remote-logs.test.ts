@@ -21,6 +21,7 @@ case "$2" in *follower) exec cat ${directory}/errors$$ >&2;; esac
 cat ${directory}/errors$$ >&2; wait $!`,
   sudo: 'shift; exec "$@"',
   runuser: `printf '%s|' "$@" > ${directory}/arguments
+printf %s "$UPSTART_HIDE_CHECKS" > ${directory}/hides
 case "$*" in
   *' Missing') echo '{"error":{"name":"Usage","message":"there is no output from this object"}}'; exit 2;;
   *' Garbled') echo 'hello';;
@@ -61,6 +62,17 @@ describe('upstart logs --host', () => {
       await read('arguments'),
       "-u|upstart-peer|--|upstart|logs|--json|--last|7|--no-follow|--|Cart's; true|"
     )
+  })
+
+  it('asks the host to leave out health checks, unless --all or --json is given', async () => {
+    for (const [flags, hides] of [
+      [[], '1'],
+      [['--all'], ''],
+      [['--json'], '']
+    ] as const) {
+      await logs('Cart', '--host', 'web-1', '--no-follow', ...flags)
+      assert.equal(await read('hides'), hides)
+    }
   })
 
   it('each mistake has its own error', async () => {

@@ -38,6 +38,14 @@ describe('counts of served calls (SPEC Y25)', () => {
     assert.deepEqual(ended, [[1, 'ok', 20]])
   })
 
+  it("tells the process of each client's request for its health path", () => {
+    let probes = 0
+    const process = { healthPath: '/up', onClientProbe: () => (probes += 1) }
+    const counter = served.counterOf('A', { attempt: 1, version: 1, process }, 1)
+    for (const target of ['/up', '/update', '/health']) counter.count(undefined, 1, { target, status: 200 })
+    assert.equal(probes, 1)
+  })
+
   it('Y25 the author decides which statuses are failures', () => {
     isFailure = (status) => status === 429
     for (const status of [429, 500]) {

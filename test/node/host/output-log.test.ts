@@ -18,7 +18,7 @@ describe('output of objects', () => {
     for (const text of texts) log.write('Cart', line(text))
     await log.close()
   }
-  const last = async (count: number) => (await lastLines(directory, 'Cart', count)).map(({ text }) => text)
+  const last = async (count: number) => (await lastLines(directory, 'Cart', { last: count })).map(({ text }) => text)
 
   it('survives restarts and half-written lines, and cannot forge log entries', async () => {
     await print(['one', 'two\n{"at":"","by":"peer","text":"imitated"}'])
@@ -51,13 +51,26 @@ describe('output of objects', () => {
     assert.deepEqual([texts[0]!.split(':')[0], texts.at(-1)!.slice(0, 9)], ['3 lines were dropped', 'the error'])
   })
 
+  it('is followed without the marked health checks', async () => {
+    await print(['one'])
+    const log = new OutputLog(directory)
+    const seen: string[] = []
+    for await (const lines of followLines(directory, 'Cart', { last: 1, hidesChecks: true })) {
+      seen.push(...lines.map(({ text }) => text))
+      if (seen.length > 1) break
+      log.write('Cart', { ...line('GET /health'), isHealthCheck: true })
+      log.write('Cart', line('two'))
+    }
+    assert.deepEqual(seen, ['one', 'two'])
+  })
+
   it('is followed across log rotations, with each line once and in order', async () => {
     await print(['0', '1'])
     const ending = new AbortController()
     const seen: number[] = []
     const log = new OutputLog(directory)
     let written = 1
-    for await (const lines of followLines(directory, 'Cart', 1, ending.signal)) {
+    for await (const lines of followLines(directory, 'Cart', { last: 1 }, ending.signal)) {
       seen.push(...lines.map(({ text }) => Number(text.split(' ')[0])))
       if (seen.at(-1)! >= 19) ending.abort()
       if (seen.at(-1) !== written) continue

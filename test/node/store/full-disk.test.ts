@@ -62,7 +62,7 @@ describe('files on a disk that becomes full', function () {
     await print('x'.repeat(3 * PAGE_BYTES))
     disk.free()
     await print('three')
-    const lines = await lastLines(disk.directory, 'Cart', 10)
+    const lines = await lastLines(disk.directory, 'Cart', { last: 10 })
     assert.deepEqual(
       lines.map(({ text }) => text),
       ['one', '1 lines were dropped: the disk is full', 'three']
