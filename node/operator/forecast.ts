@@ -137,13 +137,14 @@ function judgeRest(status: Status, upgrade: LoggedUpgrade, behind: readonly Host
   const obstacle = present ?? (blocker && describeBlocker(status, graph, blocker)) ?? obstacles[0]
   if (obstacle === undefined)
     return { ...describeWork(status, behind), until: earliest(waits.map((one) => one.until ?? one.deadline)) }
+  const isInstalled = ({ peer, object }: Hosted): boolean => (peer.objects[object]?.version ?? 0) >= upgrade.version
   const until = earliest(waits.map((one) => (one.peers.length > 0 ? one.deadline : undefined)))
   const meanwhile = until === null ? '' : `; other peers stop waiting at ${formatTime(Date.parse(until))}`
   return {
     ...describe(status, { ...obstacle, text: obstacle.text + meanwhile }),
     outcome: blockers.includes(undefined) ? null : 'waits for you',
     until,
-    mayRecover: HOST_FAULTS.has(obstacle.kind)
+    mayRecover: HOST_FAULTS.has(obstacle.kind) && !behind.every(isInstalled)
   }
 }
 

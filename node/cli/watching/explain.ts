@@ -15,6 +15,7 @@ import { isGone, nameIn } from '../../operator/peer-status.ts'
 import { withRemedies } from '../../operator/problems/earlier-releases.ts'
 import type { DescribedProblem } from '../../operator/problems/problem.ts'
 import { remediesOf, type Unreachable } from '../../operator/remedies.ts'
+import { Activities } from '../../operator/rollout-activity.ts'
 import type { PauseStatus, PeerStatus, Status } from '../../operator/status.ts'
 import { inOneLine, sinceWhen, wrapped } from '../../os/text-layout.ts'
 import type { Answer } from '../command-output.ts'
@@ -96,6 +97,11 @@ const problemsOf = ({ fleetProblems = [] }: Status, { peer }: PeerStatus): Descr
   fleetProblems.filter(({ peers }) => peers.length === 0 || peers.includes(peer))
 
 function explainObjects(status: Status, peer: PeerStatus, unreachable: readonly Unreachable[]): Explained[] {
+  const activities = new Activities(status)
+  const describeActivity = (id: string, object: string): string => {
+    const known = status.peers.find((one) => one.peer === id)
+    return known === undefined ? 'not known here' : activities.inFleet(known, object).text
+  }
   return Object.entries(peer.objects).map(([object, record]) => {
     const { version, target, phase, serving, reason, why, since } = record
     const failed = record.failed.filter((one) => one.version > version)
@@ -111,7 +117,7 @@ function explainObjects(status: Status, peer: PeerStatus, unreachable: readonly 
       reason,
       kind: why?.kind ?? null,
       since: since === undefined ? null : new Date(since * 1000).toISOString(),
-      waitsFor: (why?.peers ?? []).map((one) => ({ peer: one, doing: describeActivity(status, one, object) })),
+      waitsFor: (why?.peers ?? []).map((one) => ({ peer: one, doing: describeActivity(one, object) })),
       statement,
       failed,
       unwell,
@@ -119,18 +125,6 @@ function explainObjects(status: Status, peer: PeerStatus, unreachable: readonly 
       remedy
     }
   })
-}
-
-/** Describes the current activity of a peer that another peer is waiting for. */
-function describeActivity({ peers }: Status, peer: string, object: string): string {
-  const known = peers.find((one) => one.peer === peer)
-  if (known === undefined) return 'not known here'
-  if (known.left) return 'has left'
-  const record = known.objects[object]
-  if (record === undefined) return known.connected ? 'connected' : 'not connected'
-  const version = record.target > 0 ? `${record.version}→${record.target}` : `version ${record.version}`
-  const link = known.connected ? '' : ', not connected to the queried peer'
-  return `${object} ${version}, ${record.phase}${record.serving ? '' : ', not serving'}${link}`
 }
 
 function explanationText(

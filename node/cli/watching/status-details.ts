@@ -1,4 +1,4 @@
-/** Formats what `upstart status --verbose` adds: the traffic, the queried peer, the counts, and each peer's complete reason. */
+/** Formats what `upstart status --verbose` adds: the traffic, the queried peer, and the counts. */
 
 import { formatCount, formatSome, shortPeer } from '../../../src/format.ts'
 import { shortHash } from '../../../src/names.ts'
@@ -7,66 +7,18 @@ import { formatDuration } from '../../../src/schedule/duration.ts'
 import { describePauseScope } from '../../../src/statements/describe.ts'
 import { NO_NAMES, signersText } from '../../keys/key-names.ts'
 import { isBeyondLoopback } from '../../network/address-strings.ts'
-import { healthOfVersion } from '../../operator/fleet-health.ts'
 import { isGone, nameOf } from '../../operator/peer-status.ts'
 import { describePreviousStates } from '../../operator/rehearsal-status.ts'
 import type { ObjectTally, Tally } from '../../operator/rollout-timeline.ts'
 import { byUrgency } from '../../operator/service-summary.ts'
 import type { LoggedUpgrade, PauseStatus, PeerStatus, Status } from '../../operator/status.ts'
-import { bar, wrapped, wrappedTable } from '../../os/text-layout.ts'
+import { wrapped, wrappedTable } from '../../os/text-layout.ts'
 import { retirementText } from '../rollout/retirement-warnings.ts'
 import { rateLines } from './rates-text.ts'
 import { trafficText } from './rollout-text.ts'
 
-/** If the peer table has more rows than this, its idle rows are collapsed to keep it readable. */
-const MAX_UNFOLDED = 8
-const MAX_FOLDED_NAMES = 6
-/** The phase shown for an object that is serving and has nothing to do or report. */
-const IDLE = 'idle'
-const MAX_FAILED = 10
-const MAX_RELAYED = 8
-
-function unreachedText({ missed, unreached }: PeerStatus): string {
-  if (!missed) return ''
-  return unreached == null ? 'it cannot be reached' : `it cannot be reached (${unreached.text})`
-}
-
-/** Returns the table rows of one peer. The progress of a transform function is known only for the queried peer. */
-function buildRows(peer: PeerStatus, { objects: own, health = [] }: Status): string[][] {
-  const name = `${nameOf(peer)}${peer.self ? ' *' : ''}`
-  if (isGone(peer)) {
-    const state = peer.left ? 'has left' : 'excluded: no peer waits for it'
-    return [[name, peer.group ?? '-', `${peer.head.version}`, '-', '-', '-', state]]
-  }
-  const objects = Object.entries(peer.objects).sort(([a], [b]) => a.localeCompare(b))
-  if (objects.length === 0) return [[name, peer.group ?? '-', `${peer.head.version}`, '-', '-', '-', '']]
-  return objects.map(([object, { version, lowest, highest, phase, target, reason, failed, serving }]) => {
-    // Failures no longer matter once the object has moved past or skipped the failed version.
-    const last = failed.filter((one) => one.version > version).at(-1)
-    const state = reason !== '' ? reason : last === undefined ? '' : `failed at ${last.version}: ${last.reason}`
-    // State is copied and converted while the object is still serving. In a group, the copying starts while the peer is waiting
-    // for its permit.
-    const isMade = phase === 'waiting' || phase === 'warming' || phase === 'transforming'
-    const share = peer.self && isMade ? (own[object]?.progress ?? 0) : 0
-    const done = share === 0 ? '' : `${bar(share)} ${Math.floor(100 * share)} %`
-    const known = healthOfVersion(health, object, version)
-    const unwell = known?.cases.find((one) => one.peer === peer.peer)?.reason ?? ''
-    const down = phase === IDLE && !serving && state === '' ? 'it does not serve' : state
-    const why = [unreachedText(peer), done, unwell === '' ? down : `fault: ${unwell}`]
-      .filter((text) => text !== '')
-      .join('; ')
-    const served = lowest === highest ? `${lowest}` : `${lowest}–${highest}`
-    return [
-      name,
-      peer.group ?? '-',
-      `${peer.head.version}`,
-      object,
-      `${version}${target > 0 ? `→${target}` : ''}`,
-      served,
-      phase === 'waiting' && /^(waits|paused) /.test(why) ? why : `${phase}${why === '' ? '' : `: ${why}`}`
-    ]
-  })
-}
+/** A longer list of peers is shortened or counted. */
+const MAX_NAMES = 8
 
 export function pausedText(
   { target, of, note, expires, keys, holds }: PauseStatus,
@@ -112,7 +64,7 @@ function canaryLines({ canaries = [], tally }: Status): string[] {
 }
 
 function headLines(status: Status): string[] {
-  const { fleet, http, log, fork, leaving, guests, alarms } = status
+  const { fleet, http, log, leaving, guests, alarms } = status
   const lines = [
     `fleet ${shortHash(fleet)}…  asked ${nameOf(status)}${http ? `  dashboard ${dashboardUrl(http, status)}` : ''}`
   ]
@@ -123,10 +75,6 @@ function headLines(status: Status): string[] {
   for (const one of status.locks)
     lines.push(
       `lock "${one.name}" is held on this peer until ${one.until} (${one.reason}); release it with "${formatCommand(upstart`unlock ${one.name}`)}"`
-    )
-  for (const one of fork)
-    lines.push(
-      `FORK at version ${one.version}: ${shortHash(one.hash)}…; no peer runs it until an upgrade replaces both branches`
     )
   lines.push(...endedLines(status))
   const retirement = retirementText(status)
@@ -154,18 +102,15 @@ function unconfinedLines({ sandbox, unconfined, objects }: Status): string[] {
   ]
 }
 
-/** Lists aborted, replaced and retired upgrades that still matter to some peer. `upstart history` shows all of them. */
+/** Lists the replaced and retired upgrades that still matter to some peer. Forks and aborts are among the problems. */
 function endedLines(status: Status): string[] {
-  const { log, concerns = [] } = status
-  const lines: string[] = []
-  for (const one of log.filter(({ aborted }) => aborted)) {
+  const { log } = status
+  const lines = log.flatMap((one) => {
     const by = log.find((other) => other.replaces.includes(one.hash))
-    if (by !== undefined && isPending(by, status))
-      lines.push(`version ${one.version} has been replaced by version ${by.version}`)
-    const isTold = concerns.some(({ kind, version }) => kind === 'aborted' && version === one.version)
-    if (by === undefined && !isTold)
-      lines.push(`version ${one.version} is aborted; to continue, inject a version that replaces it`)
-  }
+    return by !== undefined && isPending(by, status)
+      ? `version ${one.version} has been replaced by version ${by.version}`
+      : []
+  })
   const retired = log.findLast((one) => one.retired && !one.aborted)
   return retired === undefined ? lines : [...lines, `version ${retired.version} is retired`]
 }
@@ -181,7 +126,7 @@ const isPending = ({ version, classes }: LoggedUpgrade, { tally }: Status): bool
 function relayLines({ peers, relayed }: Status): string[] {
   const members = peers.filter(({ via }) => via != null)
   const lines = [...Map.groupBy(members, ({ via }) => via!)].map(
-    ([relay, reached]) => `reaches ${formatSome(reached.map(nameOf), MAX_RELAYED)} through relay ${shortPeer(relay)}`
+    ([relay, reached]) => `reaches ${formatSome(reached.map(nameOf), MAX_NAMES)} through relay ${shortPeer(relay)}`
   )
   // A relay reservation can outlive the outage that caused it, so only open connections show that a relay is needed.
   if (relayed == null || relayed.circuits.length === 0) return lines
@@ -224,51 +169,13 @@ function knownText({ by, known, ageMs, newsMs, objects }: Tally): string {
   return `counts of about ${all} peers, according to the census (${census}); phases and failures of the ${known} peers known here`
 }
 
-function failedLines(peers: readonly PeerStatus[]): string[] {
-  const failed = peers.flatMap((peer) =>
-    Object.entries(peer.objects).flatMap(([object, { version, failed: failures }]) =>
-      failures
-        .filter((one) => one.version > version)
-        .map((one) => `failed: ${nameOf(peer)} at ${object} ${one.version}: ${one.reason}`)
-    )
-  )
-  const more = failed.length - MAX_FAILED
-  return more > 0 ? [...failed.slice(0, MAX_FAILED), `… and ${more} more failed; --all lists them`] : failed
-}
-
-/** Collapses idle rows into one line per object and version. */
-function foldedLines(idle: readonly string[][]): string[] {
-  return [...Map.groupBy(idle, ([, , , object, version]) => `${object} ${version}`)].map(([running, rows]) => {
-    const names = rows.map(([name]) => name!)
-    return `${running} is idle on ${formatCount(rows.length, 'peer')}: ${formatSome(names, MAX_FOLDED_NAMES)}`
-  })
-}
-
-function peersText(status: Status, columns: number, all: boolean): string {
-  const sorted = status.peers.toSorted(
-    (a, b) =>
-      (a.group ?? '').localeCompare(b.group ?? '') ||
-      (a.name ?? '').localeCompare(b.name ?? '', 'en', { numeric: true }) ||
-      a.peer.localeCompare(b.peer)
-  )
-  const rows = sorted.flatMap((peer) => buildRows(peer, status))
-  const isFolded = (row: string[]): boolean => !all && rows.length > MAX_UNFOLDED && row.at(-1) === IDLE
-  const [shown, folded] = [rows.filter((row) => !isFolded(row)), foldedLines(rows.filter(isFolded))]
-  const head = ['PEER', 'GROUP', 'LOG', 'SERVICE', 'VERSION', 'SERVES', 'PHASE']
-  return [
-    ...(shown.length === 0 ? [] : [wrappedTable([head, ...shown], columns)]),
-    ...folded.map((line) => wrapped(line, columns)),
-    ...(folded.length === 0 ? [] : ['--all lists every row'])
-  ].join('\n')
-}
-
 /** Lists which release of upstart-peer each peer runs. */
 function releaseLines({ release: own, peers }: Status, all: boolean): string[] {
   const present = peers.filter((one) => !isGone(one))
   const releaseOf = (one: PeerStatus): string => one.release ?? (one.self ? own : 'of an unknown release')
   return [...Map.groupBy(present, releaseOf)].map(([release, members]) => {
     const names = members.map(nameOf).sort((a, b) => a.localeCompare(b, 'en', { numeric: true }))
-    return `upstart-peer ${release} runs on ${all || names.length <= MAX_UNFOLDED ? names.join(', ') : `${names.length} peers`}`
+    return `upstart-peer ${release} runs on ${all || names.length <= MAX_NAMES ? names.join(', ') : `${names.length} peers`}`
   })
 }
 
@@ -282,10 +189,10 @@ function backupLines({ peers, at }: Status): string[] {
       const ageMs = one.lastBackupAt == null ? undefined : Math.max(0, Date.parse(at) - Date.parse(one.lastBackupAt))
       return `${nameOf(one)} ${ageMs === undefined ? 'none known' : `${formatDuration(ageMs)} ago`}`
     })
-  return [`last good backup: ${formatSome(ages, MAX_FOLDED_NAMES)}`]
+  return [`last good backup: ${formatSome(ages, MAX_NAMES)}`]
 }
 
-/** @param all Whether to list idle objects individually instead of collapsing their rows. */
+/** @param all whether to name every peer */
 export function detailSections(status: Status, columns: number, all: boolean): string[] {
   const { tally } = status
   const paragraph = (lines: string[]): string => lines.map((line) => wrapped(line, columns)).join('\n')
@@ -299,13 +206,11 @@ export function detailSections(status: Status, columns: number, all: boolean): s
     ...paces,
     ...canaryLines(status),
     ...rateLines(status, all),
-    ...failedLines(status.peers.filter((one) => !isGone(one))),
     ...describePreviousStates(status)
   ]
   return [
     trafficText(status, columns),
     paragraph(headLines(status)),
-    `${tallyText(status, columns)}\n${paragraph(counts)}`.trimStart(),
-    peersText(status, columns, all)
+    `${tallyText(status, columns)}\n${paragraph(counts)}`.trimStart()
   ]
 }

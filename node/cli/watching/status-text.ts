@@ -9,11 +9,11 @@ import { formatDuration } from '../../../src/schedule/duration.ts'
 import { type KeyNames, NO_NAMES } from '../../keys/key-names.ts'
 import { remedyOf } from '../../operator/earlier-releases.ts'
 import { describeProgress, findUnlisted, verdictOf } from '../../operator/headline.ts'
-import { nameOf } from '../../operator/peer-status.ts'
+import { isGone, nameOf } from '../../operator/peer-status.ts'
 import { remedyForPause } from '../../operator/remedies.ts'
 import { Activities, compareNames, figureOf } from '../../operator/rollout-activity.ts'
 import { lacksRollback } from '../../operator/service-summary.ts'
-import type { Concern, Status } from '../../operator/status.ts'
+import type { Concern, PeerStatus, Status } from '../../operator/status.ts'
 import { describeRebootNeeds, describeTurns } from '../../operator/turns.ts'
 import { unobservedIn } from '../../operator/unobserved.ts'
 import { inOneLine, wrapped, wrappedTable } from '../../os/text-layout.ts'
@@ -85,24 +85,32 @@ function problemLines(status: Status, columns: number, { verbose, names = NO_NAM
   ]
 }
 
-function peersText(status: Status, columns: number, all: boolean): string {
+/** With `--verbose`, a row also has the peer's group, the versions that it knows and serves, and its own words. */
+function buildRow(status: Status, activities: Activities, peer: PeerStatus, object: string, verbose: boolean) {
+  const { version = 0, target = 0, lowest, highest, phase, reason, failed = [] } = peer.objects[object] ?? {}
+  const activity = activities.inFleet(peer, object)
+  const figure = figureOf(activity, Date.parse(status.at))
+  const state = figure === undefined ? activity.text : `${activity.text} (${figure})`
+  const cells = [object || '-', `${version || 'none'}${target > 0 ? `→${target}` : ''}`]
+  if (!verbose) return { peer, cells, state, text: activity.text }
+  cells.push(
+    lowest === highest ? `${lowest ?? '-'}` : `${lowest}–${highest}`,
+    peer.group ?? '-',
+    `${peer.head.version}`
+  )
+  const cause = peer.missed ? peer.unreached?.text : reason || failed.findLast((one) => one.version > version)?.reason
+  if (cause === undefined || isGone(peer)) return { peer, cells, state, text: activity.text }
+  const text = phase === 'waiting' && activity.state !== 'failed' && !activity.share ? cause : `${state}: ${cause}`
+  return { peer, cells, state: text, text }
+}
+
+function peersText(status: Status, columns: number, { all = false, verbose = false }: StatusLayout): string {
   const activities = new Activities(status)
   const rows = status.peers
     .toSorted((a, b) => compareNames(a.group ?? '', b.group ?? '') || compareNames(nameOf(a), nameOf(b)))
     .flatMap((peer) => {
       const objects = Object.keys(peer.objects).sort()
-      return (objects.length === 0 ? [''] : objects).map((object) => {
-        const { version = 0, target = 0 } = peer.objects[object] ?? {}
-        const activity = activities.inFleet(peer, object)
-        const figure = figureOf(activity, Date.parse(status.at))
-        const state = figure === undefined ? activity.text : `${activity.text} (${figure})`
-        return {
-          peer,
-          text: activity.text,
-          state,
-          cells: [object || '-', `${version || 'none'}${target > 0 ? `→${target}` : ''}`]
-        }
-      })
+      return (objects.length === 0 ? [''] : objects).map((one) => buildRow(status, activities, peer, one, verbose))
     })
   const isFolded = !all && rows.length > MAX_UNFOLDED
   const alike = isFolded
@@ -110,19 +118,12 @@ function peersText(status: Status, columns: number, all: boolean): string {
     : rows.map((row) => [row])
   const lines = alike.map((some) => {
     const { peer, cells, state, text } = some[0]!
-    return some.length === 1
-      ? [nameOf(peer), ...cells, state]
-      : [
-          formatSome(
-            some.map((one) => activities.nameOf(one.peer.peer)),
-            2
-          ),
-          ...cells,
-          text
-        ]
+    const names = some.map((one) => activities.nameOf(one.peer.peer))
+    return some.length === 1 ? [nameOf(peer), ...cells, state] : [formatSome(names, 2), ...cells, text]
   })
+  const head = ['PEER', 'SERVICE', 'VERSION', ...(verbose ? ['SERVES', 'GROUP', 'LOG'] : []), 'STATE']
   return [
-    wrappedTable([['PEER', 'SERVICE', 'VERSION', 'STATE'], ...lines], columns),
+    wrappedTable([head, ...lines], columns),
     ...(lines.length < rows.length ? ['--all lists every row'] : [])
   ].join('\n')
 }
@@ -134,7 +135,8 @@ export function statusText(told: Status, layout: StatusLayout = {}): string {
     wrapped([verdictLine(status), ...newestLines(status)].join('\n'), columns),
     problemLines(status, columns, layout).join('\n'),
     ...stepSections(status, columns, verbose),
-    ...(verbose ? detailSections(status, columns, all) : [peersText(status, columns, all)])
+    ...(verbose ? detailSections(status, columns, all) : []),
+    peersText(status, columns, layout)
   ]
   return sections.filter((text) => text !== '').join('\n\n')
 }

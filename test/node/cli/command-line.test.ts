@@ -378,7 +378,7 @@ describe('upstart', function () {
     for (const part of [
       'version 1: sets (IntSet)',
       'lunch',
-      'waiting: one member of g is down',
+      'one member of g is down',
       '1→2',
       '1–2',
       'ColorSet 2 was simulated here for 3 calls'
@@ -395,8 +395,8 @@ describe('upstart', function () {
         { verbose: true }
       )
     }
-    assert.match(shown(1), /Bag.*failed at 2: its TF threw\n.*IntSet/)
-    assert.doesNotMatch(shown(3), /failed at 2/, 'what failed at a version that was passed is past')
+    assert.match(shown(1), /Bag.*: its TF threw\n.*IntSet/)
+    assert.doesNotMatch(shown(3), /its TF threw/, 'what failed at a version that was passed is past')
     await refused('Usage', 'status', '--root', at('root.json'))
   })
 

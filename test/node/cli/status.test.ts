@@ -98,23 +98,21 @@ describe('status and explain', () => {
     assert.match((await upstart('status', '--verbose', '--json')).out, /all is lost\\u202e"/)
   })
 
-  it('shows the counts per version, the phases, the rate and the failures', async () => {
+  it('shows the counts per version, the phases and the rate', async () => {
     const [object] = fleet.status.tally.objects
     Object.assign(object!, { perMinute: 3.25, leftMs: 90_000 })
-    second().failed = [{ version: 2, reason: 'IntSet: its TF threw' }]
     const { out } = await upstart('status', '--verbose')
     assert.match(out, /^SERVICE +VERSION +RUN +SIMULATE +FAILED +UPGRADING$/m)
     assert.match(out, /^IntSet +2 +0 +2 +- +2 waiting$/m)
     assert.match(out, /^IntSet +1 +2 +- +-$/m)
     assert.match(out, /^IntSet: 3\.3 peers a minute; about 90s left at this rate$/m)
-    assert.match(out, /^failed: …\S+ at IntSet 2: IntSet: its TF threw$/m)
     const trouble = { kind: 'peer', grade: 'bad', text: 'a peer is down', cause: null, fix: 'start it' } as const
     const concerns = [{ ...trouble, peers: [], object: null, version: null }]
     assert.doesNotMatch(verboseText({ ...fleet.status, concerns }), /left at this rate/)
     assert.match(out, /2 peers, all known here/)
   })
 
-  it('sorts peers by name, omits a redundant phase, and shows only the state of a departed peer', () => {
+  it('sorts peers by name, states a reason once, and shows only the state of a departed peer', () => {
     const [first, waiting] = fleet.status.peers as [PeerStatus, PeerStatus]
     waiting.objects['IntSet']!.reason = 'waits for canaries: 0 of 1 run version 2'
     const gone = { ...structuredClone(waiting), peer: OTHER, name: 'web-2', gone: true }
@@ -124,8 +122,8 @@ describe('status and explain', () => {
       rows.map((row) => row.split(' ')[0]),
       ['web-1', 'web-2', 'web-10']
     )
-    assert.match(rows[1]!, / - +excluded: no peer waits for it$/)
-    assert.match(rows[2]!, / {2}waits for canaries/)
+    assert.match(rows[1]!, / {2}excluded: no peer waits for it$/)
+    assert.match(rows[2]!, / {2}waits for canaries: 0 of 1 run version 2$/)
   })
 
   it('mentions a replaced version only while some peer has not passed it', () => {
@@ -216,9 +214,9 @@ describe('status and explain', () => {
     const through = others.map((peer) => ({ ...first!, peer, self: false, objects: { IntSet: idle } }))
     fleet.status.peers = [...fleet.status.peers, ...through]
     const { out } = await upstart('status', '--verbose')
-    const idleRows = (text: string) => text.split('\n').filter((line) => / {2}idle$/.test(line)).length
-    assert.match(out, /^IntSet 1 is idle on 50 peers: /m)
-    assert.deepEqual([idleRows(out), idleRows((await upstart('status', '--verbose', '--all')).out)], [0, 50])
+    const idleRows = (text: string) => text.split('\n').filter((line) => / {2}serving$/.test(line)).length
+    assert.match(out, / and 48 more +IntSet +1 /)
+    assert.deepEqual([idleRows(out), idleRows((await upstart('status', '--verbose', '--all')).out)], [1, 50])
   })
 
   it('a service with problems comes first, with its steps and its traffic by version', () => {
@@ -311,7 +309,7 @@ describe('status and explain', () => {
       const objects = { IntSet: { ...own!.objects['IntSet']!, phase, reason: '' } }
       const shown = { IntSet: { progress: 0.425 } } as never
       const status = { ...fleet.status, peers: [{ ...own!, objects }], objects: shown }
-      assert.match(verboseText(status), new RegExp(` ${phase}: █+░+ 42 %$`, 'm'))
+      assert.match(verboseText(status), / \(42%\)/)
     }
   })
 
@@ -324,12 +322,12 @@ describe('status and explain', () => {
     assert.match(out, /IntSet runs version 1, upgrading to version 2/)
     assert.match(out, /waiting for 4m \(since 2030-01-01 11:56:00Z\)/)
     assert.match(out, /because: one member of g is down/)
-    assert.match(out, /waits for …\S+: IntSet 1→2, transforming, not serving/)
+    assert.match(out, /waits for …\S+: migrating its data/)
     // The awaited peer is upgrading, so it must not be excluded.
     assert.doesNotMatch(out, /upstart exclude/)
     const said = await json('explain', SECOND)
     assert.deepEqual([said.peer, said.asked, said.objects[0].kind], [SECOND, FIRST, 'permit'])
-    assert.deepEqual(said.objects[0].waitsFor, [{ peer: FIRST, doing: 'IntSet 1→2, transforming, not serving' }])
+    assert.deepEqual(said.objects[0].waitsFor, [{ peer: FIRST, doing: 'migrating its data' }])
   })
 
   it('suggests a fix for a pause, an approval, a failure and a condition', async () => {

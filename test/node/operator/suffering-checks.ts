@@ -1,7 +1,9 @@
 /** What the commands must say while clients suffer, and afterwards (SPEC C50). The checks run on real peers and on recorded statuses. */
 
 import assert from 'node:assert/strict'
+import { remedyOf } from '../../../node/operator/earlier-releases.ts'
 import type { Concern, Status } from '../../../node/operator/status.ts'
+import { formatRemedy, usualOptions } from '../../../src/remedy.ts'
 import { isPrinted } from '../cli/printed-text.ts'
 import { NAMES } from './shop-hosts.ts'
 import type { Row } from './suffering-rows.ts'
@@ -31,11 +33,11 @@ export function assertAdvice({ concerns = [], peers }: Status, { advice, host }:
   return found
 }
 
-export async function assertCommandsObject(commands: Commands, row: Row, fix: string): Promise<void> {
+export async function assertCommandsObject(commands: Commands, row: Row, concern: Concern): Promise<void> {
   const { fleet, asked } = commands
   const status = await run(commands, 0, 'status', ...fleet)
   assert.match(status, /^\d+ things? needs? you [\s\S]*^(BAD |look) /m)
-  assert.ok(isPrinted(`fix: ${fix}`, status), status)
+  assert.ok(isPrinted(`fix: ${formatRemedy(usualOptions(remedyOf(concern)))}`, status), status)
   const texts = [
     status,
     await run(commands, 5, ...WAIT, ...fleet),

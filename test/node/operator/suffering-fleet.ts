@@ -62,9 +62,9 @@ export async function beginRow(shop: ShopHosts, row: Row): Promise<string> {
   await row.begin(shop, host)
   await eventually(() => assert.ok(shop.suffering(host) > 0.5, `most clients do not suffer: ${host.outcomes}`))
   return await eventually(async () => {
-    const { fix } = assertAdvice(await shop.status(), row)
-    await assertCommandsObject(shop, row, fix)
-    return fix
+    const concern = assertAdvice(await shop.status(), row)
+    await assertCommandsObject(shop, row, concern)
+    return concern.fix
   })
 }
 

@@ -134,7 +134,7 @@ export class Replay implements Commands {
     // On a busy machine any host can really be slow.
     const undecided = [...(row.undecided ?? []), 'UpstartVersionSlow'].filter((one) => !row.alerts.includes(one))
     assertFiring({ metrics: await this.#scrape(NAMES.filter((one) => one !== name)), firing: row.alerts, undecided })
-    await assertCommandsObject(this, row, assertAdvice(this.#statusOf(0), row).fix)
+    await assertCommandsObject(this, row, assertAdvice(this.#statusOf(0), row))
     const shown = await this.#readDashboard()
     assert.doesNotMatch(shown, /Nothing needs you|No problem is known/)
     assert.match(shown, new RegExp(`To fix[\\s\\S]*${name}`))
