@@ -6,6 +6,7 @@ import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
 import { crashesOf, findKill } from '../../src/overlay/protocol/recorded-kill.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
 import { awaitsOperator, type ReasonFacts } from '../../src/schedule/verdict.ts'
+import { shortened } from '../../src/waiting-times.ts'
 import { lastingReason, readEarlierWait } from './earlier-releases.ts'
 import type { PeerStatus, Status } from './status.ts'
 import type { HaltStatus } from './traffic-status.ts'
@@ -29,6 +30,15 @@ export interface ObjectWait extends ReasonFacts {
 export const waitsIn = ({ publishesWaits, waits = {} }: AnnexFields): Pick<PeerStatus, 'waits'> =>
   publishesWaits === true ? { waits } : {}
 
+/** A `finish` hook may run for a day, and may respond "not yet" forever. After this long, the operator is told. */
+const FINISHING_MS = 30 * 60_000
+
+/** Returns when the wait for a `finish` hook becomes a problem. A member that waits for other members is not at fault itself. */
+export const findFinishDeadline = ({ why, since }: Pick<ObjectRecord, 'why' | 'since'>): number | undefined =>
+  why?.kind === 'finish' && why.peers.length === 0 && since !== undefined
+    ? 1000 * since + shortened(FINISHING_MS)
+    : undefined
+
 /** Joins the wait in a peer's record with its facts from the annex. */
 export function waitOf({ objects, waits }: Pick<PeerStatus, 'objects' | 'waits'>, object: string): ObjectWait {
   const record = objects[object]
@@ -36,6 +46,7 @@ export function waitOf({ objects, waits }: Pick<PeerStatus, 'objects' | 'waits'>
   const { until, deadline, ...flags } = waits?.[object]?.kind === kind ? waits[object] : {}
   const published = { until: until && 1000 * until, deadline: deadline && 1000 * deadline, ...flags }
   const wait = { kind, peers, ...(waits === undefined && record !== undefined ? readEarlierWait(record) : published) }
+  wait.deadline ??= record && findFinishDeadline(record)
   return { ...wait, endedBy: awaitsOperator(wait) ? 'operator' : undefined }
 }
 

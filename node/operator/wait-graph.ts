@@ -29,6 +29,7 @@ export interface Blocker {
 /** The problems that keep a peer from going on, although its record names a wait that would end by itself. */
 const BLOCKING: ReadonlySet<string> = new Set<ProblemKind>([
   'held',
+  'blocked',
   'no-majority',
   'excluded',
   'postponed',

@@ -7,7 +7,7 @@ import { advise, formatCommand, ITS_HOST, option, type Remedy, step, upstart } f
 import { commandToLift, endOfPause } from '../../../src/statements/describe.ts'
 import { shortened } from '../../../src/waiting-times.ts'
 import { hostOf, onItsHost, placeOn, removePeer, signRoster } from '../peer-remedies.ts'
-import { isCatchingUp, isGone, isStayingReady, nameIn, namesIn, waitOf } from '../peer-status.ts'
+import { findFinishDeadline, isCatchingUp, isGone, isStayingReady, nameIn, namesIn, waitOf } from '../peer-status.ts'
 import { remedyForServer } from '../remedies.ts'
 import { findMembers, isFinishing } from '../server-rollback.ts'
 import { endOf } from '../upgrade-end.ts'
@@ -24,8 +24,6 @@ interface Wait extends ObjectRecord {
 
 /** As long as some member can grant a permit, a permit request will list the members that it is waiting for within this time. */
 const ASKING_MS = 60_000
-/** A `finish` hook may run for a day, and may respond "not yet" forever. After this long, the operator is told. */
-const FINISHING_MS = 30 * 60_000
 
 const waitsIn = ({ peers }: Known): Wait[] =>
   peers
@@ -60,13 +58,8 @@ function isHeld({ peer, group, kind, why, since }: Wait, { rosters, peers, at }:
   return since !== undefined && Date.parse(at) - changedAt * 1000 >= shortened(ASKING_MS)
 }
 
-/** A member that waits for other members is not at fault itself. */
-const isFinishOverdue = ({ peer, object, kind, why, since }: Wait, status: Known): boolean =>
-  kind === 'finish' &&
-  why!.peers.length === 0 &&
-  since !== undefined &&
-  Date.parse(status.at) - since * 1000 >= shortened(FINISHING_MS) &&
-  isFinishing(status, peer, object)
+const isFinishOverdue = (wait: Wait, status: Known): boolean =>
+  Date.parse(status.at) >= (findFinishDeadline(wait) ?? Infinity) && isFinishing(status, wait.peer, wait.object)
 
 /**
  * Builds the fix locally rather than from the reported reason. The reason comes from another peer and cannot be trusted, and

@@ -11,6 +11,7 @@ import { indexOfPeer, peerName } from '../../../sim/names.ts'
 import { MINUTE_MS } from '../../../sim/swarm/toy-cluster.ts'
 import { OBJECT } from '../../../sim/swarm/toy-runner.ts'
 import type { Commands } from './commands.ts'
+import { ForecastLaw } from './forecast-law.ts'
 import { RemedyFollower } from './remedy-follower.ts'
 import type { Site } from './site.ts'
 
@@ -35,6 +36,7 @@ export function recover(site: Site, commands: Commands): void {
 /** Returns whether the fleet has become healthy. Otherwise it reports a breach. */
 function heal(site: Site, commands: Commands, follower: RemedyFollower): boolean {
   const { cluster, hosts } = site
+  const forecasts = new ForecastLaw(site)
   let actedMs = site.now
   /** The last status that had a problem, since the operator last acted. */
   let alarming: Status | undefined
@@ -44,6 +46,7 @@ function heal(site: Site, commands: Commands, follower: RemedyFollower): boolean
     cluster.bootstrap()
     commands.resend()
     site.wait(LOOK_MS)
+    forecasts.judge(commands.status(), follower.followed)
     const ailment = findAilment(site)
     const quietMs = site.now - Math.max(actedMs, cluster.progressMs)
     if (commands.isBusy || hosts.isBusy || (ailment !== undefined && quietMs < SETTLE_MS)) continue
