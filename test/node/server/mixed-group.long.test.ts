@@ -98,7 +98,10 @@ describe('a group of servers with a peer of release 0.3.0 (SPEC X5, X21, X23; re
     await toy.upstart(`hold ${old.peer} ${toy.operator}`)
     assert.match(await toy.undo(), /an earlier release stops it without a permit/)
     const { code, out } = await toy.run('wait 3 --settle 2s')
-    assert.deepEqual([code, /upstart restart Toy --force/.test(out), cluster.journal('stop 2')], [5, true, []])
+    assert.deepEqual([code, cluster.journal('stop 2')], [5, []], out)
+    // The two members have different causes, and the forecast names one of them.
+    assert.match(out, /a hold .*upstart release|cannot get a permit .*upstart restart Toy --force/)
+    assert.match((await toy.run('status')).out, /upstart restart Toy --force(?! --node)/)
 
     const forced = toy.run(`restart Toy --force ${toy.operator}`)
     await cluster.until('both have stopped', () => cluster.journal('stop 2').length === 2)
