@@ -35,6 +35,7 @@ export interface Judgement {
 type EvidencePlan = Pick<RehearsalPlan, 'old' | 'next' | 'rollback' | 'declared' | 'isIsolated'>
 
 export const LACKS_NEEDS = 'the new version may need access that a rehearsal does not grant'
+const REFUSED_ALIKE = 'the new version refuses them too'
 const MISSES_RANDOM_IDS = 'the new version seems to assign random ids, which replayed requests cannot refer to'
 
 export const DIVERGED: Why = { cause: 'scope', reason: 'only one of the versions carried out an earlier write' }
@@ -112,7 +113,10 @@ export class Evidence {
       for (const sample of comparison.compared) compared[after].add(sample)
       for (const gap of comparison.notCompared) gaps.push(gap)
       for (const { finding: found, samples } of comparison.findings) {
-        const [excuse, judged] = [this.#excuseFor(found, observed), applyDeclarations(found, this.#plan.declared)]
+        const [excuse, judged] = [
+          this.#excuseFor(found, observed, samples),
+          applyDeclarations(found, this.#plan.declared)
+        ]
         const finding = excuse === undefined ? judged : excused(judged, excuse)
         responses.push({ finding, phase, samples, isConfirmed, controls: this.#controls[phase] })
       }
@@ -130,7 +134,20 @@ export class Evidence {
     return observed.cached.comparison
   }
 
-  #excuseFor({ kind }: Finding, { after, phase }: Observed): string | undefined {
+  /** Whether the new version refuses these requests as the rolled-back version does, for example because their rows are gone. */
+  #isRefusedAlike({ phase, round }: Observed, samples: readonly Sample[]): boolean {
+    const before = phase === 'restarted' ? 'rereads' : phase
+    const upgraded = this.#observed.find((one) => one.after === 'upgrade' && one.phase === before)?.round
+    return samples.every((sample) => {
+      const { status } = round.get(sample)!
+      return status.startsWith('4') && upgraded?.get(sample)?.status === status
+    })
+  }
+
+  #excuseFor({ kind }: Finding, observed: Observed, samples: readonly Sample[]): string | undefined {
+    const { after, phase } = observed
+    const breaksRollback = kind === 'fails' && after === 'rollback' && this.#plan.declared.release !== undefined
+    if (breaksRollback && this.#isRefusedAlike(observed, samples)) return REFUSED_ALIKE
     if (mayLackNeeds(this.#plan) && (kind === 'fails' || phase !== 'reads')) return LACKS_NEEDS
     const followsNewWrites = phase === 'restarted' || (phase !== 'reads' && after === 'upgrade')
     return followsNewWrites && this.#missesRandomIds() ? MISSES_RANDOM_IDS : undefined

@@ -42,6 +42,10 @@ export function judgeRelease(findings: readonly Finding[], rules: ReleaseRules, 
     const cause = isConstraint && !rules.strict ? undefined : explainHalt(rules, rewrite)
     return cause === undefined ? { ...finding, halts: false, isReported: true } : { ...finding, cause }
   }
-  const others = findings.filter((one) => !breaksRollback(one))
+  const isChange = ({ kind, halts }: Finding): boolean => halts && CHANGED_VALUES.has(kind)
+  const changed = new Set(findings.flatMap((one) => (one.after === 'upgrade' && isChange(one) ? [one.subject] : [])))
+  // The rollback keeps the data, so the old code usually shows the same change again.
+  const isRepeated = (one: Finding): boolean => one.after === 'rollback' && isChange(one) && changed.has(one.subject)
+  const others = findings.filter((one) => !breaksRollback(one) && !isRepeated(one))
   return [...joinRollbackFailures(findings.filter(breaksRollback)), ...others.map(judge)]
 }

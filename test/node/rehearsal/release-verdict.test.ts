@@ -138,7 +138,7 @@ const CASES: [what: string, release: Release, halts: string[], reported?: number
   [
     'changed values after a migration that converts existing data',
     { migrate: 'UPDATE orders SET price = 2 * price', revert: 'UPDATE orders SET price = price / 2' },
-    ['response:list', 'rollback-response:list']
+    ['response:list']
   ],
   [
     'changed values if every start changes some data',
