@@ -19,6 +19,7 @@ import { readSigners } from '../options.ts'
 import { injectUpgrade } from '../rollout/inject.ts'
 import { withObstacles } from '../rollout/obstacles.ts'
 import type { DeployReport } from './deploy-report.ts'
+import { offerToAccept } from './finding-questions.ts'
 import type { Steps } from './steps.ts'
 
 export interface DeployOptions extends FleetOptions, ReleaseOptions {
@@ -55,6 +56,8 @@ export interface DeliveryInit {
   file: string
   /** Whether that file is removed when the command exits. */
   isTemporary?: boolean
+  /** Whether the operator is asked about the findings that halt the version. @default false */
+  offersAcceptance?: boolean
   /** Where `--undo-on-failure` writes the rollback. */
   rollbackFile: string
   /** The argument with which `deploy` finds the sources again. */
@@ -135,7 +138,10 @@ export class Delivery {
 
   async awaitOutcome(manifest: Manifest): Promise<Answer> {
     const { version } = this.#init
-    const waited = await this.#init.report.wait(version, this.#options)
+    const asks = this.#init.offersAcceptance === true && this.#options.undoOnFailure !== true
+    let waited = await this.#init.report.wait(version, this.#options)
+    while (asks && waited.json.outcome !== 'done' && (await offerToAccept(this.#steps, version)))
+      waited = await this.#init.report.wait(version, this.#options)
     const { outcome, reason, halt, remedy } = waited.json
     const json = { outcome, version, path: this.#keptFile, reason, next: [], remedy }
     const isBlamed = outcome === 'rolled back' || (outcome === 'waits for you' && halt?.blamesVersion === true)

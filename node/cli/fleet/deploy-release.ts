@@ -54,6 +54,7 @@ class ReleaseDeployment {
       version: definition.version,
       file,
       isTemporary: file !== this.#keptFile,
+      offersAcceptance: true,
       rollbackFile: this.#keptFile.replace(/upgrade$/, 'undo.upgrade'),
       source,
       correction: advise('replace', 'commit a correction, and deploy it', upstart`deploy ${source}`),
