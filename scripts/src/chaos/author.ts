@@ -4,11 +4,14 @@ import { dirname, join } from 'node:path'
 import { readDefinition } from '../../../node/authoring/pack/author-modules.ts'
 import type { ClusterQuirks } from '../../../sim/toy/quirks.ts'
 import { canary, defaultSchedule } from '../../../src/schedule/dsl.ts'
+import { Repository } from '../../../test/harness/repository.ts'
 import type { Code, Service } from './episode.ts'
-import { SOURCES } from './services/sources.ts'
+import { SOURCES, writeApplication } from './services/sources.ts'
 import type { ToyCluster } from './toy-cluster.ts'
 
 export const SERVICE_DIRECTORY = 'shop'
+/** The repository with the service file. It is hidden, so that a command without a path finds only the numbered directories. */
+export const APPLICATION_DIRECTORY = '.files'
 export type Codes = Partial<Record<Service, Code>>
 
 /** What `upstart init` has decided about a version. */
@@ -74,6 +77,12 @@ export default defineUpgrade({ version: ${version}, ...${JSON.stringify(definiti
     this.versions.set(version, codes)
   }
 
+  /** Commits the next release of `Files`. @param version the number that `deploy` will give it */
+  commit(version: number, code: Code): void {
+    new Repository(APPLICATION_DIRECTORY).commit(JSON.stringify(code), writeApplication(version, code))
+    this.versions.set(version, { Files: code })
+  }
+
   losesData(version: number): boolean {
     return Object.values(this.versions.get(version) ?? {}).some(({ losesData }) => losesData)
   }
@@ -84,6 +93,6 @@ export default defineUpgrade({ version: ${version}, ...${JSON.stringify(definiti
   }
 
   discard(version: number): void {
-    if (this.versions.delete(version)) rmSync(directoryOf(version), { recursive: true })
+    if (this.versions.delete(version)) rmSync(directoryOf(version), { recursive: true, force: true })
   }
 }

@@ -38,6 +38,8 @@ export type Deed =
   | { what: 'deploy'; service: Service; code: Code; replaces: boolean; undoesOnFailure: boolean }
   /** The command is killed when it has printed this many lines, and is then run again. */
   | { what: 'interrupted-deploy'; service: Service; lines: number }
+  /** `Files` is deployed from a service file. With `lines`, a first run of the command is killed as above. */
+  | { what: 'release'; code: Code; replaces: boolean; undoesOnFailure: boolean; lines: number | null }
   | { what: 'undo' | 'abort' | 'retry' | 'hasten' | 'finish' | 'pause' | 'resume' | 'roster' }
   /** The new hosts start at once, and one roster adds them all. */
   | { what: 'join'; count?: number }
@@ -74,8 +76,11 @@ export interface Episode {
   steps: Step[]
 }
 
+/** Releases are inserted after all other draws, so that they do not change the other steps of a seed. */
+type Drawn = Exclude<Deed['what'], 'release'>
+
 /** How often each kind of step is drawn, relative to the others. */
-export const WEIGHTS: Readonly<Record<Deed['what'], number>> = {
+export const WEIGHTS: Readonly<Record<Drawn, number>> = {
   ...{ deploy: 6, 'interrupted-deploy': 1, undo: 2, abort: 1, retry: 1, accept: 1, hasten: 1, finish: 1, retire: 1 },
   ...{ pause: 1, resume: 1, hold: 1, restart: 4, maintain: 5, backup: 1, restore: 1 },
   ...{ roster: 1, join: 1, leave: 1, exclude: 2, readmit: 1, 'lose-majority': 1 },
@@ -96,13 +101,23 @@ export function drawEpisode(seed: number): Episode {
   if (random.chance(0.3)) insert({ what: 'old-copy', member }, insert({ what: 'copy-data', member }) + 1)
   const exclusion = episode.steps.findIndex(({ what }) => what === 'exclude')
   if (exclusion >= 0 && random.chance(0.6)) insert(drawDeed(random, 'readmit', episode.quirks), exclusion + 1)
+  for (let left = random.pick([0, 1, 1, 2]); left > 0; left--)
+    episode.steps[insert(drawRelease(random, episode.quirks))]!.isAwaited = random.chance(0.5)
   return episode
 }
+
+const drawRelease = (random: Generator, quirks: ClusterQuirks): Deed => ({
+  what: 'release',
+  code: drawCode(random, 'Files', quirks),
+  replaces: random.chance(0.2),
+  undoesOnFailure: random.chance(0.2),
+  lines: random.chance(0.2) ? random.between(1, 3) : null
+})
 
 function drawCommands(random: Generator, seed: number): Episode {
   const quirks = drawClusterQuirks(random, TICK_MS)
   // Each episode omits some kinds of steps, so that the remaining kinds meet each other more often.
-  const kinds = (Object.keys(WEIGHTS) as Deed['what'][])
+  const kinds = (Object.keys(WEIGHTS) as Drawn[])
     .filter((what) => what === 'deploy' || random.chance(0.7))
     .flatMap((what) => Array.from({ length: WEIGHTS[what] }, () => what))
   const steps = Array.from(
@@ -122,7 +137,7 @@ function drawCode(random: Generator, service: Service, quirks: ClusterQuirks): C
   return random.pick<Code>([{}, { losesData: true }, { defect }])
 }
 
-function drawDeed(random: Generator, what: Deed['what'], quirks: ClusterQuirks): Deed {
+function drawDeed(random: Generator, what: Drawn, quirks: ClusterQuirks): Deed {
   const [member, service] = [random.below(MEMBERS), random.pick([...SERVICES, 'Toy', 'Toy'] as const)]
   switch (what) {
     case 'deploy':

@@ -3,7 +3,7 @@
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Status } from '../../../node/operator/status.ts'
-import { SERVICE_DIRECTORY } from './author.ts'
+import { APPLICATION_DIRECTORY, SERVICE_DIRECTORY } from './author.ts'
 import { type Code, MEMBERS, type Service, type Step } from './episode.ts'
 import { GROUP, type Host, isUp } from './hosts.ts'
 import { holdsWithin } from './patience.ts'
@@ -62,6 +62,8 @@ export class Operator {
     switch (step.what) {
       case 'deploy':
         return await this.#deploy(step)
+      case 'release':
+        return await this.#release(step)
       case 'interrupted-deploy':
         if (!(await this.#draft(step.service, {}))) return
         await commands.spawn(['deploy', SERVICE_DIRECTORY, ...NO_WAIT], {}, step.lines)
@@ -136,6 +138,14 @@ export class Operator {
     if (replaces) await this.#decide('abort')
     const flags = [...(undoesOnFailure ? ['--undo-on-failure'] : []), ...(isAwaited ? LIMIT : NO_WAIT)]
     if (await this.#draft(service, code)) await this.#site.deploy(SERVICE_DIRECTORY, ...flags)
+  }
+
+  async #release({ code, replaces, undoesOnFailure, lines, isAwaited }: StepOf<'release'>): Promise<void> {
+    if (replaces) await this.#decide('abort')
+    if (!(await this.#site.commit(code))) return
+    if (lines !== null) await this.#site.commands.spawn(['deploy', APPLICATION_DIRECTORY, ...NO_WAIT], {}, lines)
+    const flags = [...(undoesOnFailure ? ['--undo-on-failure'] : []), ...(isAwaited ? LIMIT : NO_WAIT)]
+    await this.#site.deploy(APPLICATION_DIRECTORY, ...flags)
   }
 
   async #decide(command: 'abort' | 'retry' | 'accept' | 'hasten'): Promise<void> {

@@ -109,6 +109,15 @@ export class Site {
     return result
   }
 
+  /** Commits a release to the repository with the service file. Returns false if no peer tells its number. */
+  async commit(code: Code): Promise<boolean> {
+    const status = await this.commands.status()
+    if (status === undefined) return false
+    this.#drafted = status.head.version + 1
+    this.author.commit(this.#drafted, code)
+    return true
+  }
+
   /** Runs `upstart deploy`, and deletes the draft if the version has not reached the fleet. */
   async deploy(...flags: string[]): Promise<CommandResult> {
     const result = await this.commands.run('deploy', ...flags)

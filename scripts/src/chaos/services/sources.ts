@@ -69,9 +69,9 @@ export default class Notes {
 }
 
 /** Each key is a file, because a rehearsal counts files. It would notice a lost line only if it had sampled a request for the list. */
-function writeProgram({ build, code }: SourcesInit): Sources {
+function formatProgram(build: number, code: Code, address: string): string {
   // An import would also load the lazy exports of these modules, which doubles the cost of a start.
-  const program = `const { mkdirSync, readdirSync, writeFileSync } = process.getBuiltinModule('node:fs')
+  return `const { mkdirSync, readdirSync, writeFileSync } = process.getBuiltinModule('node:fs')
 const { createServer } = process.getBuiltinModule('node:http')
 const path = process.env.UPSTART_STATE + '/keys/'
 mkdirSync(path, { recursive: true })
@@ -81,8 +81,25 @@ createServer((request, response) => {
   ${formatCrash(code)}
   response.setHeader('content-type', 'application/json')
   response.end(JSON.stringify(route === 'list' ? readdirSync(path).sort() : route === 'build' ? ${build} : null))
-}).listen(process.env.UPSTART_SOCKET)
+}).listen(${address})
 `
+}
+
+/** Returns the files of a repository with the same program, so that `Files` can move between both ways of releasing it. */
+export function writeApplication(build: number, code: Code): Record<string, string> {
+  const settings = {
+    ...{ name: 'Files', command: 'node files.mjs', hosts: 'each', data: ['keys'] },
+    migrate: code.losesData ? `rm -f keys/${FRAGILE_KEY}` : 'true',
+    schedule: { canary: { count: 1, soak: '2s' } },
+    rehearse: code.losesData ? 'all' : code.isCorrected ? 'none' : 'canaries'
+  }
+  return {
+    'upstart-service.yaml': JSON.stringify(settings),
+    'files.mjs': formatProgram(build, code, "process.env.PORT, '127.0.0.1'")
+  }
+}
+
+function writeProgram({ build, code }: SourcesInit): Sources {
   const copyAnd = (last: string) => ({
     command: ['sh', '-c', `cd "$UPSTART_NEW_STATE" && cp -R "$UPSTART_OLD_STATE/keys" . && ${last}`]
   })
@@ -90,7 +107,7 @@ createServer((request, response) => {
   const object = { command: ['node', './files.mjs'], http: true }
   return {
     fields: { object, ...(build > 1 && { past: 'subtype', changes: ['GET /build'] }), ...migration },
-    files: { 'files.mjs': program }
+    files: { 'files.mjs': formatProgram(build, code, 'process.env.UPSTART_SOCKET') }
   }
 }
 
