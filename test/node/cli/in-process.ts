@@ -3,6 +3,7 @@ import { pino } from 'pino'
 // esbuild starts its service in the directory in which it was loaded. If a command loaded it first, that would be a
 // temporary directory, and later test files in the same process could not build after its removal.
 import 'esbuild'
+import type { Terminal } from '../../../node/cli/command-output.ts'
 import type { Connect } from '../../../node/cli/connection.ts'
 import { createClient } from '../../../node/client.ts'
 import { readConfiguration } from '../../../node/config/configuration-loader.ts'
@@ -16,17 +17,21 @@ export type { Ended } from './run-upstart.ts'
 
 export type ProgramName = 'upstart' | 'upstart-peer'
 
-/** @param connect how `upstart` reaches a fleet. @default over libp2p */
+/**
+ * @param connect how `upstart` reaches a fleet. @default over libp2p
+ * @param ask responds to the questions of `upstart`. @default there is no terminal
+ */
 export async function inProcess(
   directory: string,
   args: readonly string[],
   program: ProgramName,
-  connect: Connect = (root, peers, credentials) => createClient({ root, peers, credentials })
+  connect: Connect = (root, peers, credentials) => createClient({ root, peers, credentials }),
+  ask?: Terminal['ask']
 ): Promise<Ended> {
   const before = process.cwd()
   process.chdir(directory)
   try {
-    return await (program === 'upstart' ? runUpstart(args, connect, { release: RELEASE }) : upstartPeer(args))
+    return await (program === 'upstart' ? runUpstart(args, connect, { release: RELEASE, ask }) : upstartPeer(args))
   } finally {
     process.chdir(before)
   }

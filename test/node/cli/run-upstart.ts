@@ -1,11 +1,13 @@
 /** Runs `upstart` inside the test process, and returns the output and the exit code. */
 import { run } from '../../../node/cli/command-line.ts'
+import type { Terminal } from '../../../node/cli/command-output.ts'
 import type { Connect } from '../../../node/cli/connection.ts'
 
 interface Surroundings {
   release?: string
   columns?: () => number | undefined
   progress?: (text: string, share?: number) => void
+  ask?: Terminal['ask']
 }
 
 export interface Ended {
@@ -18,7 +20,7 @@ export interface Ended {
 export async function runUpstart(
   args: readonly string[],
   connect: Connect = () => Promise.reject(new Error('this command needs no peer')),
-  { release = '1.2.3', columns = () => undefined, progress = () => {} }: Surroundings = {}
+  { release = '1.2.3', columns = () => undefined, progress = () => {}, ask }: Surroundings = {}
 ): Promise<Ended> {
   const said = { out: '', error: '' }
   const terminal = {
@@ -29,7 +31,8 @@ export async function runUpstart(
       said.error += text
     },
     columns,
-    progress
+    progress,
+    ...(ask && { ask })
   }
   return { code: await run(args, { connect, release, terminal }), ...said }
 }

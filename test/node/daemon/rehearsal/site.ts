@@ -4,6 +4,7 @@ import { cp, mkdtemp, readFile, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
+import type { Terminal } from '../../../../node/cli/command-output.ts'
 import type { Client, Status } from '../../../../node/index.ts'
 import type { RehearsalResult } from '../../../../src/upgrade/peer-rehearsal.ts'
 import type { Daemon } from '../../../harness/daemons.ts'
@@ -15,8 +16,8 @@ import { inProcess } from '../../cli/in-process.ts'
 const JOURNAL = join(import.meta.dirname, '../../../fixtures/journal')
 /** The commands that talk to a peer, or sign for the fleet. */
 const [CONNECTED, SIGNED] = [
-  /^(deploy|inject|accept|roster|status|history|retry|pause|resume|hold|release)\b/,
-  /^(deploy|pack|accept|roster|retry|pause|resume|hold|release)\b/
+  /^(deploy|inject|accept|roster|status|history|retry|pause|resume|hold|release|undo)\b/,
+  /^(deploy|pack|accept|roster|retry|pause|resume|hold|release|undo)\b/
 ]
 export const BOUND_MS = 300_000
 
@@ -25,6 +26,8 @@ export class Site {
   fleet: LiveFleet
   /** A client of the first peer. */
   client!: Client
+  /** Responds to the questions of the commands. Without it, they have no terminal. */
+  ask: Terminal['ask']
 
   private constructor(directory: string) {
     this.directory = directory
@@ -47,7 +50,7 @@ export class Site {
     const peer = CONNECTED.test(line) ? ['--peer', this.fleet.bootstrap[0]!] : []
     const root = CONNECTED.test(line) || SIGNED.test(line) ? ['--root', 'root.json'] : []
     const args = [...line.split(' '), ...more, ...root, ...peer, ...(SIGNED.test(line) ? ['--sign', 'me'] : [])]
-    const { code, out, error } = await inProcess(this.directory, args, 'upstart')
+    const { code, out, error } = await inProcess(this.directory, args, 'upstart', undefined, this.ask)
     assert.equal(code, expected, `upstart ${line}: ${error}${out}`)
     return `${error}${out}`
   }
