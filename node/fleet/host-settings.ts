@@ -89,6 +89,22 @@ export class RequestedSettings {
   }
 
   /**
+   * @param release The number of the host's release, if it is known.
+   * @throws Refusal `Usage` if a listener has no version, and that release would not start with it.
+   */
+  checkRelease(host: string, release: string | undefined): void {
+    const unversioned = listenersOf(this.given).find((text) => pinnedOf(text)!.version === undefined)
+    if (unversioned === undefined || !/^0\.[0-4]\./.test(release ?? '')) return
+    throw new Refusal(
+      'Usage',
+      `the listener ${unversioned} has no version, which release ${release} on ${host} needs`,
+      {
+        fix: advise('repair', 'update the host first', upstart`host update ${host}`)
+      }
+    )
+  }
+
+  /**
    * Returns the changes for one host.
    * @param present The host's configuration, or undefined if no release is installed there yet.
    * @throws Refusal `Usage` if a setting cannot work on this host.

@@ -51,6 +51,7 @@ export async function setOnAllHosts(setup: HostSetup): Promise<Answer> {
  * @returns The names of the hosts whose peers were restarted.
  */
 export async function applySettings(setup: HostSetup, states: ReadonlyMap<FleetHost, HostState>): Promise<string[]> {
+  for (const [{ name }, { release }] of states) setup.settings.checkRelease(name, release)
   const isForced = setup.options.force === true
   const restarted: FleetHost[] = []
   const hosts = [...states.keys()]

@@ -39,6 +39,12 @@ describe('the --set option of the host commands', () => {
     assert.throws(() => settings.changesFor('shop-1', earlier as Configuration), { name: 'Usage' })
   })
 
+  it('a listener without a version is refused for a release that would not start with it', async () => {
+    const settings = await RequestedSettings.parse(['proxy+=Desk=0.0.0.0:8080'])
+    settings.checkRelease('shop-1', '0.5.0')
+    assert.throws(() => settings.checkRelease('shop-1', '0.4.0'), { name: 'Usage' })
+  })
+
   it('C81: the URL for notifications is neither written to a host nor quoted', async () => {
     await assert.rejects(
       changesOf('notify=http://127.0.0.1/hook/T0KEN'),
