@@ -3,6 +3,8 @@
  * with that version (SPEC U12).
  */
 
+import { mkdir } from 'node:fs/promises'
+import { dirname } from 'node:path'
 import { didYouMean } from '../../../src/did-you-mean.ts'
 import { attempt, Refusal } from '../../../src/errors.ts'
 import { formatSome } from '../../../src/format.ts'
@@ -15,6 +17,7 @@ import { releaseOf } from '../../../src/upgrade/same-release.ts'
 import { findDowngrade, findServer } from '../../../src/upgrade/server.ts'
 import { isRollback, writeRollback } from '../../authoring/pack/rollback-file.ts'
 import { openUpgradeFile } from '../../bundles/upgrade-file.ts'
+import { removeFile } from '../../files/removed-trees.ts'
 import type { Obstacle } from '../../operator/peer-obstacles.ts'
 import { nameOf } from '../../operator/peer-status.ts'
 import { withProblems } from '../../operator/problems/earlier-releases.ts'
@@ -24,17 +27,20 @@ import {
   appendRollback,
   findNewestOf,
   findOpenAbort,
+  isCorrectedByDeploy,
   isStopped,
   needsReplacement,
   replaceVersion,
   stepsToRepeat,
   stepToDeploy
 } from '../../operator/version-remedies.ts'
+import { unwritable } from '../../os/system-errors.ts'
 import { type Answer, printMessage, type Terminal, withNotes } from '../command-output.ts'
 import { type Connect, type Connection, type ConnectionOptions, refuseLapsed, withConnection } from '../connection.ts'
 import { conflict, readSigners, type SigningOptions } from '../options.ts'
 import { type FetchedUpgrade, streamBundle } from '../rollout/inject.ts'
 import { findUpgradeObstacles, withObstacles } from '../rollout/obstacles.ts'
+import { keptUpgradePath } from './kept-upgrades.ts'
 import { adviseSigning, withNextSteps } from './next-steps.ts'
 
 export interface UndoOptions extends ConnectionOptions, SigningOptions {
@@ -155,6 +161,18 @@ function lacksSignatures(trust: Trust, entry: Uint8Array): string | undefined {
   throw opened
 }
 
+/** Returns the path of the rollback's file. An application's repository gets no file, which could be as large as the application. */
+async function placeRollback(
+  { version, fromServiceFile }: LoggedUpgrade,
+  trust: Trust,
+  { out }: UndoOptions
+): Promise<string> {
+  if (out !== undefined || fromServiceFile !== true) return out ?? `undo-${version}.upgrade`
+  const path = keptUpgradePath(trust.fleet, `undo-${version}`)
+  await mkdir(dirname(path), { recursive: true, mode: 0o700 }).catch(unwritable(dirname(path)))
+  return path
+}
+
 export async function undo(
   connect: Connect,
   name: string | undefined,
@@ -178,7 +196,8 @@ export async function undo(
     const classes = undone.classes
       .filter(({ object }) => findNewestOf(status, object) === undone)
       .map((one) => one.name)
-    const path = options.out ?? `undo-${undone.version}.upgrade`
+    const isKeptAside = options.out === undefined && undone.fromServiceFile === true
+    const path = await placeRollback(undone, trust, options)
     const manifest = await writeRollback({
       ...open(upgrade),
       replaced: before && open(before),
@@ -201,6 +220,7 @@ export async function undo(
         : refuseWithoutRollback(status, undone, upgrade.envelope.content)
     }
     const answer = await send(connection, trust, { path, manifest, undone: undone.version }, terminal)
+    if (isKeptAside && answer.json.injected) removeFile(path)
     const others = name === undefined ? warnOfOthers(status, undone) : []
     const noted = withNotes(answer, [
       ...others,
@@ -258,7 +278,9 @@ function refuseRepetition(status: Status, rollback: LoggedUpgrade, faulty: numbe
         option(
           'replace',
           `to ship a corrected version ${faulty}`,
-          ...stepsToRepeat(faulty, stepToDeploy(status, rollback))
+          ...(isCorrectedByDeploy(status, rollback)
+            ? [stepToDeploy(status, rollback)]
+            : stepsToRepeat(faulty, stepToDeploy(status, rollback)))
         )
       ]
   return new Refusal('Usage', `version ${version} is itself a rollback, so it has no rollback of its own`, { fix })

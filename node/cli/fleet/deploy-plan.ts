@@ -8,6 +8,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { formatSome } from '../../../src/format.ts'
 import { stepsOf } from '../../../src/schedule/schedule-steps.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
+import { installingModule } from '../../../src/upgrade/application.ts'
 import type { ClassUpgrade, Manifest } from '../../../src/upgrade/manifest.ts'
 import { findServer, findUnit } from '../../../src/upgrade/server.ts'
 import { type LineageVersion, Schema } from '../../../src/upgrade/version-schema.ts'
@@ -169,7 +170,14 @@ class ServicePlanner {
       const changes = ['it is installed wherever the schedule selects the peer']
       return { changes, restarts: false, reasons: ['a first version stops nothing'], triedHooks, isTrialAdvisory }
     }
-    const migrates = this.#schema.wayTo(target.object, target, old.entry.hash)?.transform !== null
+    const { transform } = this.#schema.wayTo(target.object, target, old.entry.hash) ?? {}
+    const migrates = transform !== null
+    // The transform function of an application installs its code, and only its own tool knows whether it will change data.
+    if (`./${transform}` === installingModule(target.upgrade.to)) {
+      this.#unknown.add('whether a "migrate" command will change the data')
+      const changes = ['the code is replaced', ...listSignedChanges(old.upgrade, target.upgrade, false)]
+      return { changes, restarts: true, reasons: [], ...UNTRIED }
+    }
     const changes = listSignedChanges(old.upgrade, target.upgrade, migrates)
     if (!isServer || findServer(old.upgrade) === undefined)
       return { changes: ['the code is replaced', ...changes], restarts: true, reasons: [], ...UNTRIED }
