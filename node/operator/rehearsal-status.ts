@@ -46,6 +46,10 @@ export const formatCounts = (counts: Readonly<Record<FindingRank, number>>): str
     rank === 'unknown' || counts[rank] === 0 ? [] : `${RANK_NAMES[rank]}: ${counts[rank]}`
   ).join(', ')
 
+/** Returns the counts as a line, unless there is at most one finding, whose own text says more. */
+export const summarizeCounts = (counts: Readonly<Record<FindingRank, number>> | undefined): string[] =>
+  Object.values(counts ?? {}).reduce((sum, count) => sum + count, 0) > 1 ? [formatCounts(counts!)] : []
+
 /** Lists the findings that still halt any of these rehearsals, each once, with the worst first. */
 export function listOpenFindings(rehearsals: readonly Pick<PeerRehearsal, 'result'>[]): RankedFinding[] {
   const open = rehearsals

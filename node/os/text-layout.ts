@@ -108,11 +108,11 @@ export function bar(share: number): string {
 const COLOURS: readonly [pattern: RegExp, colour: Parameters<typeof styleText>[0]][] = [
   [/^[A-Z]+( {2,}[A-Z][A-Z\d ]*)+$|: steps to version \d+$|^\d+ things? needs? you /, 'bold'],
   [
-    /^upstart: |^wrong: |^waits for you: |^BAD |^violates |^FORK |^ROOT .* EXPIRED|^alarm |^problem: |^failed: |^ {2}halted |FAILED|went back|rolled back|: failed at /,
+    /^upstart: |^cause: |^wrong: |^waits for you: |^BAD |^violates |^FORK |^ROOT .* EXPIRED|^alarm |^problem: |^failed: |^ {2}halted |FAILED|went back|rolled back|: failed at /,
     'red'
   ],
   [
-    /^look |^asks |^paused: |^lock |^note: |^it is leaving|^it has not joined|^its ticket|^warning: | {2}(waiting: |waits |paused by )/,
+    /^look |^not checked: |^changed: |^interrupted: |^asks |^paused: |^lock |^note: |^it is leaving|^it has not joined|^its ticket|^warning: | {2}(waiting: |waits |paused by )/,
     'yellow'
   ],
   [/ {2}(warming|draining|transforming|proving|activating|returning)(:|$)|^ {2}now /, 'cyan'],

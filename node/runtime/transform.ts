@@ -430,7 +430,8 @@ export class Transform {
       await run()
     } catch (error) {
       const details = await describeError(error, this.#plan.module!).catch(() => ({}))
-      this.#outward.log('the migration failed', { ...details, 'last entry read': stores.lastRead })
+      const position = stores.lastRead === null ? {} : { 'last entry read': stores.lastRead }
+      this.#outward.log('the migration failed', { ...details, ...position })
       // The error alone does not show which of many entries caused it.
       const key = error instanceof Refusal || lacksSpace(error) ? null : stores.reading
       throw key === null ? error : namingEntry(error, key, 'after reading the entry')

@@ -12,17 +12,21 @@ import { describeHalts } from './rehearsal-verdict.ts'
 import type { Steps } from './steps.ts'
 
 const SHOWN_LINES = 8
+const GUTTER = '  | '
 /** The previous version may have printed a lot since it took over again. */
 const SEARCHED_LINES = 500
 
+/** Whether the version itself is at fault, so that `--undo-on-failure` rolls it back. */
+export const isBlamed = ({ outcome, halt }: WaitResult): boolean =>
+  outcome === 'rolled back' || (outcome === 'waits for you' && halt?.blamesVersion === true)
+
 export async function describeHalt(steps: Steps, status: Status, waited: WaitResult): Promise<string> {
-  const { outcome, forecast, halt } = waited
+  const { outcome, forecast } = waited
   const { text, cause, remedy, version } = forecast
   const [rehearsal] = listHalting(status, version!)
   const causes = rehearsal !== undefined ? describeHalts(status, version!) : cause === null ? [] : [`cause: ${cause}`]
   const peer = rehearsal?.peer.peer ?? forecast.peers[0]
-  const isFault =
-    rehearsal !== undefined || outcome === 'rolled back' || halt?.blamesVersion === true || hasCrashed(status, waited)
+  const isFault = rehearsal !== undefined || isBlamed(waited) || hasCrashed(status, waited)
   const read = (id: string): Promise<string[]> =>
     rehearsal === undefined ? readServiceOutput(steps, status, id, version!) : readRehearsalOutput(steps, id, version!)
   const output = peer === undefined || !isFault ? [] : await read(peer).catch(toRefusal)
@@ -30,15 +34,22 @@ export async function describeHalt(steps: Steps, status: Status, waited: WaitRes
   if (output instanceof Refusal) steps.detail(`the program's output could not be read: ${output.problem}`)
   // If the output is shown, the operator no longer has to be sent to it first.
   const decisions = remedy.filter(({ action }) => action !== 'inspect')
-  const options = usualOptions(lines.length > 0 && decisions.length > 0 ? decisions : remedy)
+  const isDecided = steps.options.undoOnFailure === true && isBlamed(waited)
+  const options = isDecided ? [] : usualOptions(lines.length > 0 && decisions.length > 0 ? decisions : remedy)
+  const columns = steps.terminal.columns?.() || Number.POSITIVE_INFINITY
+  // On a terminal, the share of upgraded peers gets a line of its own.
+  const verdict = Number.isFinite(columns) ? text.replace('; ', '\n  ') : text
   return [
     ...causes.map((one) => steps.fit(one)),
     ...(lines.length === 0 ? [] : [`  last output on ${peerArgument(status, peer!)}:`]),
-    ...lines.map((one) => `  | ${one}`),
-    steps.fit(`${outcome === 'rolled back' ? 'failed' : outcome}: ${text}`),
-    ...remedyLines(options, steps.terminal.columns?.() || Number.POSITIVE_INFINITY, '  fix: ')
+    ...lines.flatMap((one) => splitLine(one, columns - GUTTER.length)).map((one) => GUTTER + one),
+    steps.fit(`${outcome === 'rolled back' ? 'failed' : outcome}: ${verdict}`),
+    ...remedyLines(options, columns, '  fix: ')
   ].join('\n')
 }
+
+const splitLine = (line: string, width: number): string[] =>
+  line.length <= width || width < 1 ? [line] : [line.slice(0, width), ...splitLine(line.slice(width), width)]
 
 const hasCrashed = ({ fleetProblems = [] }: Status, { forecast }: WaitResult): boolean =>
   fleetProblems.some(({ key, kind }) => kind === 'unhealthy' && forecast.keys.includes(key))

@@ -2,9 +2,10 @@
  * Decides what `deploy` prints. A success takes a few lines: what is released, what was checked, what was not, and the result.
  * Each step hands its result to this report, which keeps the details for `--verbose`. Warnings are never left out.
  */
+
 import { Refusal } from '../../../src/errors.ts'
 import { formatCount } from '../../../src/format.ts'
-import { formatCommand, formatRemedy, upstart } from '../../../src/remedy.ts'
+import { formatCommand, formatRemedy, upstart, usualOptions } from '../../../src/remedy.ts'
 import type { UpgradeDefinition } from '../../../src/upgrade/define.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { describeRoutine } from '../../authoring/pack/interfaces.ts'
@@ -15,6 +16,8 @@ import { unobservedIn } from '../../operator/unobserved.ts'
 import { type CheckedUpgrade, describePacked } from '../authoring/pack.ts'
 import { type Answer, withNotes } from '../command-output.ts'
 import { openPeerProgress } from '../peer-progress.ts'
+import { remedyLines } from '../remedy-text.ts'
+import { forecastDeployment } from '../rollout/obstacles.ts'
 import { describeMinReadyGaps, describeMissingRollbacks, describeServers } from '../rollout/server-summary.ts'
 import { type WaitOptions, type WaitResult, wait } from '../watching/wait.ts'
 import { describeHalt } from './deploy-halt.ts'
@@ -77,7 +80,8 @@ export class DeployReport {
     const isBrief = options.verbose !== true
     const progress = isBrief && terminal.screen?.() !== undefined ? await openPeerProgress(terminal) : undefined
     const interrupt = (): void => {
-      this.#steps.say(`interrupted, but ${describeAccepted(version)}`)
+      if (options.undoOnFailure === true) this.#warn(['the version is no longer rolled back if it fails'])
+      this.#steps.say(`interrupted: ${describeAccepted(version)}`)
       process.kill(process.pid, 'SIGINT')
     }
     terminal.progress?.('')
@@ -92,6 +96,25 @@ export class DeployReport {
 
   describeChecks(): string[] {
     return formatEvidence(this.#evidence, Number.POSITIVE_INFINITY).map((line) => this.#steps.fit(line))
+  }
+
+  /** Puts the checks and the forecast of the roll-out before the last line of a dry run. */
+  async withForecast(answer: Answer, { hash, manifest }: CheckedUpgrade): Promise<Answer> {
+    const steps = this.#steps
+    const forecast = await steps.connected(steps.options.peer, (connection) =>
+      forecastDeployment(connection, this.#before, { hash, content: manifest })
+    )
+    const { state, text, cause, remedy } = forecast
+    const columns = steps.terminal.columns?.() || Number.POSITIVE_INFINITY
+    const verdict =
+      state === 'needs-operator'
+        ? [
+            steps.fit(`forecast: the roll-out will need you: ${text}${cause === null ? '' : `: ${cause}`}`),
+            ...remedyLines(usualOptions(remedy), columns, '  fix: ')
+          ]
+        : ['forecast: nothing that is known now would keep the roll-out from ending']
+    const lines = answer.text.split('\n').toSpliced(-1, 0, ...this.describeChecks(), ...verdict)
+    return { ...answer, json: { ...answer.json, forecast }, text: lines.join('\n') }
   }
 
   /** Replaces the text of an outcome with the report, and adds what the peers have rehearsed to its JSON. */
@@ -143,4 +166,4 @@ export class DeployReport {
 }
 
 const describeAccepted = (version: number): string =>
-  `the fleet has accepted version ${version}, and goes on without this command\nnext: ${formatCommand(upstart`wait ${version}`)}`
+  `the fleet has accepted version ${version}, and its roll-out is not stopped\nnext: ${formatCommand(upstart`wait ${version}`)}`

@@ -239,7 +239,7 @@ class Deployment {
         return file && join(scratch, hash)
       }
     })
-    return this.#delivery.answerDryRun(services, [...services.map(describePlan), ...this.#report.describeChecks()])
+    return await this.#report.withForecast(this.#delivery.answerDryRun(services, services.map(describePlan)), packed)
   }
 
   /** Waits for a version that an earlier command has injected. */

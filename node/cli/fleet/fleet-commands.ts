@@ -120,7 +120,8 @@ export const deployCommand = defineCommand<DeployOptions>({
     'obstacles?': 'as for `upstart inject`',
     'rehearsals?': 'for each peer and service, what was `compared`, the `findings`, and what was `skipped`',
     'services?':
-      'with --dry-run, the plan for each `class`: its `kind`, `members` (with `peers`, `changes`, `restarts` and `triedHooks`), `order`, `rehearsal`, `rollback`, and what is `unknown`',
+      'with --dry-run, the plan for each `class`: its `kind`, `members` (with `peers`, `changes`, `restarts` and `triedHooks`), `order`, `rehearsal`, `rollback`, `noRollbackOn`, and what is `unknown`',
+    'forecast?': 'with --dry-run, the [`Forecast`](api.md#status) for the fleet as it is now',
     'warnings?': 'the hooks that failed their trial on the connected peer without halting the roll-out',
     'rollback?': 'the result of `upstart wait` for the rollback'
   },

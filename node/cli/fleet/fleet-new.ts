@@ -70,15 +70,15 @@ export async function createFleet(invocation: Invocation, name: string, options:
       : [`environment variables override ${file}; to use this fleet, run: unset ${overriding.join(' ')}`])
   ]
   const state =
-    local === undefined ? '' : `, and ${peers.length} ${peers.length === 1 ? 'peer runs' : 'peers run'} on this machine`
+    local === undefined ? [] : [`${peers.length} ${peers.length === 1 ? 'peer runs' : 'peers run'} on this machine`]
   const next =
     local === undefined
       ? [`next: ${formatCommand(upstart`host add root@HOST`)}`]
       : [`next: ${formatCommand(upstart`init ${name}`)}`, `to stop the peers: ${formatCommand(upstart`fleet stop`)}`]
-  const headline = `fleet ${name} (${shortHash(fleet)}) is described in ${file}${state}`
+  const headline = `fleet ${name} (${shortHash(fleet)}) is described in ${file}`
   return {
     json: { name, fleet, path: file, peers, notes },
-    text: [headline, ...noteLines(notes), ...next].join('\n')
+    text: [headline, ...state, ...noteLines(notes), ...next].join('\n')
   }
 }
 

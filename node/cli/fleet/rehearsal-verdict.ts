@@ -48,7 +48,11 @@ export function warnOfMissingSpace(definition: UpgradeDefinition, { peers, log }
 /** Lists the findings of a rehearsal. Release 0.3.0 reports only their texts. */
 export function listFindings({ result: { level, findings, ranked = [] } }: PeerRehearsal) {
   const all: readonly Partial<RankedFinding>[] = ranked.length > 0 ? ranked : findings.map((text) => ({ text }))
-  return all.map(({ id, text = id!, accepted }) => ({ text, halts: level !== undefined && accepted !== true }))
+  return all.map(({ id, text = id!, rank, accepted }) => ({
+    text,
+    rank,
+    halts: level !== undefined && accepted !== true
+  }))
 }
 
 /** Lists what a rehearsal has not compared. */
@@ -66,10 +70,14 @@ export function describeHalts(status: Status, version: number): string[] {
   const halting = listHalting(status, version)
   if (halting.length === 0) return []
   const causes = halting.flatMap((one) => {
+    const open = listFindings(one).filter(({ halts }) => halts)
     const unlisted = countUnlisted(one)
     const list = formatCommand(upstart`findings ${peerArgument(status, one.peer.peer)}`)
     return [
-      ...listFindings(one).flatMap(({ text, halts }) => (halts ? text : [])),
+      // After a failed step, it goes without saying that the comparison is incomplete.
+      ...open.flatMap(({ text, rank }) =>
+        rank === 'unknown' && open.some((each) => each.rank === 'failures') ? [] : text
+      ),
       ...(isIncomplete(one.result) ? listGaps(one).slice(0, 1) : []),
       ...(unlisted > 0 ? [`${formatCount(unlisted, 'more finding')}; list them: ${list}`] : [])
     ]

@@ -20,7 +20,7 @@ const POLL_MS = 500
  */
 export class Steps {
   readonly #invocation: Invocation
-  readonly options: FleetOptions & { verbose?: boolean | undefined }
+  readonly options: FleetOptions & { verbose?: boolean | undefined; undoOnFailure?: boolean }
   #lastProgress = ''
 
   constructor(invocation: Invocation, options: Steps['options']) {

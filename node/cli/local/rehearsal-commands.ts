@@ -12,7 +12,7 @@ import { rankedFindingSchema } from '../../../src/upgrade/peer-rehearsal.ts'
 import { discardPreviousState, listPreviousStates } from '../../daemon/objects/previous-states.ts'
 import { readFindings } from '../../daemon/rehearsal/findings-socket.ts'
 import type { RehearsalDetails } from '../../daemon/rehearsal/results.ts'
-import { formatCounts } from '../../operator/rehearsal-status.ts'
+import { summarizeCounts } from '../../operator/rehearsal-status.ts'
 import { acceptFindings } from '../../operator/remedies.ts'
 import { unreadable } from '../../os/system-errors.ts'
 import { storeFile } from '../../store/data-directory.ts'
@@ -65,7 +65,7 @@ function describeDetails(details: RehearsalDetails): string[] {
   const indented = (texts: readonly string[]): string[] => texts.map((text) => text.replaceAll(/^/gm, '    '))
   return [
     `${object}, version ${version}: compared ${compared}`,
-    ...(counts === undefined || formatCounts(counts) === '' ? [] : [`  ${formatCounts(counts)}`]),
+    ...summarizeCounts(counts).map((line) => `  ${line}`),
     ...findings.flatMap(({ id, rank, summary, halts, examples }) => [
       `  ${rank === 'unknown' ? 'INCOMPLETE' : halts ? 'FOUND' : 'note'}: ${summary}`,
       ...indented([...(halts && id !== undefined ? [`id: ${id}`] : []), ...examples])

@@ -2,7 +2,7 @@
 
 import { formatCount } from '../../../src/format.ts'
 import { nameIn } from '../peer-status.ts'
-import { formatCounts, isIncomplete, listHalting, type PeerRehearsal } from '../rehearsal-status.ts'
+import { isIncomplete, listHalting, type PeerRehearsal, summarizeCounts } from '../rehearsal-status.ts'
 import { remedyForFinding } from '../remedies.ts'
 import { type DerivedRow, derivedKind } from './kind-definition.ts'
 
@@ -37,9 +37,7 @@ export const REHEARSAL_KINDS = {
     title: 'a rehearsal has halted the version',
     ...haltedBy(
       (result) => !isIncomplete(result),
-      // A single finding needs no summary.
-      ({ counts, findings }) =>
-        [...(counts && findings.length > 1 ? [formatCounts(counts)] : []), ...findings].join('; ')
+      ({ counts, findings }) => [...summarizeCounts(counts), ...findings].join('; ')
     ),
     text: ({ subject, facts }, { peers }) =>
       `the rehearsal on ${formatCount(peers.length, 'peer')} has halted ${facts.className} ${subject.version} before its installation`,

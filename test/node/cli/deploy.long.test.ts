@@ -1,10 +1,12 @@
 /** `upstart deploy` on a real peer. The tests follow one service through its versions, so each depends on those before it. */
+
 import assert from 'node:assert/strict'
 import { existsSync, globSync } from 'node:fs'
 import { mkdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { setTimeout as delay } from 'node:timers/promises'
 import { CallError } from '../../../src/errors.ts'
 import { ContextFleet } from './context-fleet.ts'
+import { inProcess } from './in-process.ts'
 
 /** No operator command is in transit in these tests, so `deploy` does not have to allow time for one. */
 function settleQuickly(): void {
@@ -66,7 +68,10 @@ describe('upstart deploy', function () {
 
   it('a dry run of a class fetches the parent without storing it, and needs no second signature', async () => {
     await rename(fleet.path('shop/v1.upgrade'), fleet.path('aside'))
-    const { outcome, services } = await fleet.upstart('deploy shop --dry-run --effort short')
+    await fleet.upstart('pause')
+    const { outcome, services, forecast } = await fleet.upstart('deploy shop --dry-run --effort short')
+    await fleet.upstart('resume')
+    assert.deepEqual([forecast.state, forecast.remedy[0].steps[0].command.argv[1]], ['needs-operator', 'resume'])
     const [{ kind, members, rehearsal, rollback }] = services
     assert.deepEqual([outcome, kind, rehearsal, rollback], ['dry run', 'class', 'canaries', 'yes'])
     assert.deepEqual([members[0].peers[0].name, members[0].from, members[0].restarts], ['a', 1, true])
@@ -111,7 +116,14 @@ describe('upstart deploy', function () {
   it('it deploys the corrected version after the rollback', async () => {
     await fleet.upstart('init shop --again 2')
     await edit('shop/v4/cart.ts', /^ {2}health.*\n/m, '')
-    assert.equal((await fleet.upstart('deploy shop --sign anna --sign .upstart/release')).version, 4)
+    const { code, out, error } = await inProcess(
+      fleet.directory,
+      'deploy shop --sign anna --sign .upstart/release'.split(' '),
+      'upstart'
+    )
+    const lines = `${error}${out}`.trimEnd().split('\n')
+    assert.deepEqual([code, lines.length <= 10, lines.at(-1)], [0, true, 'version 4 runs on 1 of 1 peer'], `${lines}`)
+    assert.match(out, /^checked: [\d,]+ responses of Cart/m)
     assert.equal((await fleet.upstart('call Cart get ann --at 4')).result, 'apples')
   })
 })

@@ -75,7 +75,7 @@ function start(name: Name, id: string, flags: string[], owned: string[]): void {
 function run(options = {}) {
   events = []
   const listed = Object.keys(hosts).map((name) => ({ name, ssh: name, group: 'db', address: name }))
-  const context = () => ({ hosts: listed, removedHosts: [], addresses: [] })
+  const context = { hosts: listed, removedHosts: [], addresses: [] }
   return patchHosts({ terminal: { error: () => undefined }, context } as never, [], {
     root: '',
     for: 60_000,

@@ -87,7 +87,7 @@ describe('what upstart deploy prints', function () {
     await ask(port, 'PUT', '/entries/first', { euros: 12.34 })
     await site.edit('journal/v2/migrate.mjs', 'round(cents * 100)', 'round(pennies * 100)')
     const halt = await site.upstart('deploy journal --settle 1s', 3)
-    assert.match(halt, /^deploying .*\ncause: the migration failed\n/)
+    assert.match(halt, /^deploying .*\ncause: the migration failed\n {2}found by/)
     assert.match(halt, /^ {2}\| .*no such column: pennies/m)
     assert.match(halt, /^failed: version 2 runs on 0 of 1 peer.*\n {2}fix: .*upstart undo/m)
     assert.equal(halt.match(/upstart undo/g)!.length, 1)
