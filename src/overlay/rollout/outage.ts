@@ -429,8 +429,12 @@ export class Outage {
     memory.reason = { kind: 'turn', sentence: `puts ${nameOf(object)} back into service` }
     const hasNoWay = !this.canReverse(object) && mark.hasAgreed !== true
     if (hasNoWay) memory.stall = 'the server may still be drained'
-    // A member that leaves, or has no permit to keep, reports the drain and does not hold up its group.
-    if ((hasNoWay && !this.keepsPermit) || (memory.stall !== undefined && this.#host.departure.isRequested)) {
+    // A member that leaves, or whose outage needed no permit, reports the drain and does not hold up its group. One that has lost
+    // its permit to a new roster or an exclusion keeps counting as down.
+    if (
+      (hasNoWay && !this.keepsPermit && this.record!.basis !== 'permit') ||
+      (memory.stall !== undefined && this.#host.departure.isRequested)
+    ) {
       this.#markDrained(object, { ...mark, isReported: true })
       return now
     }
