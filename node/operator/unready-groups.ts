@@ -18,8 +18,13 @@ export interface UnreadyGroup {
   isLasting: boolean
 }
 
+/** The members of a group keep connections to each other. Without one, a record may be old although its peer is not missed yet. */
+function isReachable(peers: readonly PeerStatus[], { missed, connected, group }: PeerStatus): boolean {
+  return !missed && (connected || group === null || !peers.some((one) => one.self && one.group === group))
+}
+
 export function findUnreadyGroups(status: Pick<Status, 'peers' | 'log' | 'at'>): UnreadyGroup[] {
-  const present = status.peers.filter((peer) => !isGone(peer) && !peer.missed)
+  const present = status.peers.filter((peer) => !isGone(peer) && isReachable(status.peers, peer))
   return [...Map.groupBy(present, ({ group }) => group)].flatMap(([group, peers]) =>
     [...new Set(peers.flatMap(({ objects }) => Object.keys(objects)))].flatMap((object) => {
       const members = peers.filter(({ objects }) => (objects[object]?.version ?? 0) > 0)
@@ -35,7 +40,7 @@ export function findUnreadyGroups(status: Pick<Status, 'peers' | 'log' | 'at'>):
 
 export function describeUnreadyGroup({ peers }: Pick<Status, 'peers'>, object: string, group: string | null): string {
   const isOnlyGroup = peers.every((peer) => isGone(peer) || peer.group === group || !(object in peer.objects))
-  const isComplete = peers.every((peer) => !peer.missed || peer.group !== group)
+  const isComplete = peers.every((peer) => isGone(peer) || peer.group !== group || isReachable(peers, peer))
   const where = isOnlyGroup ? '' : group === null ? ' outside of the groups' : ` in group ${group}`
   return `no ${isComplete ? '' : 'reachable '}member of ${object}${where} is ready`
 }
