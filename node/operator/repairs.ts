@@ -3,7 +3,7 @@ import type { AnnexFields } from '../../src/overlay/protocol/annex.ts'
 import { mayRepairNextTo, type PublishedCondition, readUnreadiness } from '../../src/overlay/protocol/turn.ts'
 import { option, type RemedyOption, step, upstart } from '../../src/remedy.ts'
 import { peerArgument } from './peer-remedies.ts'
-import { isGone, isSwitching, nameOf } from './peer-status.ts'
+import { isGone, isStayingReady, isSwitching, nameOf } from './peer-status.ts'
 import type { PeerStatus, Status } from './status.ts'
 
 type Fleet = Pick<Status, 'peers' | 'log'>
@@ -46,6 +46,19 @@ export const skipsPermit = (status: Fleet, peer: PeerStatus, object: string): bo
 
 const awaitsReplacement = ({ log }: Fleet, { objects }: PeerStatus, object: string): boolean =>
   log.some(({ version, replaces }) => version === objects[object]?.target && replaces.length > 0)
+
+/**
+ * Returns the members that wait for a correction on which another member does not stay ready. If `ready` asks about the whole cluster,
+ * they may be the cause, and they get no permit until that member has stayed ready.
+ */
+export function listUncorrected(status: Fleet, stalled: PeerStatus, object: string): PeerStatus[] {
+  const record = stalled.objects[object]!
+  if (stalled.conditions?.[object] !== 'stalled' || !isStayingReady(record) || stalled.group === null) return []
+  const fellows = status.peers.filter((one) => one.group === stalled.group && !isGone(one) && !one.missed)
+  return fellows.filter(
+    (one) => one.objects[object]?.target === record.version && awaitsReplacement(status, one, object)
+  )
+}
 
 /** A class or a program that keeps crashing needs the permit for its replacement, so it is in the position of a stalled server. */
 function conditionOf(status: Fleet, peer: PeerStatus, object: string): PublishedCondition | undefined {

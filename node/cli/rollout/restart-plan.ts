@@ -15,7 +15,14 @@ import { shortened } from '../../../src/waiting-times.ts'
 import { findRosterObstacles } from '../../operator/peer-obstacles.ts'
 import { hostOf, removePeer, seeOutput } from '../../operator/peer-remedies.ts'
 import { isDown, isSwitching, nameIn, nameOf, namer, namesIn } from '../../operator/peer-status.ts'
-import { findRepairObstacle, forceMember, forceRestart, runsServer, skipsPermit } from '../../operator/repairs.ts'
+import {
+  findRepairObstacle,
+  forceMember,
+  forceRestart,
+  listUncorrected,
+  runsServer,
+  skipsPermit
+} from '../../operator/repairs.ts'
 import { findMembers } from '../../operator/server-rollback.ts'
 import type { PeerStatus, Status } from '../../operator/status.ts'
 import type { PeerLine } from '../peer-progress.ts'
@@ -55,6 +62,8 @@ interface Member {
   /** The last order of this command that has no result yet. */
   sent?: PlannedOrder | undefined
   declines: number
+  /** Set if a forced procedure found the member ready at this version, and waits until it is not ready again. */
+  flapsAt?: number
   /** How many orders for a member that is down found it up again. */
   recoveries: number
   /** The `since` of the record that showed the member as down although it was not. */
@@ -98,6 +107,11 @@ export class RestartPlan {
     this.#members = (isForced ? selectForced(status, this.object, peers, isReload, only) : peers)
       .toSorted((a, b) => place(a).localeCompare(place(b), 'en', { numeric: true }))
       .map((peer) => ({ status: peer, isDone: false, declines: 0, recoveries: 0 }))
+    for (const member of isForced ? this.#members : []) {
+      const { serving, version } = member.status.objects[this.object]!
+      const isStalled = member.status.conditions?.[this.object] === 'stalled'
+      if (serving && !isStalled && runsServer(status, member.status, this.object)) member.flapsAt = version
+    }
     const now = Date.parse(status.at)
     const marks = peers.flatMap((peer) => this.#marksOf(peer))
     const last = Math.max(0, ...marks.map(({ run }) => run))
@@ -165,7 +179,10 @@ export class RestartPlan {
     const { sent } = member
     const result = this.#resultOf(status)
     member.status = status
-    member.isDone ||= result?.outcome === 'done' || (this.#isForced && result?.outcome === 'not down')
+    const { flapsAt } = member
+    const { version, serving } = status.objects[this.object]!
+    const hasRecovered = flapsAt === undefined ? result?.outcome === 'not down' : version !== flapsAt && serving
+    member.isDone ||= result?.outcome === 'done' || (this.#isForced && hasRecovered)
     if (sent === undefined) return
     if (result !== undefined && result.sequence >= sent.sequence) {
       member.sent = undefined
@@ -276,7 +293,13 @@ export class RestartPlan {
     const active = this.#members.filter((member) => this.#isActive(member))
     const open = this.#members.filter((member) => !member.isDone && !active.includes(member))
     const reachable = open.filter(({ status }) => !status.missed && status.takesTurns === true)
-    if (this.#isForced) return reachable.map((member) => this.#order(member, { onlyIfDown: true, unlessLeader: false }))
+    if (this.#isForced) {
+      const isDue = ({ flapsAt, status }: Member): boolean => {
+        const record = status.objects[this.object]!
+        return flapsAt === undefined || (record.version === flapsAt && !record.serving && !isSwitching(record))
+      }
+      return reachable.filter(isDue).map((member) => this.#order(member, { onlyIfDown: true, unlessLeader: false }))
+    }
     const conditionOf = ({ status }: Member) => status.conditions?.[this.object]
     const isStopped = (member: Member): boolean =>
       this.#isDown(member) && (conditionOf(member) === 'stopped' || !runsServer(fleet, member.status, this.object))
@@ -352,6 +375,8 @@ export class RestartPlan {
     if (isDone && result?.outcome === 'not down') return line('done', 'has become ready without a restart')
     if (isDone) return line('done', serving ? done : `${done}, but is not ready now: ${reason}`)
     if (status.missed) return line('waiting', 'cannot be reached')
+    if (member.flapsAt !== undefined && !this.#isActive(member))
+      return line('waiting', 'is ready now, and is repaired when it loses its readiness')
     if (!this.#isActive(member))
       return line('waiting', declines > 0 && result?.outcome === 'leader' ? 'is the leader, so it goes last' : 'waits')
     const { turn } = status
@@ -381,6 +406,8 @@ function selectForced(
   if (unready.length > 0) return unready
   // A ready server is never forced to stop together with another member.
   const stalled = reachable.find(({ conditions }) => conditions?.[object] === 'stalled')
+  const uncorrected = stalled === undefined || only !== undefined ? [] : listUncorrected(status, stalled, object)
+  if (uncorrected.length > 0) return uncorrected
   if (stalled !== undefined) return [stalled]
   throw new Refusal(
     'Usage',

@@ -5,7 +5,7 @@ import { advise, option, step, upstart } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { hostOf, removePeer, reviveStep, seeExplanation, seeOutput } from '../peer-remedies.ts'
 import { isDown, isGone, nameIn, nameOf, namesIn } from '../peer-status.ts'
-import { awaitsRepair, findRepairObstacle, forceMember, forceRestart, hasFailed } from '../repairs.ts'
+import { awaitsRepair, findRepairObstacle, forceMember, forceRestart, hasFailed, listUncorrected } from '../repairs.ts'
 import type { PeerStatus, Status } from '../status.ts'
 import { isAwayAsPlanned, isOverdue } from '../turns.ts'
 import { describeUnreadyGroup, findUnreadyGroups } from '../unready-groups.ts'
@@ -120,7 +120,11 @@ export const TURN_KINDS = {
             : forceMember(status, object!, other.peer, `if ${nameOf(other)} does not recover`),
           forceMember(status, object!, peer!, `if ${nameIn(status, peer!)} may stop all the same`)
         ]
+      const stalled = status.peers.find((one) => one.peer === peer)
+      const uncorrected = stalled === undefined ? [] : listUncorrected(status, stalled, object!).map((one) => one.peer)
+      const isTheirFault = `if the replaced version on ${namesIn(status, uncorrected)} makes it lose its readiness`
       return [
+        ...(uncorrected.length > 0 ? [forceRestart(object!, isTheirFault)] : []),
         ...(facts.isOnHost
           ? advise('proceed', 'interrupt the command that waits for its turn', null, hostOf(status, peer!))
           : []),

@@ -110,6 +110,30 @@ describe('the plan of a restart (SPEC X22)', () => {
     assert.deepEqual(forced(), ['peer-c'])
   })
 
+  it('X23: next to a corrected member that does not stay ready, the others are forced once they lose their readiness', () => {
+    const group = new Group()
+    group.servers = [{ object: 'Db' }]
+    const [a, b, c] = group.peers.map(({ objects }) => objects['Db']!)
+    Object.assign(a!, { version: 2, why: { kind: 'minReady', peers: [] } })
+    group.peers[0]!.conditions = { Db: 'stalled' }
+    b!.target = c!.target = 2
+    const read = (): Status => {
+      const { status } = group
+      return { ...status, log: [...status.log, { ...status.log[0]!, version: 2, replaces: ['first'] }] }
+    }
+    const plan = new RestartPlan(read(), { ...WISH, isForced: true })
+    assert.deepEqual(plan.step(read(), 1).orders, [])
+    b!.serving = false
+    const [first, ...others] = plan.step(read(), 1).orders
+    assert.deepEqual([first!.peer, others], ['peer-b', []])
+    group.respond(first!, 'not down')
+    const [second] = plan.step(read(), 1).orders
+    group.respond(second!, 'done')
+    assert.equal(plan.step(read(), 1).end, undefined)
+    Object.assign(c!, { version: 2, target: 0 })
+    assert.equal(plan.step(read(), 1).end?.outcome, 'done')
+  })
+
   it('X5, X23: unready servers go one at a time, unless they have no process or are forced', () => {
     const firstOrders = (condition: 'unready' | 'stopped' | undefined, isForced = false) => {
       const group = new Group()
