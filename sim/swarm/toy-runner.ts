@@ -276,7 +276,8 @@ export class ToyRunner implements HostClusters {
     else [watch.readySinceMs, watch.pendingMs] = [now, [minReady.firstMs, minReady.othersMs]]
     const overdue = !ready && (now >= watch.overdueAtMs || this.isUnitAtRest(node))
     const reason = ready ? '' : `the "ready" hook ${outcome}`
-    if (ready !== watch.ready || overdue !== watch.overdue || hasNoProcess !== (watch.hasNoProcess ?? false))
+    const hasChanged = ready !== watch.ready || overdue !== watch.overdue || reason !== watch.last?.reason
+    if (hasChanged || hasNoProcess !== (watch.hasNoProcess ?? false))
       this.#report(node, Object.assign(watch, { ready, overdue, hasNoProcess }), { reason, minReady, hasNoProcess })
     const readyMs = now - watch.readySinceMs
     if (!ready || watch.pendingMs.every((ms) => ms > readyMs)) return
