@@ -256,7 +256,8 @@ export function generateWrapper({ role, packed, ...program }: PackedProgram, mod
   const bundle = 'import.meta.dirname'
   const values = [JSON.stringify(program), bundle]
   const imports = [`import { ${make} } from 'upstart-peer/${isApplication ? 'application' : role}'\n`]
-  if (isApplication) values.push(JSON.stringify(packed))
+  // An application's packages are installed like any other files, because `migrate` and `revert` need them too.
+  if (isApplication) values.push(JSON.stringify({ ...packed, trees: [] }))
   else if (packed !== undefined) {
     imports.push("import { installerOf } from 'upstart-peer/installation'\n")
     values.push(`installerOf(${JSON.stringify(packed)}, ${bundle})`)

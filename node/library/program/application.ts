@@ -30,8 +30,7 @@ type InstallationContext = Pick<ObjectContext, 'peer' | 'group' | 'version' | 'd
 /** Creates a class whose objects run the application. @param bundle the directory that contains the archive */
 export function applicationOf(program: ObjectProgram & ApplicationCommands, bundle: string, packed: PackedFiles) {
   const { application, environment } = program
-  // Packages are installed like any other files, because `migrate` and `revert` need them too.
-  const code: ApplicationCode = { application, environment, bundle, packed: { ...packed, trees: [] } }
+  const code: ApplicationCode = { application, environment, bundle, packed }
   return class extends objectOf(program, bundle) {
     static [CODE] = code
     /** The transform function that takes the state of any earlier version to this version. */

@@ -61,6 +61,7 @@ export function buildProgramUnit(init: UnitInit): ServiceUnit {
   const written = formatUnit(init, {
     command,
     environment,
+    defaults: program.application?.variables ?? {},
     variables: listens === null ? { UPSTART_SOCKET: `/run/${unit}/http.sock` } : { PORT: String(listens) },
     ofUnit: [],
     ofService: [...(listens === null ? [`RuntimeDirectory=${unit}`] : []), 'Restart=on-failure']

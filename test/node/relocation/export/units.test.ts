@@ -4,9 +4,12 @@ import { once } from 'node:events'
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
+import { writeModules } from '../../../../node/authoring/pack/author-modules.ts'
+import { buildModules } from '../../../../node/authoring/pack/build.ts'
 import { blockUnits } from '../../../../node/relocation/export/blocked-units.ts'
 import { programIn } from '../../../../node/relocation/export/packed-program.ts'
 import { buildProgramUnit } from '../../../../node/relocation/export/service-unit.ts'
+import { defineUpgrade, type ObjectCommand } from '../../../../src/index.ts'
 import { objectProgramSchema } from '../../../../src/upgrade/program.ts'
 import { startUnit } from './systemd.ts'
 
@@ -17,10 +20,10 @@ describe('the units of an export', () => {
     writeFileSync(join(directory, path), text)
     return join(directory, path)
   }
-  const exportWith = (variables: string) => {
+  const exportWith = (variables: string, more: object = {}) => {
     const environment = { file: write('notes.env', variables), names: ['TOKEN'] }
     const command = ['sh', '-c', 'echo "$TOKEN $PORT" > seen']
-    const program = objectProgramSchema.parse({ command, environment, http: true, listen: 3000 })
+    const program = objectProgramSchema.parse({ command, environment, http: true, listen: 3000, ...more })
     const places = { exported: directory, directory, state: directory }
     const unit = buildProgramUnit({
       name: 'Unknown',
@@ -44,6 +47,26 @@ describe('the units of an export', () => {
     await once(await startUnit(exportWith('export TOKEN="a b"\nPORT=9\n').path), 'exit')
     assert.equal(readFileSync(join(directory, 'seen'), 'utf8'), 'a b 3000\n')
     assert.equal(exportWith('TOKEN=plain\n').variables, undefined)
+  })
+
+  it("the variables of a service file count, unless the host's file overrides them", async () => {
+    const application = { data: [], variables: { TOKEN: 'shipped', PLAIN: 'a b' } }
+    const more = { directory: './app', application, command: ['sh', '-c', 'echo "$TOKEN $PLAIN" > seen'] }
+    await once(await startUnit(exportWith('TOKEN=secret\n', more).path), 'exit')
+    assert.equal(readFileSync(join(directory, 'seen'), 'utf8'), 'secret a b\n')
+  })
+
+  it("an application's packages are exported from its own directory", async () => {
+    write('app/node_modules/a/index.js', '')
+    const object = {
+      command: ['true'],
+      directory: './app',
+      http: true,
+      application: { data: [] }
+    } satisfies ObjectCommand
+    const { classes, programs } = defineUpgrade({ version: 1, description: '', classes: { App: { object } } })
+    await writeModules(directory, await buildModules(directory, [classes[0]!.object], 'copied', programs))
+    assert.deepEqual(programIn(join(directory, classes[0]!.object))!.packed!.trees, [])
   })
 
   it('Z12: a missing variable prevents the export', () => {
