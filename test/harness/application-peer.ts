@@ -79,6 +79,11 @@ export class ApplicationPeer {
     return peer
   }
 
+  /** The lines of the peer's log. */
+  get log(): readonly string[] {
+    return this.#daemon.stderr
+  }
+
   async pack(command: readonly string[], application: ApplicationFields): Promise<void> {
     const version = ++this.#version
     const object = { command, directory: './application', http: true, listen: 'port', application }

@@ -21,6 +21,7 @@ const COMMANDS: readonly { name: string; command: string }[] = [
   { name: 'idle', command: 'scripts/bench idle' },
   { name: 'restart', command: 'scripts/bench restart' },
   { name: 'sqlite', command: 'scripts/bench sqlite' },
+  { name: 'migration', command: 'scripts/bench migration' },
   { name: 'rehearsal', command: 'scripts/bench rehearsal' },
   { name: 'crowd', command: 'scripts/bench crowd --peers 100 --processes 2 --settle 45 --idle 20' }
 ]

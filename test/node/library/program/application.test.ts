@@ -173,6 +173,23 @@ describe('an application from a service file', function () {
       assert.throws(Reflect.get(next.Class.upgrade, START_EARLY), /0\.5\.0/)
     })
 
+    it('Y31: a large database in WAL mode is not read during the downtime', async () => {
+      await site.install(await site.version({ a: '1' }, { data: ['db'] }))
+      using database = new DatabaseSync(join(site.live, 'db'))
+      database.exec('PRAGMA journal_mode = WAL; CREATE TABLE t (a); INSERT INTO t VALUES (zeroblob(40000000))')
+      database.exec('PRAGMA wal_checkpoint(TRUNCATE); CREATE TABLE u (a)')
+      const next = await site.version({ a: '2' }, { data: ['db'], migrate: sql('ALTER TABLE u ADD COLUMN b') })
+      const countReadBytes = (): number => Number(/rchar: (\d+)/.exec(readFileSync('/proc/self/io', 'utf8'))![1])
+      let before = 0
+      const outcome = await site.upgrade(next, () => {
+        database.exec('INSERT INTO u VALUES (1)')
+        before = countReadBytes()
+      })
+      const readBytes = countReadBytes() - before
+      assert.ok(readBytes < 4_000_000, `${readBytes} bytes were read: ${site.said.join('; ')}`)
+      assert.equal(outcome.isDataChanged, true)
+    })
+
     const LARGE = 'INSERT INTO t VALUES (zeroblob(9000000));'
     const CASES: [title: string, setup: string, migrate: string[], isChanged: boolean][] = [
       ['reading a large database that has a WAL', LARGE, sql('SELECT count(*) FROM t'), false],

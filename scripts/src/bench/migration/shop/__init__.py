@@ -1,0 +1,1 @@
+"""The application that owns the table."""

@@ -1,0 +1,1 @@
+"""The benchmark adds one migration for each release."""
