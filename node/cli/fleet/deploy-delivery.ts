@@ -1,4 +1,5 @@
 /** The steps of `deploy` that follow the packing, whatever the version was packed from: sign, inject, wait, and roll back if asked. */
+
 import { mkdir } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { canonicalHash } from '../../../src/canonical-json.ts'
@@ -18,6 +19,7 @@ import { signUpgradeFile } from '../keys/sign.ts'
 import { readSigners } from '../options.ts'
 import { injectUpgrade } from '../rollout/inject.ts'
 import { withObstacles } from '../rollout/obstacles.ts'
+import { isBlamed } from './deploy-halt.ts'
 import type { DeployReport } from './deploy-report.ts'
 import { offerToAccept } from './finding-questions.ts'
 import type { Steps } from './steps.ts'
@@ -142,12 +144,11 @@ export class Delivery {
     let waited = await this.#init.report.wait(version, this.#options)
     while (asks && waited.json.outcome !== 'done' && (await offerToAccept(this.#steps, version)))
       waited = await this.#init.report.wait(version, this.#options)
-    const { outcome, reason, halt, remedy } = waited.json
+    const { outcome, reason, remedy } = waited.json
     const json = { outcome, version, path: this.#keptFile, reason, next: [], remedy }
-    const isBlamed = outcome === 'rolled back' || (outcome === 'waits for you' && halt?.blamesVersion === true)
     const undoes = this.#options.undoOnFailure === true && outcome !== 'done'
     const answer = await this.#init.report.conclude({ ...waited, json }, waited.json, manifest)
-    if (undoes && isBlamed) return await this.#undo(answer)
+    if (undoes && isBlamed(waited.json)) return await this.#undo(answer)
     if (undoes)
       return withNotes(answer, [
         `nothing was rolled back, because no guard has found version ${version} to be at fault`

@@ -116,7 +116,8 @@ class ReleaseDeployment {
     return { ...packed, hints: [], chains: [], types, signatures: signers.length }
   }
 
-  async #plan({ path, hash, rollback }: CheckedUpgrade, scratch: string): Promise<Answer> {
+  async #plan(packed: CheckedUpgrade, scratch: string): Promise<Answer> {
+    const { path, hash, rollback } = packed
     const { describePlan, planDeployment } = await import('./deploy-plan.ts')
     const { status, chain, rivals } = this.#fleet
     const unpacked = join(scratch, hash)
@@ -128,7 +129,10 @@ class ReleaseDeployment {
       hasRollback: rollback,
       unpack: async (wanted) => (wanted === hash ? unpacked : undefined)
     })
-    return this.#deliver(path).answerDryRun(services, services.map(describePlan))
+    return await this.#report.withForecast(
+      this.#deliver(path).answerDryRun(services, services.map(describePlan)),
+      packed
+    )
   }
 
   /** Two versions with one number would fork the upgrade log, and a build leaves much time for that. */
