@@ -35,7 +35,7 @@ describe('upstart deploy, with a migration that truncates amounts', function () 
     await site.edit('journal/v2/migrate.mjs', 'round(cents * 100)', 'floor(cents) * 100')
     const said = await site.upstart('deploy journal', 3)
     assert.match(said, /^cause: .*euros.*found by the rehearsal on a\nfailed: /ms)
-    assert.match(said, /upstart undo.*upstart init --again 2.*upstart accept 2/s)
+    assert.match(said, /upstart undo\n.*upstart accept 2/)
     const status = await site.client.status()
     assert.deepEqual([status.objects['Journal']!.version, await first()], [1, 12.34])
     const [daemon] = site.fleet.daemons
