@@ -185,8 +185,7 @@ function withoutHelp(program: Command, args: readonly string[]): readonly string
  * upstart's own release number.
  */
 function refuseVersion(program: Command, args: readonly string[]): void {
-  const names = new Set(program.commands.flatMap((command) => [command.name(), ...command.aliases()]))
-  const at = args.findIndex((one) => names.has(one))
+  const at = args.findIndex((one) => findSubcommand(program, one) !== undefined)
   // The words after `--` belong to the command that `maintain` runs.
   const own = args.slice(at, args.includes('--') ? args.indexOf('--') : undefined)
   if (at === -1 || !own.some((one) => /^--version\b/.test(one))) return

@@ -7,7 +7,7 @@ import { dirname } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { formatCommand, upstart } from '../../../src/remedy.ts'
 import type { Effort } from '../../../src/spec/check.ts'
-import { type ChainEffort, type ChainReport, checkChains } from '../../authoring/check/chain-check.ts'
+import { type ChainReport, checkChains } from '../../authoring/check/chain-check.ts'
 import { chainLines, failuresOf, verdictText } from '../../authoring/check/chain-text.ts'
 import { type CheckPlan, withPlan } from '../../authoring/check/check-input.ts'
 import { replay, runChecks } from '../../authoring/check/check-process.ts'
@@ -17,6 +17,7 @@ import type { ClassReport } from '../../authoring/check/report.ts'
 import { extentText, replayText, reportText } from '../../authoring/check/text.ts'
 import { withTrialPack } from '../../authoring/check/trial-pack.ts'
 import { findUpgrade } from '../../authoring/pack/author-modules.ts'
+import type { FinishedUpgrade } from '../../authoring/pack/pack.ts'
 import { withRollback } from '../../authoring/pack/pack-rollback.ts'
 import type { Answer, Terminal } from '../command-output.ts'
 import { writeWhole } from '../options.ts'
@@ -33,27 +34,19 @@ export interface CheckOptions {
   retired?: number | undefined
 }
 
-/** The number of histories that the check without a specification runs at each effort level. Each history runs on three or four peers. */
-const CHAIN_HISTORIES: Readonly<Record<string, number>> = { short: 50, normal: 500, long: 10_000 }
-
-export const chainEffort = (effort: string, seed: number): ChainEffort => ({
-  histories: CHAIN_HISTORIES[effort]!,
-  seed
-})
-
 /**
  * The limits per effort level (see docs/reference/check.md). `calls` limits the exhaustive search. `histories` is the number of random
  * histories, and `steps` is their maximum length. `killed` is the number of random histories during which the process is
- * killed.
+ * killed. `chains` is the number of histories in the check without a specification, each of which runs on three or four peers.
  */
-const EFFORTS: Readonly<Record<string, Omit<Effort, 'seed'>>> = {
-  short: { calls: 16_000, histories: 1_000, steps: 60, killed: 0 },
-  normal: { calls: 120_000, histories: 5_000, steps: 300, killed: 2, isTimed: true },
-  long: { calls: 2_000_000, histories: 50_000, steps: 1_000, killed: 100, isTimed: true }
+const EFFORTS: Readonly<Record<string, Omit<Effort, 'seed'> & { chains: number }>> = {
+  short: { calls: 16_000, histories: 1_000, steps: 60, killed: 0, chains: 50 },
+  normal: { calls: 120_000, histories: 5_000, steps: 300, killed: 2, isTimed: true, chains: 500 },
+  long: { calls: 2_000_000, histories: 50_000, steps: 1_000, killed: 100, isTimed: true, chains: 10_000 }
 }
 
 /** Returns the limits of an effort level. @throws Refusal Usage if there is no such level */
-export function checkEffort(effort: string): Omit<Effort, 'seed'> {
+export function checkEffort(effort: string): (typeof EFFORTS)[string] {
   if (Object.hasOwn(EFFORTS, effort)) return EFFORTS[effort]!
   throw new Refusal('Usage', `--effort ${effort}: write ${Object.keys(EFFORTS).join(', ')}`)
 }
@@ -70,7 +63,7 @@ export async function checkSource(
   { parent = [], effort, steps, seed, suggest = false, retired }: CheckOptions,
   progress: (text: string, share: number) => void
 ): Promise<Checked> {
-  const found = checkEffort(effort)
+  const { chains: _, ...found } = checkEffort(effort)
   if (!/^\d{1,9}$/.test(seed)) throw new Refusal('Usage', `--seed ${seed}: use a number from 0 to 999999999`)
   if (steps !== undefined && !(steps >= 1 && steps <= MAX_STEPS))
     throw new Refusal('Usage', `--steps ${steps}: use a number from 1 to ${MAX_STEPS}`)
@@ -123,17 +116,15 @@ export async function checkRollback(
   return reports ?? []
 }
 
-/**
- * Packs the upgrade and its rollback in a temporary directory, and tests that callers cannot notice either of them.
- * @returns The reports, or the refusal if `pack` rejects the upgrade.
- */
-async function checkPacked(
-  source: string,
-  { parent = [], retired, effort, seed }: CheckOptions,
-  progress: (text: string, share: number) => void
-): Promise<ChainReport[] | Refusal> {
-  return await withTrialPack(source, parent, retired, (finished) =>
-    checkChains({ ...finished, parents: parent, retired: retired ?? 0 }, chainEffort(effort, Number(seed)), progress)
+/** Tests that callers can notice neither a packed upgrade nor its rollback (SPEC Q39). */
+export function checkPacked(
+  finished: FinishedUpgrade,
+  { parent = [], retired = 0, effort, seed }: CheckOptions,
+  terminal: Terminal
+): Promise<ChainReport[]> {
+  const limits = { histories: checkEffort(effort).chains, seed: Number(seed) }
+  return checkChains({ ...finished, parents: parent, retired }, limits, (text, share) =>
+    terminal.progress?.(text, share)
   )
 }
 
@@ -171,7 +162,10 @@ export async function checkCommand(source: string, options: CheckOptions, termin
   // rolled back.
   const replayOf = (one: ClassReport) =>
     there.includes(one) && kept.has(one.becomes) ? `${again} --replay ${kept.get(one.becomes)}` : again
-  const packed = await chainOutcome(await checkPacked(source, options, progress), there, options.strict === true)
+  const chains = await withTrialPack(source, options.parent ?? [], options.retired, (finished) =>
+    checkPacked(finished, options, terminal)
+  )
+  const packed = await chainOutcome(chains, there, options.strict === true)
   const wrong = [...new Set([...reports.filter(isWrong).map((one) => one.becomes), ...packed.wrong])]
   const added = plan.added.map((name) => `${name} is new in version ${plan.version}: nothing to compare it with`)
   const extent = extentText(reports)

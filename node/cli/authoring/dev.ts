@@ -15,7 +15,6 @@ export async function devCommand(
   { json, ...options }: DevOptions & { json?: boolean },
   terminal: Terminal
 ): Promise<never> {
-  const say = (line: string) => printMessage(terminal, line)
   await dev({
     source,
     data: options.data,
@@ -23,7 +22,7 @@ export async function devCommand(
     parents: options.parent ?? [],
     port: options.port,
     inspector: options.inspector,
-    say,
+    say: (line) => printMessage(terminal, line),
     ready: (listener) => {
       if (json === true) return terminal.out(jsonLine(listener))
       const { class: className, version, url, methods, inspector } = listener

@@ -4,13 +4,13 @@
  */
 import { existsSync } from 'node:fs'
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { didYouMean } from '../../../src/did-you-mean.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { releaseOf } from '../../../src/upgrade/same-release.ts'
 import { findDowngrade, findServer } from '../../../src/upgrade/server.ts'
 import { type ClassInForce, classesInForce } from '../../authoring/pack/former-code.ts'
+import { type Parent, readParents, unpackUpgrade } from '../../authoring/pack/parent-files.ts'
 import {
   type ClientPlan,
   gatewayCommand,
@@ -22,9 +22,7 @@ import {
 import { pythonClient } from '../../authoring/types/python-client.ts'
 import { pythonModuleName } from '../../authoring/types/python-names.ts'
 import { typescriptClient } from '../../authoring/types/typescript-client.ts'
-import { unpackBundle } from '../../bundles/archive.ts'
-import { openUpgradeFile, type UpgradeFile } from '../../bundles/upgrade-file.ts'
-import { withTemporaryDirectory } from '../../files/temporary-directories.ts'
+import { withScratchDirectory } from '../../files/temporary-directories.ts'
 import { unwritable } from '../../os/system-errors.ts'
 import { type Answer, noteLines, type Terminal } from '../command-output.ts'
 import type { Connect } from '../connection.ts'
@@ -42,22 +40,15 @@ export async function initClient(connect: Connect, options: ClientOptions, termi
       'Usage',
       '--client needs the service definitions: add --running to read them from the fleet, or --parent with an upgrade file'
     )
-  return await withTemporaryDirectory(join(tmpdir(), 'upstart-client-'), async (work) => {
+  return await withScratchDirectory('client', async (work) => {
     const paths = parent ?? (await historyOfFleet(connect, work, options, terminal)).paths
-    const files: UpgradeFile[] = []
-    try {
-      for (const path of paths) files.push(await openUpgradeFile(path))
-      files.sort((a, b) => a.envelope.content.version - b.envelope.content.version)
-      return await writeClients(files, options, work)
-    } finally {
-      await Promise.all(files.map((file) => file.close()))
-    }
+    return await writeClients(await readParents(paths), options, work)
   })
 }
 
-async function writeClients(files: readonly UpgradeFile[], options: ClientOptions, work: string): Promise<Answer> {
+async function writeClients(files: readonly Parent[], options: ClientOptions, work: string): Promise<Answer> {
   const { client: directory } = options
-  const classes = classesInForce(files.map(({ envelope }) => envelope))
+  const classes = classesInForce(files)
   const texts = new Map<string, string>()
   const notes: string[] = []
   const plans: ClientPlan[] = []
@@ -147,29 +138,29 @@ async function checkReplaceable(path: string): Promise<void> {
 /** Collects the methods and types for the client of a class. If the types are unavailable, `lack` explains why. */
 async function planClient(
   { upgrade, entry }: ClassInForce,
-  files: readonly UpgradeFile[],
+  files: readonly Parent[],
   work: string
 ): Promise<{ plan: ClientPlan; lack: string }> {
   const { version, replaces } = entry.content
   // A rollback reuses the code of an earlier version, so the types are in the bundle of that version.
   const packed = (replaces === undefined ? undefined : (findDowngrade(upgrade) ?? releaseOf(upgrade.object))) ?? version
-  const file = files.find(({ envelope }) =>
-    packed === version ? envelope.hash === entry.hash : envelope.content.version === packed
+  const file = files.find(({ hash, content }) =>
+    packed === version ? hash === entry.hash : content.version === packed
   )
   const methods = methodsForClients(upgrade.interface, upgrade.access)
   if (file === undefined) {
     const lack = `version ${version} restores version ${packed}, so its types are in the upgrade file of version ${packed}; add that file with --parent`
     return { plan: { className: upgrade.to, version, methods, types: undefined }, lack }
   }
-  const { hash, content } = file.envelope
+  const { hash, content } = file
   const original = content.classes.find(({ to }) => to === upgrade.to)
   // The earlier version may itself be a rollback.
   if (packed !== version && original !== undefined) {
-    const { plan, lack } = await planClient({ upgrade: original, entry: file.envelope }, files, work)
+    const { plan, lack } = await planClient({ upgrade: original, entry: file }, files, work)
     return { plan: { ...plan, version, methods }, lack }
   }
   const directory = join(work, hash)
-  if (!existsSync(directory)) await unpackBundle(file.bundle(), directory, content.bundle)
+  if (!existsSync(directory)) await unpackUpgrade(file.path, directory)
   const path = join(directory, typesFile(upgrade.to))
   const types = existsSync(path) ? await readFile(path, 'utf8') : undefined
   const lack = `version ${version} was packed by an earlier release, so its types are unknown`

@@ -4,14 +4,13 @@
  */
 
 import { existsSync, readFileSync, statSync } from 'node:fs'
-import { basename, join, relative, resolve } from 'node:path'
+import { basename, join, resolve } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { quoted } from '../../../src/shell-words.ts'
 import type { ServerCommand } from '../../../src/upgrade/server-recipe.ts'
 import { isInside } from '../../authoring/pack/file-trees.ts'
 import { LOCALHOST_WARNING } from '../../authoring/pack/server-checks.ts'
 import { wordsOf } from '../../authoring/pack/started-program.ts'
-import { bundleProgram } from '../../authoring/scaffold/bundled-program.ts'
 import {
   dataElsewhere,
   dataOf,
@@ -37,12 +36,10 @@ import { readStop } from '../../authoring/scaffold/stop-settings.ts'
 import { factsOfUnit } from '../../authoring/scaffold/unit-facts.ts'
 import { unlessUnreadable } from '../../os/processes.ts'
 import type { Terminal } from '../command-output.ts'
-import { checkService, createPrompt, givenValues, NOTHING, type ServiceOptions } from './init-service.ts'
+import { beginQuestions, completeService, type Described, type ServiceOptions } from './init-service.ts'
 
-export interface DescribedServer {
-  service: RunningService
+export interface DescribedServer extends Described {
   sources: Sources
-  notes: readonly string[]
   setup: HostSetup
 }
 
@@ -89,32 +86,18 @@ function findOwnFiles({ service }: ServiceOptions, { directory }: ServiceFacts, 
  * @throws Refusal if there is no terminal. The refusal lists the missing options with suggested values.
  */
 async function readAnswers(options: ServiceOptions, facts: ServiceFacts, terminal: Terminal) {
-  const { ask, missing } = createPrompt(terminal)
-  const command =
-    options.command ?? facts.command ?? (await ask('command that starts it', 'COMMAND', '--command COMMAND'))
-  const port = options.port ?? facts.port ?? Number(await ask('port on which it listens', 'PORT', '--port PORT'))
+  const { command, port, askData, requireAnswers } = await beginQuestions(options, facts, NO_FACTS, terminal)
   const program = wordsOf(command)[0] ?? ''
   const own = findOwnFiles(options, facts, program)
   const places = [facts.directory, facts.runsIn].filter((path) => path !== undefined).filter((path) => path !== own)
   const found = outermost([...facts.writes, ...places, ...guessData(facts, command, own)]).filter(
     (path) => existsSync(path) && !path.startsWith('/var/log/')
   )
-  const isRunning = options.unit !== undefined || options.pid !== undefined
-  const guesses = found.length === 0 ? ['PATH'] : found
-  const flags = guesses.map((path) => `--writes ${quoted(path)}`).join(' ')
-  const writes =
-    options.writes ??
-    (isRunning
-      ? (await ask('files and directories that hold its data', guesses.join(', '), flags)).split(/\s*,\s*/)
-      : [])
-  if (missing.length === 0) return { command, port, program, own, writes: writes.filter((path) => path !== NOTHING) }
-  const why =
-    facts.isRetitled === true && (options.command ?? facts.command) === undefined
-      ? ' (the process has overwritten its command line)'
-      : ''
-  throw new Refusal('Usage', `some required options are missing${why}`, {
-    fix: `check and add these options: ${missing.join(' ')}`
-  })
+  const mayHaveData = (options.writes ?? options.unit ?? options.pid) !== undefined
+  const writes = mayHaveData ? await askData('files and directories that hold its data', found) : []
+  const isCommandLost = facts.isRetitled === true && (options.command ?? facts.command) === undefined
+  requireAnswers(isCommandLost ? ' (the process has overwritten its command line)' : '')
+  return { command, port, program, own, writes }
 }
 
 /** Generates the sources and the host setup for a server. The caller writes the sources to `directory`. */
@@ -125,17 +108,6 @@ export async function describeServer(
 ): Promise<DescribedServer> {
   const facts = await findFacts(options)
   const { command, port, program, own, writes } = await readAnswers(options, facts, terminal)
-  const described = checkService({
-    name: options.class?.[0] ?? classNameOf(basename(program)),
-    directory: own ?? resolve(directory, FILES),
-    hasFiles: own !== undefined,
-    ...{ command, port, isOne: false, needsNetwork: true, unit: facts.unit },
-    writes: outermost(writes.map((path) => resolve(own ?? '.', path))),
-    environment: { ...facts.environment, ...givenValues(options) },
-    variablesFile: facts.variablesFile,
-    published: new Set(options.env?.map((one) => one.replace(/=.*/s, ''))),
-    included: new Set(options.include?.map((path) => relative(own ?? '.', resolve(own ?? '.', path))))
-  })
   if (own !== undefined && existsSync(join(own, basename(READY_HOOK))))
     throw new Refusal(
       'Usage',
@@ -144,7 +116,13 @@ export async function describeServer(
         fix: 'rename that file, and set it as the "ready" hook afterwards'
       }
     )
-  const { service, notes: ofProgram } = bundleProgram(described, (options.pid ?? options.unit) !== undefined)
+  const { service, notes: ofProgram } = completeService(options, facts, own ?? '.', {
+    name: options.class?.[0] ?? classNameOf(basename(program)),
+    directory: own ?? resolve(directory, FILES),
+    hasFiles: own !== undefined,
+    ...{ command, port, isOne: false, needsNetwork: true, environment: {} },
+    writes: outermost(writes.map((path) => resolve(own ?? '.', path)))
+  })
   const { host } = variablesOf(service)
   const line = placeCommand(service)
   const needs = listHostFiles(service)

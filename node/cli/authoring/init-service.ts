@@ -38,7 +38,7 @@ export interface ServiceOptions {
   include?: string[]
 }
 
-export const NOTHING = 'nothing'
+const NOTHING = 'nothing'
 const MAX_PORT = 65_535
 
 /** Returns whether any option describes an existing service. */
@@ -119,15 +119,42 @@ export interface Described {
   notes: readonly string[]
 }
 
-/** Returns a function that prompts for a value. Without a terminal, it adds the flags to `missing` and continues with the guess. */
-export function createPrompt(terminal: Terminal) {
+/**
+ * Prompts for the command and the port, unless they were given or detected, and returns functions for the remaining questions.
+ * Without a terminal, each question continues with its guess, and `requireAnswers` lists the missing options with those guesses.
+ */
+export async function beginQuestions(
+  options: ServiceOptions,
+  facts: ServiceFacts,
+  guessed: ServiceFacts,
+  terminal: Terminal
+) {
   const missing: string[] = []
   const ask = async (question: string, guess: string, flags: string): Promise<string> => {
     const answer = await terminal.ask?.(question, guess)
     if (answer === undefined) missing.push(flags)
     return answer ?? guess
   }
-  return { ask, missing }
+  const askData = async (question: string, found: readonly string[]): Promise<string[]> => {
+    const guesses = found.length === 0 ? ['PATH'] : found
+    const flags = guesses.map((path) => `--writes ${quoted(path)}`).join(' ')
+    const paths = options.writes ?? (await ask(question, guesses.join(', '), flags)).split(/\s*,\s*/)
+    return paths.filter((path) => path !== NOTHING)
+  }
+  const requireAnswers = (hint: string): void => {
+    if (missing.length === 0) return
+    throw new Refusal('Usage', `some required options are missing${hint}`, {
+      fix: `check and add these options: ${missing.join(' ')}`
+    })
+  }
+  const { command: start = 'COMMAND', port: usual = 'PORT' } = guessed
+  const command =
+    options.command ??
+    facts.command ??
+    (await ask('command that starts it', start, `--command ${quoted(String(start))}`))
+  const port =
+    options.port ?? facts.port ?? Number(await ask('port on which it listens', String(usual), `--port ${usual}`))
+  return { command, port, ask, askData, requireAnswers }
 }
 
 const NO_DATA_FOUND = `. No data was found, but a service may open its files only when it writes; pass --writes ${NOTHING} only if it has no data`
@@ -137,32 +164,17 @@ const NO_DATA_FOUND = `. No data was found, but a service may open its files onl
  * @throws Refusal if there is no terminal. The refusal lists the missing options with suggested values.
  */
 async function readAnswers(options: ServiceOptions, { own, facts, guessed }: Known, terminal: Terminal) {
-  const { ask, missing } = createPrompt(terminal)
-  const { command: start = 'COMMAND', port: usual = 'PORT' } = guessed
-  const command =
-    options.command ??
-    facts.command ??
-    (await ask('command that starts it', start, `--command ${quoted(String(start))}`))
-  const port =
-    options.port ?? facts.port ?? Number(await ask('port on which it listens', String(usual), `--port ${usual}`))
+  const { command, port, ask, askData, requireAnswers } = await beginQuestions(options, facts, guessed, terminal)
   const found = outermost([...facts.writes, ...guessed.writes, ...guessData(facts, command, own)])
     .filter((path) => existsSync(path) && !path.startsWith('/var/log/'))
     .map((path) => (own !== undefined && isInside(own, path) ? relative(own, path) : path))
-  const names = found.length === 0 ? ['PATH'] : found
-  const question = `files and directories that hold its data ("${NOTHING}" if it has none)`
-  const flags = names.map((name) => `--writes ${quoted(name)}`).join(' ')
-  const writes = options.writes ?? (await ask(question, names.join(', '), flags)).split(/\s*,\s*/)
+  const writes = await askData(`files and directories that hold its data ("${NOTHING}" if it has none)`, found)
   const isOne =
     options.one === true ||
     (options.eachHost !== true &&
       /^n/i.test(await ask('does each host run its own instance with its own data?', 'yes', '--one or --each-host')))
-  if (missing.length > 0) {
-    const hint = options.writes === undefined && found.length === 0 ? NO_DATA_FOUND : ''
-    throw new Refusal('Usage', `some required options are missing${hint}`, {
-      fix: `check and add these options: ${missing.join(' ')}`
-    })
-  }
-  const paths = outermost(writes.filter((path) => path !== NOTHING).map((path) => resolve(own ?? '.', path)))
+  requireAnswers(options.writes === undefined && found.length === 0 ? NO_DATA_FOUND : '')
+  const paths = outermost(writes.map((path) => resolve(own ?? '.', path)))
   const isNamed = (path: string): boolean =>
     paths.some((one) => one === path || isInside(one, path) || isInside(path, one))
   const unnamed = outermost(facts.writes).filter((path) => existsSync(path) && !isNamed(path))
@@ -182,17 +194,12 @@ export async function readService(options: ServiceOptions, files: string, termin
     options
   const omitted: string[] = []
   const dotenv = omitInvalid(await readDotenv(directory, options), omitted)
-  const described = checkService({
+  const { service, notes } = completeService(options, facts, directory, {
     ...{ name, directory, hasFiles: own !== undefined, needsNetwork, ...answers },
     command: await withoutNpm(directory, command),
     runsIn: own === undefined ? facts.directory : undefined,
-    environment: { ...dotenv, ...facts.environment, ...givenValues(options) },
-    variablesFile: facts.variablesFile,
-    unit: facts.unit,
-    published: new Set(options.env?.map((one) => one.replace(/=.*/s, ''))),
-    included: new Set(options.include?.map((path) => relative(directory, resolve(directory, path))))
+    environment: dotenv
   })
-  const { service, notes } = bundleProgram(described, (options.pid ?? options.unit) !== undefined)
   const others = (facts.ports ?? []).filter((port) => port !== service.port)
   const advice = [
     ...omitted,
@@ -206,7 +213,7 @@ export async function readService(options: ServiceOptions, files: string, termin
 }
 
 /** Returns the variables that `--env NAME=VALUE` adds to the service's environment. */
-export const givenValues = ({ env = [] }: ServiceOptions): Record<string, string> =>
+const givenValues = ({ env = [] }: ServiceOptions): Record<string, string> =>
   Object.fromEntries(
     env
       .filter((one) => one.includes('='))
@@ -231,7 +238,16 @@ export function checkClassName(name: string): void {
     )
 }
 
-export function checkService(service: RunningService): RunningService {
+/**
+ * Adds the variables and the included files to a service, checks it, and bundles its program.
+ * @param base The directory to which the paths of `--include` are relative.
+ */
+export function completeService(
+  options: ServiceOptions,
+  { environment, variablesFile, unit }: ServiceFacts,
+  base: string,
+  service: Omit<RunningService, 'published' | 'included'>
+): Described {
   const { name, command, port, writes } = service
   checkClassName(name)
   if (command.trim() === '')
@@ -241,5 +257,13 @@ export function checkService(service: RunningService): RunningService {
   const unknown = writes.find((path) => !existsSync(path))
   if (unknown !== undefined)
     throw new Refusal('Usage', `--writes ${unknown}: there is no such file or directory`, { fix: 'correct the path' })
-  return service
+  const complete = {
+    ...service,
+    environment: { ...service.environment, ...environment, ...givenValues(options) },
+    variablesFile,
+    unit,
+    published: new Set(options.env?.map((one) => one.replace(/=.*/s, ''))),
+    included: new Set(options.include?.map((path) => relative(base, resolve(base, path))))
+  }
+  return bundleProgram(complete, (options.pid ?? options.unit) !== undefined)
 }

@@ -5,7 +5,7 @@ import { attempt, Refusal } from '../../../src/errors.ts'
 import { formatCommand, option, step, upstart } from '../../../src/remedy.ts'
 import { blindSpots, namedPeers } from '../../../src/schedule/limits-of-schedules.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
-import { type ChainReport, checkChains } from '../../authoring/check/chain-check.ts'
+import type { ChainReport } from '../../authoring/check/chain-check.ts'
 import { chainLines, failuresOf, findingLines } from '../../authoring/check/chain-text.ts'
 import { breachLines, hintLines, historyText } from '../../authoring/check/text.ts'
 import { findUpgrade, modulesOf, readDefinition } from '../../authoring/pack/author-modules.ts'
@@ -13,6 +13,7 @@ import type { BuiltFile } from '../../authoring/pack/build.ts'
 import { editedSources } from '../../authoring/pack/edited-sources.ts'
 import { type FinishedUpgrade, type Packed, pack } from '../../authoring/pack/pack.ts'
 import { packWithRollback } from '../../authoring/pack/pack-rollback.ts'
+import { type Parent, readParents } from '../../authoring/pack/parent-files.ts'
 import { hasRollback } from '../../authoring/pack/rollback-file.ts'
 import { type TypeReport, typeErrors } from '../../authoring/types/type-errors.ts'
 import { readEntry } from '../../bundles/upgrade-file.ts'
@@ -21,7 +22,7 @@ import { stepsToRepeat } from '../../operator/version-remedies.ts'
 import { sayBytes, table } from '../../os/text-layout.ts'
 import { type Answer, noteLines, type Terminal } from '../command-output.ts'
 import { conflict, expiry, readSigners, readTrust, type SigningOptions, UPGRADE_LIFETIME } from '../options.ts'
-import { chainEffort, checkEffort, checkRollback, checkSource, isFailing } from './check.ts'
+import { checkEffort, checkPacked, checkRollback, checkSource, isFailing } from './check.ts'
 
 export interface PackOptions extends SigningOptions {
   root: string
@@ -88,10 +89,7 @@ async function checkInvisibility(
   options: PackOptions,
   terminal: Terminal
 ): Promise<ChainReport[]> {
-  const input = { ...finished, parents: options.parent ?? [], retired: options.retired ?? 0 }
-  const reports = await checkChains(input, chainEffort(effortOf(options), 1), (text, share) =>
-    terminal.progress?.(text, share)
-  )
+  const reports = await checkPacked(finished, { ...options, effort: effortOf(options), seed: '1' }, terminal)
   const failures = reports.flatMap((report) =>
     failuresOf(report, options.strict === true).map((finding) => ({ report, finding }))
   )
@@ -165,10 +163,12 @@ export const WITHOUT_ROLLBACK = 'to release it without a rollback'
  * Returns whether the version can be rolled back.
  * @throws Refusal `CheckFailed` if it cannot and `--require-undo` was given. The upgrade file is removed in that case.
  */
-async function checkRollbackIn({ path, manifest, lack }: Packed, options: PackOptions): Promise<boolean> {
-  const { parent: paths = [], requireUndo = false } = options
-  const parents = await Promise.all(paths.map(readEntry))
-  if (await hasRollback(path, paths[parents.findIndex(({ hash }) => hash === manifest.parent)])) return true
+async function checkRollbackIn(
+  { path, manifest, lack }: Packed,
+  parents: readonly Parent[],
+  requireUndo = false
+): Promise<boolean> {
+  if (await hasRollback(path, parents.find(({ hash }) => hash === manifest.parent)?.path)) return true
   // A new class has no earlier code to roll back to.
   if (!requireUndo || manifest.classes.every(({ from }) => from === null)) return false
   removeFile(path)
@@ -205,8 +205,7 @@ export async function packAndCheck(source: string, options: PackOptions, termina
   checkEffort(effortOf(options))
   if (options.requireUndo === true && !options.undo) throw conflict('--require-undo contradicts --no-undo')
   const trust = await readTrust(options.root)
-  const parents = await Promise.all((options.parent ?? []).map(readEntry))
-  parents.sort((a, b) => a.content.version - b.content.version)
+  const parents = await readParents(options.parent ?? [])
   const version = (parents.at(-1)?.content.version ?? 0) + 1
   const signers = await readSigners(options)
   const { checked, hints = [] } =
@@ -228,7 +227,7 @@ export async function packAndCheck(source: string, options: PackOptions, termina
     out: options.out ?? `v${version}.upgrade`,
     signers
   })
-  const rollback = await checkRollbackIn(packed, options)
+  const rollback = await checkRollbackIn(packed, parents, options.requireUndo)
   const entry = await readEntry(packed.path)
   const signatures = attempt(() => trust.signatures('targets', entry))
   const { path } = packed

@@ -161,18 +161,6 @@ function lacksSignatures(trust: Trust, entry: Uint8Array): string | undefined {
   throw opened
 }
 
-/** Returns the path of the rollback's file. An application's repository gets no file, which could be as large as the application. */
-async function placeRollback(
-  { version, fromServiceFile }: LoggedUpgrade,
-  trust: Trust,
-  { out }: UndoOptions
-): Promise<string> {
-  if (out !== undefined || fromServiceFile !== true) return out ?? `undo-${version}.upgrade`
-  const path = keptUpgradePath(trust.fleet, `undo-${version}`)
-  await mkdir(dirname(path), { recursive: true, mode: 0o700 }).catch(unwritable(dirname(path)))
-  return path
-}
-
 export async function undo(
   connect: Connect,
   name: string | undefined,
@@ -196,8 +184,11 @@ export async function undo(
     const classes = undone.classes
       .filter(({ object }) => findNewestOf(status, object) === undone)
       .map((one) => one.name)
+    // An application's repository gets no file, which could be as large as the application.
     const isKeptAside = options.out === undefined && undone.fromServiceFile === true
-    const path = await placeRollback(undone, trust, options)
+    const stem = `undo-${undone.version}`
+    const path = isKeptAside ? keptUpgradePath(trust.fleet, stem) : (options.out ?? `${stem}.upgrade`)
+    if (isKeptAside) await mkdir(dirname(path), { recursive: true, mode: 0o700 }).catch(unwritable(dirname(path)))
     const manifest = await writeRollback({
       ...open(upgrade),
       replaced: before && open(before),

@@ -38,7 +38,7 @@ import type { SignedItem } from '../../network/operator-protocol.ts'
 import { ofFile } from '../../os/system-errors.ts'
 import { defineCommand } from '../command.ts'
 import type { Answer } from '../command-output.ts'
-import { type Connect, type ConnectionOptions, connected } from '../connection.ts'
+import { type Connect, type ConnectionOptions, withConnection } from '../connection.ts'
 import {
   collect,
   conflict,
@@ -47,8 +47,8 @@ import {
   peerOption,
   readBounded,
   readHolders,
-  readRoot,
   readSigners,
+  readTrust,
   rootOption,
   type SigningOptions,
   withFleet,
@@ -132,8 +132,7 @@ interface RotateOptions extends RoleOptions, SigningOptions, ConnectionOptions {
 }
 
 async function rotate(connect: Connect, options: RotateOptions): Promise<Answer> {
-  const rootBytes = await readRoot(options.root)
-  const { trust, signed } = await readTrustAndSigned(connect, rootBytes, options.peer)
+  const { trust, signed } = await readTrustAndSigned(connect, options)
   const before = trust.root
   const changes = await readRoles(options)
   if (options.holders !== undefined) changes.root = await readHolders('--holders', options.holders)
@@ -146,13 +145,13 @@ async function rotate(connect: Connect, options: RotateOptions): Promise<Answer>
       'documents signed by the old keys will lapse unless the new root vouches for them: pass --peer ADDRESS to get the list, or --lapse-all to let everything lapse'
     )
   const { lapsing, marks } = selectLapsing(signed ?? [], roles, trust, options)
-  const { vouched, left } = limitVouched(lapsing, options.vouch === true, MAX_VOUCHED - marks.length)
+  const { entries, statements, left } = limitVouched(lapsing, options.vouch === true, MAX_VOUCHED - marks.length)
   const signers = await readSigners(options)
   const bytes = signRoot(
     {
       roles,
       expiresMs: expiry(options.expires, Date.now()),
-      after: { root: before, entries: vouched.entries, statements: [...vouched.statements, ...marks] }
+      after: { root: before, entries, statements: [...statements, ...marks] }
     },
     signers
   )
@@ -163,7 +162,6 @@ async function rotate(connect: Connect, options: RotateOptions): Promise<Answer>
   if (complete) trust.withRoot(bytes)
   const out = options.out ?? `${next.version}.root.json`
   await writeWhole(out, bytes)
-  const { entries, statements } = vouched
   const revoke = trust.isPrivate && next.isPrivate ? newlyReplaced(trust.roots, next) : []
   const more = left === 0 ? '' : `, and leaves ${left} to the next root`
   const then = complete
@@ -207,11 +205,10 @@ const withoutEmpty = (roles: Record<string, Holders | undefined>): RootInit['rol
  */
 async function readTrustAndSigned(
   connect: Connect,
-  rootBytes: Uint8Array,
-  peers: readonly string[] | undefined
+  options: ConnectionOptions
 ): Promise<{ trust: Trust; signed?: SignedItem[] }> {
-  if (peers === undefined) return { trust: openTrust(rootBytes) }
-  return await connected(connect, rootBytes, peers, async (connection) => ({
+  if (options.peer === undefined) return { trust: await readTrust(options.root) }
+  return await withConnection(connect, options, async (connection) => ({
     trust: await connection.trust(),
     signed: await connection.signed()
   }))
@@ -261,8 +258,9 @@ function limitVouched(
   items: readonly SignedItem[],
   isPartial: boolean,
   room: number
-): { vouched: Vouched; left: number } {
-  const { entries, statements } = split(items)
+): { entries: string[]; statements: string[]; left: number } {
+  const entries = items.filter((one) => one.what === 'upgrade').map((one) => one.hash)
+  const statements = items.filter((one) => one.what !== 'upgrade').map((one) => one.hash)
   const most = Math.max(entries.length, statements.length)
   if (most > room && !isPartial) {
     const roots = Math.max(1, Math.ceil(most / MAX_VOUCHED) - 1)
@@ -279,18 +277,8 @@ function limitVouched(
     )
   }
   const vouched = { entries: entries.slice(0, MAX_VOUCHED), statements: statements.slice(0, room) }
-  return { vouched, left: items.length - vouched.entries.length - vouched.statements.length }
+  return { ...vouched, left: items.length - vouched.entries.length - vouched.statements.length }
 }
-
-interface Vouched {
-  entries: string[]
-  statements: string[]
-}
-
-const split = (items: readonly SignedItem[]): Vouched => ({
-  entries: items.filter((one) => one.what === 'upgrade').map((one) => one.hash),
-  statements: items.filter((one) => one.what !== 'upgrade').map((one) => one.hash)
-})
 
 export interface SignatureCount {
   /** The version of the root whose keys are counted. */
@@ -318,11 +306,10 @@ interface ShowOptions extends ConnectionOptions {
 }
 
 async function show(connect: Connect, options: ShowOptions): Promise<Answer> {
-  const rootBytes = await readRoot(options.root)
   const trust =
     options.peer === undefined
-      ? openTrust(rootBytes)
-      : await connected(connect, rootBytes, options.peer, (connection) => connection.trust())
+      ? await readTrust(options.root)
+      : await withConnection(connect, options, (connection) => connection.trust())
   if (options.out !== undefined) await writeWhole(options.out, encodeRoots(trust))
   const written =
     options.out === undefined
@@ -404,7 +391,7 @@ async function openVerified(
       'Usage',
       `${path} is not the first root; specify the earlier roots with --root FILE (or set UPSTART_ROOT)`
     )
-  const { trust } = await readTrustAndSigned(connect, await readRoot(root), peer)
+  const { trust } = await readTrustAndSigned(connect, { root, peer })
   return ofFile(path, () => trust.withRoot(bytes))
 }
 

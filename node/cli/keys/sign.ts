@@ -34,17 +34,14 @@ import {
   writeWhole
 } from '../options.ts'
 import { describeServers } from '../rollout/server-summary.ts'
-import { type SignatureCount, signatureCounts, signaturesText } from './root.ts'
+import { signatureCounts, signaturesText } from './root.ts'
 
 interface Signed {
-  kind: 'root' | DocumentKind
+  kind: DocumentKind
   hash: string
   present: number
   /** The number of signatures required, or null if no root was given. */
   threshold: number | null
-  /** For a root, the signature counts under the previous root (if known) and under the root itself. */
-  needs?: SignatureCount[]
-  isPreviousKnown?: boolean
   /** For an upgrade with servers, a summary of what the servers are allowed to do. */
   notes?: string[]
 }
@@ -105,7 +102,7 @@ async function signRootFile(
   bytes: Uint8Array,
   signers: readonly Signer[],
   trust: Trust | null
-): Promise<Signed> {
+): Promise<Answer> {
   const signed = ofFile(path, () => addRootSignatures(bytes, signers))
   const root = parseRoot(signed)
   const previous = trust?.roots[root.version - 2]
@@ -113,10 +110,14 @@ async function signRootFile(
   await writeWhole(path, signed)
   const { present, threshold } = needs.at(-1)!
   const isPreviousKnown = root.version === 1 || previous !== undefined
-  return { kind: 'root', hash: root.hash, present, threshold, needs, isPreviousKnown }
+  const more = isPreviousKnown
+    ? ''
+    : '; to count the signatures that the previous root requires, pass that root with --root'
+  const json = { path, kind: 'root', hash: root.hash, present, threshold, needs }
+  return { json, text: `${path} signed: ${signaturesText(needs)}${more}` }
 }
 
-async function signDocument(path: string, signers: readonly Signer[], trust: Trust | null): Promise<Signed> {
+async function signDocument(path: string, signers: readonly Signer[], trust: Trust | null): Promise<Answer> {
   const bytes = await readBounded(path, MAX_ENTRY_BYTES, 'specify an upgrade file, a statement or a root.json')
   if (isRoot(bytes)) return await signRootFile(path, bytes, signers, trust)
   const kind = ofFile(path, () => documentKind(bytes))
@@ -124,7 +125,7 @@ async function signDocument(path: string, signers: readonly Signer[], trust: Tru
   const signed = signers.reduce(addSignature, bytes)
   const result = countSignatures(trust, kind, signed)
   await writeWhole(path, signed)
-  return result
+  return describeSigned(path, result)
 }
 
 interface SignOptions extends Omit<SigningOptions, 'sign'> {
@@ -137,17 +138,14 @@ async function sign(path: string, { key, root, ...external }: SignOptions): Prom
   if (signers.length === 0)
     throw new Refusal('Usage', 'no key to sign with: pass --key KEYFILE, or --sign-with COMMAND --as KEYFILE.pub')
   const trust = root === undefined ? null : await readTrust(root)
-  const signed = await ((await isDocument(path)) ? signDocument : signUpgradeFile)(path, signers, trust)
-  const { needs, isPreviousKnown, ...counted } = signed
-  if (needs !== undefined) {
-    const more = isPreviousKnown
-      ? ''
-      : '; to count the signatures that the previous root requires, pass that root with --root'
-    return { json: { path, ...counted, needs }, text: `${path} signed: ${signaturesText(needs)}${more}` }
-  }
+  if (await isDocument(path)) return await signDocument(path, signers, trust)
+  return describeSigned(path, await signUpgradeFile(path, signers, trust))
+}
+
+function describeSigned(path: string, signed: Signed): Answer {
   const { present, threshold } = signed
   const text = threshold === null ? formatCount(present, 'signature') : `${present} of ${threshold} signatures`
-  const unchecked = trust === null ? '; add --root root.json to check that these keys may sign it' : ''
+  const unchecked = threshold === null ? '; add --root root.json to check that these keys may sign it' : ''
   return withNotes(
     { json: { path, ...signed }, text: `${path} signed: it has ${text}${unchecked}` },
     signed.notes ?? []

@@ -177,9 +177,9 @@ function findPort(
  * injected only a moment ago.
  * @throws Refusal if the peer is not ready in time, or if another peer unexpectedly has data for the class.
  */
-async function waitUntilInstallable(name: string, look: () => Promise<View>, eachHost: boolean): Promise<void> {
+async function waitUntilInstallable(data: string, name: string, eachHost: boolean): Promise<void> {
   for (const end = performance.now() + READY_MS; ; await pause(READY_POLL_MS)) {
-    const { ready, reason, others, server } = await look()
+    const { ready, reason, others, server } = await askPeer(data, name, { order: 'look' })
     // Servers are exempt from this check, because every member of a cluster has its own data.
     if (others.length > 0 && !eachHost && server === undefined)
       throw new Refusal('Usage', `${others.map(shortPeer).join(', ')} already has data for ${name}`, {
@@ -278,9 +278,8 @@ export async function adopt(name: string, options: AdoptOptions, terminal: Termi
 async function waitForUpgrade(data: string, name: string, first: View, options: AdoptOptions): Promise<View> {
   if (first.isKnown !== false || options.empty === true || options.undo === true || options.dryRun === true)
     return first
-  const look = () => askPeer(data, name, { order: 'look' })
-  await waitUntilInstallable(name, look, true)
-  return await look()
+  await waitUntilInstallable(data, name, true)
+  return await askPeer(data, name, { order: 'look' })
 }
 
 /**
@@ -365,7 +364,7 @@ async function beginAdoption(run: Run, last: Journal | undefined): Promise<Answe
       notes
     })
   }
-  await waitUntilInstallable(name, () => askPeer(options.data, name, { order: 'look' }), options.eachHost === true)
+  await waitUntilInstallable(options.data, name, options.eachHost === true)
   for (const note of notes) say(`note: ${note}`)
   const outcome = await begin(plan).adopt(false)
   const answer = adoptedAnswer(run, outcome)

@@ -63,7 +63,13 @@ async function changeLock(
   const lock = duration === undefined ? null : { reason: reason ?? '', forMs: lockMs(duration) }
   return await withConnection(connect, { root, peer: own }, async (connection) => {
     const answer = await connection.lock(localToken(key.seed), name, lock)
-    const notes = lock === null ? [] : await listUnstoppableUpgrades(connection, key.peer).catch(asNote)
+    // The lock is already set, so a failed request is only a note. A private fleet accepts a lock without a ticket, but requires a
+    // ticket for the status.
+    const found = lock === null ? [] : await listUnstoppableUpgrades(connection, key.peer).catch(toRefusal)
+    const notes =
+      found instanceof Refusal
+        ? [`could not check whether an upgrade has already started or ignores locks: ${found.message}`]
+        : found
     return withNotes({ json: { peer: key.peer, name, answer }, text: answer }, notes)
   })
 }
@@ -92,15 +98,6 @@ async function listUnstoppableUpgrades(connection: Connection, peer: string): Pr
     }
   }
   return notes
-}
-
-/**
- * Turns a failed status request into a note, because the lock is already set. A private fleet accepts a lock without a ticket,
- * but requires a ticket for the status.
- */
-function asNote(error: unknown): string[] {
-  if (!(error instanceof Refusal)) throw error
-  return [`could not check whether an upgrade has already started or ignores locks: ${error.message}`]
 }
 
 const respectsLocks = (schedule: Schedule): boolean =>

@@ -217,10 +217,9 @@ function describeUnfinished(facts: object, reason: string, { data }: Waits): Ans
 }
 
 async function finish(waits: Waits, id: string | undefined, facts: object, options: MaintainOptions): Promise<Answer> {
-  if (options.wait === false)
-    return { json: { outcome: 'done', ...facts }, text: 'this host keeps its turn until its services are ready' }
+  if (options.wait === false) return describeDone(facts, 'this host keeps its turn until its services are ready')
   const obstacle = await awaitTurnEnd(waits, id)
-  if (obstacle === undefined) return { json: { outcome: 'done', ...facts }, text: 'the turn of this host is over' }
+  if (obstacle === undefined) return describeDone(facts, 'the turn of this host is over')
   const { reason, crashing } = obstacle
   if (crashing !== undefined)
     return {
