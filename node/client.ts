@@ -138,9 +138,13 @@ export async function createClient(init: ClientInit): Promise<Client> {
 }
 
 /** Opens a transport that only makes outgoing connections. @param seed the private key. A temporary key is used by default. */
-export async function openWires(fleet: string, seed?: Uint8Array): Promise<{ wires: Wires; close(): Promise<void> }> {
+export async function openWires(
+  fleet: string,
+  seed?: Uint8Array
+): Promise<{ wires: Wires; close(): Promise<void> } & AsyncDisposable> {
   const transport = new Libp2pTransport(await createNode({ key: await createPeerKey(seed), listen: [] }, () => false))
-  return { wires: wiresOf(fleet, transport), close: () => transport.close() }
+  const close = () => transport.close()
+  return { wires: wiresOf(fleet, transport), close, [Symbol.asyncDispose]: close }
 }
 
 const PASS_TICKET = [

@@ -100,6 +100,10 @@ export const printMessage = (terminal: Terminal, text: string): void => terminal
 
 export const noteLines = (notes: readonly string[]): string[] => notes.map((note) => `note: ${note}`)
 
+/** Prefixes each distinct text with the names of the hosts or services to which it applies. */
+export const groupByText = (texts: readonly { name: string; text: string }[]): string[] =>
+  [...Map.groupBy(texts, ({ text }) => text)].map(([text, all]) => `${all.map(({ name }) => name).join(', ')}: ${text}`)
+
 /** Adds notes to a result, both as lines of its text and as the JSON field `notes`. The field is omitted if there are no notes. */
 export function withNotes<Given extends Answer>(answer: Given, notes: readonly string[]): Given {
   if (notes.length === 0) return answer

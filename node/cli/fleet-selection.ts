@@ -146,7 +146,6 @@ export class FleetSelection {
 
   #applyContext(command: Command, context: FleetContext): void {
     this.context = context
-    command.setOptionValue('hasContext', true)
     command.setOptionValue('contextFile', context.file)
     const given = command.optsWithGlobals<FleetOptions & { data?: string; export?: string }>()
     const fill = (target: Command, name: keyof FleetOptions, value: string | string[] | undefined): void => {

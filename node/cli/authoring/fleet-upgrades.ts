@@ -49,12 +49,24 @@ export async function readIntactEntry(path: string): Promise<Envelope<Manifest> 
   return entry instanceof Refusal ? undefined : entry
 }
 
-/** Returns the addresses of the other peers that may have a bundle. */
-export const listOtherSources = ({ peers }: Status): string[][] =>
-  peers
-    .filter(({ self, missed, gone, addresses }) => !self && !missed && !gone && addresses.length > 0)
-    .slice(0, MAX_ASKED)
-    .map(dialAddresses)
+/**
+ * Reads from the peer that the command was given, for which `addresses` is undefined, and then from the other peers that may have
+ * a bundle. @returns The first result, or a refusal with the first failure.
+ */
+export async function readFromAnyPeer<Result>(
+  { peers }: Status,
+  { version, fix }: { version: number | string; fix: string },
+  read: (addresses: string[] | undefined) => Promise<Result>
+): Promise<Result | Refusal> {
+  const others = peers.filter(({ self, missed, gone, addresses }) => !self && !missed && !gone && addresses.length > 0)
+  let first: Refusal | undefined
+  for (const addresses of [undefined, ...others.slice(0, MAX_ASKED).map(dialAddresses)]) {
+    const result = await read(addresses).catch(toRefusal)
+    if (!(result instanceof Refusal)) return result
+    first ??= result
+  }
+  return new Refusal(first!.code, `version ${version} cannot be fetched from the fleet: ${first!.problem}`, { fix })
+}
 
 export interface Downloads {
   status: Status
@@ -76,16 +88,9 @@ export async function provideUpgrade(hash: string, path: string, downloads: Down
     moveDurably(path, `${path}.unused`)
   }
   onFetch?.()
-  let first: Refusal | undefined
-  for (const addresses of [undefined, ...listOtherSources(status)]) {
-    const failure = await connected(addresses, (connection) => fetchUpgrade(connection, hash, path, terminal)).catch(
-      toRefusal
-    )
-    if (!(failure instanceof Refusal)) return undefined
-    first ??= failure
-  }
-  const name = status.log.find((one) => one.hash === hash)?.version ?? shortHash(hash)
-  return new Refusal(first!.code, `version ${name} cannot be fetched from the fleet: ${first!.problem}`, {
-    fix: `copy its upgrade file to ${path}`
-  })
+  const version = status.log.find((one) => one.hash === hash)?.version ?? shortHash(hash)
+  const result = await readFromAnyPeer(status, { version, fix: `copy its upgrade file to ${path}` }, (addresses) =>
+    connected(addresses, (connection) => fetchUpgrade(connection, hash, path, terminal))
+  )
+  return result instanceof Refusal ? result : undefined
 }

@@ -21,29 +21,27 @@ export function findInstalledPeer(): InstalledPeer | undefined {
   return installed === undefined || installed instanceof Refusal || !existsSync(installed.root) ? undefined : installed
 }
 
-/** Finds the existing versions of the fleet. The result has no history if the service becomes version 1. */
+/** Finds the existing versions of the fleet. The result has no paths if the service becomes version 1. */
 export async function findHistory(
   connect: Connect,
   upgrades: string,
   options: HistoryOptions,
   terminal: Terminal
-): Promise<{ history?: History; notes: string[] }> {
+): Promise<History> {
   const { root, parent, running } = options
-  if (running === true) return { history: await historyOfFleet(connect, upgrades, options, terminal), notes: [] }
-  if (parent !== undefined) return { history: await historyOfFiles(connect, parent, options), notes: [] }
-  const unknown = (why: string) => ({
-    notes: [
-      `${why}. If the fleet already has a version, delete the generated files and run this command again with --running or --parent`
-    ]
-  })
+  if (running === true) return await historyOfFleet(connect, upgrades, options, terminal)
+  if (parent !== undefined) return await historyOfFiles(connect, parent, options)
+  const none: History = { paths: [], rivals: [], status: undefined, notes: [] }
+  const advice =
+    'If the fleet already has a version, delete the generated files and run this command again with --running or --parent'
+  const unknown = (why: string): History => ({ ...none, notes: [`${why}. ${advice}`] })
   if (!canConnect(options))
     return root === undefined && findInstalledPeer() === undefined
-      ? { notes: [] }
+      ? none
       : unknown('the fleet was not queried, because no peer was specified')
   const status = await fetchStatus(connect, options).catch(toRefusal)
   if (status instanceof Refusal) return unknown(`the fleet could not be queried (${status.problem})`)
-  if (status.log.length === 0) return { notes: [] }
-  return { history: await historyOfFleet(connect, upgrades, options, terminal), notes: [] }
+  return status.log.length === 0 ? none : await historyOfFleet(connect, upgrades, options, terminal)
 }
 
 /**

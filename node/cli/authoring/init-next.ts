@@ -41,11 +41,12 @@ import { classesAfter, PreviousSources, type RunningClass } from './previous-sou
 import { chooseService, type ServiceDirectories } from './service-directories.ts'
 
 export interface NextOptions {
-  class?: string[] | undefined
+  class?: string[]
   repack?: boolean
   undo?: boolean
   again?: number
   latest?: boolean
+  /** The path of the context file, if one describes the fleet. */
   contextFile?: string
 }
 

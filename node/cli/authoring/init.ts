@@ -36,27 +36,19 @@ import {
   refuseUnreplaced,
   replacementFor
 } from './init-history.ts'
-import { findService, type Groundwork, planNextVersion } from './init-next.ts'
+import { findService, type Groundwork, type NextOptions, planNextVersion } from './init-next.ts'
 import { type DescribedServer, describeServer } from './init-server.ts'
 import { checkClassName, isOfService, readService, type ServiceOptions } from './init-service.ts'
 import { undoSources } from './init-undo.ts'
 import { classesAfter, PreviousSources } from './previous-sources.ts'
 import { listServices, ServiceDirectories } from './service-directories.ts'
 
-export interface InitOptions extends HistoryOptions, ServiceOptions {
+export interface InitOptions extends HistoryOptions, NextOptions, ServiceOptions {
   app?: boolean
-  undo?: boolean
-  again?: number
-  repack?: boolean
-  latest?: boolean
-  /** Whether a context file describes the fleet. */
-  hasContext?: boolean
   client?: string
   replicated?: boolean
   server?: boolean
   manage?: string
-  /** The path of the context file. */
-  contextFile?: string
 }
 
 const FIRST_CLASS = 'Notes'
@@ -94,8 +86,8 @@ const formatPackCommand = ({ directory, version }: VersionPlace, parents: Parent
   formatCommand(upstart`pack ${directory} ${flagsOf(parents)} --sign ${key} -o v${version}.upgrade`)
 
 /** With a context file, a single `deploy` does the work of `check`, `pack` and `inject`. */
-const deployOr = ({ hasContext }: InitOptions, directory: string, commands: string[]): string[] =>
-  hasContext === true ? [formatCommand(upstart`deploy ${directory}`)] : commands
+const deployOr = ({ contextFile }: InitOptions, directory: string, commands: string[]): string[] =>
+  contextFile === undefined ? commands : [formatCommand(upstart`deploy ${directory}`)]
 
 async function writeNext(groundwork: Groundwork, options: InitOptions): Promise<Answer> {
   const { version, previous, sources, isCheckable, ...planned } = await planNextVersion(groundwork, options)
@@ -272,7 +264,7 @@ async function writeRunning(
   options: InitOptions,
   terminal: Terminal
 ): Promise<Answer> {
-  const { place, history, notes: known, checkName } = await placeNewClass(connect, upgrades, options, terminal)
+  const { place, commands, notes: known, checkName } = await placeNewClass(connect, upgrades, options, terminal)
   const { version } = place
   const described =
     options.server === true
@@ -282,15 +274,14 @@ async function writeRunning(
   checkName(name)
   const everywhere = `every peer of the fleet installs ${name}. Before you inject the version, prepare the peer on each host that runs the service. Otherwise ${name} starts there without data. To install it only on some hosts, use "where" in its schedule`
   const notes = [...described.notes, ...known, ...(version > 1 && !isOne ? [everywhere] : [])]
-  const commands = firstCommands(place.directory, options, version, history?.paths)
   return await writeService(upgrades, place, { ...described, notes }, commands)
 }
 
-/** Finds the version that can add a class to the fleet. */
+/** Finds the version that can add a class to the fleet, and the commands that ship it. */
 async function placeNewClass(connect: Connect, upgrades: string, options: InitOptions, terminal: Terminal) {
-  const { history, notes: unknown } = await findHistory(connect, upgrades, options, terminal)
-  const files = await readParents(history?.paths ?? [])
-  refuseUnreplaced(history?.status, replacementFor(history?.status))
+  const { paths, status, notes } = await findHistory(connect, upgrades, options, terminal)
+  const files = await readParents(paths)
+  refuseUnreplaced(status, replacementFor(status))
   const version = (files.at(-1)?.content.version ?? 0) + 1
   const checkName = (name: string): void => {
     if (!files.some(({ content }) => content.classes.some(({ to }) => to === name))) return
@@ -306,7 +297,7 @@ async function placeNewClass(connect: Connect, upgrades: string, options: InitOp
     })
   }
   const place = { directory: join(upgrades, `v${version}`), version }
-  return { place, history, notes: [...unknown, ...(history?.notes ?? [])], checkName }
+  return { place, commands: firstCommands(place.directory, options, version, paths), notes, checkName }
 }
 
 /** Writes the first version of a server that stays under its own systemd unit. */
@@ -322,13 +313,12 @@ async function writeManaged(
   const [unit, hosts] = await inspectHosts(options.manage!, options.contextFile)
   const name = options.class?.[0] ?? classNameOf(unit)
   checkClassName(name)
-  const { place, history, notes: known, checkName } = await placeNewClass(connect, upgrades, options, terminal)
+  const { place, commands, notes: known, checkName } = await placeNewClass(connect, upgrades, options, terminal)
   checkName(name)
   const { sources, notes } = describeManaged(unit, hosts, name, place.version)
   const files = await writeSources(place.directory, sources)
   await ensurePackage(upgrades)
-  const next = firstCommands(place.directory, options, place.version, history?.paths)
-  return buildAnswer({ ...place, replaces: [], classes: [name], files, notes: [...notes, ...known], next })
+  return buildAnswer({ ...place, replaces: [], classes: [name], files, notes: [...notes, ...known], next: commands })
 }
 
 type VersionPlace = Pick<Written, 'directory' | 'version'>
@@ -341,7 +331,7 @@ async function describeService(
   const { service, notes } = await readService(options, join(directory, FILES), terminal)
   const setup = describeSetup(service, version)
   const described = { service, sources: await serviceSources(service, version), notes, setup }
-  if (options.hasContext !== true || setup.isPortFree !== true || (options.pid ?? options.unit) !== undefined)
+  if (options.contextFile === undefined || setup.isPortFree !== true || (options.pid ?? options.unit) !== undefined)
     return described
   // There is no sign of a running service, so there is nothing to adopt. `deploy` says how to open a listener.
   const settings = { ...setup.settings, adopt: [], proxy: [] }

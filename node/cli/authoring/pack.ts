@@ -20,7 +20,7 @@ import { readEntry } from '../../bundles/upgrade-file.ts'
 import { removeFile } from '../../files/removed-trees.ts'
 import { stepsToRepeat } from '../../operator/version-remedies.ts'
 import { sayBytes, table } from '../../os/text-layout.ts'
-import { type Answer, noteLines, type Terminal } from '../command-output.ts'
+import { type Answer, groupByText, noteLines, type Terminal } from '../command-output.ts'
 import { conflict, expiry, readSigners, readTrust, type SigningOptions, UPGRADE_LIFETIME } from '../options.ts'
 import { checkEffort, checkPacked, checkRollback, checkSource, isFailing } from './check.ts'
 
@@ -135,11 +135,9 @@ function scheduleNotes({ classes }: Manifest): string[] {
               `peers upgrade in this order: ${names}; if one of these labels matches no peer, the peers later in the order never upgrade`
             ]
       const blind = `these faults do not stop the roll-out: ${blindSpots(schedule).join('; ')}`
-      return [...order, blind].map((text) => ({ to, text }))
+      return [...order, blind].map((text) => ({ name: to, text }))
     })
-  return [...Map.groupBy(texts, ({ text }) => text)].map(
-    ([text, some]) => `${some.map(({ to }) => to).join(', ')}: ${text}`
-  )
+  return groupByText(texts)
 }
 
 const SHOWN_TYPE_ERRORS = 5

@@ -5,7 +5,7 @@ import type { Trust } from '../../../src/trust/trust.ts'
 import type { RemoteUpgrade } from '../../authoring/application/packed-release.ts'
 import type { FleetUpgrades } from '../../authoring/application/release-history.ts'
 import type { Status } from '../../operator/status.ts'
-import { listDisputed, listOtherSources, splitFork } from '../authoring/fleet-upgrades.ts'
+import { listDisputed, readFromAnyPeer, splitFork } from '../authoring/fleet-upgrades.ts'
 import { replacementFor } from '../authoring/init-history.ts'
 import type { Connection } from '../connection.ts'
 import { readRoot } from '../options.ts'
@@ -41,21 +41,13 @@ export class FleetReader implements AsyncDisposable {
   async #readPiece(envelope: RemoteUpgrade['envelope'], index: number, status: Status, trust: Trust) {
     // The code of the previous version goes into the rollback, so it must have been signed.
     trust.openEntry(envelope.bytes)
-    let first: Refusal | undefined
-    for (const addresses of [this.#steps.options.peer ?? [], ...listOtherSources(status)]) {
-      const connection = await this.#connect(addresses)
-      const read = async (from: Connection) => await (await from.upgrade(envelope.hash)).piece(index)
-      const piece = connection instanceof Refusal ? connection : await read(connection).catch(toRefusal)
-      if (!(piece instanceof Refusal)) return piece
-      first ??= piece
-    }
-    throw new Refusal(
-      first!.code,
-      `version ${envelope.content.version} cannot be fetched from the fleet: ${first!.problem}`,
-      {
-        fix: 'deploy again when a peer that runs that version can be reached'
-      }
-    )
+    const fix = 'deploy again when a peer that runs that version can be reached'
+    const piece = await readFromAnyPeer(status, { version: envelope.content.version, fix }, async (addresses) => {
+      const connection = await this.#connect(addresses ?? this.#steps.options.peer ?? [])
+      return connection instanceof Refusal ? connection : await (await connection.upgrade(envelope.hash)).piece(index)
+    })
+    if (piece instanceof Refusal) throw piece
+    return piece
   }
 
   #connect(addresses: readonly string[]): Promise<Connection | Refusal> {

@@ -7,21 +7,18 @@ import { type FleetHost, peerOfHost } from '../../fleet/context-file.ts'
 import { inspectManaged, type ManageOptions, parseManaged, planGrant, writeGrants } from '../../fleet/managed-units.ts'
 import { type HostState, RemoteHost } from '../../fleet/remote-host.ts'
 import type { Invocation } from '../command.ts'
-import { type Answer, EXIT_CODES } from '../command-output.ts'
+import { type Answer, EXIT_CODES, withNotes } from '../command-output.ts'
 import { changeMembers } from '../members/roster-change.ts'
 import { HostAdmission } from './host-admission.ts'
 import { applySettings, awaitListeners, setOnAllHosts } from './host-set.ts'
-import { type HostOptions, HostSetup, isElsewhere, remoteOf } from './host-setup.ts'
+import { type HostOptions, HostSetup, isElsewhere, remoteOf, type SshHost } from './host-setup.ts'
 import { onAllHosts } from './host-turns.ts'
 
 export interface AddOptions extends HostOptions, ManageOptions {
   group?: string
 }
 
-interface Candidate {
-  remote: RemoteHost
-  state: HostState
-  name: string
+interface Candidate extends SshHost {
   group: string
   /** The host's entry in the context file, if it was added before. */
   listed: FleetHost | undefined
@@ -86,9 +83,9 @@ export async function addHosts(
   const names = (some: readonly FleetHost[]): string => some.map(({ name }) => name).join(', ')
   const json = { hosts, waiting: waiting.map(({ name }) => name), restarted, notes: setup.notes }
   const done = `fleet ${context.name}: peers run on ${names(hosts)}, with nightly backups`
-  if (waiting.length === 0) return { json, text: setup.withNotes([done]) }
+  if (waiting.length === 0) return withNotes({ json, text: done }, setup.notes)
   const next = `the roster does not list ${names(waiting)} yet`
-  return { json, text: setup.withNotes([done, next]), code: EXIT_CODES['waits for you'] }
+  return withNotes({ json, text: `${done}\n${next}`, code: EXIT_CODES['waits for you'] }, setup.notes)
 }
 
 async function examine(setup: HostSetup, remote: RemoteHost, wantedGroup: string | undefined): Promise<Candidate> {
@@ -162,10 +159,10 @@ async function grantUnits(setup: HostSetup, candidate: Candidate, grants: Readon
 
 /** Gives a host upstart-peer, the fleet's root and a key. */
 async function install(setup: HostSetup, candidate: Candidate): Promise<void> {
-  const { remote, name } = candidate
+  const { remote } = candidate
   // If the peer has run before, its release is left unchanged, because changing it requires the precautions that `host update`
   // takes.
-  const isInstalled = candidate.state.hasStore ? false : await setup.install({ name }, remote, candidate.state)
+  const isInstalled = candidate.state.hasStore ? false : await setup.install(candidate)
   if (isInstalled) candidate.state = await setup.inspect(remote)
   const { state } = candidate
   await setup.provideRoot(remote, state)

@@ -1,26 +1,21 @@
 /** Issues the tickets of `host add`. */
 
 import { readFile } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { attempt, Refusal, toRefusal } from '../../../src/errors.ts'
 import { advise, option, step, upstart } from '../../../src/remedy.ts'
 import type { TicketBody } from '../../../src/trust/ticket.ts'
 import { openWires } from '../../client.ts'
-import { withTemporaryDirectory } from '../../files/temporary-directories.ts'
-import type { HostState, RemoteHost } from '../../fleet/remote-host.ts'
+import { withScratchDirectory } from '../../files/temporary-directories.ts'
 import { TicketSurvey } from '../../fleet/ticket-survey.ts'
 import { readSeed } from '../../keys/operator-keys.ts'
 import { nameOf } from '../../operator/peer-status.ts'
 import { unreadable } from '../../os/system-errors.ts'
 import { admit } from '../members/membership.ts'
 import { readTrust } from '../options.ts'
-import type { HostSetup } from './host-setup.ts'
+import type { HostSetup, SshHost } from './host-setup.ts'
 
-export interface Applicant {
-  remote: RemoteHost
-  state: HostState
-  name: string
+export interface Applicant extends SshHost {
   /** Whether the context file lists the peer as a current host. */
   isListed: boolean
   /** Whether `host remove` has removed the peer. */
@@ -85,16 +80,12 @@ export class HostAdmission {
     if (ticket === undefined || identity === undefined) throw new Refusal('NotAdmitted', 'you have no operator ticket')
     const trust = await readTrust(root)
     const credential = await readFile(ticket, 'utf8').catch(unreadable(ticket, "specify an operator's ticket"))
-    const { wires, close } = await openWires(trust.fleet, await readSeed(identity))
-    try {
-      const survey = new TicketSurvey(wires, trust, credential.trim())
-      for (const address of addresses) survey.addAddress(address)
-      for (const { name, address } of this.#setup.context.hosts) survey.addAddress(address).name = name
-      await survey.run()
-      return survey
-    } finally {
-      await close()
-    }
+    await using network = await openWires(trust.fleet, await readSeed(identity))
+    const survey = new TicketSurvey(network.wires, trust, credential.trim())
+    for (const address of addresses) survey.addAddress(address)
+    for (const { name, address } of this.#setup.context.hosts) survey.addAddress(address).name = name
+    await survey.run()
+    return survey
   }
 
   /** A new ticket would supersede any revocation, so some peer other than the applicant must have said that there is none. */
@@ -131,7 +122,7 @@ async function issueTicket(
 ): Promise<void> {
   const { steps } = setup
   const peer = setup.addressesWithout(state.peer)
-  await withTemporaryDirectory(join(tmpdir(), 'upstart-ticket-'), async (directory) => {
+  await withScratchDirectory('ticket', async (directory) => {
     setup.say({ name }, `admitting peer ${state.peer}`)
     const out = join(directory, 'peer.ticket')
     const label = ticket?.labels == null ? undefined : Object.entries(ticket.labels).map((pair) => pair.join('='))

@@ -6,7 +6,7 @@ import { formatRemedy, option, step, upstart } from '../../../src/remedy.ts'
 import { table } from '../../os/text-layout.ts'
 import type { Update } from '../../patching/apt-updates.ts'
 import type { Survey } from '../../patching/patch-steps.ts'
-import { type Answer, noteLines } from '../command-output.ts'
+import { type Answer, groupByText, noteLines } from '../command-output.ts'
 
 const STATES = {
   'nothing to do': 'had nothing to do',
@@ -34,13 +34,8 @@ const describeReplaced = ({ replaced }: Survey): string[] =>
     ([unit, paths]) => `${unit} still uses the replaced ${formatSome(paths.map((path) => basename(path)))}`
   )
 
-/** Prefixes each distinct text with the hosts to which it applies. */
-function byHosts(patches: readonly HostPatch[], describe: (patch: HostPatch) => string[]): string[] {
-  const texts = patches.flatMap((patch) => describe(patch).map((text) => ({ text, name: patch.name })))
-  return [...Map.groupBy(texts, ({ text }) => text)].map(
-    ([text, all]) => `${all.map(({ name }) => name).join(', ')}: ${text}`
-  )
-}
+const byHosts = (patches: readonly HostPatch[], describe: (patch: HostPatch) => string[]): string[] =>
+  groupByText(patches.flatMap((patch) => describe(patch).map((text) => ({ text, name: patch.name }))))
 
 export function describePlan(patches: readonly HostPatch[], mayReboot: boolean): string {
   const describe = (patch: HostPatch): string => {

@@ -10,7 +10,7 @@ import { describeLostMajority, predictLostMajority, remedyForLostMajority } from
 import { isGone } from '../../operator/peer-status.ts'
 import type { Status } from '../../operator/status.ts'
 import type { Invocation } from '../command.ts'
-import type { Answer } from '../command-output.ts'
+import { type Answer, withNotes } from '../command-output.ts'
 import { sendLeave } from '../members/leave.ts'
 import { excludeMember, revoke } from '../members/membership.ts'
 import { changeMembers } from '../members/roster-change.ts'
@@ -64,12 +64,8 @@ export async function removeHost(invocation: Invocation, name: string, options: 
   if (refusal !== undefined) notes.push(`the peer was not disabled on its host: ${refusal.problem}`)
   await context.saveHosts({ ...host, removed: true })
   await setup.updateBootstrap([])
-  return {
-    json,
-    text: setup.withNotes([
-      `${host.name} was removed from the fleet ${context.name}; its data and backups stay on the host`
-    ])
-  }
+  const text = `${host.name} was removed from the fleet ${context.name}; its data and backups stay on the host`
+  return withNotes({ json, text }, notes)
 }
 
 /** The connections of a host that has lost its power stay open for a while, so each other member has to respond by itself. */

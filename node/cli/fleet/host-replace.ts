@@ -19,10 +19,10 @@ import { type HostState, RemoteHost } from '../../fleet/remote-host.ts'
 import { awaitProgram, type Source, toSource } from '../../fleet/ssh.ts'
 import { readAbout } from '../../relocation/backup/contents.ts'
 import type { Invocation } from '../command.ts'
-import type { Answer } from '../command-output.ts'
+import { type Answer, withNotes } from '../command-output.ts'
 import { readTrust } from '../options.ts'
 import { awaitListeners } from './host-set.ts'
-import { type HostOptions, HostSetup, isElsewhere, remoteOf } from './host-setup.ts'
+import { type HostOptions, HostSetup, isElsewhere, remoteOf, type SshHost } from './host-setup.ts'
 import { disablePeer, restartPeer } from './host-turns.ts'
 
 export interface ReplaceOptions extends HostOptions {
@@ -88,16 +88,8 @@ export async function replaceHost(
   )
   await setup.startBackups(host)
   await setup.updateBootstrap([host])
-  return {
-    json: { host, peer: id, notes },
-    text: setup.withNotes([`the peer from ${named.name} now runs on ${destination} as ${host.name}`])
-  }
-}
-
-interface Target {
-  name: string
-  remote: RemoteHost
-  state: HostState
+  const text = `the peer from ${named.name} now runs on ${destination} as ${host.name}`
+  return withNotes({ json: { host, peer: id, notes }, text }, notes)
 }
 
 /** Returns a handler for a promise's `catch` that adds the state of the hosts to a refusal. */
@@ -109,7 +101,7 @@ const explain =
   }
 
 /** Configures and starts the peer on the host that now has its data. @param isCurrent Whether `target.state` is up to date. */
-async function startMoved(setup: HostSetup, old: FleetHost, target: Target, isCurrent: boolean): Promise<FleetHost> {
+async function startMoved(setup: HostSetup, old: FleetHost, target: SshHost, isCurrent: boolean): Promise<FleetHost> {
   const { name, remote } = target
   const { destination } = remote.ssh
   const isSameHost = old.ssh === destination
@@ -136,7 +128,7 @@ async function startMoved(setup: HostSetup, old: FleetHost, target: Target, isCu
 }
 
 /** Transfers the peer's data to the new host, and ensures that the peer never serves on the old host again. */
-async function transfer(setup: HostSetup, old: FleetHost, target: Target, backup: string | undefined): Promise<void> {
+async function transfer(setup: HostSetup, old: FleetHost, target: SshHost, backup: string | undefined): Promise<void> {
   const source = remoteOf(old)
   const { destination } = target.remote.ssh
   const found = old.ssh === destination ? undefined : await source.inspect().catch(toRefusal)
@@ -150,7 +142,7 @@ async function transfer(setup: HostSetup, old: FleetHost, target: Target, backup
   if (state?.peer !== peerOfHost(old) || !state.hasStore) {
     setup.settings.changesFor(target.name, undefined)
     await checkLost(setup, old, backup, found)
-    await setup.install(target, target.remote, target.state)
+    await setup.install(target)
     await restore(setup, old, target, backup)
     if (found instanceof Refusal)
       setup.notes.push(`${old.ssh} could not be reached; make sure that its peer never starts again`)
@@ -162,7 +154,7 @@ async function transfer(setup: HostSetup, old: FleetHost, target: Target, backup
     })
   // Everything that can be checked or copied in advance is done while the old peer still serves.
   checkSettings(setup, target.name, state.configuration!, false)
-  await setup.install(target, target.remote, target.state)
+  await setup.install(target)
   // Backups from earlier releases contain neither the ticket nor the configuration, so both are copied separately.
   const ticket = await setup.findTicket(state)
   await target.remote.writeConfiguration(await source.readConfiguration(), false)
@@ -187,7 +179,7 @@ async function transfer(setup: HostSetup, old: FleetHost, target: Target, backup
 }
 
 /** Restores a backup on the new host. @param backup Undefined for the final backup on the old host. */
-async function restore(setup: HostSetup, old: FleetHost, target: Target, backup: string | undefined): Promise<void> {
+async function restore(setup: HostSetup, old: FleetHost, target: SshHost, backup: string | undefined): Promise<void> {
   const id = peerOfHost(old)
   setup.say(target, `restoring ${backup ?? 'that backup'}`)
   const source = backup === undefined ? remoteOf(old).sendBackup() : openBackup(backup)

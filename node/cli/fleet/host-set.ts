@@ -7,8 +7,7 @@ import { addressOf } from '../../daemon/reports/listener-use.ts'
 import { type FleetHost, peerOfHost } from '../../fleet/context-file.ts'
 import { listenersOf } from '../../fleet/host-settings.ts'
 import type { HostState } from '../../fleet/remote-host.ts'
-import type { Status } from '../../operator/status.ts'
-import type { Answer } from '../command-output.ts'
+import { type Answer, withNotes } from '../command-output.ts'
 import { type HostSetup, remoteOf } from './host-setup.ts'
 import { restartPeer, visitInOrder } from './host-turns.ts'
 
@@ -42,7 +41,7 @@ export async function setOnAllHosts(setup: HostSetup): Promise<Answer> {
   notes.push(...stopped.map(({ name }) => `the peer on ${name} is not running, and gets the settings when it starts`))
   const restarts = restarted.length === 0 ? 'no peer was restarted' : `restarted ${restarted.join(', ')}`
   const text = `fleet ${context.name}: configured ${hosts.map(({ name }) => name).join(', ')}; ${restarts}`
-  return { json: { hosts, waiting: [], restarted, notes }, text: setup.withNotes([text]) }
+  return withNotes({ json: { hosts, waiting: [], restarted, notes }, text }, notes)
 }
 
 /**
@@ -80,11 +79,8 @@ export async function applySettings(setup: HostSetup, states: ReadonlyMap<FleetH
 export async function awaitListeners(setup: HostSetup, host: FleetHost): Promise<void> {
   const wanted = listenersOf(setup.settings.given)
   if (wanted.length === 0) return
-  let status: Status | Refusal | undefined
-  const obstacle = await setup.steps.waitUntilClear(setup.options.for, async () => {
-    status = await setup.statusOf(host)
-    if (status instanceof Refusal) return `${host.name} does not respond: ${status.problem}`
-    const { listeners, reportsAll } = status.peers.find(({ self }) => self)!
+  const status = await setup.pollStatus(host, ({ peers }) => {
+    const { listeners, reportsAll } = peers.find(({ self }) => self)!
     // Earlier releases do not report their listeners.
     if (listeners === undefined || reportsAll !== true) return undefined
     const isReported = (text: string): boolean => {
@@ -95,11 +91,11 @@ export async function awaitListeners(setup: HostSetup, host: FleetHost): Promise
     }
     return wanted.every(isReported) ? undefined : `${host.name} has not opened its listeners yet`
   })
-  if (obstacle !== undefined)
-    throw new Refusal('HostFailed', obstacle, {
+  if (typeof status === 'string')
+    throw new Refusal('HostFailed', status, {
       fix: advise('inspect', 'find the cause', upstart`explain ${host.name}`)
     })
-  for (const { value, grade, cause, fix } of (status as Status).problems ?? []) {
+  for (const { value, grade, cause, fix } of status.problems ?? []) {
     if (!wanted.includes(value)) continue
     if (grade === 'bad') throw new Refusal('HostFailed', `${host.name}: the listener ${value}: ${cause}`, { fix })
     setup.notes.push(`${host.name}: the listener ${value}: ${cause}`)

@@ -27,7 +27,7 @@ import type { Status } from '../../operator/status.ts'
 import { unreadable } from '../../os/system-errors.ts'
 import { oneLine } from '../../os/text-layout.ts'
 import type { Invocation } from '../command.ts'
-import { noteLines, printMessage, type Terminal } from '../command-output.ts'
+import { printMessage, type Terminal } from '../command-output.ts'
 import type { FleetOptions } from '../fleet-selection.ts'
 import { readRoot, readTrust } from '../options.ts'
 import { Steps } from './steps.ts'
@@ -41,10 +41,18 @@ export interface HostOptions extends FleetOptions {
   for: number
 }
 
+/** A host that gets a peer, and what was last seen there. */
+export interface SshHost {
+  name: string
+  remote: RemoteHost
+  state: HostState
+}
+
 const PORT = 4001
 /** A peer needs only one working bootstrap address to join, so a few are enough. */
 const BOOTSTRAP_PEERS = 3
 const MACHINES: Readonly<Record<string, Architecture>> = { x86_64: 'x64', aarch64: 'arm64' }
+const ADD_HOST = advise('repair', 'add a host', upstart`host add root@HOST`)
 
 const readChecksum = async (path: string): Promise<string> => sha256OfFile(path)
 const withoutPeer = (address: string): string => address.replace(/\/p2p\/.*/, '')
@@ -102,10 +110,7 @@ export class HostSetup {
     const found = [...hosts, ...removedHosts].find((host) => host.name === text || host.ssh === text)
     if (found === undefined)
       throw new Refusal('Usage', `${text} is not a host in the fleet ${name}`, {
-        fix:
-          hosts.length === 0
-            ? advise('repair', 'add a host', upstart`host add root@HOST`)
-            : `its hosts are ${hosts.map((host) => host.name).join(', ')}`
+        fix: hosts.length === 0 ? ADD_HOST : `its hosts are ${hosts.map((host) => host.name).join(', ')}`
       })
     if (found.ssh === undefined)
       throw new Refusal('Usage', `${found.name} belongs to a practice fleet, so it has no host of its own`, {
@@ -122,13 +127,10 @@ export class HostSetup {
     const wanted = names.length > 0 ? names : this.context.hosts.map(({ name }) => name)
     const hosts = [...new Set(wanted.map((name) => this.findHost(name)))]
     const removed = hosts.find((host) => host.removed === true)
-    if (removed === undefined && hosts.length > 0) return hosts
-    const problem = removed === undefined ? 'the fleet has no hosts' : `${removed.name} was removed from the fleet`
-    throw new Refusal('Usage', problem, {
-      fix:
-        removed === undefined
-          ? advise('repair', 'add a host', upstart`host add root@HOST`)
-          : advise('repair', 'add it again', upstart`host add ${removed.ssh!}`)
+    if (hosts.length === 0) throw new Refusal('Usage', 'the fleet has no hosts', { fix: ADD_HOST })
+    if (removed === undefined) return hosts
+    throw new Refusal('Usage', `${removed.name} was removed from the fleet`, {
+      fix: advise('repair', 'add it again', upstart`host add ${removed.ssh!}`)
     })
   }
 
@@ -200,14 +202,10 @@ export class HostSetup {
    * Installs the fleet's archive unless the host already has it. The archive is cached, so hosts that are added later get the
    * same release as the first hosts.
    * @param isRebuilt Whether to rebuild the archive from the running release of upstart.
-   * @returns Whether anything was installed. If so, `state` has the new release, but still the previous configuration.
+   * @returns Whether anything was installed. If so, `host.state` has the new release, but still the previous configuration.
    */
-  async install(
-    host: Pick<FleetHost, 'name'>,
-    remote: RemoteHost,
-    state: HostState,
-    isRebuilt = false
-  ): Promise<boolean> {
+  async install(host: SshHost, isRebuilt = false): Promise<boolean> {
+    const { remote, state } = host
     const archive = this.options.archive ?? (await this.#provideArchive(remote, state, isRebuilt))
     const fix = 'specify the file that "upstart host archive" wrote'
     const checksum = this.#checksums.get(archive) ?? (await readChecksum(archive).catch(unreadable(archive, fix)))
@@ -370,29 +368,30 @@ export class HostSetup {
    * serving when it is ready.
    */
   async awaitPeer(host: FleetHost, isServing: boolean): Promise<Status> {
-    let status: Status | Refusal | undefined
     this.say(host, `waiting until the peer ${isServing ? 'serves' : 'has joined'}`)
-    const obstacle = await this.steps.waitUntilClear(this.options.for, async () => {
-      status = await this.statusOf(host)
-      if (status instanceof Refusal) return `${host.name} does not respond: ${status.problem}`
-      if (status.joined === false) return `${host.name} has not joined the fleet yet`
-      const [name, object] =
-        Object.entries(status.objects).find(([, { version, serving }]) => version > 0 && !serving) ?? []
+    const status = await this.pollStatus(host, ({ joined, objects }) => {
+      if (joined === false) return `${host.name} has not joined the fleet yet`
+      const [name, object] = Object.entries(objects).find(([, { version, serving }]) => version > 0 && !serving) ?? []
       return isServing && object !== undefined
         ? `${name} does not serve on ${host.name}${object.reason === '' ? '' : `: ${object.reason}`}`
         : undefined
     })
-    if (obstacle === undefined) {
-      this.steps.say(`  ${host.name} ${isServing ? 'serves' : 'has joined'}`)
-      return status as Status
-    }
-    throw new Refusal('NotJoined', obstacle, {
-      fix: `check that TCP port ${/\/tcp\/(\d+)/.exec(host.address)?.[1]} can be reached from this machine and from the other hosts, look at "ssh ${host.ssh} journalctl -u upstart-peer", and run this command again`
-    })
+    if (typeof status === 'string')
+      throw new Refusal('NotJoined', status, {
+        fix: `check that TCP port ${/\/tcp\/(\d+)/.exec(host.address)?.[1]} can be reached from this machine and from the other hosts, look at "ssh ${host.ssh} journalctl -u upstart-peer", and run this command again`
+      })
+    this.steps.say(`  ${host.name} ${isServing ? 'serves' : 'has joined'}`)
+    return status
   }
 
-  withNotes(lines: readonly string[]): string {
-    return [...lines, ...noteLines(this.notes)].join('\n')
+  /** Waits until a peer responds with a status that shows no obstacle. @returns That status, or the last obstacle on timeout. */
+  async pollStatus(host: FleetHost, findObstacle: (status: Status) => string | undefined): Promise<Status | string> {
+    let status: Status | Refusal | undefined
+    const obstacle = await this.steps.waitUntilClear(this.options.for, async () => {
+      status = await this.statusOf(host)
+      return status instanceof Refusal ? `${host.name} does not respond: ${status.problem}` : findObstacle(status)
+    })
+    return obstacle ?? (status as Status)
   }
 }
 

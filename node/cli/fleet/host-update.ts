@@ -5,7 +5,7 @@ import { advise, option, step } from '../../../src/remedy.ts'
 import type { FleetHost } from '../../fleet/context-file.ts'
 import { INSTALLER } from '../../fleet/remote-host.ts'
 import type { Invocation } from '../command.ts'
-import type { Answer } from '../command-output.ts'
+import { type Answer, withNotes } from '../command-output.ts'
 import { type HostOptions, HostSetup, remoteOf } from './host-setup.ts'
 import { restartPeer, visitInOrder } from './host-turns.ts'
 
@@ -33,14 +33,14 @@ export async function updateHosts(
   const lines = updated.map(
     ({ name, release, restarted }) => `${name} ${restarted ? 'now runs' : 'already runs'} release ${release}`
   )
-  return { json: { hosts: updated, notes }, text: setup.withNotes(lines) }
+  return withNotes({ json: { hosts: updated, notes }, text: lines.join('\n') }, notes)
 }
 
 /** @returns Undefined if the restart was postponed, because the host runs a leader. */
 async function updateHost(setup: HostSetup, host: FleetHost, mayPostpone: boolean): Promise<Updated | undefined> {
   const remote = remoteOf(host)
   const state = await setup.inspectListed(host)
-  await setup.install(host, remote, state, true)
+  await setup.install({ name: host.name, remote, state }, true)
   const restarted = state.needsRestart
   if (restarted) {
     // The newest ticket is written to the ticket file, because this may be a downgrade to a release that cannot read tickets

@@ -275,38 +275,34 @@ export async function renew(invocation: Invocation, options: RenewOptions): Prom
     })
   const signers = await readSigners(steps.signingFor('admission'))
   const credential = extendIfExpired(ticket, await readTicketFile(ticket), signers)
-  const { wires, close } = await openWires(trust.fleet, await readSeed(identity))
-  try {
-    const survey = new TicketSurvey(wires, trust, credential)
-    for (const address of addresses) survey.addAddress(address)
-    const hosts = await findHosts(invocation, survey, options.ssh ?? [])
-    await survey.run()
-    const notes: string[] = []
-    const now = chooseSigningTime(survey.first!, notes)
-    const expiresMs = expiry(options.expires, now)
-    if (expiresMs <= now)
-      throw new Refusal('Usage', `--expires ${options.expires}: this time is in the past`, {
-        fix: 'specify a later time'
-      })
-    const sender = new TicketSender(wires, credential)
-    const renewal = new Renewal({ steps, survey, sender, signers, hosts, expiresMs })
-    const members = await renewal.listMembers()
-    const operators = await renewal.readOperators([...new Set([ticket, ...(options.operator ?? [])])])
-    const asked = survey.peers.filter(({ contact }) => typeof contact === 'string').length
-    const until = new Date(expiresMs).toISOString()
-    const planned = [...members.map(nameOf), ...operators.keys()]
-    steps.say(`checked the revocations at ${asked} ${asked === 1 ? 'peer' : 'peers'}`)
-    for (const one of renewal.skipped) steps.say(`will not renew ${nameOf(one)}: ${one.reason}`)
-    steps.say(`will renew until ${until.slice(0, 19)}Z: ${planned.join(', ')}`)
-    if (options.dryRun !== true) {
-      // Operator tickets are renewed first, so that a shortage of signing keys is detected before any ticket is delivered.
-      for (const [path, old] of operators) await renewal.renewOperator(path, old)
-      await forEachConcurrently(members, (member) => renewal.renewMember(member))
-    }
-    return describeRenewal(renewal, members, { until, notes, isDryRun: options.dryRun === true })
-  } finally {
-    await close()
+  await using network = await openWires(trust.fleet, await readSeed(identity))
+  const survey = new TicketSurvey(network.wires, trust, credential)
+  for (const address of addresses) survey.addAddress(address)
+  const hosts = await findHosts(invocation, survey, options.ssh ?? [])
+  await survey.run()
+  const notes: string[] = []
+  const now = chooseSigningTime(survey.first!, notes)
+  const expiresMs = expiry(options.expires, now)
+  if (expiresMs <= now)
+    throw new Refusal('Usage', `--expires ${options.expires}: this time is in the past`, {
+      fix: 'specify a later time'
+    })
+  const sender = new TicketSender(network.wires, credential)
+  const renewal = new Renewal({ steps, survey, sender, signers, hosts, expiresMs })
+  const members = await renewal.listMembers()
+  const operators = await renewal.readOperators([...new Set([ticket, ...(options.operator ?? [])])])
+  const asked = survey.peers.filter(({ contact }) => typeof contact === 'string').length
+  const until = new Date(expiresMs).toISOString()
+  const planned = [...members.map(nameOf), ...operators.keys()]
+  steps.say(`checked the revocations at ${asked} ${asked === 1 ? 'peer' : 'peers'}`)
+  for (const one of renewal.skipped) steps.say(`will not renew ${nameOf(one)}: ${one.reason}`)
+  steps.say(`will renew until ${until.slice(0, 19)}Z: ${planned.join(', ')}`)
+  if (options.dryRun !== true) {
+    // Operator tickets are renewed first, so that a shortage of signing keys is detected before any ticket is delivered.
+    for (const [path, old] of operators) await renewal.renewOperator(path, old)
+    await forEachConcurrently(members, (member) => renewal.renewMember(member))
   }
+  return describeRenewal(renewal, members, { until, notes, isDryRun: options.dryRun === true })
 }
 
 function describeRenewal(

@@ -21,19 +21,15 @@ const POLL_MS = 500
 export class Steps {
   readonly #invocation: Invocation
   readonly options: FleetOptions & { verbose?: boolean | undefined; undoOnFailure?: boolean }
+  readonly terminal: Terminal
+  readonly context: FleetContext | undefined
   #lastProgress = ''
 
   constructor(invocation: Invocation, options: Steps['options']) {
     this.#invocation = invocation
     this.options = options
-  }
-
-  get terminal(): Terminal {
-    return this.#invocation.terminal
-  }
-
-  get context(): FleetContext | undefined {
-    return this.#invocation.context
+    this.terminal = invocation.terminal
+    this.context = invocation.context
   }
 
   say(text: string): void {
