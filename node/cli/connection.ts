@@ -1,8 +1,10 @@
 /** Helpers that connect commands to a fleet. The real connections come from `node/client.ts`, and tests supply their own. */
+
 import { Refusal, toRefusal } from '../../src/errors.ts'
 import { refusalByNewestRoot, type Trust } from '../../src/trust/trust.ts'
 import type { Client, Credentials } from '../client.ts'
 import { within } from '../host-protocol/deadlines.ts'
+import type { Control } from '../network/operator-protocol.ts'
 import type { PeerStatus, Status } from '../operator/status.ts'
 import { readRoot } from './options.ts'
 
@@ -104,6 +106,24 @@ export async function askEach<Result>(
     )
   )
   return results.filter((result): result is Awaited<Result> => !(result instanceof Refusal))
+}
+
+/** Runs `ask` on a connection to this very peer, through which no other peer forwards. `client` is the id of the connection's own end. */
+export async function askDirectly<Result>(
+  { fleet, peers }: Status,
+  peer: string,
+  options: ConnectionOptions,
+  ask: (control: Control, client: string) => Promise<Result>
+): Promise<Result> {
+  const announced = peers.filter((one) => one.peer === peer).flatMap(dialAddresses)
+  const given = options.peer?.filter((address) => address.endsWith(`/p2p/${peer}`)) ?? []
+  const { openControl } = await import('../network/operator-protocol.ts')
+  const { wires, close } = await (await import('../client.ts')).openWires(fleet)
+  try {
+    return await ask(await openControl(wires, peer, [...new Set([...given, ...announced])]), wires.peer)
+  } finally {
+    await close()
+  }
 }
 
 /** Returns the addresses of a peer, each ending in the peer's ID. A connection needs the ID to authenticate the peer. */

@@ -1,6 +1,8 @@
 /** Lists the states of failed versions that a peer has kept, until an operator deletes them (SPEC L22). It needs no running peer. */
+
 import { lstatSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
+import { quoted } from '../../src/shell-words.ts'
 import type { Problem } from '../config/setting-problems.ts'
 
 /** The `source` under which the released lists of settings show a kept state. */
@@ -22,9 +24,8 @@ export const listKeptStates = (directory: string): Problem[] =>
   )
 
 export function describeKept(object: string, path: string): Pick<Problem, 'cause' | 'fix'> {
-  const quoted = /^[\w./-]+$/.test(path) ? path : `'${path.replaceAll("'", `'\\''`)}'`
   return {
     cause: `a failed version of ${object} ran with network access and changed its state, so it may have acknowledged writes that the running version lacks. That state is kept in ${path}`,
-    fix: `if clients connect to ${object} directly, recover those writes first. Then delete the state with: rm -r ${quoted}`
+    fix: `if clients connect to ${object} directly, recover those writes first. Then delete the state with: rm -r ${quoted(path)}`
   }
 }

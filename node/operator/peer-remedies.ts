@@ -14,7 +14,7 @@ import {
 } from '../../src/remedy.ts'
 import { predictLostMajority, remedyForLostMajority } from './lost-majority.ts'
 import { isGone } from './peer-status.ts'
-import type { Status } from './status.ts'
+import type { PeerStatus, Status } from './status.ts'
 
 type Peers = Pick<Status, 'peers'>
 
@@ -30,6 +30,10 @@ function findUniqueName({ peers }: Peers, id: string): string | undefined {
   )
   return isShared ? undefined : name
 }
+
+/** Returns the members that a peer's requests for the permit are waiting for. */
+export const listAwaited = ({ objects }: Pick<PeerStatus, 'objects'>): string[] =>
+  Object.values(objects).flatMap(({ why }) => (why?.kind === 'permit' ? why.peers : []))
 
 /** Returns the argument that selects a peer. */
 export const peerArgument = (status: Peers, peer: string): string => findUniqueName(status, peer) ?? endOf(peer)

@@ -2,6 +2,7 @@
  * Receives the upgrades and statements that operators inject (SPEC D25). An upgrade's log entry is accepted only once its
  * bundle is complete, verified and durable on this peer. Until then, the response lists the missing pieces.
  */
+import { getOrInsert, setBounded } from '../../src/caches.ts'
 import { Refusal } from '../../src/errors.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
 import type { BundleTable } from '../../src/upgrade/manifest.ts'
@@ -41,10 +42,8 @@ export class PendingSubmissions {
     // Reuse identical pieces from other bundles on this disk, so that they need not be uploaded.
     if (need.length > 0) need = missing(table, await bundles.reuse(table))
     if (need.length > 0) {
-      const pending = this.#pending.get(from) ?? new Map<string, BundleTable>()
-      this.#pending.set(from, pending)
-      if (!pending.has(table.sha256) && pending.size >= MAX_PENDING) pending.delete(pending.keys().next().value!)
-      pending.set(table.sha256, table)
+      const pending = getOrInsert(this.#pending, from, () => new Map())
+      setBounded(pending, table.sha256, table, MAX_PENDING)
       return { need }
     }
     await bundles.unpack(table)

@@ -1,12 +1,13 @@
 /** Builds a peer's status from the state of its core and its daemon. */
 
+import { memoize } from '../../src/caches.ts'
 import { attempt, Refusal } from '../../src/errors.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
 import type { TrustedRoot } from '../../src/overlay/protocol/events.ts'
 import { targetOf } from '../../src/overlay/protocol/lifecycle.ts'
 import { hasLeft, isLeaving, type ObjectRecord, type PeerRecord } from '../../src/overlay/protocol/record.ts'
 import { abortOf } from '../../src/overlay/rollout/target.ts'
-import { type ParsedRoot, parseRoot } from '../../src/trust/root.ts'
+import { parseRoot } from '../../src/trust/root.ts'
 import { isLeftOut, replacedHolders } from '../../src/trust/rotation.ts'
 import type { Entry, Manifest } from '../../src/upgrade/manifest.ts'
 import { findDowngrade, findServer, finishTarget } from '../../src/upgrade/server.ts'
@@ -225,13 +226,7 @@ function rootStatus(peer: Peer): RootStatus {
 }
 
 /** Caches parsed roots, because the status is requested often and roots never change. */
-const PARSED = new WeakMap<TrustedRoot, ParsedRoot>()
-
-function parsed(root: TrustedRoot): ParsedRoot {
-  const known = PARSED.get(root) ?? parseRoot(root.bytes)
-  PARSED.set(root, known)
-  return known
-}
+const parsed = memoize((root: TrustedRoot) => parseRoot(root.bytes))
 
 function loggedUpgrade(peer: Peer, entry: Entry): LoggedUpgrade {
   const { log, statements } = peer
@@ -320,17 +315,16 @@ function peerStatus(
   const { group, labels, addresses, head, objects } = record
   const self = record.peer === peer.id
   const isConnected = self || peer.neighbours.isConnected(record.peer)
-  const { duplicates, name, formerName, health, faults, finish, listeners = [], reportsAll } = peer.annexOf(record.peer)
-  const { takesTurns, repairsInTurn, takesAcceptances, turn, restarts, voting, architecture } = peer.annexOf(
-    record.peer
-  )
-  const { ports, previousStates, appliesMinReady, backupAt, rebootNeed, recentTurns, boot } = peer.annexOf(record.peer)
+  const annex = peer.annexOf(record.peer)
+  const { duplicates, name, formerName, health, faults, finish, listeners = [], reportsAll } = annex
+  const { takesTurns, repairsInTurn, takesAcceptances, turn, restarts, voting, architecture } = annex
+  const { ports, previousStates, appliesMinReady, backupAt, rebootNeed, recentTurns, boot } = annex
   const failed = isConnected ? undefined : failureOf(record, failure(record.peer))
   return {
     peer: record.peer,
     name: name ?? null,
     formerName: formerName ?? null,
-    release: peer.annexOf(record.peer).release ?? null,
+    release: annex.release ?? null,
     self,
     left: hasLeft(record),
     leaving: !hasLeft(record) && isLeaving(record, peer.statements),
@@ -348,13 +342,13 @@ function peerStatus(
     unreached: failed === undefined ? null : { cause: failed.cause, text: failed.text },
     head,
     objects: self ? { ...own } : readableObjects(objects),
-    ...waitsIn(peer.annexOf(record.peer)),
+    ...waitsIn(annex),
     health: { ...health },
     finish: { ...finish },
     lastBackupAt: backupAt === undefined ? null : new Date(backupAt * 1000).toISOString(),
     ...(architecture === undefined ? {} : { architecture }),
     ...(rebootNeed === undefined ? {} : { rebootNeed }),
-    ...readRehearsals(peer.annexOf(record.peer)),
+    ...readRehearsals(annex),
     ...(previousStates === undefined ? {} : { previousStates: [...previousStates] }),
     traffic: peerTraffic(peer, record),
     faults: (faults ?? []).map((fault) => ({ ...fault, fix: '' })),
@@ -364,7 +358,7 @@ function peerStatus(
     ...(takesTurns === undefined ? {} : { takesTurns }),
     ...(repairsInTurn && { repairsInTurn }),
     ...(takesAcceptances && { takesAcceptances }),
-    ...readConditions(peer.annexOf(record.peer)),
+    ...readConditions(annex),
     ...(record.permit?.holding === true && { holdsPermit: true }),
     ...(voting && { voting }),
     ...(recentTurns && { recentTurns }),

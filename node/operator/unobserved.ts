@@ -8,6 +8,7 @@ import type { PeerStatus, Status, Unobserved } from './status.ts'
 
 const install = (when: string): RemedyOption =>
   option('repair', when, step('install the newest release of upstart-peer there'))
+const UPDATE = install('to close the gap')
 
 /** Each peer has to be asked separately, so only the first few get a command. */
 const MAX_ASKED = 2
@@ -26,7 +27,7 @@ export const unobservedIn = ({ unobserved, peer }: Pick<Status, 'unobserved' | '
     {
       kind: 'release',
       text: "the queried peer runs an earlier release, so it may not report all of the other peers' problems and listeners",
-      ...withFix([...advise('inspect', 'ask another peer'), install('to close the gap')]),
+      ...withFix([...advise('inspect', 'ask another peer'), UPDATE]),
       peers: [peer]
     }
   ]
@@ -42,33 +43,20 @@ function incompleteReports(status: Status): Unobserved[] {
   const partial = others.filter(({ reportsAll }) => reportsAll === undefined)
   // A name or a release shows that an annex has arrived. Without one, the peer's release is not known.
   const hasAnnex = ({ name, release }: PeerStatus): boolean => (name ?? release ?? null) !== null
-  const earlier = partial.filter(hasAnnex).map(({ peer }) => peer)
-  const silent = partial.filter((one) => !hasAnnex(one)).map(({ peer }) => peer)
-  const overflowing = others.filter(({ reportsAll }) => reportsAll === false).map(({ peer }) => peer)
-  const gaps: Unobserved[] = [
-    {
-      kind: 'release',
-      text: `problems and listeners of ${namesIn(status, earlier)} may be missing, because an earlier release is running there`,
-      ...withFix([...askDirectly(status, earlier), install('to close the gap')]),
-      peers: earlier
-    },
-    {
-      kind: 'release',
-      text: `problems and listeners of ${namesIn(status, silent)} are missing, because no report has arrived from there`,
-      ...withFix([
-        ...askDirectly(status, silent),
-        install('if release 0.1.0 is running there, which may send no reports')
-      ]),
-      peers: silent
-    },
-    {
-      kind: 'overflow',
-      text: `problems and listeners of ${namesIn(status, overflowing)} are missing, because there are too many to send`,
-      ...withFix(askDirectly(status, overflowing)),
-      peers: overflowing
-    }
+  const gap = (kind: Unobserved['kind'], some: PeerStatus[], why: string, ...closing: Remedy): Unobserved[] => {
+    const peers = some.map(({ peer }) => peer)
+    const text = `problems and listeners of ${namesIn(status, peers)} ${why}`
+    return peers.length === 0 ? [] : [{ kind, text, ...withFix([...askDirectly(status, peers), ...closing]), peers }]
+  }
+  const earlier = partial.filter(hasAnnex)
+  const silent = partial.filter((one) => !hasAnnex(one))
+  const overflowing = others.filter(({ reportsAll }) => reportsAll === false)
+  const ifOldest = install('if release 0.1.0 is running there, which may send no reports')
+  return [
+    ...gap('release', earlier, 'may be missing, because an earlier release is running there', UPDATE),
+    ...gap('release', silent, 'are missing, because no report has arrived from there', ifOldest),
+    ...gap('overflow', overflowing, 'are missing, because there are too many to send')
   ]
-  return gaps.filter(({ peers }) => peers.length > 0)
 }
 
 function beyondView({ tally }: Status): Unobserved[] {

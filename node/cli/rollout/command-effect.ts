@@ -9,8 +9,7 @@ import { Refusal } from '../../../src/errors.ts'
 import { shortHash } from '../../../src/names.ts'
 import { advise, formatRemedy, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import type { statementBodySchema } from '../../../src/statements/statement.ts'
-import type { AcceptanceBody } from '../../../src/upgrade/peer-rehearsal.ts'
-import { isAcceptance } from '../../../src/upgrade/peer-rehearsal.ts'
+import { type AcceptanceBody, isAcceptance } from '../../../src/upgrade/peer-rehearsal.ts'
 import { finishTarget } from '../../../src/upgrade/server.ts'
 import { isGone, nameIn, nameOf } from '../../operator/peer-status.ts'
 import type { LoggedUpgrade, Status } from '../../operator/status.ts'
@@ -106,12 +105,8 @@ function upgradeEffect(command: UpgradeCommand, status: Status): CommandEffect {
           none: `${nameOf({ peer })} does not know upgrade ${shortHash(target)}`,
           remedy: advise('inspect', 'list the upgrades that it knows', upstart`history`)
         }
-  const done = DONE[what]?.(command, upgrade, status)
-  if (done !== undefined)
-    return {
-      already: done,
-      ...(what === 'abort' ? { remedy: [replaceVersion(status, upgrade.version, 'to continue')] } : {})
-    }
+  const done = findDone(command, upgrade, status)
+  if (done !== undefined) return done
   // `retire` and `forget` still apply after the roll-out has ended, because they affect what peers serve and store.
   if (what === 'retire' || what === 'forget') return ACTS
   // A withheld adapter of a version that has ended still blocks the version that replaces it.
@@ -123,33 +118,26 @@ function upgradeEffect(command: UpgradeCommand, status: Status): CommandEffect {
   return what === 'retry' ? retryEffect(command as Command<'retry'>, upgrade, status) : ACTS
 }
 
-type Done = (command: UpgradeCommand, upgrade: LoggedUpgrade, status: Status) => string | undefined
-
-const wasOrdered =
-  (what: 'approve' | 'hasten' | 'forget', text: (version: number) => string): Done =>
-  (_, { version, ordered }) =>
-    ordered?.includes(what) === true ? text(version) : undefined
-
-/**
- * For each kind of command, a function that returns a message if the command has already taken effect. Peers of earlier
- * releases do not report all of these facts.
- */
-const DONE: Partial<Record<UpgradeCommand['what'], Done>> = {
-  approve: wasOrdered('approve', (version) => `version ${version} is already approved`),
-  hasten: wasOrdered('hasten', (version) => `version ${version} is already hastened`),
-  forget: wasOrdered('forget', (version) => `peers are already allowed to delete the bundle of version ${version}`),
-  abort: (_, upgrade, status) => {
-    const end = endOf(status, upgrade)
-    if (end?.by !== 'abort' || end.version !== upgrade.version) return undefined
-    return `version ${upgrade.version} is already aborted`
-  },
-  retire: (command, { version }, { log }) => {
-    const isStrict = !(command as Command<'retire'>).callers
-    const later = log.find(
-      (one) => one.version >= version && one.retired && (!isStrict || one.ordered?.includes('retire') === true)
-    )
-    return later === undefined ? undefined : `version ${version} is already retired`
-  }
+/** Says that a command has already taken effect, if it has. Peers of earlier releases do not report all of these facts. */
+function findDone(command: UpgradeCommand, upgrade: LoggedUpgrade, status: Status): CommandEffect | undefined {
+  const { what } = command
+  const { version, ordered = [] } = upgrade
+  const isOrdered = ordered.some((one) => one === what)
+  if (what === 'approve' && isOrdered) return { already: `version ${version} is already approved` }
+  if (what === 'hasten' && isOrdered) return { already: `version ${version} is already hastened` }
+  if (what === 'forget' && isOrdered)
+    return { already: `peers are already allowed to delete the bundle of version ${version}` }
+  const end = endOf(status, upgrade)
+  if (what === 'abort' && end?.by === 'abort' && end.version === version)
+    return {
+      already: `version ${version} is already aborted`,
+      remedy: [replaceVersion(status, version, 'to continue')]
+    }
+  if (what !== 'retire') return undefined
+  const covers = (one: LoggedUpgrade) => one.version >= version && (command.callers || one.ordered?.includes('retire'))
+  return status.log.some((one) => one.retired && covers(one))
+    ? { already: `version ${version} is already retired` }
+    : undefined
 }
 
 /**

@@ -13,7 +13,7 @@ import type { LoggedUpgrade, PeerStatus, Status } from '../../operator/status.ts
 import { type Answer, EXIT_CODES, type Terminal } from '../command-output.ts'
 import type { Connect } from '../connection.ts'
 import { conflict } from '../options.ts'
-import { pollOutcome, type WaitOptions } from '../watching/wait.ts'
+import { pollOutcome, type Reading, type WaitOptions } from '../watching/wait.ts'
 import { type AskStatus, findEntryHash, makeStatement, type StatementOptions } from './statement.ts'
 
 export interface FinishOptions extends StatementOptions, WaitOptions {
@@ -114,20 +114,11 @@ function checkFinishable(status: Status, upgrade: LoggedUpgrade): void {
     )
 }
 
-interface Reading {
-  /** The outcome, or undefined while the members are still making progress on their own. */
-  outcome: 'done' | 'waits for you' | undefined
-  text: string
-  done: number
-  of: number
-  remedy?: Remedy
-}
-
 /**
  * Reports how many members have run the `finish` hook. A member on a later version counts as finished, because it could not
  * have upgraded without finishing. This inference does not apply if this version was replaced.
  */
-function readFinish(status: Status, upgrade: LoggedUpgrade): Reading {
+function readFinish(status: Status, upgrade: LoggedUpgrade): Reading & { remedy?: Remedy } {
   const { version, hash } = upgrade
   const members = listMembers(status, upgrade)
   const successor = status.log.find(({ replaces }) => replaces.includes(hash))
@@ -169,7 +160,7 @@ export async function finish(
     const status = await ask()
     checkFinishable(status, upgrade)
     const members = listMembers(status, upgrade)
-    const count = members.length === 1 ? '1 member runs' : `${members.length} members run`
+    const count = formatCount(members.length, 'member runs', 'members run')
     follows(`${count} the "finish" hook, and "upstart undo" is refused from now on`)
     // Members that will not become ready by themselves are reported as obstacles.
     const down = members.filter(

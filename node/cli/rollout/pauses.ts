@@ -13,6 +13,7 @@ import { isHeldBy, liftCommand, listInstallations } from '../../operator/version
 import { oneLine } from '../../os/text-layout.ts'
 import { findPeer } from '../named-peer.ts'
 import { collect, expiry, readLabels } from '../options.ts'
+import type { Command } from './command-effect.ts'
 import {
   type AskStatus,
   type Content,
@@ -86,6 +87,10 @@ const scopeText = ({ peer, class: className, labels }: Scope): string =>
 
 type Known = Awaited<ReturnType<AskStatus>>
 
+/** Lists the active pauses that have exactly this scope. */
+const listAlike = ({ pauses }: Known, scope: Scope | undefined): PauseStatus[] =>
+  pauses.filter(({ of }) => (of === null ? scope === undefined : scope && scopeText(of) === scopeText(scope)))
+
 /** Describes a pause: its target and scope, its note, and who signed it. */
 function describePause({ target, of, note, keys }: PauseStatus, { log, keyNames = NO_NAMES }: Known): string {
   const version = log.find((one) => one.hash === target)?.version
@@ -115,7 +120,7 @@ async function findHold(name: string, status: AskStatus): Promise<string> {
   const scope = await scopeNamed(name, status)
   const known = await status()
   const { pauses } = known
-  const alike = pauses.filter((one) => one.of !== null && scopeText(one.of) === scopeText(scope))
+  const alike = listAlike(known, scope)
   const holds = alike.filter(isHold)
   const found = holds.length > 0 ? holds : alike
   if (found.length === 1) return found[0]!.hash
@@ -151,53 +156,40 @@ async function findPause(name: string | undefined, status: AskStatus): Promise<s
 const SAME_END = 0.1
 
 /**
- * Detects a duplicate: an active pause with the same target, scope and signers that lasts about as long as the new pause, or
- * longer. Returns the result to print in that case.
+ * Checks the scope of a new pause, and returns that pause unless it is a duplicate: an active pause has the same target, scope
+ * and signers, and lasts about as long or longer.
  */
-async function findDuplicate(
-  { target, of, note: own }: Extract<Content, { what: 'pause' }>,
-  { expires, peer, out, note: said }: StatementOptions,
-  { keys, now, note }: Making,
-  status: AskStatus
-): Promise<Settled | undefined> {
+async function checkPause(
+  said: Command<'pause'>,
+  options: ForceOptions,
+  status: AskStatus,
+  making: Making
+): Promise<Content | Settled> {
+  const { note = options.note, ...statement } = said
+  const { target, of } = statement
+  const { keys, now } = making
+  if (of !== undefined) await checkScope(of, options, status)
   // A statement that is written to a file is meant for others to sign, so it is never treated as a duplicate.
-  if (peer === undefined || out !== undefined || keys.length === 0) return undefined
+  if (options.peer === undefined || options.out !== undefined || keys.length === 0) return said
   const known = await status()
-  const { pauses } = known
-  const scope = of === undefined ? '' : scopeText(of)
-  const same = pauses.filter(
-    (one) =>
-      one.target === target &&
-      // A hold and a pause are never duplicates of each other, because `resume` lifts only the pause.
-      isHold(one) === isHold({ of, note: own ?? said }) &&
-      (one.of === null ? '' : scopeText(one.of)) === scope &&
-      `${[...one.keys].sort()}` === `${keys}`
+  // A hold and a pause are never duplicates of each other, because `resume` lifts only the pause.
+  const same = listAlike(known, of).filter(
+    (one) => one.target === target && isHold(one) === isHold({ of, note }) && `${[...one.keys].sort()}` === `${keys}`
   )
-  const endsMs = expiry(expires, now)
+  const endsMs = expiry(options.expires, now)
   const enough = same.find((one) => Date.parse(one.expires) >= endsMs - SAME_END * (endsMs - now))
   if (enough !== undefined) {
-    const { hash } = enough
     const remedy = liftEach([enough], known)
     const until = `until ${enough.expires.replace(/\.\d+Z$/, 'Z')}`
-    return {
-      settled: {
-        json: {
-          what: 'pause',
-          hash,
-          statement: { what: 'pause', target, ...(of === undefined ? {} : { of }) },
-          already: true,
-          remedy
-        },
-        text: `already ${isHold(enough) ? 'on hold' : 'paused'} ${until}; ${formatRemedy(remedy)}`
-      }
-    }
+    const text = `already ${isHold(enough) ? 'on hold' : 'paused'} ${until}; ${formatRemedy(remedy)}`
+    return { settled: { json: { what: 'pause', hash: enough.hash, statement, already: true, remedy }, text } }
   }
   for (const one of same)
-    note(
+    making.note(
       'an identical pause that expires sooner also stays active',
       advise('proceed', 'lift it', upstart`resume ${shortHash(one.hash)}`)
     )
-  return undefined
+  return said
 }
 
 /** Extends the output with the pause that was lifted and the pauses that remain active. */
@@ -240,9 +232,7 @@ export const pauseCommand = defineStatement<PauseOptions>({
   run: sendStatement(async (options, [upgrade = 'all'], status, making) => {
     const target = await findTarget(upgrade, status)
     const of = await readScope(options, status)
-    if (of !== undefined) await checkScope(of, options, status)
-    const said = { what: 'pause' as const, target, ...(of === undefined ? {} : { of }) }
-    return (await findDuplicate(said, options, making, status)) ?? said
+    return await checkPause({ what: 'pause', target, ...(of && { of }) }, options, status, making)
   })
 })
 
@@ -283,9 +273,7 @@ export const holdCommand = defineStatement<ForceOptions & { upgrade: string }>({
   run: sendStatement(async (options, [whom], status, making) => {
     const target = await findTarget(options.upgrade, status)
     const of = await scopeNamed(whom!, status)
-    await checkScope(of, options, status)
-    const said = { what: 'pause' as const, target, of, note: noteOfHold(options.note) }
-    return (await findDuplicate(said, options, making, status)) ?? said
+    return await checkPause({ what: 'pause', target, of, note: noteOfHold(options.note) }, options, status, making)
   })
 })
 

@@ -13,19 +13,17 @@ import { encodeRestartOrder } from '../../../src/statements/restart-order.ts'
 import { statementBodySchema } from '../../../src/statements/statement.ts'
 import { signForcedRestart } from '../../../src/trust/forced-restart.ts'
 import { signStatement } from '../../../src/trust/signed-metadata.ts'
-import { openWires } from '../../client.ts'
-import { openControl } from '../../network/operator-protocol.ts'
 import { nameIn, nameOf } from '../../operator/peer-status.ts'
 import { runsServer } from '../../operator/repairs.ts'
 import { findMembers } from '../../operator/server-rollback.ts'
 import type { Status } from '../../operator/status.ts'
 import { type Answer, EXIT_CODES, printMessage, type Terminal } from '../command-output.ts'
 import {
+  askDirectly,
   type Connect,
   type Connection,
   type ConnectionOptions,
-  dialAddresses,
-  refuseLapsed,
+  checkDocument,
   toUnreachable,
   withConnection
 } from '../connection.ts'
@@ -91,26 +89,14 @@ export async function restart(
       )
     const sign: Sign = (order, now) => {
       const { peer, sequence, run, incarnation } = order
+      const common = { fleet: trust.fleet, peer, sequence, note }
       if (order.isForced)
-        return signForcedRestart(
-          { fleet: trust.fleet, peer, incarnation, object: plan.object, sequence, run, note },
-          now + ORDER_MS,
-          signers
-        )
+        return signForcedRestart({ ...common, incarnation, object: plan.object, run }, now + ORDER_MS, signers)
       const target = encodeRestartOrder(plan.object, order)
-      const body = statementBodySchema.parse({
-        format: 1,
-        fleet: trust.fleet,
-        sequence,
-        note,
-        what: 'retry',
-        target,
-        peer
-      })
+      const body = statementBodySchema.parse({ format: 1, ...common, what: 'retry', target })
       const bytes = signStatement(body, now + ORDER_MS, signers)
       // These checks mirror the peer's checks, so that an invalid order is never sent.
-      trust.openStatement(bytes)
-      refuseLapsed(trust, 'statement', bytes)
+      checkDocument(trust, 'statement', bytes)
       return bytes
     }
     return describeEnding(plan, await drive({ plan, connection, status, sign, options, terminal }), options)
@@ -177,11 +163,8 @@ async function sendDirectly(
   order: Uint8Array,
   options: RestartOptions
 ): Promise<Ending | undefined> {
-  const announced = status.peers.filter((one) => one.peer === peer).flatMap(dialAddresses)
-  const given = options.peer?.filter((address) => address.endsWith(`/p2p/${peer}`)) ?? []
-  const { wires, close } = await openWires(status.fleet)
   try {
-    await (await openControl(wires, peer, [...new Set([...given, ...announced])])).forceRestart(order)
+    await askDirectly(status, peer, options, (control) => control.forceRestart(order))
     return undefined
   } catch (error) {
     const reason = `a forced order needs a direct connection to ${nameIn(status, peer)}: ${toUnreachable(error).message}`
@@ -191,8 +174,6 @@ async function sendDirectly(
       peer,
       remedy: [option('repair', null, step('pass an address of that peer with --peer'))]
     }
-  } finally {
-    await close()
   }
 }
 

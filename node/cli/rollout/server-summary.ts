@@ -1,9 +1,12 @@
 /** Summarizes the servers in an upgrade for the people who sign or inject it. */
+
+import { formatSome } from '../../../src/format.ts'
 import { parseDuration } from '../../../src/schedule/duration.ts'
 import type { UpgradeDefinition } from '../../../src/upgrade/define.ts'
 import type { ClassUpgrade, Manifest } from '../../../src/upgrade/manifest.ts'
 import { findDowngrade, findServer, findUnit } from '../../../src/upgrade/server.ts'
-import { isGone, namesIn } from '../../operator/peer-status.ts'
+import { nameOf, namesIn } from '../../operator/peer-status.ts'
+import { findMembers } from '../../operator/server-rollback.ts'
 import type { PeerStatus, Status } from '../../operator/status.ts'
 
 const UNDO_RULES = {
@@ -67,23 +70,19 @@ export function describeMinReadyGaps(
   { classes, programs }: UpgradeDefinition,
   status: Pick<Status, 'peers' | 'log'>
 ): string[] {
-  const present = status.peers.filter((peer) => !isGone(peer))
   // A peer of an earlier release cannot say which other peers apply the time.
-  const isKnown = present.some(({ self, appliesMinReady }) => self && appliesMinReady === true)
+  const isKnown = status.peers.some(({ self, appliesMinReady }) => self && appliesMinReady === true)
   return classes.flatMap(({ from, to, object: module }) => {
     const program = programs[module]
     const durations =
       program?.role === 'server' || program?.role === 'unit' ? Object.values(program.minReady ?? {}) : []
     const object = status.log.flatMap((one) => one.classes).findLast(({ name }) => name === from)?.object
     if (object === undefined || durations.every((text) => parseDuration(text) === 0)) return []
-    const members = present.filter(({ group, objects }) => group !== null && (objects[object]?.version ?? 0) > 0)
+    const members = findMembers(status, object).filter(({ group }) => group !== null)
     const hasFellows = (peer: PeerStatus): boolean => members.some((one) => one !== peer && one.group === peer.group)
     const earlier = members.filter((peer) => peer.appliesMinReady !== true && hasFellows(peer))
     if (earlier.length === 0) return []
-    const names = namesIn(
-      status,
-      earlier.map(({ peer }) => peer)
-    )
+    const names = formatSome(earlier.map(nameOf))
     const gap = isKnown
       ? `the minimum ready time of ${to} will be ignored on ${names}, because an earlier release runs there`
       : `the minimum ready time of ${to} may be ignored on ${names}, because the queried peer runs an earlier release and others may too`

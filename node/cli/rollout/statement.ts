@@ -46,17 +46,11 @@ export type { Content }
 export type AskStatus = () => Promise<Status & { keyNames?: KeyNames }>
 
 /** The context that a command can use while it builds its statement. */
-export interface Making {
+export interface Making extends Pick<Remarks, 'note' | 'follows' | 'describe'> {
   /** The IDs of the signing keys, sorted like `PauseStatus.keys`. */
   readonly keys: readonly string[]
   /** The current time, in milliseconds since the Unix epoch. */
   readonly now: number
-  /** Adds a note for the operator to the output. This does not prevent the statement from being created. */
-  note(text: string, remedy?: Remedy): void
-  /** Adds a clause to the output that describes a consequence of the statement. */
-  follows(text: string): void
-  /** Replaces the usual description of the statement after it has been sent. */
-  describe(text: string): void
 }
 
 /** The result to print instead of making a statement that would change nothing. */
@@ -185,12 +179,9 @@ function sign(
     throw new Refusal('Usage', `--expires ${time}: this time is in the past, so nothing would be paused`, {
       fix: 'specify a later time'
     })
-  if (body.data.what === 'accept') {
-    const bytes = signAcceptance(body.data, expires, signers)
-    return { body: body.data, bytes, hash: parseAcceptance(bytes).hash }
-  }
-  const bytes = signStatement(body.data, expires, signers)
-  return { body: body.data, bytes, hash: parseStatement(bytes).hash }
+  const { data } = body
+  const bytes = data.what === 'accept' ? signAcceptance(data, expires, signers) : signStatement(data, expires, signers)
+  return { body: data, bytes, hash: (data.what === 'accept' ? parseAcceptance : parseStatement)(bytes).hash }
 }
 
 /** If only other people's signatures are missing, writes the document to a file, so that they can add them. @throws Refusal */
@@ -216,15 +207,16 @@ class Remarks {
   description: string | undefined
   readonly #remedy: Remedy = []
 
-  readonly writers: Omit<Making, 'keys' | 'now'> = {
-    note: (text, remedy) => {
-      this.notes.push(remedy === undefined ? text : `${text}; ${formatRemedy(remedy)}`)
-      this.#remedy.push(...(remedy ?? []))
-    },
-    follows: (text) => void this.consequences.push(text),
-    describe: (text) => {
-      this.description = text
-    }
+  /** Adds a note for the operator to the output. This does not prevent the statement from being created. */
+  readonly note = (text: string, remedy?: Remedy): void => {
+    this.notes.push(remedy === undefined ? text : `${text}; ${formatRemedy(remedy)}`)
+    this.#remedy.push(...(remedy ?? []))
+  }
+  /** Adds a clause to the output that describes a consequence of the statement. */
+  readonly follows = (text: string): void => void this.consequences.push(text)
+  /** Replaces the usual description of the statement after it has been sent. */
+  readonly describe = (text: string): void => {
+    this.description = text
   }
 
   addTo({ json, text }: Answer): Answer {
@@ -260,7 +252,8 @@ export async function makeStatement(
     }
     const now = connection === null ? Date.now() : chooseSigningTime(await ask(), remarks.notes)
     const keys = signers.map(({ keyid }) => keyid).sort()
-    const said = await content(ask, { keys, now, ...remarks.writers })
+    const { note, follows, describe } = remarks
+    const said = await content(ask, { keys, now, note, follows, describe })
     if ('settled' in said) return said.settled
     // A statement that is written to a file may be sent much later, so there is no point in checking what effect it would have
     // now.

@@ -2,7 +2,9 @@
  * Defines the operator commands that apply to a single upgrade (SPEC C12): `approve`, `hasten`, `abort`, `retry`, `accept`,
  * `retire`, `forget` and `finish`. The implementations of `accept` and `finish` are loaded only when those commands run.
  */
+
 import { Refusal } from '../../../src/errors.ts'
+import { formatCount } from '../../../src/format.ts'
 import { isGone } from '../../operator/peer-status.ts'
 import { leaveVersion } from '../../operator/version-remedies.ts'
 import { findPeer } from '../named-peer.ts'
@@ -75,93 +77,68 @@ async function listAffectedObjects(target: string, status: AskStatus) {
   return { version: entry?.version ?? 0, objects }
 }
 
-type Shown = Awaited<ReturnType<typeof listAffectedObjects>>
+type Affected = Awaited<ReturnType<typeof listAffectedObjects>>['objects']
+/** What a command changes for the currently known peers, or why it changes nothing for them. */
+type Effect = { follows: string } | { idle: string }
 
-/**
- * A peer that is waiting for `any` of several conditions does not report what they are. One of them may be an approval, so the
- * peer is counted too.
- */
-const waitsForApproval =
-  (version: number) =>
-  ({ why, target }: Shown['objects'][number]): boolean =>
-    (why?.kind === 'manual' || why?.kind === 'any') && target === version
-
-/**
- * For each command, a function that returns a note if the command changes nothing for the currently known peers, and otherwise
- * undefined.
- */
-const IDLE: Readonly<Record<string, (shown: Shown) => string | undefined>> = {
-  approve: ({ version, objects }) =>
-    objects.some(waitsForApproval(version))
-      ? undefined
-      : `no known peer is waiting for approval of version ${version}; the approval applies later if a schedule requires it with manual()`,
-  hasten: ({ version, objects }) =>
-    objects.length === 0 || objects.some((one) => one.version < version)
-      ? undefined
-      : `every known peer already runs version ${version}; the command applies to peers that join later`,
-  abort: ({ version, objects }) =>
-    objects.length === 0 || objects.some((one) => one.version < version)
-      ? undefined
-      : `every known peer already runs version ${version} and keeps it; no later version is installed unless it replaces version ${version}`
-}
-
-const peersIn = (objects: readonly { peer: string }[]): number => new Set(objects.map(({ peer }) => peer)).size
+const peersIn = (objects: Affected): number => new Set(objects.map(({ peer }) => peer)).size
 const peers = (count: number, one: string, several: string): string =>
-  count === 1 ? `1 peer ${one}` : `${count} peers ${several}`
+  formatCount(count, `peer ${one}`, `peers ${several}`)
 
-/** For each command, a function that describes its effect on the currently known peers. */
-const CONSEQUENCES: Readonly<Record<string, (shown: Shown) => string>> = {
-  approve: ({ version, objects }) => {
-    const count = peersIn(objects.filter(waitsForApproval(version)))
-    return `${peers(count, 'is waiting for this approval, and starts', 'are waiting for this approval, and start')} when the rest of the schedule allows it`
+const EFFECTS = {
+  approve: (version, objects) => {
+    // A peer that is waiting for `any` of several conditions does not report what they are. One of them may be an approval.
+    const waiting = objects.filter(
+      ({ why, target }) => (why?.kind === 'manual' || why?.kind === 'any') && target === version
+    )
+    const idle = `no known peer is waiting for approval of version ${version}; the approval applies later if a schedule requires it with manual()`
+    const who = peers(
+      peersIn(waiting),
+      'is waiting for this approval, and starts',
+      'are waiting for this approval, and start'
+    )
+    return waiting.length === 0 ? { idle } : { follows: `${who} when the rest of the schedule allows it` }
   },
-  hasten: ({ version, objects }) => {
+  hasten: (version, objects) => {
     const count = peersIn(objects.filter((one) => one.version < version))
-    return `${peers(count, 'has', 'have')} yet to install version ${version}, and may start without waiting for its conditions`
+    const idle = `every known peer already runs version ${version}; the command applies to peers that join later`
+    const follows = `${peers(count, 'has', 'have')} yet to install version ${version}, and may start without waiting for its conditions`
+    return count === 0 && objects.length > 0 ? { idle } : { follows }
   },
-  abort: ({ version, objects }) => {
+  abort: (version, objects) => {
+    const idle = `every known peer already runs version ${version} and keeps it; no later version is installed unless it replaces version ${version}`
+    if (objects.length > 0 && objects.every((one) => one.version >= version)) return { idle }
     const kept = peersIn(objects.filter((one) => one.version >= version))
-    const others = peersIn(objects) - kept
     const those = kept === 0 ? '' : `${peers(kept, 'runs it and keeps', 'run it and keep')} it, `
-    return `${those}${peers(others, 'stays', 'stay')} at an earlier version`
+    return { follows: `${those}${peers(peersIn(objects) - kept, 'stays', 'stay')} at an earlier version` }
   },
-  retry: ({ version, objects }) => {
+  retry: (version, objects) => {
     const failing = objects.filter(({ failed }) => failed.some((one) => one.version === version))
     const count = peersIn(failing.filter((one) => one.version !== version))
     // A failure of the version that runs is the kill of the previous server.
     if (count === 0 && failing.length > 0)
-      return `the roll-out of version ${version} continues, and halts again if another server is killed`
-    return `${peers(count, 'tries', 'try')} version ${version} again when its schedule allows it`
+      return { follows: `the roll-out of version ${version} continues, and halts again if another server is killed` }
+    return { follows: `${peers(count, 'tries', 'try')} version ${version} again when its schedule allows it` }
   }
-}
+} satisfies Record<string, (version: number, objects: Affected) => Effect>
 
-/**
- * Extends the output with the effect that a command will have, or with a note that it currently has no effect. Does nothing if
- * there is no peer to ask.
- */
-async function describeEffect(
-  what: string,
-  target: string,
-  { peer }: StatementOptions,
-  status: AskStatus,
-  making: Making,
-  only?: string | null
-): Promise<void> {
-  if (peer === undefined) return
-  const shown = await listAffectedObjects(target, status)
-  const objects = typeof only === 'string' ? shown.objects.filter((one) => one.peer === only) : shown.objects
-  if (shown.version === 0) {
+type Decision = { what: keyof typeof EFFECTS; target: string; peer?: string | null }
+
+/** Extends the output with the effect that a command will have, or with a note that it currently has no effect. */
+async function describeEffect({ what, target, peer }: Decision, status: AskStatus, making: Making): Promise<void> {
+  const { version, objects: all } = await listAffectedObjects(target, status)
+  if (version === 0) {
     if (what === 'abort')
       making.note('the peer does not have this upgrade; the abort takes effect as soon as the upgrade arrives')
     return
   }
-  const idle = IDLE[what]?.({ ...shown, objects })
-  if (idle !== undefined && what === 'abort') {
+  const objects = all.filter((one) => one.peer === (peer ?? one.peer))
+  const effect: Effect = EFFECTS[what](version, objects)
+  if ('idle' in effect) {
     const { log, ...known } = await status()
-    const after = log.map((one) => (one.hash === target ? { ...one, aborted: true } : one))
-    making.note(idle, leaveVersion({ ...known, log: after }, shown.version, null))
-  } else if (idle !== undefined) making.note(idle)
-  else if (objects.length > 0) making.follows(CONSEQUENCES[what]!({ ...shown, objects }))
+    const after = { ...known, log: log.map((one) => (one.hash === target ? { ...one, aborted: true } : one)) }
+    making.note(effect.idle, what === 'abort' ? leaveVersion(after, version, null) : undefined)
+  } else if (objects.length > 0) making.follows(effect.follows)
 }
 
 export const acceptCommand = defineStatement<AcceptOptions>({
@@ -208,8 +185,10 @@ export const retryCommand = defineStatement<RetryOptions>({
     const { node, discardFuture } = options
     const target = await findEntryHash(upgrade!, status)
     const peer = node === undefined ? null : await findPeer(node, status)
-    if (discardFuture !== true) await describeEffect('retry', target, options, status, making, peer)
-    return { what: 'retry', target, peer, ...(discardFuture === true ? { discardFuture: true } : {}) }
+    const said = { what: 'retry', target, peer } as const
+    if (discardFuture === true) return { ...said, discardFuture }
+    if (options.peer !== undefined) await describeEffect(said, status, making)
+    return said
   })
 })
 
@@ -273,7 +252,7 @@ export const finishCommand = defineStatement<FinishOptions>({
 const decide = (what: 'approve' | 'hasten' | 'abort') =>
   sendStatement(async (options, [upgrade], status, making) => {
     const target = await findEntryHash(upgrade!, status)
-    await describeEffect(what, target, options, status, making)
+    if (options.peer !== undefined) await describeEffect({ what, target }, status, making)
     return { what, target }
   })
 

@@ -1,7 +1,7 @@
 /** Implements `doctor`, which finds problems with a peer or its host and suggests a fix for each. It changes nothing. */
 
 import { Refusal } from '../../../src/errors.ts'
-import { advise, formatRemedy, ITS_HOST, option, step, upstart } from '../../../src/remedy.ts'
+import { advise, ITS_HOST, option, step, upstart } from '../../../src/remedy.ts'
 import type { Clock } from '../../operator/doctor/clocks.ts'
 import type { Finding } from '../../operator/doctor/finding.ts'
 import type { Asked } from '../../operator/doctor/peer-checks.ts'
@@ -78,17 +78,10 @@ async function findingsOfPeer(
     const { name, message } = failureOf(error)
     // A usage error is not a finding about the peer.
     if (name === 'Usage') throw error
-    if (error instanceof Refusal && name !== 'Unreachable' && error.fix !== undefined)
-      return {
-        findings: [
-          { about: 'answer', grade: 'bad', text: `${name}: ${error.problem}`, mend: error.fix, remedy: error.remedy }
-        ]
-      }
-    return {
-      findings: [
-        { about: 'answer', grade: 'bad', text: `${name}: ${message}`, mend: formatRemedy(SILENT), remedy: SILENT }
-      ]
-    }
+    const hasFix = error instanceof Refusal && name !== 'Unreachable' && error.fix !== undefined
+    const [problem, fix] = hasFix ? [error.problem, error.remedy ?? error.fix!] : [message, SILENT]
+    const { bad } = await import('../../operator/doctor/finding.ts')
+    return { findings: [bad('answer', `${name}: ${problem}`, fix)] }
   }
   const { listenerFindings } = await import('../../operator/doctor/listener-checks.ts')
   const findings = await Promise.all([peerFindings(asked), listenerFindings(asked.own.status)])

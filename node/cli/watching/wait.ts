@@ -51,7 +51,7 @@ export type WaitResult = Pick<Forecast, 'version' | 'hash' | 'done' | 'of'> & {
 }
 
 /** What one status says about an outcome. */
-interface Reading {
+export interface Reading {
   /** The outcome, or undefined while it is worth waiting. */
   outcome: Outcome | undefined
   /** A one-line description. */

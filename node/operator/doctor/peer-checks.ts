@@ -3,11 +3,8 @@
  * the clocks, ports and statuses of the peer and of its neighbours. A few more lines describe the installation.
  */
 
-import { once } from 'node:events'
-import { connect as dial } from 'node:net'
 import { shortPeer } from '../../../src/format.ts'
 import { formatCommand, upstart } from '../../../src/remedy.ts'
-import { obstacle } from '../../os/system-errors.ts'
 import { signRoster } from '../peer-remedies.ts'
 import { isGone, nameIn, namer } from '../peer-status.ts'
 import { withProblems } from '../problems/earlier-releases.ts'
@@ -15,10 +12,10 @@ import type { Status } from '../status.ts'
 import { backupFinding } from './backups.ts'
 import { type Clock, clockFindings } from './clocks.ts'
 import { bad, concerning, distinct, type Finding, good, poor } from './finding.ts'
+import { tryConnection } from './listener-checks.ts'
 import { concernFinding, reportFindings } from './object-checks.ts'
 import { type UnreachedMember, unreachedMembers } from './reachability.ts'
 
-const DIAL_MS = 3_000
 const MAX_FINDINGS = 5
 /** Causes that several members can have in common. Their findings are merged. */
 const ANNOUNCING = new Set(['no-address', 'loopback', 'shared-address'])
@@ -86,17 +83,10 @@ async function checkPort(address: string): Promise<Finding> {
   const [, host, port] = /^\/(?:ip[46]|dns[46]?)\/([^/]+)\/tcp\/(\d+)/.exec(address) ?? []
   if (host === undefined)
     return poor('port', `${address} cannot be checked from this host`, 'give the peer an address with /tcp/')
-  const socket = dial({ host, port: Number(port) })
-  try {
-    await once(socket, 'connect', { signal: AbortSignal.timeout(DIAL_MS) })
-    return good('port', `${host} port ${port} accepts connections`)
-  } catch (error) {
-    const why = (error as Error).name === 'AbortError' ? 'no response' : obstacle(error)
-    const mend = 'open the port in all firewalls between the hosts, unless this host is blocked on purpose'
-    return poor('port', `${host} port ${port} cannot be reached from this host: ${why}`, mend)
-  } finally {
-    socket.destroy()
-  }
+  const why = await tryConnection(host, Number(port))
+  if (why === undefined) return good('port', `${host} port ${port} accepts connections`)
+  const mend = 'open the port in all firewalls between the hosts, unless this host is blocked on purpose'
+  return poor('port', `${host} port ${port} cannot be reached from this host: ${why}`, mend)
 }
 
 /** Reports the members that other peers cannot reach. An unreachable member makes its group wait (SPEC J12). */

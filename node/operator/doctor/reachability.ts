@@ -5,25 +5,22 @@
  */
 
 import { peersInReason } from '../../../src/format.ts'
-import { advise, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
+import { advise, option, step, upstart } from '../../../src/remedy.ts'
 import { isBeyondLoopback } from '../../network/address-strings.ts'
 import { hostAndPort } from '../../network/dial-failure.ts'
-import { hostOf, onItsHost, removePeer, reviveStep } from '../peer-remedies.ts'
+import { hostOf, listAwaited, onItsHost, removePeer, reviveStep } from '../peer-remedies.ts'
 import { isGone } from '../peer-status.ts'
+import type { Unreachable } from '../remedies.ts'
 import type { PeerStatus, Status, Unreached } from '../status.ts'
 import { isAwayAsPlanned } from '../turns.ts'
 
-export interface UnreachedMember {
-  peer: string
+export interface UnreachedMember extends Unreachable {
   /** The peers that cannot reach the member. */
   missedBy: string[]
   /** Whether some peer or this command is connected to the member, which proves that it is running. */
   isReached: boolean
   /** Findings for members with the same cause can be merged. */
   cause: 'no-address' | 'loopback' | 'shared-address' | 'never-seen' | Unreached['cause']
-  /** The cause, worded to follow the member's name. */
-  text: string
-  remedy: Remedy
 }
 
 type Explanation = Pick<UnreachedMember, 'cause' | 'text' | 'remedy'>
@@ -60,17 +57,6 @@ function missing(statuses: readonly Status[], member: string): string[] {
   })
   return [...new Set(missers.map(({ peer }) => peer))]
 }
-
-/** Returns the peers whose permit waits for a member of their roster. A peer always keeps the records of those members. */
-const waitingFor = (statuses: readonly Status[], member: string): PeerStatus[] =>
-  statuses.flatMap(({ peers, rosters }) =>
-    peers.filter(
-      ({ group, objects }) =>
-        group === peers.find(({ self }) => self)?.group &&
-        rosters.some((one) => one.group === group && one.members.includes(member)) &&
-        Object.values(objects).some(({ why }) => why?.kind === 'permit' && why.peers.includes(member))
-    )
-  )
 
 /** Returns true if a status proves that the member is running: it is the member's own status, or it shows a connection to the member. */
 const reaches = ({ peer, peers }: Status, member: string): boolean =>
@@ -167,25 +153,22 @@ function explainDown(
   }
 }
 
-/** Returns the roster members for which no peer has a record. */
+/** Returns the roster members that hold up a permit although no peer has their record. A peer keeps the records of its own group. */
 function neverSeen(statuses: readonly Status[], known: ReadonlyMap<string, PeerStatus>): UnreachedMember[] {
-  const awaited = statuses.flatMap(({ peers }) =>
-    peers.flatMap(({ objects }) => Object.values(objects).flatMap((one) => one.why?.peers ?? []))
-  )
-  return [...new Set(awaited)].flatMap((peer) => {
-    const waiting = known.has(peer) ? [] : waitingFor(statuses, peer)
-    if (waiting.length === 0) return []
-    const remedy = [...advise('repair', 'start it'), removePeer(statuses[0]!, peer, 'if it will not return')]
-    const missedBy = [...new Set(waiting.map((one) => one.peer))]
-    return [
-      {
-        peer,
-        missedBy,
-        isReached: false,
-        cause: 'never-seen',
-        text: 'is on the roster, but has never been seen',
-        remedy
-      }
-    ]
+  const waits = statuses.flatMap(({ peers, rosters }) => {
+    const group = peers.find(({ self }) => self)?.group
+    const unseen = rosters.find((one) => one.group === group)?.members.filter((member) => !known.has(member)) ?? []
+    const fellows = peers.filter((one) => one.group === group)
+    return fellows.flatMap((waiting) =>
+      listAwaited(waiting).flatMap((peer) => (unseen.includes(peer) ? { peer, waiting } : []))
+    )
   })
+  return [...Map.groupBy(waits, ({ peer }) => peer)].map(([peer, some]) => ({
+    peer,
+    missedBy: [...new Set(some.map(({ waiting }) => waiting.peer))],
+    isReached: false,
+    cause: 'never-seen',
+    text: 'is on the roster, but has never been seen',
+    remedy: [...advise('repair', 'start it'), removePeer(statuses[0]!, peer, 'if it will not return')]
+  }))
 }

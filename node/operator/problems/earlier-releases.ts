@@ -1,14 +1,14 @@
 /** Lets commands show the problems of a fleet although the queried peer runs a release that does not list them (SPEC J3). */
 
-import { advise, type Remedy, upstart, withFix } from '../../../src/remedy.ts'
+import { advise, upstart, withFix } from '../../../src/remedy.ts'
 import { TICKET_WARNING_MS } from '../../../src/trust/ticket.ts'
 import { remedyOf } from '../earlier-releases.ts'
 import { forecastFields } from '../forecast.ts'
 import { headlineOf } from '../headline.ts'
-import type { Status } from '../status.ts'
+import type { Concern, Status } from '../status.ts'
 import { assess } from './assessment.ts'
 import { findMissingListeners } from './missing-listeners.ts'
-import type { Problem } from './problem.ts'
+import type { DescribedProblem, Problem } from './problem.ts'
 import { fromFaults } from './published-faults.ts'
 import { fromSetting } from './setting-problems.ts'
 
@@ -49,22 +49,13 @@ export function withProblems(status: Status): Status {
 export function withRemedies(told: Status): Status {
   const status = withProblems(told)
   const derived = assess(status, ownProblemsIn(status))
-  const complete = <One extends { fix: string; remedy?: Remedy }>(one: One, same: One | undefined): One => ({
-    ...one,
-    ...withFix(one.remedy ?? remedyOf(same ?? one))
-  })
-  const fleetProblems = status.fleetProblems!.map((one) =>
-    complete(
-      one,
-      derived.fleetProblems.find(({ key }) => key === one.key)
-    )
-  )
-  const concerns = (told.concerns ?? derived.concerns).map((one) =>
-    complete(
-      one,
-      derived.concerns.find(({ keys }) => keys?.join() === one.keys?.join())
-    )
-  )
+  const complete = <One extends DescribedProblem | Concern>(listed: One[], own: One[], keyOf: (one: One) => unknown) =>
+    listed.map((one) => {
+      const same = own.find((other) => keyOf(other) === keyOf(one))
+      return { ...one, ...withFix(one.remedy ?? remedyOf(same ?? one)) }
+    })
+  const fleetProblems = complete(status.fleetProblems!, derived.fleetProblems, ({ key }) => key)
+  const concerns = complete(told.concerns ?? derived.concerns, derived.concerns, ({ keys }) => keys?.join())
   const assessed = { ...status, fleetProblems, concerns }
   const completed = { ...assessed, ...forecastFields(assessed) }
   return { ...completed, headline: headlineOf(completed) }

@@ -5,7 +5,7 @@ import { ROOT_WARNING_MS } from '../../../src/overlay/gossip/roots.ts'
 import { advise, ITS_HOST, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { shortened } from '../../../src/waiting-times.ts'
-import { hostOf, placeOn, removePeer, reviveStep, seeExplanation } from '../peer-remedies.ts'
+import { hostOf, listAwaited, placeOn, removePeer, reviveStep, seeExplanation } from '../peer-remedies.ts'
 import { isGone, nameIn, namesIn } from '../peer-status.ts'
 import type { ExpiringTicket } from '../status.ts'
 import { replaceVersion } from '../version-remedies.ts'
@@ -64,9 +64,7 @@ function listUnseen({
   // A peer is certain to keep the records of only its own group.
   const roster = rosters.find(({ group }) => group === peers.find(({ self }) => self)?.group)
   if (roster === undefined || peers.length < 2 || upMs < shortened(JOINING_MS)) return []
-  const awaited = peers
-    .filter((one) => one.group === roster.group && !isGone(one))
-    .flatMap(({ objects }) => Object.values(objects).flatMap(({ why }) => (why?.kind === 'permit' ? why.peers : [])))
+  const awaited = peers.filter((one) => one.group === roster.group && !isGone(one)).flatMap(listAwaited)
   // Until its first version, a fleet is still being set up, and its roster may list peers that have yet to start.
   const expected = log.length === 0 ? [] : roster.members.filter((member) => !roster.excluded?.includes(member))
   const unrecorded = expected.filter((member) => !peers.some(({ peer }) => peer === member))

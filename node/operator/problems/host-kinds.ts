@@ -4,7 +4,7 @@ import { z } from 'zod'
 import { nameSchema, versionSchema } from '../../../src/names.ts'
 import { remedyForAlarm, summarizeAlarm } from '../../../src/overlay/protocol/alarms.ts'
 import { advise, ITS_HOST, option, type Remedy, type RemedyStep, step, system, upstart } from '../../../src/remedy.ts'
-import { onItsHost, signRoster } from '../peer-remedies.ts'
+import { onItsHost, seeOutput, signRoster } from '../peer-remedies.ts'
 import { CLOCK_FIX, ROOM_FIX } from '../peer-status.ts'
 import { forceRestart } from '../repairs.ts'
 import { findMembers } from '../server-rollback.ts'
@@ -265,11 +265,7 @@ export function remedyForUnreversed(object: string, className: string, hasHook: 
       )
     ]
   return [
-    option(
-      'inspect',
-      'while the peer retries "afterAbort" every 30 s',
-      step('see its output', upstart`logs ${object} --no-follow`, ITS_HOST)
-    ),
+    { ...seeOutput({ peers: [] }, object, undefined), when: 'while the peer retries "afterAbort" every 30 s' },
     ...restart,
     option(
       'replace',

@@ -1,13 +1,11 @@
 /** Looks up the words for problems in the table of kinds, and projects problems onto the released `concerns` of the status. */
 
-import type { Remedy } from '../../../src/remedy.ts'
-import { withFix } from '../../../src/remedy.ts'
+import { type Remedy, withFix } from '../../../src/remedy.ts'
 import { findCase } from '../fleet-health.ts'
 import { hostOf, placeOn } from '../peer-remedies.ts'
 import { nameIn, namer, namesIn } from '../peer-status.ts'
 import type { Concern, ConcernKind, Status } from '../status.ts'
-import { ASK_DOCTOR } from './host-kinds.ts'
-import type { Description, Surroundings } from './kind-definition.ts'
+import type { Description, ReportedRow, Surroundings } from './kind-definition.ts'
 import { isDerived, rowOf } from './kinds.ts'
 import { affectedPeers, type DescribedProblem, type Facts, keyOf, type Problem, type Wording } from './problem.ts'
 
@@ -26,21 +24,20 @@ interface Advice {
   otherPeers: string[]
 }
 
+/** Finds the row of a reported problem. If its facts fail validation, it is treated like a problem of an unknown kind. */
+function validate(problem: Problem): { row: ReportedRow; valid: Problem } {
+  const row = rowOf(problem.kind)
+  const facts = isDerived(row) ? undefined : row.facts.safeParse(problem.facts).data
+  if (!isDerived(row) && facts !== undefined) return { row, valid: { ...problem, facts } }
+  const concern = typeof row.concern === 'string' ? row.concern : 'host'
+  return { row: { ...(rowOf('unknown') as ReportedRow), concern }, valid: problem }
+}
+
 /** Returns what a reported problem means for an operator. */
 export function adviseOn(problem: Problem): Advice {
-  const row = rowOf(problem.kind)
-  const concern = typeof row.concern === 'string' ? row.concern : 'host'
-  const facts = isDerived(row) ? undefined : row.facts.safeParse(problem.facts).data
-  if (isDerived(row) || facts === undefined)
-    return {
-      concern,
-      affectsClients: false,
-      explainsFailures: false,
-      otherPeers: []
-    }
-  const valid = { ...problem, facts }
+  const { row, valid } = validate(problem)
   return {
-    concern: typeof row.concern === 'string' ? concern : row.concern(valid),
+    concern: typeof row.concern === 'string' ? row.concern : row.concern(valid),
     affectsClients: row.affectsClients?.(valid) ?? false,
     explainsFailures: row.explainsFailures?.(valid) ?? false,
     otherPeers: row.otherPeers?.(valid) ?? []
@@ -52,10 +49,8 @@ export function adviseOn(problem: Problem): Advice {
  * @param peers the peers that have the problem
  */
 export function remedyForReport(problem: Problem, status: Status, peers = affectedPeers(problem)): Remedy {
-  const row = rowOf(problem.kind)
-  const facts = isDerived(row) ? undefined : row.facts.safeParse(problem.facts).data
-  const remedy =
-    problem.advice ?? (isDerived(row) || facts === undefined ? ASK_DOCTOR : row.remedy({ ...problem, facts }, status))
+  const { row, valid } = validate(problem)
+  const remedy = problem.advice ?? row.remedy(valid, status)
   return peers.length === 1 ? placeOn(remedy, hostOf(status, peers[0]!)) : remedy
 }
 
