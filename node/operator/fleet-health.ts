@@ -14,7 +14,7 @@ import {
   isConclusive,
   isMuchSlower
 } from '../../src/schedule/traffic-comparison.ts'
-import { isDown, isGone } from './peer-status.ts'
+import { findFailure, isDown, isGone } from './peer-status.ts'
 import type { ObjectTally } from './rollout-timeline.ts'
 import type { Case, LineageHealth, Origin, PeerStatus, Symptom, VersionHealth } from './status.ts'
 
@@ -127,16 +127,12 @@ function versionHealth(
   version: number,
   isExplained: (peer: string) => boolean
 ): VersionHealth {
-  const hosting = peers.filter(({ objects }) => objects[object] !== undefined)
-  const installed = hosting.filter(({ objects }) => objects[object]!.version === version)
+  const installed = peers.filter(({ objects }) => objects[object]?.version === version)
   const running = listRunning(peers, object, version)
   const cases = listCases(peers, object, version).map((one) =>
     isExplained(one.peer) ? { ...one, isExplained: true } : one
   )
-  const failed = hosting.filter(
-    ({ objects }) =>
-      objects[object]!.version < version && objects[object]!.failed.some((one) => one.version === version)
-  )
+  const failed = peers.filter(({ objects }) => findFailure(objects[object], version) !== undefined)
   const counted = running.flatMap(({ objects }) => objects[object]!.calls ?? [])
   const healthy = running.filter(({ peer }) => !cases.some((one) => one.peer === peer))
   const affected: Affected[] = [

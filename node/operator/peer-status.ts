@@ -97,6 +97,10 @@ export const isDown = (record: Pick<ObjectRecord, 'version' | 'phase' | 'serving
   return isInPlace && version > 0 && !serving && !isCatchingUp(record)
 }
 
+/** Returns an object's failure to install a version, unless the object has reached that version since. */
+export const findFailure = (record: ObjectRecord | undefined, version: number) =>
+  record !== undefined && record.version < version ? record.failed.find((one) => one.version === version) : undefined
+
 /** Returns true if an object is switching to another version, as opposed to being idle, waiting or fetching a bundle. */
 export const isSwitching = ({ phase }: Pick<ObjectRecord, 'phase'>): boolean =>
   phase !== 'idle' && phase !== 'waiting' && phase !== 'fetching'
@@ -161,11 +165,7 @@ const SHORTEST = 6
 
 /** Returns a function that inserts each peer's name before its short id in a message. */
 export function namer(peers: Iterable<Named>): (text: string) => string {
-  const known = new Map<string, Named[]>()
-  for (const one of peers) {
-    const end = one.peer.slice(-SHORTEST)
-    known.set(end, [...(known.get(end) ?? []), one])
-  }
+  const known = Map.groupBy(peers, ({ peer }) => peer.slice(-SHORTEST))
   return (text) =>
     text.replace(SHORT, (short, end: string, at: number) => {
       const [one, another] = (known.get(end.slice(-SHORTEST)) ?? []).filter(({ peer }) => peer.endsWith(end))

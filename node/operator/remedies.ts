@@ -6,11 +6,10 @@ import { commandToLift, isHold } from '../../src/statements/describe.ts'
 import type { RankedFinding } from '../../src/upgrade/peer-rehearsal.ts'
 import { propertiesOf } from '../../src/wait-kinds.ts'
 import { remedyOf } from './earlier-releases.ts'
-import { peerArgument, seeOutput } from './peer-remedies.ts'
+import { peerArgument } from './peer-remedies.ts'
 import { nameIn } from './peer-status.ts'
 import type { DescribedProblem } from './problems/problem.ts'
 import { countUnlisted, isOnlyIncomplete, listHalting, listOpenFindings } from './rehearsal-status.ts'
-import { isFinishing } from './server-rollback.ts'
 import type { PauseStatus, PeerStatus, Status } from './status.ts'
 import { leaveVersion, replaceVersion } from './version-remedies.ts'
 
@@ -109,31 +108,6 @@ export function remedyForFinding(status: Status, version: number, peer: string):
 
 export const remedyForPause = (pause: Pick<PauseStatus, 'hash' | 'of' | 'note'>): Remedy =>
   advise('proceed', isHold(pause) ? 'end the hold' : 'lift the pause', commandToLift(pause))
-
-/** Returns the remedy for a server whose wait needs an operator. It is empty for any other wait. */
-export function remedyForServer(
-  status: Status,
-  {
-    peer,
-    object,
-    kind,
-    version,
-    target
-  }: { peer?: string | undefined; object: string; kind: string | undefined; version: number; target: number }
-): Remedy {
-  if (kind === 'unfinished')
-    return advise('proceed', 'give up the rollback and finish the upgrade', upstart`finish ${version}`)
-  if (kind === 'downgrade') return [replaceVersion(status, target || version, 'to keep the newer server')]
-  if (kind === 'finish' && isFinishing(status, peer, object))
-    return [seeOutput(status, object, peer), replaceVersion(status, version, 'if the hook never succeeds')]
-  if (kind !== 'hook') return []
-  // `finish` belongs to the running version, and `beforeStop` to the next one.
-  const faulty = isFinishing(status, peer, object) ? version : target || version
-  return [
-    { ...seeOutput(status, object, peer), when: 'while the peer retries the hook every 30 s' },
-    replaceVersion(status, faulty, 'if the hook is wrong')
-  ]
-}
 
 /** A peer that others cannot reach, with cause and remedy. */
 export interface Unreachable {

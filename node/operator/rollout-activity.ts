@@ -3,6 +3,7 @@
  * these words for each peer. They name a fault but not its cause, which is stated once for the whole fleet. `upstart explain`
  * shows the peer's complete reason.
  */
+import { getOrInsert } from '../../src/caches.ts'
 import { formatSome } from '../../src/format.ts'
 import type { ObjectRecord, PhaseName } from '../../src/overlay/protocol/record.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
@@ -196,9 +197,7 @@ export class Activities {
   }
 
   #isHalted(object: string, version: number): boolean {
-    const key = `${object} ${version}`
-    if (!this.#halted.has(key)) this.#halted.set(key, isHalted(this.#status, object, version))
-    return this.#halted.get(key)!
+    return getOrInsert(this.#halted, `${object} ${version}`, () => isHalted(this.#status, object, version))
   }
 
   #describeCohortWait(object: string, record: ObjectRecord, until: number | undefined): string {

@@ -2,6 +2,7 @@
  * Tracks the progress of a roll-out: how many peers run, simulate or failed to install each version, how fast peers
  * are upgrading, and how much time is left.
  */
+import { getOrInsert } from '../../src/caches.ts'
 import type { CensusReading } from '../../src/overlay/gossip/census.ts'
 import { countsOf } from '../../src/overlay/gossip/census-line.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
@@ -153,10 +154,10 @@ function tallied(
 ): VersionTally[] {
   const { log } = peer
   const versions = new Map<number, VersionTally>()
-  const at = (version: number): VersionTally => {
-    const known = versions.get(version) ?? { version, run: 0, simulate: 0, failed: 0, phases: {} }
-    versions.set(version, known)
-    return known
+  const at = (version: number): VersionTally =>
+    getOrInsert(versions, version, () => ({ version, run: 0, simulate: 0, failed: 0, phases: {} }))
+  const countPhase = (version: number, phase: string): void => {
+    at(version).phases[phase] = (at(version).phases[phase] ?? 0) + 1
   }
   const counted = new Map<number, CensusReading>()
   for (const one of log.schema.versions(object).slice(-1)) at(one.version)
@@ -173,13 +174,8 @@ function tallied(
       else if (!isDead || what === 'failed') tally[what] += 1
     }
     const { phase, target, version, serving, reason } = record.objects[object]!
-    if (phase === 'idle' && version > 0 && !serving && reason !== '') {
-      const { phases } = at(version)
-      phases['failing'] = (phases['failing'] ?? 0) + 1
-    }
-    if (target === 0 || phase === 'idle') continue
-    const { phases } = at(target)
-    phases[phase] = (phases[phase] ?? 0) + 1
+    if (phase !== 'idle' && target > 0) countPhase(target, phase)
+    else if (phase === 'idle' && version > 0 && !serving && reason !== '') countPhase(version, 'failing')
   }
   for (const [version, { run, simulate, failed }] of counted) Object.assign(at(version), { run, simulate, failed })
   return [...versions.values()].sort((a, b) => b.version - a.version)

@@ -3,8 +3,10 @@
  * rehearsal of a release. The result reflects one peer's view, which may be stale, so each member of a server repeats the check
  * before it stops.
  */
+
 import { isGone } from './peer-status.ts'
 import type { LoggedUpgrade, PeerStatus, Status } from './status.ts'
+import { findSuccessor } from './upgrade-end.ts'
 
 type Known = Pick<Status, 'log' | 'peers'>
 
@@ -17,9 +19,15 @@ export function isFinishing({ log, peers }: Known, peer: string | undefined, obj
   const member = peers.find((one) => one.peer === peer)
   const { version, step } = member?.finish?.[object] ?? {}
   if (step !== 'agreed' || version !== member!.objects[object]?.version) return false
-  const hash = log.find((one) => one.version === version)?.hash ?? ''
-  return !log.some(({ replaces }) => replaces.includes(hash))
+  return findSuccessor({ log }, log.find((one) => one.version === version)?.hash ?? '') === undefined
 }
+
+/** Whether a version of a server still needs `upstart finish` (SPEC X9). The first version needs none, nor does a replaced one. */
+export const needsFinish = ({ log }: Pick<Status, 'log'>, upgrade: LoggedUpgrade, object: string): boolean =>
+  upgrade.servers?.some((one) => one.object === object && one.finish) === true &&
+  upgrade.ordered?.includes('finish') !== true &&
+  log.some(({ version, classes }) => version < upgrade.version && classes.some((one) => one.object === object)) &&
+  findSuccessor({ log }, upgrade.hash) === undefined
 
 /** Returns an upgrade and the upgrades that it replaced. Rolling it back restores the code from before all of them. */
 const listUndone = ({ log }: Known, upgrade: LoggedUpgrade): LoggedUpgrade[] =>

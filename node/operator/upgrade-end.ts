@@ -8,11 +8,16 @@ export type UpgradeEnd =
   /** The upgrade was aborted, or it builds on an aborted version without replacing that version. */
   | { by: 'abort'; version: number }
 
+/** Returns the first version that replaces the entry with this hash. */
+export const findSuccessor = ({ log }: Pick<Status, 'log'>, hash: string): LoggedUpgrade | undefined =>
+  log.find(({ replaces }) => replaces.includes(hash))
+
 /** Returns the reason why an upgrade is over, or undefined if peers may still start it. */
-export function endOf({ log }: Pick<Status, 'log'>, { version, hash }: LoggedUpgrade): UpgradeEnd | undefined {
-  const successor = log.find((one) => one.replaces.includes(hash))
+export function endOf(status: Pick<Status, 'log'>, { version, hash }: LoggedUpgrade): UpgradeEnd | undefined {
+  const successor = findSuccessor(status, hash)
   if (successor !== undefined) return { by: 'replacement', version: successor.version }
-  const replaced = new Set(log.flatMap((one) => one.replaces))
-  const aborted = log.findLast((one) => one.version <= version && one.aborted && !replaced.has(one.hash))
+  const aborted = status.log.findLast(
+    (one) => one.version <= version && one.aborted && !findSuccessor(status, one.hash)
+  )
   return aborted === undefined ? undefined : { by: 'abort', version: aborted.version }
 }

@@ -24,6 +24,7 @@ import { oneLine } from '../os/text-layout.ts'
 import { describeProblem, findRosterObstacles, findUnreachable, type Obstacle } from './peer-obstacles.ts'
 import { isGone, isPlacedElsewhere, namesIn } from './peer-status.ts'
 import type { DescribedProblem } from './problems/problem.ts'
+import { needsFinish } from './server-rollback.ts'
 import type { LoggedUpgrade, PauseStatus, PeerStatus, Status } from './status.ts'
 import { endOf } from './upgrade-end.ts'
 import { leaveVersion, replaceVersion } from './version-remedies.ts'
@@ -175,14 +176,8 @@ function describePause(status: Status, pause: PauseStatus, pending: readonly Ins
 }
 
 /** A server with a `finish` hook leaves a version only when that version is finished or replaced (SPEC X9). */
-function findUnfinished({ log }: Status, pending: readonly Installation[]): Obstacle[] {
-  const waiting = pending.filter(
-    ({ from, object }) =>
-      from?.servers?.some((one) => one.object === object && one.finish) === true &&
-      from.ordered?.includes('finish') !== true &&
-      from !== log.find((one) => classIn(one, object) !== undefined) &&
-      !log.some(({ replaces }) => replaces.includes(from.hash))
-  )
+function findUnfinished(status: Status, pending: readonly Installation[]): Obstacle[] {
+  const waiting = pending.filter(({ from, object }) => from !== undefined && needsFinish(status, from, object))
   return [...Map.groupBy(waiting, ({ from }) => from!.version)].map(([version, some]) => ({
     kind: 'unfinished',
     text: `version ${some[0]!.upgrade.version} cannot start until version ${version} is finished`,

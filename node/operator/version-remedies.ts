@@ -2,18 +2,18 @@
  * The ways on from a version that must not stay: a rollback, or a corrected version. Each option works in the state
  * that the status shows. `init` and `deploy` find the directory of the service themselves.
  */
+
 import { advise, option, type Remedy, type RemedyOption, type RemedyStep, step, upstart } from '../../src/remedy.ts'
+import { findFailure } from './peer-status.ts'
 import { findMembers, forbidRollback, isFinishing, listRefusingGroups } from './server-rollback.ts'
 import type { LoggedUpgrade, Status } from './status.ts'
+import { findSuccessor } from './upgrade-end.ts'
 
 type Known = Pick<Status, 'log' | 'fork' | 'peers' | 'health'>
 
-const isReplaced = ({ log }: Pick<Known, 'log'>, { hash }: LoggedUpgrade): boolean =>
-  log.some(({ replaces }) => replaces.includes(hash))
-
 /** Returns the first aborted version that nothing replaces. No peer installs that version, nor any later one. */
 export const findOpenAbort = (status: Pick<Known, 'log'>): LoggedUpgrade | undefined =>
-  status.log.find((one) => one.aborted && !isReplaced(status, one))
+  status.log.find((one) => one.aborted && findSuccessor(status, one.hash) === undefined)
 
 /** Returns the newest version of an object. */
 export const findNewestOf = ({ log }: Pick<Known, 'log'>, object: string): LoggedUpgrade | undefined =>
@@ -31,10 +31,7 @@ const listRecords = (status: Known, { classes }: LoggedUpgrade) =>
 /** Whether a peer has failed to install a version, and is not trying again. */
 export const hasFailed = (status: Known, upgrade: LoggedUpgrade): boolean =>
   listRecords(status, upgrade).some(
-    ({ version, phase, failed }) =>
-      version < upgrade.version &&
-      (phase === 'idle' || phase === 'returning') &&
-      failed.some((one) => one.version === upgrade.version)
+    (one) => (one.phase === 'idle' || one.phase === 'returning') && findFailure(one, upgrade.version) !== undefined
   )
 
 /** Whether a version is the rollback of a server, and the rules of the undone version keep members from installing it. */

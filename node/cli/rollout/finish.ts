@@ -2,6 +2,7 @@
  * Implements `finish`. It gives up the ability to roll back a version of a server, after which every member runs its
  * `finish` hook.
  */
+
 import { Refusal } from '../../../src/errors.ts'
 import { formatCount, formatSome } from '../../../src/format.ts'
 import { advise, formatRemedy, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
@@ -10,6 +11,7 @@ import { findOutage } from '../../operator/peer-obstacles.ts'
 import { nameOf } from '../../operator/peer-status.ts'
 import { findMembers } from '../../operator/server-rollback.ts'
 import type { LoggedUpgrade, PeerStatus, Status } from '../../operator/status.ts'
+import { findSuccessor } from '../../operator/upgrade-end.ts'
 import { type Answer, EXIT_CODES, type Terminal } from '../command-output.ts'
 import type { Connect } from '../connection.ts'
 import { conflict } from '../options.ts'
@@ -56,7 +58,7 @@ async function chooseUpgrade(name: string | undefined, ask: AskStatus): Promise<
       fix: advise('inspect', 'list the versions', upstart`history`)
     })
   }
-  const standing = log.filter((one) => listObjects(one).length > 0 && !log.some((by) => by.replaces.includes(one.hash)))
+  const standing = log.filter((one) => listObjects(one).length > 0 && !findSuccessor(status, one.hash))
   const isOpen = (one: LoggedUpgrade): boolean =>
     one.version > 1 &&
     one.ordered?.includes('finish') !== true &&
@@ -73,7 +75,7 @@ function checkFinishable(status: Status, upgrade: LoggedUpgrade): void {
     throw new Refusal('Usage', `version ${version} has no server with a "finish" hook, so there is nothing to finish`, {
       fix: advise('wait', 'to wait for its roll-out, run', upstart`wait ${version}`)
     })
-  const successor = status.log.find(({ replaces }) => replaces.includes(hash))
+  const successor = findSuccessor(status, hash)
   if (successor !== undefined)
     throw new Refusal(
       'Usage',
@@ -121,7 +123,7 @@ function checkFinishable(status: Status, upgrade: LoggedUpgrade): void {
 function readFinish(status: Status, upgrade: LoggedUpgrade): Reading & { remedy?: Remedy } {
   const { version, hash } = upgrade
   const members = listMembers(status, upgrade)
-  const successor = status.log.find(({ replaces }) => replaces.includes(hash))
+  const successor = findSuccessor(status, hash)
   const pending = members.filter((one) => {
     const said = one.peer.finish?.[one.object]
     const isDone = said?.version === version && said.step === 'done'

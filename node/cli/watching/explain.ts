@@ -3,7 +3,8 @@
  * waiting for, and what an operator can do.
  */
 
-import { Refusal, toRefusal } from '../../../src/errors.ts'
+import { Refusal } from '../../../src/errors.ts'
+import type { ObjectRecord } from '../../../src/overlay/protocol/record.ts'
 import { formatCommand, formatOption, type Remedy, upstart } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { type KeyNames, keyNamesFor, NO_NAMES } from '../../keys/key-names.ts'
@@ -11,6 +12,7 @@ import { unreachedMembers } from '../../operator/doctor/reachability.ts'
 import { remedyOf } from '../../operator/earlier-releases.ts'
 import { findCase } from '../../operator/fleet-health.ts'
 import { formatForecast } from '../../operator/headline.ts'
+import { listAwaited } from '../../operator/peer-remedies.ts'
 import { isGone, nameIn } from '../../operator/peer-status.ts'
 import { withRemedies } from '../../operator/problems/earlier-releases.ts'
 import type { DescribedProblem } from '../../operator/problems/problem.ts'
@@ -19,14 +21,11 @@ import { Activities } from '../../operator/rollout-activity.ts'
 import type { PauseStatus, PeerStatus, Status } from '../../operator/status.ts'
 import { inOneLine, sinceWhen, wrapped } from '../../os/text-layout.ts'
 import type { Answer } from '../command-output.ts'
-import { askEach, type Connect, type ConnectionOptions, dialAddresses, fetchStatus } from '../connection.ts'
+import { askEach, type Connect, type ConnectionOptions, fetchStatus } from '../connection.ts'
 import { findNamed, LEAST_END, refuseFormer, similarPeer } from '../named-peer.ts'
 import { readRoot } from '../options.ts'
 import { remedyLines } from '../remedy-text.ts'
 import { pausedText } from './status-details.ts'
-
-/** The maximum number of neighbours to query if the `--peer` peer has no record of the peer to be explained. */
-const MAX_ASKED = 8
 
 /**
  * Looks up the named peer in the status reported by the `--peer` peer or by one of its neighbours. Returns that status and the
@@ -40,15 +39,9 @@ async function findStatus(
   const first = await fetchStatus(connect, options)
   const found = findNamed(first, name)
   if (found !== undefined) return [first, found]
-  const asked: string[] = [first.peer]
-  for (const neighbour of first.neighbours.slice(0, MAX_ASKED)) {
-    const addresses = first.peers.find((one) => one.peer === neighbour)?.addresses ?? []
-    const [address] = dialAddresses({ peer: neighbour, addresses })
-    if (address === undefined) continue
-    // A neighbour that fails is skipped. The refusal below lists only the peers that responded.
-    const status = await fetchStatus(connect, { ...options, peer: [address] }).catch(toRefusal)
-    if (status instanceof Refusal) continue
-    asked.push(status.peer)
+  const neighbours = first.peers.filter(({ peer }) => first.neighbours.includes(peer))
+  const asked = await askEach(connect, await readRoot(options.root), neighbours, (connection) => connection.status())
+  for (const status of asked) {
     const known = findNamed(status, name)
     if (known !== undefined) return [status, known]
   }
@@ -61,7 +54,7 @@ async function findStatus(
     throw new Refusal('Usage', `no peer is called ${name}`, {
       fix: `"upstart status" lists all peers${similarPeer(name!, first)}`
     })
-  const where = asked.map((one) => nameIn(first, one)).join(', ')
+  const where = [first, ...asked].map(({ peer }) => nameIn(first, peer)).join(', ')
   throw new Refusal(
     'Unreachable',
     `peer ${name} is not known at ${where}, because each peer knows only about a hundred others`,
@@ -69,19 +62,12 @@ async function findStatus(
   )
 }
 
-interface Explained {
+interface Explained extends Pick<ObjectRecord, 'version' | 'target' | 'phase' | 'serving' | 'reason' | 'failed'> {
   object: string
-  version: number
-  target: number
-  phase: string
-  serving: boolean
-  /** Why the object is in this phase, in one sentence. */
-  reason: string
   kind: string | null
   since: string | null
   waitsFor: { peer: string; doing: string }[]
   statement: PauseStatus | null
-  failed: { version: number; reason: string }[]
   /** A clause that describes why the object is unhealthy at its current version, or null if no problem is known. */
   unwell: string | null
   /** The actions that an operator can take, each with its command. */
@@ -194,8 +180,7 @@ async function findUnreachable(
   status: Status,
   peer: PeerStatus
 ): Promise<Unreachable[]> {
-  const waits = Object.values(peer.objects).some(({ why }) => why?.kind === 'permit' && why.peers.length > 0)
-  if (!waits && !peer.missed) return []
+  if (listAwaited(peer).length === 0 && !peer.missed) return []
   const others = witnesses(status, peer)
   const statuses = await askEach(connect, await readRoot(root), others, (connection) => connection.status())
   return unreachedMembers([status, ...statuses])

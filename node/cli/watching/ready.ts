@@ -2,14 +2,14 @@
  * Implements `ready`, which waits until the servers of the local peer are ready, so that a script can continue with
  * the next host.
  */
+
 import { existsSync } from 'node:fs'
-import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal } from '../../../src/errors.ts'
-import { formatDuration } from '../../../src/schedule/duration.ts'
 import { readServerReport } from '../../operator/local-reports.ts'
 import { openFilesBelow } from '../../os/open-files.ts'
 import { storeFile } from '../../store/data-directory.ts'
-import { type Answer, EXIT_CODES, type Terminal } from '../command-output.ts'
+import type { Answer, Terminal } from '../command-output.ts'
+import { waitUntil } from './wait-until.ts'
 
 const POLL_MS = 200
 
@@ -23,7 +23,7 @@ export async function waitUntilReady({ data, for: boundMs }: ReadyOptions, termi
     throw new Refusal('Usage', `no peer was ever started in ${data}, or this user cannot read that directory`, {
       fix: 'specify the data directory of the peer with --data, and run the command as root or with the account that the peer runs as'
     })
-  for (const end = performance.now() + boundMs; ; await delay(POLL_MS)) {
+  return await waitUntil({ for: boundMs, interval: POLL_MS }, terminal, async () => {
     const report = await readServerReport(data)
     // A server that is not installed here yet is not a cluster member, so there is no need to wait for it.
     const installed = Object.entries(report?.servers ?? {}).filter(([, { version }]) => version > 0)
@@ -35,14 +35,8 @@ export async function waitUntilReady({ data, for: boundMs }: ReadyOptions, termi
     // has the peer's store open. The store's lock is not probed, because a probe could prevent the peer from starting.
     const isRunning = report?.isCurrent ?? openFilesBelow([storeFile(data)]).length > 0
     const reason = isRunning ? waits.join('; ') : `the peer in ${data} is not running`
-    if (reason === '') {
-      const text = servers.map((name) => `${name} is ready`).join('\n') || 'this peer runs no servers'
-      return { json: { outcome: 'done', servers }, text }
-    }
-    if (performance.now() >= end) {
-      const text = `time is over: after ${formatDuration(boundMs)} ${reason}`
-      return { json: { outcome: 'time is over', servers, reason }, text, code: EXIT_CODES['time is over'] }
-    }
-    terminal.progress?.(reason)
-  }
+    if (reason !== '') return { isDone: false, json: { servers, reason }, text: reason }
+    const text = servers.map((name) => `${name} is ready`).join('\n') || 'this peer runs no servers'
+    return { isDone: true, json: { servers }, text }
+  })
 }

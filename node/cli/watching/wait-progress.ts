@@ -1,8 +1,9 @@
 /** Turns a status into the lines that `wait` shows before the outcome: what each peer is doing, and other problems. */
+
 import { formatDuration } from '../../../src/schedule/duration.ts'
-import { isGone, isPlacedElsewhere } from '../../operator/peer-status.ts'
 import { Activities, compareNames, figureOf } from '../../operator/rollout-activity.ts'
 import type { Concern, LoggedUpgrade, Status } from '../../operator/status.ts'
+import { listHosted } from '../../operator/version-obstacles.ts'
 import { oneLine } from '../../os/text-layout.ts'
 import type { PeerLine } from '../peer-progress.ts'
 
@@ -10,23 +11,19 @@ import type { PeerLine } from '../peer-progress.ts'
 export function listPeerLines(status: Status, { version, classes }: LoggedUpgrade): PeerLine[] {
   const activities = new Activities(status)
   const now = Date.parse(status.at)
-  const lines = status.peers
-    .filter((peer) => !isGone(peer))
-    .flatMap((peer) => {
-      const hosted = classes.filter(({ object }) => object in peer.objects && !isPlacedElsewhere(peer.objects[object]!))
-      const isUnaware = peer.head.version < version && !classes.some(({ object }) => object in peer.objects)
-      return (isUnaware ? classes : hosted).map(({ object, name }): PeerLine => {
-        const activity = activities.of(peer, object, version)
-        const runs = peer.objects[object]?.version ?? 0
-        return {
-          name: `${activities.nameOf(peer.peer)}${classes.length > 1 ? ` ${name}` : ''}`,
-          state: activity.state,
-          label: runs === 0 ? '--' : `v${runs}`,
-          text: activity.text,
-          figure: figureOf(activity, now)
-        }
-      })
+  const lines = classes.flatMap(({ object, name }) =>
+    listHosted(status, object).map((peer): PeerLine => {
+      const activity = activities.of(peer, object, version)
+      const runs = peer.objects[object]?.version ?? 0
+      return {
+        name: `${activities.nameOf(peer.peer)}${classes.length > 1 ? ` ${name}` : ''}`,
+        state: activity.state,
+        label: runs === 0 ? '--' : `v${runs}`,
+        text: activity.text,
+        figure: figureOf(activity, now)
+      }
     })
+  )
   return lines.sort((a, b) => compareNames(a.name, b.name))
 }
 

@@ -8,7 +8,7 @@ import { advise, ITS_HOST, option, type Remedy, step, upstart } from '../../../s
 import { remedyOf } from '../earlier-releases.ts'
 import { KEPT_STATE } from '../kept-state-problems.ts'
 import type { ConcernsReport, ExaminedObject } from '../local-reports.ts'
-import { seeExplanation } from '../peer-remedies.ts'
+import { seeExplanation, seeOutput } from '../peer-remedies.ts'
 import { isDown, isPlacedElsewhere, isSwitching } from '../peer-status.ts'
 import type { Concern, ConcernKind } from '../status.ts'
 import { unobservedIn } from '../unobserved.ts'
@@ -74,8 +74,7 @@ export function describeObject(peer: string, name: string, object: Omit<Examined
   return finding === undefined ? [] : [concerning(finding, { kind: 'unhealthy', subject })]
 }
 
-const seeLog = (name: string): Remedy =>
-  advise('inspect', 'see its output', upstart`logs ${name} --no-follow`, ITS_HOST)
+const seeLog = (name: string): Remedy => [seeOutput({ peers: [] }, name, undefined)]
 
 function checkServing(peer: string, name: string, object: Omit<ExaminedObject, 'className'>): Finding | undefined {
   const { version, phase, serving, reason, entrance } = object

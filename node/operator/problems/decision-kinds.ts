@@ -6,10 +6,9 @@ import type { ObjectRecord } from '../../../src/overlay/protocol/record.ts'
 import { advise, formatCommand, ITS_HOST, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { commandToLift, endOfPause } from '../../../src/statements/describe.ts'
 import { shortened } from '../../../src/waiting-times.ts'
-import { hostOf, onItsHost, placeOn, removePeer, signRoster } from '../peer-remedies.ts'
+import { hostOf, onItsHost, placeOn, removePeer, seeOutput, signRoster } from '../peer-remedies.ts'
 import { findFinishDeadline, isCatchingUp, isGone, isStayingReady, nameIn, namesIn, waitOf } from '../peer-status.ts'
-import { remedyForServer } from '../remedies.ts'
-import { findMembers, isFinishing } from '../server-rollback.ts'
+import { findMembers, isFinishing, needsFinish } from '../server-rollback.ts'
 import { endOf } from '../upgrade-end.ts'
 import { leaveVersion, replaceVersion } from '../version-remedies.ts'
 import { derivedKind, type Known } from './kind-definition.ts'
@@ -36,9 +35,6 @@ const waitsIn = ({ peers }: Known): Wait[] =>
     )
 
 const peersIn = (waits: readonly Wait[]): string[] => [...new Set(waits.map(({ peer }) => peer))]
-
-const groupsOf = (waits: readonly Wait[], by: (wait: Wait) => unknown): [Wait, ...Wait[]][] =>
-  [...Map.groupBy(waits, by).values()] as [Wait, ...Wait[]][]
 
 /** Returns true if only an operator can end the object's wait, meaning that neither the passage of time nor another peer will end it. */
 function isHeld({ peer, group, kind, why, since }: Wait, { rosters, peers, at }: Known): boolean {
@@ -86,19 +82,10 @@ function remedyForHold(kind: string, group: string | undefined, { rosters, peers
   return [signRoster(group, null), ...(roster === undefined ? [regroup] : [])]
 }
 
-/** Lists the versions of servers that still need `upstart finish`. The first version of a server needs none, nor does a replaced one. */
-function listUnfinished({ log }: Known): { object: string; version: number }[] {
-  const replaced = new Set(log.flatMap(({ replaces }) => replaces))
-  const isUpgrade = (object: string, version: number): boolean =>
-    log.some((one) => one.version < version && one.classes.some((known) => known.object === object))
-  return log
-    .filter(({ hash, ordered = [] }) => !replaced.has(hash) && !ordered.includes('finish'))
-    .flatMap(({ version, servers = [] }) =>
-      servers
-        .filter(({ object, finish }) => finish && isUpgrade(object, version))
-        .map(({ object }) => ({ object, version }))
-    )
-}
+const listUnfinished = (status: Known): { object: string; version: number }[] =>
+  status.log.flatMap((one) =>
+    one.classes.flatMap(({ object }) => (needsFinish(status, one, object) ? { object, version: one.version } : []))
+  )
 
 export const DECISION_KINDS = {
   aborted: derivedKind<{ hasSuccessors: boolean; canUndo: boolean }>({
@@ -121,11 +108,16 @@ export const DECISION_KINDS = {
   approval: derivedKind({
     title: 'the version is waiting for approval',
     concern: 'approval',
-    find: ({ status }) =>
-      groupsOf(
-        waitsIn(status).filter(({ kind }) => kind === 'manual'),
-        ({ target }) => target
-      ).map((some) => ({ subject: { version: some[0].target }, severity: 'asks', facts: {}, peers: peersIn(some) })),
+    find: ({ status }) => {
+      const waits = waitsIn(status).filter(({ kind }) => kind === 'manual')
+      const byVersion = [...Map.groupBy(waits, ({ target }) => target)]
+      return byVersion.map(([version, some]) => ({
+        subject: { version },
+        severity: 'asks',
+        facts: {},
+        peers: peersIn(some)
+      }))
+    },
     text: ({ subject }, { peers }) =>
       `version ${subject.version} is waiting for approval on ${formatCount(peers.length, 'peer')}`,
     remedy: ({ subject }) => advise('proceed', '', upstart`approve ${subject.version!}`),
@@ -181,18 +173,14 @@ export const DECISION_KINDS = {
   pause: derivedKind<{ holds: number; command: string }>({
     title: 'a pause holds the roll-out',
     concern: 'pause',
-    find: ({ status: { pauses, peers } }) =>
-      pauses
+    find: ({ status }) =>
+      status.pauses
         .filter(({ holds }) => holds > 0)
         .map((pause) => ({
           subject: { name: pause.hash },
           severity: 'asks',
           facts: { holds: pause.holds, command: endOfPause(pause) },
-          peers: peers
-            .filter(
-              (one) => !isGone(one) && Object.values(one.objects).some(({ why }) => why?.statement === pause.hash)
-            )
-            .map(({ peer }) => peer),
+          peers: peersIn(waitsIn(status).filter(({ why }) => why?.statement === pause.hash)),
           ...(pause.note === '' ? {} : { detail: pause.note })
         })),
     text: ({ facts }) => `a pause holds ${formatCount(facts.holds, 'peer')}`,
@@ -231,7 +219,7 @@ export const DECISION_KINDS = {
       // `finish` refuses while a member is behind.
       findMembers(status, object!).some(({ objects }) => objects[object!]!.version < version!)
         ? advise('wait', 'let all members reach that version before you finish it', upstart`wait ${version!}`)
-        : remedyForServer(status, { object: object!, kind: 'unfinished', version: version!, target: 0 }),
+        : advise('proceed', 'give up the rollback and finish the upgrade', upstart`finish ${version!}`),
     example: { subject: { object: 'Cart', version: 2 }, severity: 'asks', facts: { waiting: 0 }, peers: ['PEER'] }
   }),
 
@@ -251,8 +239,17 @@ export const DECISION_KINDS = {
     groupBy: ({ subject, facts }) => `${subject.object} ${facts.wait}`,
     text: ({ subject }, { status, peers }) =>
       `the upgrade of ${subject.object} is blocked on ${namesIn(status, peers)}`,
-    remedy: ({ subject: { peer, object, version }, facts }, { status }) =>
-      remedyForServer(status, { peer, object: object!, kind: facts.wait, version: facts.running, target: version! }),
+    remedy: ({ subject: { peer, object, version }, facts: { wait, running } }, { status }) => {
+      if (wait === 'downgrade') return [replaceVersion(status, version!, 'to keep the newer server')]
+      const output = seeOutput(status, object!, peer)
+      if (wait === 'finish') return [output, replaceVersion(status, running, 'if the hook never succeeds')]
+      // `finish` belongs to the running version, and `beforeStop` to the next one.
+      const faulty = isFinishing(status, peer, object!) ? running : version!
+      return [
+        { ...output, when: 'while the peer retries the hook every 30 s' },
+        replaceVersion(status, faulty, 'if the hook is wrong')
+      ]
+    },
     example: {
       subject: { peer: 'PEER', object: 'Cart', version: 2 },
       severity: 'poor',

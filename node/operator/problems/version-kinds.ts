@@ -8,7 +8,7 @@ import { formatCount } from '../../../src/format.ts'
 import { option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { failingShare, healthOfVersion, listCases, OUTAGE_SHARE } from '../fleet-health.ts'
 import { hostOf, searchHost, seeOutput } from '../peer-remedies.ts'
-import { findKills, isAboutCalls, isGone, nameIn, namesIn } from '../peer-status.ts'
+import { findFailure, findKills, isAboutCalls, isGone, nameIn, namesIn } from '../peer-status.ts'
 import { isHaltedByRehearsal } from '../rehearsal-status.ts'
 import { IF_FAULTY, remedyForKill } from '../remedies.ts'
 import type { Symptom, VersionHealth } from '../status.ts'
@@ -202,9 +202,7 @@ const listRollbacks = ({ peers }: Known, { object, version }: OfVersion): { peer
   peers
     .filter((peer) => !isGone(peer) && !isHaltedByRehearsal(peer, object, version))
     .flatMap(({ peer, objects }) => {
-      const record = objects[object]
-      const isBehind = record !== undefined && record.version < version
-      const failure = isBehind ? record.failed.find((one) => one.version === version) : undefined
+      const failure = findFailure(objects[object], version)
       return failure === undefined ? [] : [{ peer, reason: failure.reason }]
     })
 
