@@ -2,7 +2,6 @@
  * Builds the traffic part of the status: the calls served per peer, per version and by canaries, and the guards that have
  * halted a roll-out (SPEC S52).
  */
-
 import { formatCount, shortPeer } from '../../src/format.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
 import type { PeerRecord } from '../../src/overlay/protocol/record.ts'
@@ -12,7 +11,6 @@ import { blamesVersion, type HaltCause } from '../../src/schedule/guard.ts'
 import { stepsOf } from '../../src/schedule/schedule-steps.ts'
 import { type Figures, failureRate } from '../../src/schedule/traffic-comparison.ts'
 import type { LineageVersion } from '../../src/upgrade/version-schema.ts'
-import type { Status } from './status.ts'
 
 export type { Figures, HaltCause, TrafficReport }
 
@@ -73,7 +71,11 @@ export interface HaltStatus {
   waiting: number
 }
 
-type TrafficStatus = Required<Pick<Status, 'traffic' | 'canaries' | 'halts'>>
+export interface TrafficStatus {
+  traffic: VersionTraffic[]
+  canaries: CanaryStatus[]
+  halts: HaltStatus[]
+}
 
 /**
  * Returns an object's traffic on a peer. This peer's own figures are only seconds old, whereas other peers' figures are the
