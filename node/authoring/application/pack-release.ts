@@ -1,9 +1,7 @@
 /** Packs a release from a service file into an upgrade file, with its rollback. */
-import { join } from 'node:path'
 import { RECORD_FILE } from '../../bundles/release-record.ts'
 import { ROLLBACK_MANIFEST } from '../../bundles/rollback.ts'
-import { writeUpgradeFile } from '../../bundles/upgrade-file.ts'
-import { withScratchDirectory } from '../../files/temporary-directories.ts'
+import { type LoadedEntry, splitBundle } from '../pack/former-code.ts'
 import { type Packed, type PackOptions, pack } from '../pack/pack.ts'
 import { packWithRollback } from '../pack/pack-rollback.ts'
 import { gatherPieces } from './packed-release.ts'
@@ -39,11 +37,8 @@ export async function packRelease(
     isRehearsed: true
   }
   if (previous === undefined || !hasRollback) return { ...(await pack(options)), rollback: false }
-  return await withScratchDirectory('previous', async (scratch) => {
-    const path = join(scratch, 'previous.upgrade')
-    const { bytes, content } = previous.entry
-    await writeUpgradeFile(path, bytes, await gatherPieces(previous.remote, archive), content.bundle.length)
-    const packed = await packWithRollback({ ...options, files: [path] })
-    return { ...packed, rollback: packed.contents.some((file) => file.path === ROLLBACK_MANIFEST) }
-  })
+  const bundled = await splitBundle(Buffer.concat(await gatherPieces(previous.remote, archive)))
+  const parents = options.parents.map((one): LoadedEntry => (one === previous.entry ? { ...one, bundled } : one))
+  const packed = await packWithRollback({ ...options, parents })
+  return { ...packed, rollback: packed.contents.some(({ path }) => path === ROLLBACK_MANIFEST) }
 }

@@ -13,8 +13,11 @@ import { listArchive } from './shared-files.ts'
 /** The current version of a class, and the upgrade log entry that introduced it. */
 export interface ClassInForce {
   upgrade: ClassUpgrade
-  entry: Pick<Envelope<Manifest>, 'hash' | 'content'>
+  entry: Pick<LoadedEntry, 'hash' | 'content' | 'bundled'>
 }
+
+/** An entry, with the files of its bundle if they are in memory. No upgrade file is needed for such an entry. */
+export type LoadedEntry = Envelope<Manifest> & { bundled?: BundledFiles }
 
 /** File contents by their path in the bundle. */
 export type BundledFiles = ReadonlyMap<string, Uint8Array>
@@ -44,6 +47,7 @@ export function classesInForce(parents: readonly Envelope<Manifest>[]): Map<stri
  * @throws Refusal UnknownClass if none of them contains the class
  */
 export async function formerCode({ upgrade, entry }: ClassInForce, paths: readonly string[]): Promise<BundledFiles> {
+  if (entry.bundled !== undefined) return collectModuleFiles(upgrade.object, entry.bundled)
   for (const path of paths) {
     if ((await readEntry(path)).hash !== entry.hash) continue
     return collectModuleFiles(upgrade.object, await readBundledFiles(path))
@@ -63,6 +67,11 @@ async function readBundledFiles(path: string): Promise<BundledFiles> {
     throw new Refusal('WrongBundle', `${path}: the bundle is damaged, or does not match the entry`, {
       fix: 'fetch the file again'
     })
+  return await splitBundle(bundle)
+}
+
+/** Returns the files of a verified bundle, without copying them. */
+export async function splitBundle(bundle: Uint8Array): Promise<BundledFiles> {
   const listed = await listArchive(bundle, 0)
   const names = new Names()
   for (const { name } of listed) names.add(name)

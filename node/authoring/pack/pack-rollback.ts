@@ -125,7 +125,8 @@ async function packWithDerived(options: PackOptions): Promise<Packed> {
       const { files = [], parents } = options
       const plan = planRollback(upgrade.content, classesInForce(parents))
       const isDerivable = replaces === undefined || plan.classes.every((one) => canRestoreReplaced(one, built, parents))
-      if (!isDerivable || files.length === 0 || plan.classes.length === 0) return new Map()
+      const hasCode = files.length > 0 || plan.classes.every(({ replaced }) => replaced.entry.bundled !== undefined)
+      if (!isDerivable || !hasCode || plan.classes.length === 0) return new Map()
       if (forbidsRollback(classes)) {
         lack = "it has undo: 'never'"
         return new Map()

@@ -28,7 +28,7 @@ export async function addRoutingFile(
   for (const [at, { to, object }] of built.classes.entries()) {
     if (findServer(upgrades[at]!) !== undefined) continue
     const former = restored.get(to)
-    const before = former && readSharing(former.upgrade, await readRoutingFile(former.entry.hash, files))
+    const before = former && readSharing(former.upgrade, await readRoutingFile(former.entry, files))
     if (before === 'undeclared') continue
     const { interchangeable } = built.declared.get(object)!.statics
     // This is only a warning, because classes written for earlier releases may use the name for their own purposes.
@@ -40,7 +40,12 @@ export async function addRoutingFile(
 }
 
 /** Returns null if the upgrade has no routing file, and undefined if the upgrade is not among the files. */
-async function readRoutingFile(hash: string, files: readonly string[]): Promise<string | null | undefined> {
+async function readRoutingFile(
+  { hash, bundled }: ClassInForce['entry'],
+  files: readonly string[]
+): Promise<string | null | undefined> {
+  if (bundled !== undefined)
+    return bundled.has(ROUTING_FILE) ? new TextDecoder().decode(bundled.get(ROUTING_FILE)) : null
   for (const path of files) {
     await using file = await openUpgradeFile(path)
     if (file.envelope.hash === hash) return await extractRoutingFile(file)
