@@ -100,7 +100,8 @@ function buildRow(status: Status, activities: Activities, peer: PeerStatus, obje
   )
   const cause = peer.missed ? peer.unreached?.text : reason || failed.findLast((one) => one.version > version)?.reason
   if (cause === undefined || isGone(peer)) return { peer, cells, state, text: activity.text }
-  const text = phase === 'waiting' && activity.state !== 'failed' && !activity.share ? cause : `${state}: ${cause}`
+  const isOwnWait = phase === 'waiting' && cause === reason && activity.state !== 'failed' && !activity.share
+  const text = isOwnWait ? cause : `${state}: ${cause}`
   return { peer, cells, state: text, text }
 }
 
