@@ -18,15 +18,11 @@ const listFlagsWithValues = (options: readonly Option[]): string[] =>
   listFlags(options.filter((one) => one.required || one.optional))
 
 function collectWords(program: Command): Words {
-  const leaves = [...commandsOf(program)]
-  const subcommands = Map.groupBy(
-    leaves.filter(([name]) => name.includes(' ')).map(([name]) => name.split(' ')),
-    ([first]) => first!
-  )
+  const groups = program.commands.filter((one) => one.commands.length > 0)
   return {
     commands: new Map(program.commands.map((one) => [one.name(), one.description()])),
-    subcommands: new Map([...subcommands].map(([first, names]) => [first, names.map(([, second]) => second!)])),
-    options: new Map(leaves.map(([name, command]) => [name, command.options])),
+    subcommands: new Map(groups.map((group) => [group.name(), group.commands.map((one) => one.name())])),
+    options: new Map([...commandsOf(program)].map(([name, command]) => [name, command.options])),
     global: program.options
   }
 }

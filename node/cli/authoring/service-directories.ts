@@ -5,7 +5,7 @@
 import { existsSync, readdirSync, statSync } from 'node:fs'
 import { dirname, join, relative, resolve } from 'node:path'
 import { getOrInsert } from '../../../src/caches.ts'
-import { hasCode } from '../../../src/error-codes.ts'
+import { unlessCode } from '../../../src/error-codes.ts'
 import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { option, type RemedyCommand, step } from '../../../src/remedy.ts'
 import type { UpgradeDefinition } from '../../../src/upgrade/define.ts'
@@ -19,14 +19,8 @@ const MAX_DEPTH = 2
 export const isVersionDirectory = (directory: string): boolean =>
   ['ts', 'js'].some((type) => existsSync(join(directory, `upgrade.${type}`)))
 
-function listEntries(directory: string) {
-  try {
-    return readdirSync(directory, { withFileTypes: true })
-  } catch (error) {
-    if (['ENOENT', 'ENOTDIR', 'EACCES'].some((code) => hasCode(error, code))) return []
-    throw error
-  }
-}
+const listEntries = (directory: string) =>
+  unlessCode(() => readdirSync(directory, { withFileTypes: true }), [], 'ENOENT', 'ENOTDIR', 'EACCES')
 
 /** Returns the highest version whose sources are in a directory, or 0 if there is none. */
 export function findNewestVersion(service: string): number {

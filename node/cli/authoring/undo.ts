@@ -6,7 +6,7 @@
 import { mkdir } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { didYouMean } from '../../../src/did-you-mean.ts'
-import { attempt, Refusal } from '../../../src/errors.ts'
+import { attempt, Refusal, toRefusal } from '../../../src/errors.ts'
 import { formatSome } from '../../../src/format.ts'
 import { advise, formatRemedy, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { formatTime } from '../../../src/schedule/duration.ts'
@@ -248,15 +248,10 @@ async function fetchIfKept(
   connection: Connection
 ): Promise<FetchedUpgrade | undefined> {
   if (before === undefined) return undefined
-  try {
-    const found = await connection.upgrade(before.hash)
-    // Fetching one piece tests whether peers have deleted the bundle.
-    await found.piece(0)
-    return found
-  } catch (error) {
-    if (error instanceof Refusal) return undefined
-    throw error
-  }
+  const found = await connection.upgrade(before.hash).catch(toRefusal)
+  // Fetching one piece tests whether peers have deleted the bundle.
+  if (found instanceof Refusal || (await found.piece(0).catch(toRefusal)) instanceof Refusal) return undefined
+  return found
 }
 
 /** Builds the refusal for a version that is itself the result of `undo`. The user has probably run the command twice. */

@@ -71,15 +71,13 @@ export interface DeliveryInit {
 }
 
 export class Delivery {
-  readonly #steps: Steps
-  readonly #options: DeployOptions
+  readonly #steps: Steps<DeployOptions>
   readonly #init: DeliveryInit
   readonly #file: string
   readonly #keptFile: string | null
 
-  constructor(steps: Steps, options: DeployOptions, init: DeliveryInit) {
+  constructor(steps: Steps<DeployOptions>, init: DeliveryInit) {
     this.#steps = steps
-    this.#options = options
     this.#init = init
     this.#file = init.file
     this.#keptFile = init.isTemporary === true ? null : init.file
@@ -89,12 +87,8 @@ export class Delivery {
     const incomplete = await this.#sign()
     if (incomplete !== undefined) return incomplete
     this.#steps.begin(`sending version ${this.#init.version}`)
-    const { sent, obstacles } = await injectUpgrade(
-      this.#steps.connect,
-      this.#file,
-      this.#options,
-      this.#steps.terminal
-    )
+    const { connect, options, terminal } = this.#steps
+    const { sent, obstacles } = await injectUpgrade(connect, this.#file, options, terminal)
     const warned = withObstacles(sent, obstacles)
     this.#init.report.injected(sent, obstacles)
     const answer = await this.awaitOutcome(manifest)
@@ -110,25 +104,25 @@ export class Delivery {
   /** Signs the upgrade file with the available keys. @returns The final result of the command if signatures are still missing. */
   async #sign(): Promise<Answer | undefined> {
     const count = async () => this.#init.trust.signatures('targets', await readEntry(this.#file))
-    const { sign, signWith } = this.#options
+    const { sign, signWith } = this.#steps.options
     const before = await count()
     // The root file may be older than the fleet's root, so the signatures are counted here and not by `sign`.
     if (before.present < before.threshold && (sign !== undefined || signWith !== undefined)) {
       this.#steps.begin(`signing ${this.#file}`)
-      await signUpgradeFile(this.#file, await readSigners(this.#options), null)
+      await signUpgradeFile(this.#file, await readSigners(this.#steps.options), null)
     }
     const { present, threshold } = await count()
     if (present >= threshold) return undefined
     const { version, source } = this.#init
-    const { past, future, force } = this.#options
+    const { past, future, force } = this.#steps.options
     const flags = [
       ...(past === undefined ? [] : ['--past', past]),
       ...(future === undefined ? [] : ['--future', future]),
       ...(force === true ? ['--force'] : []),
-      ...(this.#options.strict ? [] : ['--no-strict']),
-      ...(this.#options.effort === undefined ? [] : ['--effort', this.#options.effort]),
-      ...(this.#options.undo ? [] : ['--no-undo']),
-      ...(this.#options.undoOnFailure === true ? ['--undo-on-failure'] : [])
+      ...(this.#steps.options.strict ? [] : ['--no-strict']),
+      ...(this.#steps.options.effort === undefined ? [] : ['--effort', this.#steps.options.effort]),
+      ...(this.#steps.options.undo ? [] : ['--no-undo']),
+      ...(this.#steps.options.undoOnFailure === true ? ['--undo-on-failure'] : [])
     ]
     const reason = `${this.#file} has ${present} of ${threshold} signatures, so it was not injected`
     const json = { outcome: 'needs signatures', version, path: this.#file, reason }
@@ -140,13 +134,13 @@ export class Delivery {
 
   async awaitOutcome(manifest: Manifest): Promise<Answer> {
     const { version } = this.#init
-    const asks = this.#init.offersAcceptance === true && this.#options.undoOnFailure !== true
-    let waited = await this.#init.report.wait(version, this.#options)
+    const asks = this.#init.offersAcceptance === true && this.#steps.options.undoOnFailure !== true
+    let waited = await this.#init.report.wait(version, this.#steps.options)
     while (asks && waited.json.outcome !== 'done' && (await offerToAccept(this.#steps, version)))
-      waited = await this.#init.report.wait(version, this.#options)
+      waited = await this.#init.report.wait(version, this.#steps.options)
     const { outcome, reason, remedy } = waited.json
     const json = { outcome, version, path: this.#keptFile, reason, next: [], remedy }
-    const undoes = this.#options.undoOnFailure === true && outcome !== 'done'
+    const undoes = this.#steps.options.undoOnFailure === true && outcome !== 'done'
     const answer = await this.#init.report.conclude({ ...waited, json }, waited.json, manifest)
     if (undoes && isBlamed(waited.json)) return await this.#undo(answer)
     if (undoes)
@@ -157,11 +151,12 @@ export class Delivery {
   }
 
   async #undo(failed: Answer): Promise<Answer> {
+    const { connect, options, terminal } = this.#steps
     const { version, rollbackFile: path, correction } = this.#init
     const notUndone = (why: string, remedy: Remedy): Answer =>
       withNextSteps({ ...failed, text: `${failed.text}\nversion ${version} was not rolled back: ${why}` }, remedy)
     // `undo` acts on the newest version, and someone else may have injected a newer version in the meantime.
-    const { head, health = [] } = await this.#steps.connected(this.#options.peer, (connection) => connection.status())
+    const { head, health = [] } = await this.#steps.connected(options.peer, (connection) => connection.status())
     if (head.version !== version) return notUndone(`the fleet already has version ${head.version}`, [])
     const origins = health.flatMap(({ versions }) =>
       versions.flatMap((one) => (one.version === version ? (one.origin ?? []) : []))
@@ -173,18 +168,13 @@ export class Delivery {
       )
     this.#steps.begin(`rolling back version ${version}`)
     await mkdir(dirname(path), { recursive: true }).catch(unwritable(dirname(path)))
-    const undone = await undo(
-      this.#steps.connect,
-      undefined,
-      { ...this.#options, out: path },
-      this.#steps.terminal
-    ).catch(toRefusal)
+    const undone = await undo(connect, undefined, { ...options, out: path }, terminal).catch(toRefusal)
     if (undone instanceof Refusal)
       return notUndone(undone.remedy === undefined ? undone.message : undone.problem, undone.remedy?.slice(0, 1) ?? [])
     if (!undone.json.injected)
       return notUndone(`${path} needs more signatures`, adviseSigning(path, step('send it', upstart`inject ${path}`)))
     this.#steps.detail(undone.text)
-    const waited = await this.#init.report.wait(version + 1, this.#options)
+    const waited = await this.#init.report.wait(version + 1, options)
     const isComplete = waited.json.outcome === 'done'
     const state = isComplete
       ? `version ${version} was rolled back`

@@ -29,17 +29,15 @@ import type { Steps } from './steps.ts'
 type Fleet = FleetUpgrades & { trust: Trust }
 
 class ReleaseDeployment {
-  readonly #steps: Steps
-  readonly #options: DeployOptions
+  readonly #steps: Steps<DeployOptions>
   readonly #fleet: Fleet
   readonly #release: Release
   readonly #report: DeployReport
   /** Where the upgrade file waits for the signatures of other people. */
   readonly #keptFile: string
 
-  constructor(steps: Steps, options: DeployOptions, fleet: Fleet, release: Release) {
+  constructor(steps: Steps<DeployOptions>, fleet: Fleet, release: Release) {
     this.#steps = steps
-    this.#options = options
     this.#fleet = fleet
     this.#release = release
     this.#report = new DeployReport(steps, release.definition, fleet.status)
@@ -50,7 +48,7 @@ class ReleaseDeployment {
   #deliver(file: string): Delivery {
     const { definition, service } = this.#release
     const source = service.path
-    return new Delivery(this.#steps, this.#options, {
+    return new Delivery(this.#steps, {
       version: definition.version,
       file,
       isTemporary: file !== this.#keptFile,
@@ -70,18 +68,19 @@ class ReleaseDeployment {
     this.#steps.say(
       `there is nothing to deploy: version ${content.version} has these contents (${content.description})`
     )
-    const answer = this.#options.dryRun === true ? delivery.answerDryRun([], []) : await delivery.awaitOutcome(content)
+    const answer =
+      this.#steps.options.dryRun === true ? delivery.answerDryRun([], []) : await delivery.awaitOutcome(content)
     const unchanged = { ...answer, json: { ...answer.json, unchanged: true } }
-    return this.#options.past === undefined ? unchanged : this.#withNewListener(unchanged, content)
+    return this.#steps.options.past === undefined ? unchanged : this.#withNewListener(unchanged, content)
   }
 
   async deploy(scratch: string): Promise<Answer> {
     const { contents, notes } = this.#release
-    this.#report.begin(contents.description, this.#options.dryRun === true)
+    this.#report.begin(contents.description, this.#steps.options.dryRun === true)
     for (const line of noteLines(notes)) this.#steps.say(line)
     const packed = await this.#pack(join(scratch, 'release.upgrade'))
     this.#report.packed(packed)
-    if (this.#options.dryRun === true) return await this.#plan(packed, scratch)
+    if (this.#steps.options.dryRun === true) return await this.#plan(packed, scratch)
     await this.#refuseOvertaken()
     const file = await this.#chooseFile(packed)
     const answer = await this.#deliver(file).send(packed.manifest)
@@ -100,9 +99,9 @@ class ReleaseDeployment {
   }
 
   async #pack(out: string): Promise<CheckedUpgrade> {
-    const { undo, dryRun } = this.#options
+    const { undo, dryRun } = this.#steps.options
     const { definition, previous } = this.#release
-    const signers = dryRun === true || existsSync(this.#keptFile) ? [] : await readSigners(this.#options)
+    const signers = dryRun === true || existsSync(this.#keptFile) ? [] : await readSigners(this.#steps.options)
     this.#steps.begin(`packing version ${definition.version}`)
     const expiresMs = expiry(UPGRADE_LIFETIME, Date.now())
     const target = { fleet: this.#fleet.trust.fleet, out, expiresMs, signers, hasRollback: undo }
@@ -137,7 +136,7 @@ class ReleaseDeployment {
 
   /** Two versions with one number would fork the upgrade log, and a build leaves much time for that. */
   async #refuseOvertaken(): Promise<void> {
-    const { head, log } = await this.#steps.connected(this.#options.peer, (connection) => connection.status())
+    const { head, log } = await this.#steps.connected(this.#steps.options.peer, (connection) => connection.status())
     if (head.hash === this.#fleet.status.head.hash) return
     const problem = `version ${head.version} (${log.at(-1)?.description}) was deployed during the build, so nothing was sent`
     throw new Refusal('StaleParent', problem, {
@@ -158,7 +157,8 @@ class ReleaseDeployment {
   }
 }
 
-export async function deployRelease(steps: Steps, service: ServiceFile, options: DeployOptions): Promise<Answer> {
+export async function deployRelease(steps: Steps<DeployOptions>, service: ServiceFile): Promise<Answer> {
+  const { options } = steps
   await using reader = new FleetReader(steps)
   const fleet = await reader.read(service.settings.name)
   if (service.settings.build !== undefined) steps.begin(`building: ${service.settings.build}`)
@@ -169,7 +169,7 @@ export async function deployRelease(steps: Steps, service: ServiceFile, options:
       if (options.verbose !== true) for (const line of lines) steps.say(`  ${line}`)
     }
   })
-  const deployment = new ReleaseDeployment(steps, options, fleet, release)
+  const deployment = new ReleaseDeployment(steps, fleet, release)
   if (release.isUnchanged) return await deployment.awaitUnchanged()
   return await withScratchDirectory('release', (scratch) => deployment.deploy(scratch))
 }

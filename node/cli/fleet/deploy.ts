@@ -44,8 +44,6 @@ import { Delivery, type DeployOptions, holdsUpgrade, isSameUpgrade } from './dep
 import { DeployReport } from './deploy-report.ts'
 import { Steps } from './steps.ts'
 
-export type { DeployOptions }
-
 interface Sources {
   /** The parent directory of all versions, which also holds their upgrade files. */
   service: string
@@ -167,8 +165,7 @@ function refusePlaceholders({ directory, definition: { classes, programs } }: So
  * version in the fleet.
  */
 class Deployment {
-  readonly #steps: Steps
-  readonly #options: DeployOptions
+  readonly #steps: Steps<DeployOptions>
   readonly #sources: Sources
   readonly #status: Status
   readonly #trust: Trust
@@ -182,16 +179,15 @@ class Deployment {
   /** The upgrade files of earlier versions that have been found or fetched. */
   readonly #fetched = new Set<string>()
 
-  constructor(steps: Steps, options: DeployOptions, sources: Sources, fleet: Fleet, scratch?: string) {
+  constructor(steps: Steps<DeployOptions>, sources: Sources, fleet: Fleet, scratch?: string) {
     this.#steps = steps
-    this.#options = options
     this.#sources = sources
     this.#status = fleet.status
     this.#trust = fleet.trust
     this.#report = new DeployReport(steps, sources.definition, fleet.status)
     this.#file = upgradePath(sources.service, sources.version)
     const { service, directory, version } = sources
-    this.#delivery = new Delivery(steps, options, {
+    this.#delivery = new Delivery(steps, {
       version,
       file: this.#file,
       rollbackFile: join(service, `undo-${version}.upgrade`),
@@ -253,7 +249,7 @@ class Deployment {
   }
 
   async #readFromFleet(hash: string): Promise<Envelope<Manifest>> {
-    return (await this.#steps.connected(this.#options.peer, (connection) => connection.upgrade(hash))).envelope
+    return (await this.#steps.connected(this.#steps.options.peer, (connection) => connection.upgrade(hash))).envelope
   }
 
   #checkOrder(): void {
@@ -315,7 +311,7 @@ class Deployment {
     const failure = await provideUpgrade(hash, path, {
       status: this.#status,
       terminal: this.#steps.terminal,
-      connected: (addresses, use) => this.#steps.connected(addresses ?? this.#options.peer, use),
+      connected: (addresses, use) => this.#steps.connected(addresses ?? this.#steps.options.peer, use),
       note: (text) => this.#steps.say(`note: ${text}`),
       onFetch: () => this.#steps.begin(`fetching ${path}`)
     })
@@ -331,7 +327,7 @@ class Deployment {
   async #compareWithFleet({ hash }: LoggedUpgrade): Promise<Manifest> {
     const { service, directory, version } = this.#sources
     const [envelope, draft] = [await this.#readFromFleet(hash), this.#draft]
-    const { root, undo } = this.#options
+    const { root, undo } = this.#steps.options
     const options = { ...(await this.#fetchParents()), root, undo, check: false, out: draft }
     try {
       // A version that was packed and injected by hand may lack the settings for rehearsals.
@@ -355,12 +351,10 @@ class Deployment {
 
   async #packDraft(): Promise<CheckedUpgrade> {
     const { directory, definition } = this.#sources
-    const { root, strict, undo, effort = 'normal' } = this.#options
+    const { root, strict, undo, undoOnFailure, effort = 'normal' } = this.#steps.options
     // A replacement often cannot have a rollback, and nothing else gets past an aborted, failed or forked version.
     const isOnlyWay =
-      definition.replaces.length > 0 &&
-      replacementFor(this.#status) !== undefined &&
-      this.#options.undoOnFailure !== true
+      definition.replaces.length > 0 && replacementFor(this.#status) !== undefined && undoOnFailure !== true
     // An author who has written `undo: 'never'` has already decided against a rollback.
     const requireUndo = undo && !isOnlyWay && !forbidsRollback(definition.classes)
     // --no-strict accepts a change that callers notice, but the peers still rehearse the upgrade.
@@ -368,7 +362,7 @@ class Deployment {
     const options = { ...(await this.#fetchParents()), ...checks, root, undo, requireUndo, out: this.#draft }
     this.#steps.begin(`packing and checking ${directory}`)
     const packed = await packAndCheck(directory, options, this.#steps.terminal).catch((error: unknown) =>
-      adviseDeployFlags(error, this.#options)
+      adviseDeployFlags(error, this.#steps.options)
     )
     this.#report.packed({ ...packed, path: this.#file })
     return packed
@@ -401,7 +395,7 @@ export async function deploy(
     throw conflict('--undo-on-failure needs a rollback, but --no-undo omits it')
   const steps = new Steps(invocation, options)
   const service = await selectServiceFile(path, options.class, invocation.context?.file)
-  if (service !== undefined) return await (await import('./deploy-release.ts')).deployRelease(steps, service, options)
+  if (service !== undefined) return await (await import('./deploy-release.ts')).deployRelease(steps, service)
   const misplaced = (['past', 'future', 'force'] as const).find((name) => options[name] !== undefined)
   if (misplaced !== undefined)
     throw conflict(`--${misplaced} is only for a service file, and not for numbered directories`)
@@ -413,6 +407,6 @@ export async function deploy(
     const status = await connection.status()
     return { status, disputed: await listDisputed(connection, status), trust: await connection.trust() }
   })
-  const run = (scratch?: string) => new Deployment(steps, options, sources, fleet, scratch).run()
+  const run = (scratch?: string) => new Deployment(steps, sources, fleet, scratch).run()
   return await (options.dryRun === true ? withScratchDirectory('dry-run', run) : run())
 }

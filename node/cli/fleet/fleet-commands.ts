@@ -18,7 +18,7 @@ import {
   withFleet,
   withSigning
 } from '../options.ts'
-import type { DeployOptions } from './deploy.ts'
+import type { DeployOptions } from './deploy-delivery.ts'
 import type { NewFleetOptions } from './fleet-new.ts'
 import type { AddOptions } from './host-add.ts'
 import type { PatchOptions } from './host-patch.ts'

@@ -14,18 +14,20 @@ import { STATEMENT_DEFAULTS, type StatementOptions } from '../rollout/statement.
 
 const POLL_MS = 500
 
+type StepOptions = FleetOptions & { verbose?: boolean | undefined; undoOnFailure?: boolean }
+
 /**
  * Gives the steps of one command its fleet and its keys, and reports their progress. Progress goes to stderr, because stdout is
  * reserved for the final result.
  */
-export class Steps {
+export class Steps<Options extends StepOptions = StepOptions> {
   readonly #invocation: Invocation
-  readonly options: FleetOptions & { verbose?: boolean | undefined; undoOnFailure?: boolean }
+  readonly options: Options
   readonly terminal: Terminal
   readonly context: FleetContext | undefined
   #lastProgress = ''
 
-  constructor(invocation: Invocation, options: Steps['options']) {
+  constructor(invocation: Invocation, options: Options) {
     this.#invocation = invocation
     this.options = options
     this.terminal = invocation.terminal

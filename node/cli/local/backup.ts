@@ -15,6 +15,7 @@ import { describeUnignored } from '../../keys/work-tree.ts'
 import { intervalOf, readBackupRecord, recordRestoredBackup, withBackupRecord } from '../../operator/backup-record.ts'
 import { INCOMPLETE_BACKUP_REMEDY } from '../../operator/problems/state-kinds.ts'
 import { sayBytes, sinceWhen } from '../../os/text-layout.ts'
+import { nameOfUser } from '../../os/user-names.ts'
 import { describeAmnesia } from '../../relocation/backup/amnesia.ts'
 import { backUp } from '../../relocation/backup/backup.ts'
 import { type About, readAbout } from '../../relocation/backup/contents.ts'
@@ -162,7 +163,7 @@ export async function restoreCommand(
   const { peer, at } = about
   const lines = [
     `${options.data}: peer ${shortPeer(peer)} as it was ${sinceWhen(Date.parse(at), Date.now()).replace(' (since ', ' ago (')}`,
-    `the data belongs to ${await describeUser(owner)}, so run the peer as that user`,
+    `the data belongs to user ${nameOfUser(owner)}, so run the peer as that user`,
     ...objects.map((one) => objectText(one)),
     ...(configuration.length === 0 ? [] : [`written: ${configuration.join(', ')}`]),
     ...(merged === 0 ? [] : [`${merged} values came from other members' backups`]),
@@ -209,16 +210,6 @@ async function lookUpUser(name: string): Promise<Owner> {
       fix: 'create the user, or choose another one',
       cause
     })
-  }
-}
-
-async function describeUser(uid: number): Promise<string> {
-  try {
-    const { stdout } = await run('id', ['-un', '--', String(uid)])
-    return `user ${stdout.trim()}`
-  } catch {
-    // A user ID from a container may have no name on the host.
-    return `user ${uid}`
   }
 }
 

@@ -4,7 +4,6 @@
  * again after they have stopped.
  */
 
-import { execFileSync } from 'node:child_process'
 import { chmodSync, existsSync, lchownSync, mkdirSync, readdirSync, statSync, writeFileSync } from 'node:fs'
 import { dirname, isAbsolute, join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
@@ -20,6 +19,7 @@ import { packagesIn } from '../../files/state-files.ts'
 import { installerOf } from '../../library/program/installation.ts'
 import { RECORD } from '../../library/program/installation-record.ts'
 import { isExecutable } from '../../os/processes.ts'
+import { nameOfUser } from '../../os/user-names.ts'
 import type { PackedServer } from '../../runtime/server/server-runtime.ts'
 import { DatabaseTracker } from '../../sqlite/database-tracker.ts'
 import { filesOf, STATE_FILE } from '../../sqlite/object-state.ts'
@@ -345,12 +345,5 @@ function checkAway(data: string, before: HeldData, now: HeldData): void {
 
 /** Returns the user name for a unit, or undefined if the owner is root or the export is not made by root. */
 function findUserName(owner: Owner | undefined): string | undefined {
-  if (owner === undefined || owner.uid === 0) return undefined
-  const { uid } = owner
-  try {
-    return execFileSync('id', ['-un', '--', String(uid)], { encoding: 'utf8' }).trim()
-  } catch {
-    // A container's user may have no name on the host, so use the numeric ID.
-    return String(uid)
-  }
+  return owner === undefined || owner.uid === 0 ? undefined : nameOfUser(owner.uid)
 }
