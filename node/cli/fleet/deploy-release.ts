@@ -1,10 +1,8 @@
 /** Implements `deploy` for a service file (SPEC C61). It writes nothing into the application's directory, except through `build`. */
 import { existsSync } from 'node:fs'
 import { mkdir } from 'node:fs/promises'
-import { homedir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
-import { shortHash } from '../../../src/names.ts'
 import { advise, option, step, upstart } from '../../../src/remedy.ts'
 import type { Trust } from '../../../src/trust/trust.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
@@ -17,6 +15,7 @@ import { openUpgradeFile, readEntry, writeUpgradeFile } from '../../bundles/upgr
 import { removeFile } from '../../files/removed-trees.ts'
 import { withScratchDirectory } from '../../files/temporary-directories.ts'
 import { unwritable } from '../../os/system-errors.ts'
+import { keptUpgradePath } from '../authoring/kept-upgrades.ts'
 import type { CheckedUpgrade } from '../authoring/pack.ts'
 import { type Answer, noteLines, withNotes } from '../command-output.ts'
 import { expiry, readSigners, UPGRADE_LIFETIME } from '../options.ts'
@@ -41,8 +40,7 @@ class ReleaseDeployment {
     this.#fleet = fleet
     this.#release = release
     this.#report = new DeployReport(steps, release.definition, fleet.status)
-    const cache = process.env['XDG_CACHE_HOME'] || join(homedir(), '.cache')
-    this.#keptFile = join(cache, 'upstart', shortHash(fleet.trust.fleet), `${release.service.settings.name}.upgrade`)
+    this.#keptFile = keptUpgradePath(fleet.trust.fleet, release.service.settings.name)
   }
 
   #deliver(file: string): Delivery {
