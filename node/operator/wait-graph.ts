@@ -98,12 +98,14 @@ export class WaitGraph {
   }
 
   #isTurnProgressing(peer: PeerStatus): boolean {
-    const { turn, group } = peer
+    const { turn } = peer
     if (turn === undefined || turn.hasFailed || isOverdue(peer, this.#status.at)) return false
-    if (turn.stage !== 'waiting' || group === null) return true
-    return !this.#status.peers.some(
-      (one) => one !== peer && one.group === group && !isGone(one) && this.#isOutOfService(one)
-    )
+    return turn.stage !== 'waiting' || !this.#hasMemberOutOfService(peer)
+  }
+
+  #hasMemberOutOfService(peer: PeerStatus): boolean {
+    const isFellow = (one: PeerStatus): boolean => one !== peer && one.group === peer.group && !isGone(one)
+    return peer.group !== null && this.#status.peers.some((one) => isFellow(one) && this.#isOutOfService(one))
   }
 
   /** Whether a member will hold up its group until an operator acts. */
@@ -132,7 +134,9 @@ export class WaitGraph {
       const blocker = this.#judgeAwaited(id, object, record.target, wait)
       if (blocker !== undefined) return blocker
     }
-    return undefined
+    // An ordinary version is no repair, so an unready server needs all other members to be up. Its fault hides that wait too.
+    const needsAll = peer.conditions?.[object] === 'unready' && !awaitsRepair(this.#status, peer, object)
+    return needsAll && this.#hasMemberOutOfService(peer) ? 'blocked' : undefined
   }
 
   #judgeAwaited(id: string, object: string, target: number, wait: ObjectWait): Blocker | undefined {
