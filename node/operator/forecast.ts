@@ -22,8 +22,11 @@ const FAULTS: ReadonlyMap<string, Forecast['outcome']> = new Map([
   ['rehearsal-finding', 'rolled back'],
   ['rehearsal-incomplete', 'waits for you'],
   ['halted', 'waits for you'],
-  ['unhealthy', 'waits for you']
+  ['unhealthy', 'waits for you'],
+  ['flapping', 'waits for you']
 ])
+/** The faults that show only once a peer has installed the version. */
+const FAULTS_IN_SERVICE = new Set(['killed', 'unhealthy', 'flapping'])
 const HOST_FAULTS = new Set(['unreachable', 'postponed', 'disk', 'unit-stopped', 'overdue-turn', 'unhealthy', 'stuck'])
 /** The kinds of waits during which a peer is at work, or is about to be. */
 const WORKING = new Set(['rehearsal', 'check', 'turn', 'permit', 'beforeStop', 'ready', 'minReady'])
@@ -90,7 +93,7 @@ function judgeProgress(status: Status, upgrade: LoggedUpgrade): Verdict {
 /** Finds the faults of a version on the peers that have installed it. */
 const findFaults = (status: Status, { version }: LoggedUpgrade): Obstacle[] =>
   (status.fleetProblems ?? [])
-    .filter(({ kind, subject }) => (kind === 'killed' || kind === 'unhealthy') && subject.version === version)
+    .filter(({ kind, subject }) => FAULTS_IN_SERVICE.has(kind) && subject.version === version)
     .map((one) => describeProblem(status, one))
 
 function judgeInstalled(status: Status, upgrade: LoggedUpgrade, hosted: readonly Hosted[]): Verdict {
