@@ -10,7 +10,7 @@ import { describeProblem, type Obstacle } from './peer-obstacles.ts'
 import { seeExplanation } from './peer-remedies.ts'
 import { isStayingReady, isSwitching, nameIn, waitOf } from './peer-status.ts'
 import type { Forecast, LoggedUpgrade, PeerStatus, Status } from './status.ts'
-import { isAwayAsPlanned } from './turns.ts'
+import { findReturnDeadline, isAwayAsPlanned } from './turns.ts'
 import { findEnd, findVersionObstacles, listHosted, listInstallations } from './version-obstacles.ts'
 import { findNewestOf } from './version-remedies.ts'
 import { type Blocker, WaitGraph } from './wait-graph.ts'
@@ -138,8 +138,13 @@ function judgeRest(status: Status, upgrade: LoggedUpgrade, behind: readonly Host
   // The obstacle that holds the peers at present comes before one that they have yet to reach.
   const present = blocker && obstacles.find(({ peers }) => peers.includes(blocker.peer))
   const obstacle = present ?? (blocker && describeBlocker(status, graph, blocker)) ?? obstacles[0]
-  if (obstacle === undefined)
-    return { ...describeWork(status, behind), until: earliest(waits.map((one) => one.until ?? one.deadline)) }
+  if (obstacle === undefined) {
+    const isAwaited = (one: PeerStatus): boolean =>
+      behind.some(({ peer }) => peer === one || (one.group !== null && one.group === peer.group))
+    const returns = status.peers.filter(isAwaited).map((one) => findReturnDeadline(one, status.at))
+    const ends = waits.map((one) => one.until ?? one.deadline)
+    return { ...describeWork(status, behind), until: earliest([...ends, ...returns]) }
+  }
   const isInstalled = ({ peer, object }: Hosted): boolean => (peer.objects[object]?.version ?? 0) >= upgrade.version
   const until = earliest(waits.map((one) => (one.peers.length > 0 ? one.deadline : undefined)))
   const meanwhile = until === null ? '' : `; other peers stop waiting at ${formatTime(Date.parse(until))}`

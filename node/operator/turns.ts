@@ -1,9 +1,10 @@
 /** Interprets the turns in a status (SPEC X21): which stops are planned, and how a turn is described to operators. */
 
 import { formatSome } from '../../src/format.ts'
-import { explainsAbsence, isTurnOverdue, type Turn } from '../../src/overlay/protocol/turn.ts'
+import { explainsAbsence, isTurnOverdue, LONGEST_TURN_MS, type Turn } from '../../src/overlay/protocol/turn.ts'
 import { advise, formatOption, formatRemedy, upstart } from '../../src/remedy.ts'
 import { formatDuration, formatTime } from '../../src/schedule/duration.ts'
+import { shortened } from '../../src/waiting-times.ts'
 import { oneLine } from '../os/text-layout.ts'
 import { removePeer } from './peer-remedies.ts'
 import { isGone, nameOf } from './peer-status.ts'
@@ -17,6 +18,10 @@ export const isOverdue = ({ turn }: Pick<PeerStatus, 'turn'>, at: string): boole
 
 export const isAwayAsPlanned = ({ turn }: Pick<PeerStatus, 'turn'>, at: string): boolean =>
   explainsAbsence(turn, Date.parse(at))
+
+/** Returns when a host that is down as planned has to be back, or undefined for any other host. */
+export const findReturnDeadline = (peer: Pick<PeerStatus, 'turn' | 'missed'>, at: string): number | undefined =>
+  peer.missed && isAwayAsPlanned(peer, at) ? 1000 * peer.turn!.since + shortened(LONGEST_TURN_MS) : undefined
 
 /** Says what a host is doing in its turn, as a clause that follows the host's name. */
 export function describeTurn({ purpose, stage, order }: Turn, { objects }: Pick<PeerStatus, 'objects'>): string {
