@@ -1,10 +1,7 @@
 /** Builds the history that a peer reports as JSON: log entries, statements, trust roots and its own upgrades. */
-
 import type { UpgradeNote } from '../../src/overlay/gossip/peer-history.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
-import type { TrustedRoot } from '../../src/overlay/protocol/events.ts'
 import type { Statement, StatementBody } from '../../src/statements/statement.ts'
-import type { Entry } from '../../src/upgrade/manifest.ts'
 import { finishTarget } from '../../src/upgrade/server.ts'
 import type { SignedItem } from '../network/operator-protocol.ts'
 
@@ -98,33 +95,47 @@ export interface History {
 }
 
 export function historyOf({ id, log, statements, acceptances, roots, history }: Peer): History {
-  const received = (hash: string, keys: readonly string[]) => ({
-    at: timeOf(history.receivedAt(hash)),
-    hash,
-    keys: [...keys]
-  })
-  const numbered = ({ version, hash, bytes }: TrustedRoot | Entry) => ({ version, ...received(hash, signersOf(bytes)) })
+  const receivedAt = (hash: string): string | null => timeOf(history.receivedAt(hash))
   const entries = [...log.entries()].map(
-    (one): HistoryItem => ({ kind: 'entry', ...numbered(one), description: one.manifest.description })
+    ({ version, hash, manifest, bytes }): HistoryItem => ({
+      kind: 'entry',
+      at: receivedAt(hash),
+      version,
+      hash,
+      description: manifest.description,
+      keys: signersOf(bytes)
+    })
   )
   const finished = new Map([...log.entries()].map(({ hash, version }) => [finishTarget(hash), version]))
   const stated = reported([...statements.all()].sort((a, b) => a.body.sequence - b.body.sequence)).map(
     ({ hash, keys, body }): HistoryItem => ({
       kind: 'statement',
-      ...received(hash, keys),
+      at: receivedAt(hash),
+      hash,
+      keys: [...keys],
       statement: body,
       ...(body.what === 'approve' && finished.has(body.target) ? { finishes: finished.get(body.target)! } : {})
     })
   )
   const upgrades = history.upgrades.map((one): HistoryItem => ({ kind: 'upgrade', at: timeOf(one.endedAt), ...one }))
-  const rotations = roots.trust.roots.slice(1).map((one): HistoryItem => ({ kind: 'root', ...numbered(one) }))
+  const rotations = roots.trust.roots.slice(1).map(
+    ({ version, hash, bytes }): HistoryItem => ({
+      kind: 'root',
+      at: receivedAt(hash),
+      version,
+      hash,
+      keys: signersOf(bytes)
+    })
+  )
   const items = [...rotations, ...entries, ...stated, ...upgrades].sort((a, b) =>
     (a.at ?? '').localeCompare(b.at ?? '')
   )
   const accepted = acceptances.map(
     ({ hash, keys, body: { target: entry, ids, note } }): AcceptedFindings => ({
       kind: 'acceptance',
-      ...received(hash, keys),
+      at: receivedAt(hash),
+      hash,
+      keys: [...keys],
       entry,
       ids,
       note

@@ -9,7 +9,6 @@ import {
   type RosterStep,
   select
 } from '../../../src/statements/roster-steps.ts'
-import { isReplicated } from '../../authoring/scaffold/replicated-scaffold.ts'
 import { readVoters } from '../../operator/lost-majority.ts'
 import { namesIn } from '../../operator/peer-status.ts'
 import type { Status } from '../../operator/status.ts'
@@ -48,6 +47,8 @@ export interface ChangedMembers {
 
 /** Returns the replicated classes that a group runs. Such a class calls itself, so only the manifests of callers are fetched. */
 async function findReplicated(connection: Connection, { peers, log }: Status, group: string): Promise<string[]> {
+  // That module loads the whole library of replicated classes, which would slow the start of every command.
+  const { isReplicated } = await import('../../authoring/scaffold/replicated-scaffold.ts')
   const members = peers.filter((one) => one.group === group)
   const found = new Set(members.flatMap(({ voting = {} }) => Object.keys(voting)))
   for (const { version, hash, classes } of log)

@@ -89,7 +89,7 @@ const DEFECTS: readonly (readonly [what: string, from: string, to: string])[] = 
 
 /** These defects appear only in scenarios with servers. */
 const SERVER_DEFECTS: typeof DEFECTS = [
-  ['a server counts as ready once it runs', 'this.server?.isReady(this.#current.crashes > 0)', 'true'],
+  ['a server counts as ready once it runs', 'this.server?.isReady', 'true'],
   [
     'a running server is upgraded without a permit',
     "if (this.#isStopped(claim, now)) return 'down'",
