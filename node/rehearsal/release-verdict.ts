@@ -43,8 +43,10 @@ export function judgeRelease(findings: readonly Finding[], rules: ReleaseRules, 
     return cause === undefined ? { ...finding, halts: false, isReported: true } : { ...finding, cause }
   }
   const isChange = ({ kind, halts }: Finding): boolean => halts && CHANGED_VALUES.has(kind)
-  const changed = new Set(findings.flatMap((one) => (one.after === 'upgrade' && isChange(one) ? [one.subject] : [])))
-  // The rollback keeps the data, so the old code usually shows the same change again.
+  const changed = new Set(
+    findings.flatMap(({ after, halts, subject }) => (after === 'upgrade' && halts ? [subject] : []))
+  )
+  // The rollback keeps the data, so the old code usually shows a difference in the same route again.
   const isRepeated = (one: Finding): boolean => one.after === 'rollback' && isChange(one) && changed.has(one.subject)
   const others = findings.filter((one) => !breaksRollback(one) && !isRepeated(one))
   return [...joinRollbackFailures(findings.filter(breaksRollback)), ...others.map(judge)]
