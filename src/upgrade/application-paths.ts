@@ -37,20 +37,33 @@ function toExpression(pattern: string): string {
   return `${plain.includes('/') ? '^' : '(^|/)'}${body}(/|$)`
 }
 
+/** Whether a path is the entry itself or a companion of it, or is below one of them. A directory can have a companion's name. */
+function belongsTo(entry: string, path: string): boolean {
+  if (!path.startsWith(entry)) return false
+  const [suffix = ''] = path.slice(entry.length).split('/', 1)
+  return withoutCompanionSuffix(suffix) === ''
+}
+
 /** All paths are relative to the application's directory, and have no trailing slash. */
 export class ApplicationPaths {
   readonly #data: readonly string[]
   readonly #scratch: RegExp
+  readonly #ownScratch: readonly RegExp[]
 
   constructor({ data, scratch }: { data: readonly string[]; scratch: readonly string[] }) {
     this.#data = data.map(withoutTrailingSlash)
     this.#scratch = new RegExp([...DEFAULT_SCRATCH, ...scratch].map(toExpression).join('|'), 's')
+    this.#ownScratch = scratch.map((pattern) => new RegExp(toExpression(pattern), 's'))
+  }
+
+  /** The entries of `data`. */
+  get data(): readonly string[] {
+    return this.#data
   }
 
   /** Whether a path is listed in `data`, is inside a listed directory, or is a companion of a listed SQLite database. */
   isData(path: string): boolean {
-    const database = withoutCompanionSuffix(path)
-    return this.#data.some((one) => path === one || database === one || path.startsWith(`${one}/`))
+    return this.#data.some((one) => belongsTo(one, path))
   }
 
   /** Whether a directory has an entry of `data` below it. */
@@ -61,5 +74,10 @@ export class ApplicationPaths {
   /** Whether a file may be dropped. Data is never scratch, whatever its name. */
   isScratch(path: string): boolean {
     return this.#scratch.test(path) && !this.isData(path)
+  }
+
+  /** Whether the application's own `scratch` matches a file, as opposed to the default patterns. */
+  isListedAsScratch(path: string): boolean {
+    return this.#ownScratch.some((pattern) => pattern.test(path))
   }
 }

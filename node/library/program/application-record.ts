@@ -14,6 +14,10 @@ export interface MigrationRecord {
   /** The hash of the version's archive. */
   archive: string
   isDataChanged: boolean
+  /** The entries of `data` that were kept for this version. A later version must not drop one merely by omitting it. */
+  data: readonly string[]
+  /** Why the first `migrate` on existing data has not finished. The archive is an empty string in that case. */
+  unfinished?: string
 }
 
 /** Returns undefined if no version from a service file has been installed in the directory. */

@@ -101,9 +101,14 @@ class FreshDirectory {
   }
 
   /** Records what the application's command did, says what was dropped, and returns the outcome. */
-  finish({ rewritten, scratch }: Survey, isDataChanged: boolean, isRollback: boolean): InPlaceOutcome {
+  finish(
+    { rewritten, scratch }: Survey,
+    { data }: ApplicationPaths,
+    isDataChanged: boolean,
+    isRollback: boolean
+  ): InPlaceOutcome {
     const { directory, log } = this.#context
-    writeMigration(directory, { archive: this.#code.packed.sha256, isDataChanged: isDataChanged && !isRollback })
+    writeMigration(directory, { archive: this.#code.packed.sha256, isDataChanged: isDataChanged && !isRollback, data })
     const dropped = scratch.filter((path) => sourceOfCache(path) === undefined)
     if (rewritten.length > 0)
       log(`the service had rewritten these shipped files, which were replaced: ${listPaths(rewritten)}`)
@@ -162,7 +167,7 @@ export class ApplicationUpgrade implements InPlaceTransform {
     }
     const context = { ...this.#context, version: this.#context.to, meanwhile }
     const isDataChanged = await runDataCommand('migrate', this.#code, context)
-    return this.#fresh.finish(survey!, isDataChanged, false)
+    return this.#fresh.finish(survey!, this.#paths, isDataChanged, false)
   }
 
   #refuseStrays(strays: readonly string[]): void {
@@ -222,7 +227,7 @@ export class ApplicationRollback implements InPlaceTransform {
     const survey = new StrayFinder(directory, this.#paths).survey()
     await this.#save(survey.strays)
     this.#fresh.takeOver(this.#paths)
-    return this.#fresh.finish(survey, isDataChanged, true)
+    return this.#fresh.finish(survey, this.#paths, isDataChanged, true)
   }
 
   /** Moves stray files out of the way. The new directories are private, because the file's own directory may have been. */

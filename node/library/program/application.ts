@@ -2,6 +2,7 @@
  * Runs a program from a service file (SPEC Y30 to Y32). Such an application is an ordinary program with a directory, whose
  * migration and rollback are generated. This file is the entry point of the generated modules.
  */
+import { errorMessage } from '../../../src/error-codes.ts'
 import { FIRST_INSTALLATION, START_EARLY } from '../../../src/http-method.ts'
 import type { ObjectProgram } from '../../../src/upgrade/program.ts'
 import type { HostedObject, ObjectContext } from '../../../src/versions/author-api.ts'
@@ -17,7 +18,7 @@ import {
   type OlderCode
 } from './application-transforms.ts'
 import { installWithoutCache, type PackedFiles } from './installation.ts'
-import { installedArchive, readRecord, writeRecord } from './installation-record.ts'
+import { installedArchive, isMissing, readRecord, writeRecord } from './installation-record.ts'
 import { createDataDirectories } from './kept-files.ts'
 import { objectOf } from './object.ts'
 
@@ -54,20 +55,35 @@ export function applicationOf(program: ObjectProgram & ApplicationCommands, bund
 /**
  * Installs the code and runs `migrate`, unless a transform function or an earlier start has done so. The record of the migration
  * is written last, so an interrupted installation is repeated.
+ * @throws Error if `migrate` fails, or has been interrupted on adopted data
  */
 async function installIfMissing(code: ApplicationCode, context: InstallationContext): Promise<void> {
   const { application, bundle, packed } = code
   const { directory, log } = context
   makeDirectories(directory)
+  const earlier = readMigration(directory)
+  if (earlier?.unfinished !== undefined)
+    throw new Error(`${earlier.unfinished}. The copied data may be partly migrated, so adopt the service again`)
+  const isAdopted = earlier === undefined && application.data.some((path) => !isMissing(directory, path))
   const isInstalled = installedArchive(directory) === packed.sha256
   const installed = isInstalled ? undefined : await installWithoutCache(bundle, packed, directory, directory + PACKAGES)
   for (const message of installed?.messages ?? []) log(message)
   createDataDirectories(directory, application.data)
-  if (readMigration(directory)?.archive === packed.sha256) return
+  if (earlier?.archive === packed.sha256) return
+  const data = [...new Set([...(earlier?.data ?? []), ...application.data])]
+  // The rollback of a numbered version starts this code on the current data, like any other rollback.
+  const isDue = application.migrate !== undefined && installed?.isReturn !== true
+  // Any other state is discarded with a failed attempt, but the peer hands adopted data to the next attempt as it is.
+  const markUnfinished = (unfinished: string): void => {
+    if (isDue && isAdopted) writeMigration(directory, { archive: '', isDataChanged: true, data, unfinished })
+  }
   try {
-    // The rollback of a numbered version starts this code on the current data, like any other rollback.
-    const isDataChanged = installed?.isReturn !== true && (await runDataCommand('migrate', code, context))
-    writeMigration(directory, { archive: packed.sha256, isDataChanged })
+    markUnfinished('"migrate" was interrupted')
+    const isDataChanged = isDue && (await runDataCommand('migrate', code, context))
+    writeMigration(directory, { archive: packed.sha256, isDataChanged, data })
+  } catch (error) {
+    markUnfinished(errorMessage(error))
+    throw error
   } finally {
     // The peer takes whatever is newer than this record for the writes of clients (SPEC L22).
     writeRecord(directory, readRecord(directory))

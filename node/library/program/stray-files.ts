@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { unlessCode } from '../../../src/error-codes.ts'
 import { Refusal } from '../../../src/errors.ts'
 import {
-  type ApplicationPaths,
+  ApplicationPaths,
   withoutCompanionSuffix,
   withoutTrailingSlash
 } from '../../../src/upgrade/application-paths.ts'
@@ -43,6 +43,8 @@ export class StrayFinder {
   readonly installed: Installed
   readonly #directory: string
   readonly #paths: ApplicationPaths
+  /** What the installed version keeps as data. */
+  readonly #former: ApplicationPaths
   /** In a numbered version, a shipped file that the service has changed is data, so it must not be replaced with a mere note. */
   readonly #mayReplace: boolean
   /** The stamps of the files that were intact when they were last read. */
@@ -53,7 +55,9 @@ export class StrayFinder {
     this.#directory = directory
     this.#paths = paths
     this.installed = readInstalled(directory)
-    this.#mayReplace = readMigration(directory)?.archive === this.installed.archive
+    const migration = readMigration(directory)
+    this.#former = new ApplicationPaths({ data: migration?.data ?? [], scratch: [] })
+    this.#mayReplace = migration?.archive === this.installed.archive
   }
 
   survey(): Survey {
@@ -73,6 +77,7 @@ export class StrayFinder {
       // Sockets and FIFOs hold no data.
       else if (!entry.isFile() && !entry.isSymbolicLink()) continue
       else if (this.#isIntact(path)) survey.intact.add(path)
+      else if (this.#mayHoldData(path)) survey.strays.push(bytes)
       else if (this.#paths.isScratch(path)) survey.scratch.push(path)
       else if (this.#isReplaceable(path)) survey.rewritten.push(path)
       else survey.strays.push(bytes)
@@ -89,6 +94,11 @@ export class StrayFinder {
     if (unlessCode(() => fingerprint(file), null, 'ENOENT') !== shipped) return false
     if (stamp !== undefined) this.#stamps.set(path, stamp)
     return true
+  }
+
+  /** The default patterns are only a guess, so they apply neither to former data nor to a symlink that leads to data. */
+  #mayHoldData(path: string): boolean {
+    return this.#paths.containsData(path) || (this.#former.isData(path) && !this.#paths.isListedAsScratch(path))
   }
 
   /** A database that was committed by mistake holds live data, so it is never replaced. */

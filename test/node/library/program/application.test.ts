@@ -99,6 +99,47 @@ describe('an application from a service file', function () {
       })
     })
 
+    it('Y30: what is no longer listed as data halts, although it looks like a log, until "scratch" lists it', async () => {
+      const first = await site.version({ a: '1' }, { data: ['events.log', 'tmp/uploads/'] })
+      await site.install(first)
+      site.write({ 'events.log': 'orders', 'tmp/uploads/a': 'upload', 'app.log': '' })
+      await assert.rejects(site.upgrade(await site.version({ a: '2' }, { data: [] })), {
+        name: 'StrayFiles',
+        message: /written events\.log, tmp\/uploads\/a, which/
+      })
+      await site.upgrade(await site.version({ a: '2' }, { data: ['events.log'], scratch: ['/tmp'] }))
+      assert.deepEqual(site.read(), { a: '2', 'events.log': 'orders' })
+    })
+
+    it('Y30: the data of a version that was rolled back is neither dropped nor replaced', async () => {
+      const first = await site.version({ a: '1', 'notes.json': 'seed' }, { data: [] })
+      const second = await site.version({ a: '2' }, { data: ['events.log', 'notes.json'] })
+      await site.install(first)
+      await site.upgrade(second)
+      site.write({ 'events.log': 'orders', 'notes.json': 'live' })
+      await site.rollBack(second, first)
+      await assert.rejects(site.upgrade(await site.version({ a: '3', 'notes.json': 'seed' }, { data: [] })), {
+        name: 'StrayFiles',
+        message: /written events\.log, notes\.json, which/
+      })
+    })
+
+    it('Y30: a directory with the name of a companion file keeps its contents', async () => {
+      await site.install(await site.version({ a: '1' }, { data: ['db'] }))
+      const kept = { 'db/table': 'rows', 'db-wal/0/segment': 'last rows' }
+      site.write(kept)
+      await site.upgrade(await site.version({ a: '2' }, { data: ['db'] }))
+      assert.deepEqual(site.read(), { a: '2', ...kept })
+    })
+
+    it('Y30: a symlink that leads to data is not dropped as a scratch file', async () => {
+      await site.install(await site.version({ a: '1' }, { data: [] }))
+      symlinkSync(site.root, join(site.live, 'logs'))
+      await assert.rejects(site.upgrade(await site.version({ a: '2' }, { data: ['logs/audit.db'] })), {
+        name: 'StrayFiles'
+      })
+    })
+
     it('Y30: Python keeps the caches of unchanged modules, and only those', async () => {
       await site.install(await site.version({ 'same.py': '1', 'changed.py': '1', 'edited.py': '1' }, { data: [] }))
       utimesSync(join(site.live, 'same.py'), 1000, 1000)
@@ -153,6 +194,23 @@ describe('an application from a service file', function () {
       await assert.rejects(site.install(first), /"migrate" failed/)
       await site.install(first)
       assert.equal(site.read()['db'], '\n\n')
+    })
+
+    it('Y31: adopted data is not migrated again after a migration that did not finish', async () => {
+      const migrate = shell('echo step >> db; [ $(wc -l < db) = 3 ]')
+      const first = await site.version({ a: '1' }, { data: ['db'], migrate })
+      site.write({ db: 'rows\n' })
+      await assert.rejects(site.install(first), /"migrate" failed/)
+      await assert.rejects(site.install(first), /"migrate" failed.*partly migrated.*adopt the service again/)
+      assert.equal(site.read()['db'], 'rows\nstep\n')
+    })
+
+    it('Y31: adopted data is migrated once', async () => {
+      const first = await site.version({ a: '1' }, { data: ['db'], migrate: shell('echo step >> db') })
+      site.write({ db: 'rows\n' })
+      await site.install(first)
+      await site.install(first)
+      assert.equal(site.read()['db'], 'rows\nstep\n')
     })
 
     it('Y31: a failure leaves the old data unchanged, and quotes the command', async () => {
