@@ -21,9 +21,11 @@ const NEEDED_RELEASE = [0, 5] as const
 
 const namesOf = (peers: readonly PeerStatus[]): string => formatSome(peers.map(nameOf).sort())
 
-function chooseOne({ settings, placeOf }: ServiceFile, peers: PeerStatus[], object: string): ReleaseHosts {
+function chooseOne({ settings, placeOf }: ServiceFile, known: readonly PeerStatus[], object: string): ReleaseHosts {
   const label = fileNameOf(settings.name)
-  const holders = peers.filter(({ objects }) => (objects[object]?.version ?? 0) > 0)
+  const hasData = ({ objects }: PeerStatus): boolean => (objects[object]?.version ?? 0) > 0
+  const peers = known.filter((peer) => !isGone(peer))
+  const holders = peers.filter(hasData)
   const labelled = peers.filter(({ labels }) => labels[label] === 'here')
   if (holders.length > 1)
     throw new Refusal(
@@ -44,6 +46,13 @@ function chooseOne({ settings, placeOf }: ServiceFile, peers: PeerStatus[], obje
     })
   }
   if (labelled.length === 1) return { peers: labelled, labels: { [label]: 'here' } }
+  const former = known.find(hasData)
+  if (holders.length === 0 && former !== undefined)
+    throw new Refusal(
+      'Usage',
+      `the data of ${settings.name} is on ${nameOf(former)}, which is no longer in the fleet, so the service would start empty`,
+      { fix: advise('repair', 'to start it empty, choose a host', upstart`host add HOST --set label+=${label}=here`) }
+    )
   const [only, ...others] = holders.length === 1 ? holders : peers
   if (only === undefined || others.length > 0)
     throw new Refusal(
@@ -62,8 +71,8 @@ function chooseOne({ settings, placeOf }: ServiceFile, peers: PeerStatus[], obje
  * @throws Refusal if the service is for one host, and it is not clear for which
  */
 export function chooseHosts(service: ServiceFile, known: readonly PeerStatus[], object: string): ReleaseHosts {
+  if (service.settings.hosts === 'one') return chooseOne(service, known, object)
   const peers = known.filter((peer) => !isGone(peer))
-  if (service.settings.hosts === 'one') return chooseOne(service, peers, object)
   const { schedule } = service.settings
   const places = schedule && placesOf(schedule.when)
   const wanted = Object.entries(places?.kind === 'where' ? places.labels : {})

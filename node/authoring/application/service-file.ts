@@ -76,9 +76,20 @@ const line = (example: string) =>
     .max(MAX_LINE)
     .regex(/^[^\0]*$/)
 
-/** A single value may stand for a list. */
-const list = <Item extends z.ZodType>(item: Item) =>
-  z.preprocess((given) => (typeof given === 'string' ? [given] : given), z.array(item).max(MAX_PATHS)).default([])
+/** A single value may stand for a list. An entry that would silently match nothing is refused, because data would then be shipped. */
+function toList(given: unknown, context: z.core.$RefinementCtx): unknown {
+  const entries: unknown = typeof given === 'string' ? [given] : given
+  if (typeof given === 'string' && given.includes(', '))
+    context.addIssue({ code: 'custom', message: `"${given}" would be one entry; write the list as [${given}]` })
+  for (const [index, entry] of (Array.isArray(entries) ? entries : []).entries()) {
+    if (typeof entry !== 'string' || !entry.includes('\\')) continue
+    const message = `${entry} has a backslash; write ${entry.replaceAll('\\', '/')}`
+    context.addIssue({ code: 'custom', message, path: [index] })
+  }
+  return entries
+}
+
+const list = <Item extends z.ZodType>(item: Item) => z.preprocess(toList, z.array(item).max(MAX_PATHS)).default([])
 
 const isOutside = (path: string): boolean => isAbsolute(path) || /^(~|\.\.)(\/|$)/.test(normalize(path))
 

@@ -21,7 +21,6 @@ import { obstacle } from '../../os/system-errors.ts'
 import {
   checkSizes,
   type FoundFile,
-  isExcluded,
   isInside,
   NEVER_PACKED,
   NOT_UTF8,
@@ -51,6 +50,17 @@ const KEY_FILE = /\.(pem|key|der|p12|pfx|jks|ppk)$|^id_\w+$/
 function listParents(path: string): string[] {
   const parent = dirname(path)
   return parent === '.' ? [] : [parent, ...listParents(parent)]
+}
+
+/** Node's wildcards skip the names that begin with a dot, so this puts a character in front that no name can have. */
+const revealHidden = (path: string): string => path.replaceAll(/(?<=^|[/{,])\./g, '\0.')
+
+/** As in .gitignore, a leading slash anchors a pattern, and wildcards match hidden files. */
+function matchesPattern(path: string, pattern: string): boolean {
+  const plain = withoutTrailingSlash(pattern.replace(/^\.?\//, ''))
+  const subject = /^\.?\//.test(pattern) || plain.includes('/') ? path : basename(path)
+  const revealed = revealHidden(subject)
+  return matchesGlob(subject, plain) || (revealed !== subject && matchesGlob(revealed, revealHidden(plain)))
 }
 
 /** Peers keep installed packages outside of the state, so that a migration does not have to copy them. */
@@ -108,12 +118,7 @@ class Selection {
   isOmitted(path: string): boolean {
     const name = basename(path)
     if (NEVER_PACKED.has(name) || NOT_OF_APPLICATION.test(name) || this.#paths.isData(path)) return true
-    // As in .gitignore, a leading slash anchors a pattern.
-    return this.#service.settings.exclude.some((pattern) =>
-      /^\.?\//.test(pattern)
-        ? matchesGlob(path, withoutTrailingSlash(pattern.replace(/^\.?\//, '')))
-        : isExcluded(path, [pattern])
-    )
+    return this.#service.settings.exclude.some((pattern) => matchesPattern(path, pattern))
   }
 
   isBelowOmitted(path: string): boolean {

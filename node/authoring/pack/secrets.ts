@@ -118,8 +118,10 @@ const isDerKey = (key: Buffer): boolean =>
 /** Templates such as `.env.example` contain no secrets. */
 const TEMPLATE = /[._-](example|sample|template|dist|defaults?)$/i
 const ENVIRONMENT = /^\.env(rc|\..+)?$|.\.env$/i
+/** The copies that editors make of an environment file, and names such as `.env-production`. */
+const ENVIRONMENT_VARIANT = /^#?\.env(rc)?[-_~#]|^#\.env\.|\.env~$/i
 export const isEnvironmentFile = (path: string): boolean =>
-  ENVIRONMENT.test(basename(path)) && !TEMPLATE.test(basename(path))
+  [ENVIRONMENT, ENVIRONMENT_VARIANT].some((name) => name.test(basename(path))) && !TEMPLATE.test(basename(path))
 const BY_NAME: readonly [name: RegExp, what: string][] = [
   [ENVIRONMENT, 'an environment file'],
   [/^[._]netrc$|^\.(pgpass|my\.cnf|pypirc|git-credentials|htpasswd|vault-token|dockercfg|s3cfg)$/, 'a password file'],

@@ -58,6 +58,19 @@ include: [out/lib]\nexclude: ['*.map', /docs]`,
       assert.match((await build()).notes.join(), /not shipped: \.env \(an environment file\)/)
     })
 
+  it('U31: it has no copy or variant of an environment file', async () => {
+    const never = ['.env~', '#.env#', '.env-production', '.env_local', 'prod.env~']
+    app.write(Object.fromEntries([...never, '.env-example', '.environment.js'].map((name) => [name, 'x'])))
+    assert.deepEqual(await shipped(), ['.env-example', '.environment.js'])
+  })
+
+  it('U31: the wildcards of "exclude" match hidden files', async () => {
+    const never = ['private/.token', 'dumps/.old/a', 'lib/.db.bak', '.config/.a']
+    app.write(Object.fromEntries([...never, 'lib/.kept'].map((name) => [name, 'x'])))
+    app.write({ [FILE]: `${BASE}exclude: ['/private/*', 'dumps/**', '*.bak', '.config/*']` })
+    assert.deepEqual(await shipped(), ['lib/.kept'])
+  })
+
   it('U31: a private key in source code is refused, and only that of a package can be included', async () => {
     app.write({ 'node_modules/ssh/keys.js': `exports.key = \`${KEY}\`` })
     await assert.rejects(build(), { name: 'Usage', message: /node_modules\/ssh\/keys.js contains a private key/ })

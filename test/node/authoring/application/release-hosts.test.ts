@@ -35,6 +35,16 @@ describe('the hosts of a release', () => {
       assert.throws(() => choose('one', peer('a', first), peer('b', second)), { name: 'Usage', message })
   })
 
+  it('U32: only a label moves the service away from a host that has left with the data', () => {
+    const left = peer('b', { ...HOLDER, gone: true })
+    assert.throws(() => choose('one', peer('a'), left), {
+      name: 'Usage',
+      message: /data of Desk is on b .*start empty/
+    })
+    assert.deepEqual(choose('one', peer('a', LABELLED), left).labels, { desk: 'here' })
+    assert.deepEqual(choose('one', peer('a', HOLDER), left).labels, { 'upstart.peer': 'id-a' })
+  })
+
   it('U30: it refuses peers before 0.5.0, but only those that would run the service', () => {
     const older = [peer('b', { release: '0.4.0+538c682e' }), peer('c', { release: null })]
     checkPeerReleases(choose('one', peer('a', LABELLED), ...older))

@@ -26,6 +26,13 @@ schedule: { canary: { count: 1, soak: 10m } }
     assert.deepEqual([settings.strict, settings.needs], [true, { network: true }])
   })
 
+  it('U30: it reads the same settings in the encodings and line endings of Windows', () => {
+    const text = `${MINIMAL}data:\n  - café.db\nbuild: |\n  a\n  b\n`
+    const saved = `\u{feff}${text.replaceAll('\n', '\r\n')}`
+    for (const encoding of ['utf8', 'utf16le'] as const)
+      assert.deepEqual(parseServiceFile('file', Buffer.from(saved, encoding)).settings, parse(text).settings)
+  })
+
   const mistakes: [what: string, text: string, problem: RegExp, fix: RegExp][] = [
     ['a misspelt key', 'name: Desk\ncomand: x\nhosts: one', /:2:1: comand: unknown key$/, /did you mean command\?/],
     ['the key of another tool', `${MINIMAL}env: { A: b }`, /:4:1: env: unknown key/, /did you mean variables\?/],
@@ -53,6 +60,14 @@ schedule: { canary: { count: 1, soak: 10m } }
       /relative path/
     ],
     ['data at an absolute path', `${MINIMAL}data: [/var/lib/db]`, /data: \/var\/lib\/db is outside/, /relative path/],
+    [
+      'a list without brackets',
+      `${MINIMAL}data: db.sqlite3, media`,
+      /:4:1: data: .* one entry/,
+      /\[db.sqlite3, media\]/
+    ],
+    ['a path of Windows', `${MINIMAL}data: [a, var\\db]`, /:4:11: data: var\\db has a backslash/, /var\/db/],
+    ['a pattern of Windows', `${MINIMAL}exclude: config\\local`, /exclude: .* backslash/, /config\/local/],
     ['the whole directory as data', `${MINIMAL}data: [.]`, /data: this is the whole application/, /single files/],
     ['a migration without data', `${MINIMAL}migrate: x`, /:4:1: migrate: .*external database/, /list .* in "data"/],
     ['a lone reverse migration', `${MINIMAL}revert: x`, /revert: there is no "migrate"/, /add that key/],
