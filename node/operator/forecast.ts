@@ -50,7 +50,8 @@ export function forecast(status: Status, name: string): Forecast {
   const progress = upgrade && judgeProgress(status, upgrade)
   const end = findEnd(status, known.hash)
   // If an earlier version was aborted too late to stop the roll-out, every peer may already run this version.
-  if (end === undefined || (progress?.state === 'done' && !upgrade!.aborted)) return complete(progress!)
+  const isPassed = end?.kind === 'aborted' && progress?.state === 'done' && !upgrade!.aborted
+  if (end === undefined || isPassed) return complete(progress!)
   const outcome = end.kind === 'fork' ? 'waits for you' : 'aborted'
   return complete({ ...describe(status, end), outcome, ...(end.kind === 'replaced' && { state: 'replaced' }) })
 }

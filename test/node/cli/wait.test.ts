@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { run } from '../../../node/cli/command-line.ts'
 import { readOutcome, Settling } from '../../../node/cli/watching/wait.ts'
+import { outcomeOf } from '../../../node/daemon/history/rollout-outcome.ts'
 import type { LoggedUpgrade, Status } from '../../../node/operator/status.ts'
 import { Refusal } from '../../../src/errors.ts'
 import type { ObjectRecord } from '../../../src/overlay/protocol/record.ts'
@@ -80,6 +81,12 @@ describe('wait', () => {
     assert.equal(outcome(statusOf([{ aborted: true }, {}], {}), 2), 'done', 'aborted when every peer had passed it')
     const replaced = statusOf([{}, { aborted: true }, { replaces: [hashOf(2)] }], {})
     assert.match(readOutcome(replaced, '2').text, /upstart wait 3$/)
+  })
+
+  it('a replaced version is no success, although every peer runs a later version', () => {
+    const undone = statusOf([{}, {}, { replaces: [hashOf(2)] }], {})
+    assert.deepEqual([outcome(undone, 2), outcome(undone, 3)], ['aborted', 'done'])
+    assert.equal(outcomeOf(undone, undone.log[1]!)?.event, 'replaced')
   })
 
   it('waits for an operator once all remaining peers do', () => {
