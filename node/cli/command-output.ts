@@ -107,7 +107,9 @@ export const groupByText = (texts: readonly { name: string; text: string }[]): s
 /** Adds notes to a result, both as lines of its text and as the JSON field `notes`. The field is omitted if there are no notes. */
 export function withNotes<Given extends Answer>(answer: Given, notes: readonly string[]): Given {
   if (notes.length === 0) return answer
-  return { ...answer, json: { ...answer.json, notes }, text: [answer.text, ...noteLines(notes)].join('\n') }
+  const earlier = (answer.json['notes'] as string[] | undefined) ?? []
+  const json = { ...answer.json, notes: [...earlier, ...notes.filter((one) => !earlier.includes(one))] }
+  return { ...answer, json, text: [answer.text, ...noteLines(notes)].join('\n') }
 }
 
 /** The exit code for each outcome of a command that waits. Codes 1 and 2 are reserved for failures and usage errors. */

@@ -202,7 +202,7 @@ export async function wait(
     return readOutcome(status, name)
   }
   // A script that runs `wait --json` may read stdout and stderr together.
-  const isQuiet = options.json === true && terminal.onAnswer === undefined && terminal.screen?.() === undefined
+  const isQuiet = options.json === true && terminal.screen?.() === undefined
   const progress = show === undefined ? await openPeerProgress(terminal) : { show, close: () => undefined }
   let hasWaited = false
   const onPoll = (poll: Poll<UpgradeReading>): void => {

@@ -1,0 +1,14 @@
+/** How the parts of a command's result are put together. */
+import assert from 'node:assert/strict'
+import { withNotes } from '../../../node/cli/command-output.ts'
+
+describe('the notes of a result', () => {
+  it('the JSON has every note of the text, also if several steps add notes', () => {
+    const { json, text } = withNotes(withNotes({ json: {}, text: 'done' }, ['first']), ['second'])
+    assert.deepEqual([json, text], [{ notes: ['first', 'second'] }, 'done\nnote: first\nnote: second'])
+  })
+
+  it('a note that the JSON already has is not repeated', () => {
+    assert.deepEqual(withNotes({ json: { notes: ['first'] }, text: 'done' }, ['first']).json, { notes: ['first'] })
+  })
+})
