@@ -52,9 +52,8 @@ const PATTERNS = {
 }
 
 /**
- * Returns the phrase in a message that states the given fact, or undefined if there is none. This is the only function that
- * interprets the wording of the project's own messages. It is needed because earlier releases reject unknown fields, so error
- * frames and records cannot carry these facts as fields.
+ * Returns the phrase in a message that states the given fact, or undefined if there is none. It is needed because earlier
+ * releases reject unknown fields, so error frames and records cannot carry these facts as fields.
  */
 export const findPhrase = (message: string, fact: keyof typeof PATTERNS): string | undefined =>
   PATTERNS[fact].exec(message)?.[0]
