@@ -21,7 +21,13 @@ import { forecastDeployment } from '../rollout/obstacles.ts'
 import { describeMinReadyGaps, describeMissingRollbacks, describeServers } from '../rollout/server-summary.ts'
 import { type WaitOptions, type WaitResult, wait } from '../watching/wait.ts'
 import { describeHalt } from './deploy-halt.ts'
-import { type Evidence, formatEvidence, summarizeChecks, summarizeRollout } from './deploy-summary.ts'
+import {
+  type Evidence,
+  formatEvidence,
+  summarizeChecks,
+  summarizeForecast,
+  summarizeRollout
+} from './deploy-summary.ts'
 import { adviseOnListeners } from './missing-listeners.ts'
 import { describeRehearsals, warnOfMissingGuards, warnOfMissingSpace } from './rehearsal-verdict.ts'
 import type { Steps } from './steps.ts'
@@ -104,15 +110,11 @@ export class DeployReport {
     const forecast = await steps.connected(steps.options.peer, (connection) =>
       forecastDeployment(connection, this.#before, { hash, content: manifest })
     )
-    const { state, text, cause, remedy } = forecast
     const columns = steps.terminal.columns?.() || Number.POSITIVE_INFINITY
-    const verdict =
-      state === 'needs-operator'
-        ? [
-            steps.fit(`forecast: the roll-out will need you: ${text}${cause === null ? '' : `: ${cause}`}`),
-            ...remedyLines(usualOptions(remedy), columns, '  fix: ')
-          ]
-        : ['forecast: nothing that is known now would keep the roll-out from ending']
+    const verdict = [
+      steps.fit(`forecast: ${summarizeForecast(forecast, this.#before)}`),
+      ...remedyLines(usualOptions(forecast.remedy), columns, '  fix: ')
+    ]
     const lines = answer.text.split('\n').toSpliced(-1, 0, ...this.describeChecks(), ...verdict)
     return { ...answer, json: { ...answer.json, forecast }, text: lines.join('\n') }
   }

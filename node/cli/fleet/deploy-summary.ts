@@ -6,7 +6,7 @@ import type { UpgradeDefinition } from '../../../src/upgrade/define.ts'
 import { isProgram } from '../../authoring/pack/former-code.ts'
 import { peerArgument } from '../../operator/peer-remedies.ts'
 import { listRehearsals, type PeerRehearsal } from '../../operator/rehearsal-status.ts'
-import type { Status } from '../../operator/status.ts'
+import type { Forecast, Status } from '../../operator/status.ts'
 import type { CheckedUpgrade } from '../authoring/pack.ts'
 import { listFindings, listGaps } from './rehearsal-verdict.ts'
 
@@ -58,6 +58,18 @@ export function summarizeChecks({ manifest, chains, types, hints }: CheckedUpgra
     evidence.unchecked.push(`the types, because ${types.unchecked}`)
   evidence.notes.push(...types.errors.map((one) => `type error in ${one}`), ...hints)
   return evidence
+}
+
+/**
+ * States the forecast of a dry run. No peer has said yet what it would wait for, so the forecast cannot tell whether a fault of
+ * the running version, such as a stopped unit, would hold the new version up.
+ */
+export function summarizeForecast({ state, text, cause, of }: Forecast, { concerns = [] }: Status): string {
+  if (state === 'needs-operator') return `the roll-out will need you: ${text}${cause === null ? '' : `: ${cause}`}`
+  if (of === 0) return text
+  const faults = concerns.filter(({ grade }) => grade !== 'asks').length
+  if (faults === 0) return 'nothing that is known now would keep the roll-out from ending'
+  return `"upstart status" lists ${formatCount(faults, 'problem')} that may hold the roll-out up`
 }
 
 /** Summarizes what the peers have observed of a version that they now run. */
