@@ -9,6 +9,7 @@ import type { Concern } from './status.ts'
 
 /** Reads a wait from the sentence of a peer that publishes no facts. The oldest releases give no kind for a missing `--allow` (SPEC H11). */
 export function readEarlierWait({ why, reason }: ObjectRecord): ReasonFacts & { kind?: string } {
+  if (why?.kind === 'adoption' && findPhrase(reason, 'adoptionFailed') !== undefined) return { hasFailed: true }
   if (why !== undefined) return readReasonFacts(reason)
   return findPhrase(reason, 'notAllowed') === undefined ? {} : { kind: 'allow' }
 }

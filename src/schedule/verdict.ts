@@ -26,10 +26,12 @@ export interface Reason {
   endedBy?: 'operator' | undefined
   /** Set while a server is being installed or started, before its first readiness probe. */
   isLaunching?: true | undefined
+  /** Set if the last attempt to adopt the service has failed. */
+  hasFailed?: true | undefined
 }
 
 /** The facts of a reason for which a record has no field. A peer publishes them in its annex. */
-export type ReasonFacts = Pick<Reason, 'until' | 'deadline' | 'endedBy' | 'isLaunching'>
+export type ReasonFacts = Pick<Reason, 'until' | 'deadline' | 'endedBy' | 'isLaunching' | 'hasFailed'>
 
 /** Whether only an operator can end a wait. */
 export const awaitsOperator = (reason: ReasonFacts & { kind: string }): boolean =>

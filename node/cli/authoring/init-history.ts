@@ -1,8 +1,8 @@
 /** Finds the versions that precede a new version, either by asking the fleet or from the given upgrade files. */
 import { mkdir } from 'node:fs/promises'
-import { findPhrase } from '../../../src/earlier-releases.ts'
 import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { formatOption } from '../../../src/remedy.ts'
+import { waitOf } from '../../operator/peer-status.ts'
 import { listRehearsals } from '../../operator/rehearsal-status.ts'
 import type { LoggedUpgrade, Status } from '../../operator/status.ts'
 import { findOpenAbort, needsReplacement, replaceVersion } from '../../operator/version-remedies.ts'
@@ -85,7 +85,7 @@ function summarizeHealth({ health = [], peers, log }: Status, version: number) {
   const objects = peers.flatMap((one) => Object.values(one.objects))
   const isAdopted =
     version === log.at(-1)!.version &&
-    objects.some(({ why, reason }) => why?.kind === 'adoption' && findPhrase(reason, 'adoptionFailed'))
+    peers.some((peer) => Object.keys(peer.objects).some((object) => waitOf(peer, object).hasFailed))
   /**
    * A peer without state can skip to the newest version. A peer with state has to install every version that has not been
    * replaced, so one failed version blocks that peer.

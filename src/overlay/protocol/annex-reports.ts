@@ -110,7 +110,8 @@ const waitSchema = z.object({
   until: lenient(count.max(Date.UTC(9999, 0) / 1000)),
   deadline: lenient(count.max(Date.UTC(9999, 0) / 1000)),
   endedBy: lenient(z.literal('operator')),
-  isLaunching: lenient(z.literal(true))
+  isLaunching: lenient(z.literal(true)),
+  hasFailed: lenient(z.literal(true))
 })
 export type ReportedWait = Readonly<z.infer<typeof waitSchema>>
 

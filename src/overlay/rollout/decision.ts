@@ -181,7 +181,10 @@ export class Decision {
     if (callee !== undefined) return wait(callee)
     // Check this last, because a service is stopped for its adoption only when everything else is ready.
     const adoption = host.adopted.obstacle(state.object)
-    if (adoption !== undefined) return wait({ kind: 'adoption', sentence: adoption })
+    if (adoption !== undefined) {
+      const hasFailed = host.adopted.all.get(state.object)?.failure !== undefined
+      return wait({ kind: 'adoption', sentence: adoption, ...(hasFailed && { hasFailed }) })
+    }
     const forMs = earlier(verdict.go ? verdict.forMs : undefined, isHeld.forMs)
     return { go: true, progress, ...(forMs === undefined ? {} : { forMs }) }
   }

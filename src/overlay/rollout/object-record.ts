@@ -75,16 +75,17 @@ export function withWaits(
   let waits: Record<string, ReportedWait> | undefined
   for (const { state, publishedReason: reason } of objects) {
     if (typeof reason === 'string') continue
-    const { kind, until, deadline, isLaunching } = reason
+    const { kind, until, deadline, isLaunching, hasFailed } = reason
     // This is published even if it follows from the kind, because the reader's release may not know the kind.
     const isHeld = awaitsOperator(reason)
-    if (until === undefined && deadline === undefined && !isHeld && !isLaunching) continue
+    if (until === undefined && deadline === undefined && !isHeld && !isLaunching && !hasFailed) continue
     const wait: ReportedWait = {
       kind,
       ...(until !== undefined && { until: toSeconds(until) }),
       ...(deadline !== undefined && { deadline: toSeconds(deadline) }),
       ...(isHeld && { endedBy: 'operator' }),
-      ...(isLaunching && { isLaunching })
+      ...(isLaunching && { isLaunching }),
+      ...(hasFailed && { hasFailed })
     }
     waits = { ...waits, [state.object]: wait }
   }

@@ -1,7 +1,9 @@
 /** The forecast of a roll-out in small fleets whose peers publish the facts of their waits (SPEC C51). */
 import assert from 'node:assert/strict'
+import { summarizeForecast } from '../../../node/cli/fleet/deploy-summary.ts'
 import { forecastDeployment } from '../../../node/cli/rollout/obstacles.ts'
 import { statusText } from '../../../node/cli/watching/status-text.ts'
+import { waitOf } from '../../../node/operator/peer-status.ts'
 import { withRemedies } from '../../../node/operator/problems/earlier-releases.ts'
 import type { Status } from '../../../node/operator/status.ts'
 import type { ReportedWait } from '../../../src/overlay/protocol/annex.ts'
@@ -107,18 +109,39 @@ describe('C51: the forecast', () => {
     assert.deepEqual(reasons.map(stateFor), ['needs-operator', 'waiting'])
   })
 
+  it('J3: a failed adoption is read from the sentence only if the peer publishes no facts', () => {
+    const reason = 'waits for the data of the service (the last try failed: no shelves)'
+    const { peers } = fleetOf([waits('adoption', { hasFailed: true }), { ...waits('adoption'), reason }])
+    const failures = () => peers.map((one) => waitOf(one, 'IntSet').hasFailed)
+    assert.deepEqual(failures(), [true, undefined])
+    for (const peer of peers) delete peer.waits
+    assert.deepEqual(failures(), [undefined, true])
+  })
+
   it('ignores the facts in an annex that is about an earlier wait', () => {
     const status = fleetOf([DONE, waits('manual')])
     status.peers[1]!.waits = { IntSet: { kind: 'canary', deadline: SOON_S } }
     assert.equal(withRemedies(status).forecast!.state, 'needs-operator')
   })
 
-  it('covers a version that has not been injected', async () => {
+  const forecastNext = (status: Status) => {
     const content = { version: 3, classes: [{ from: 'IntSet', to: 'IntSet', schedule: FREELY }] } as Manifest
-    const stateAfter = async (status: Status) => {
-      const source = { status: async () => status, upgrade: () => assert.fail('the status has the schedules') }
-      return (await forecastDeployment(source, status, { hash: '3'.repeat(64), content })).state
-    }
+    const source = { status: async () => status, upgrade: () => assert.fail('the status has the schedules') }
+    return forecastDeployment(source, status, { hash: '3'.repeat(64), content })
+  }
+
+  it('a dry run promises no end while the fleet has a fault, or if no peer hosts the service', async () => {
+    const summarize = async (status: Status) => summarizeForecast(await forecastNext(status), status)
+    assert.match(await summarize(fleetOf([DONE, DONE])), /^nothing that is known/)
+    const down = { ...DONE, serving: false, reason: 'it exited', crashes: 3 }
+    assert.match(await summarize(fleetOf([DONE, down])), /lists 1 problem that may hold/)
+    const unhosted = fleetOf([DONE, DONE])
+    for (const peer of unhosted.peers) peer.objects = {}
+    assert.equal(await summarize(unhosted), 'no known peer hosts IntSet')
+  })
+
+  it('covers a version that has not been injected', async () => {
+    const stateAfter = async (status: Status) => (await forecastNext(status)).state
     assert.equal(await stateAfter(fleetOf([DONE, DONE])), 'moving')
     assert.equal(await stateAfter({ ...fleetOf([DONE, DONE]), pauses: [HOLD] }), 'needs-operator')
     assert.equal(await stateAfter(fleetOf([FAILED, DONE])), 'needs-operator')

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import type { AdoptionOrder, Effect } from '../../../../src/overlay/protocol/events.ts'
 import type { PeerInit } from '../../../../src/overlay/protocol/peer-defaults.ts'
+import { withWaits } from '../../../../src/overlay/rollout/object-record.ts'
 import { LonePeer, OBJECT } from '../lone-peer.ts'
 
 const waiting = (init: Partial<PeerInit> = {}) => new LonePeer({ adopt: [OBJECT], ...init })
@@ -60,6 +61,20 @@ describe('classes that begin with the data of a service (SPEC Z)', () => {
     assert.equal(order(peer, 'install'), '')
     peer.answerAll('transform', 'prove', 'serve', 'clean')
     assert(object(peer).isServing)
+  })
+
+  it('publishes a failed attempt as a fact, which no reader has to find in the reason', () => {
+    const peer = waiting()
+    const hasFailed = () => withWaits({}, [object(peer)]).waits?.[OBJECT]?.hasFailed
+    peer.inject()
+    assert.equal(hasFailed(), undefined)
+    order(peer, 'install')
+    peer.answerAll('warm', 'transform')
+    peer.answer('prove', { ok: false, reason: 'no shelves' })
+    peer.answer('abandon')
+    assert.equal(hasFailed(), true)
+    peer.restart()
+    assert.equal(hasFailed(), true)
   })
 
   it('Z3: a failure before the commit, or a cancellation, leaves the data to the service', () => {
