@@ -21,13 +21,14 @@ import { obstacle } from '../../os/system-errors.ts'
 import {
   checkSizes,
   type FoundFile,
+  isFile,
   isInside,
   NEVER_PACKED,
   NOT_UTF8,
   PYTHON_ENVIRONMENT,
   SYSTEM
 } from '../pack/file-trees.ts'
-import { isEnvironmentFile, isInstalledCode, PROGRAM, secretIn } from '../pack/secrets.ts'
+import { isEnvironmentFile, isInstalledCode, isTemplate, PROGRAM, secretIn } from '../pack/secrets.ts'
 import type { Checkout } from './git.ts'
 import type { ServiceFile } from './service-file.ts'
 
@@ -40,9 +41,14 @@ export interface ShippedFiles {
 }
 
 /** Python's bytecode differs in every build, and the other files belong to the fleet, not to the application. */
-const NOT_OF_APPLICATION = /^(__pycache__|upstart-fleet\.yaml|(v\d+|undo-\d+|rival-\w+)\.upgrade(\.\w+)*)$/
+const NOT_OF_APPLICATION = /^(__pycache__|\.upstart-saved|upstart-fleet\.yaml)$/
+const UPGRADE_FILE = /^(v\d+|undo-\d+|rival-\w+)\.upgrade(\.\w+)*$/
+/** An application's own migration may have a name such as `v2.upgrade.sql`. */
+const isUpgradeFile = (name: string): boolean =>
+  UPGRADE_FILE.test(name) && !PROGRAM.test(name) && !name.endsWith('.sql')
 /** Git records only whether a file is executable. Any other bit would depend on the umask of the checkout. */
 const [EXECUTABLE, PLAIN] = [0o755, 0o644]
+const ENVIRONMENT_FILE = 'an environment file'
 const SQLITE_HEADER = 'SQLite format 3\0'
 /** The files of installed packages that may be keys. Their other files are public, and are needed whatever they contain. */
 const KEY_FILE = /\.(pem|key|der|p12|pfx|jks|ppk)$|^id_\w+$/
@@ -83,6 +89,8 @@ class Selection {
   readonly files: FoundFile[] = []
   /** The environment files that were left out. */
   readonly environments: string[] = []
+  /** The targets of the symlinks among them. The walk may have passed such a file already. */
+  readonly linkedEnvironments = new Set<string>()
   readonly included: ReadonlySet<string>
   readonly #service: ServiceFile
   readonly #paths: ApplicationPaths
@@ -117,7 +125,8 @@ class Selection {
   /** Whether a path is left out wherever it is listed. */
   isOmitted(path: string): boolean {
     const name = basename(path)
-    if (NEVER_PACKED.has(name) || NOT_OF_APPLICATION.test(name) || this.#paths.isData(path)) return true
+    if (NEVER_PACKED.has(name) || NOT_OF_APPLICATION.test(name) || isUpgradeFile(name)) return true
+    if (this.#paths.isData(path)) return true
     return this.#service.settings.exclude.some((pattern) => matchesPattern(path, pattern))
   }
 
@@ -170,6 +179,12 @@ class Selection {
     const full = join(directory, path)
     const written = readlinkSync(full)
     const { root, above } = position
+    if (isEnvironmentFile(path) && isFile(full)) {
+      this.environments.push(path)
+      const target = relative(realpathSync(directory), realpathSync(full))
+      if (!isTemplate(target)) this.linkedEnvironments.add(target)
+      return
+    }
     const whole = resolve(above.at(-1)!, written)
     const isInner = whole === root.real || isInside(root.real, whole)
     if (isInner || SYSTEM.test(written)) {
@@ -217,6 +232,10 @@ function readWithoutSecrets(service: ServiceFile, selection: Selection, left: Ma
   return selection.files.flatMap((one) => {
     const { path, type, tree, outside } = one
     if (type !== 'file') return [one]
+    if (selection.linkedEnvironments.has(path)) {
+      left.set(path, ENVIRONMENT_FILE)
+      return []
+    }
     const contents = readContents(service, path)
     const isCode = PROGRAM.test(path) || isInstalledCode(path)
     const isScanned = tree === null || isInstalledCode(path) || KEY_FILE.test(basename(path))
@@ -269,7 +288,7 @@ export async function collectFiles(service: ServiceFile, checkout: Checkout | un
   const listed = await checkout?.listFiles((path) => !selection.isBelowOmitted(path))
   selection.walk(listed)
   checkSizes(selection.files, service.path)
-  const left = new Map(selection.environments.map((path) => [path, 'an environment file']))
+  const left = new Map(selection.environments.map((path) => [path, ENVIRONMENT_FILE]))
   const files = readWithoutSecrets(service, selection, left)
   if (files.every(({ type }) => type === 'directory'))
     throw new Refusal('Usage', `${service.path}: there are no files to ship`, { fix: 'correct "exclude"' })

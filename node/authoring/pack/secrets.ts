@@ -117,6 +117,7 @@ const isDerKey = (key: Buffer): boolean =>
 
 /** Templates such as `.env.example` contain no secrets. */
 const TEMPLATE = /[._-](example|sample|template|dist|defaults?)$/i
+export const isTemplate = (path: string): boolean => TEMPLATE.test(path)
 const ENVIRONMENT = /^\.env(rc|\..+)?$|.\.env$/i
 /** The copies that editors make of an environment file, and names such as `.env-production`. */
 const ENVIRONMENT_VARIANT = /^#?\.env(rc)?[-_~#]|^#\.env\.|\.env~$/i

@@ -64,6 +64,19 @@ include: [out/lib]\nexclude: ['*.map', /docs]`,
     assert.deepEqual(await shipped(), ['.env-example', '.environment.js'])
   })
 
+  it('U31: the target of a symlink named .env is an environment file, unless it is a template', async () => {
+    app.write({ 'config/production': 'A=b', 'lib/.env.example': '' })
+    symlinkSync('config/production', app.path('.env'))
+    symlinkSync('.env.example', app.path('lib/.env'))
+    assert.deepEqual(await shipped(), ['lib/.env.example'])
+    assert.match((await build()).notes.join(), /config\/production \(an environment file\)/)
+  })
+
+  it('U31: it has sources that are named like an upgrade file, but not the files that a peer has saved', async () => {
+    app.write({ 'db/v2.upgrade.sql': '', 'db/v3.upgrade.py': '', 'v2.upgrade': '', '.upstart-saved/1/upload': '' })
+    assert.deepEqual(await shipped(), ['db/v2.upgrade.sql', 'db/v3.upgrade.py'])
+  })
+
   it('U31: the wildcards of "exclude" match hidden files', async () => {
     const never = ['private/.token', 'dumps/.old/a', 'lib/.db.bak', '.config/.a']
     app.write(Object.fromEntries([...never, 'lib/.kept'].map((name) => [name, 'x'])))
