@@ -1,4 +1,4 @@
-/** A Node.js application with a native package is released from its repository to two real peers. */
+/** A JavaScript application with a native package is released from its repository to two real peers. */
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { existsSync, globSync } from 'node:fs'
