@@ -96,7 +96,8 @@ export class Delivery {
   }
 
   answerDryRun(services: readonly object[], lines: readonly string[]): Answer {
-    const reason = 'this was a dry run, so nothing was written, signed or injected'
+    // The build of a service file runs in a dry run too, and may write files.
+    const reason = `this was a dry run, so nothing was ${this.#keptFile === null ? '' : 'written, '}signed or injected`
     const json = { outcome: 'dry run', version: this.#init.version, path: this.#keptFile, reason, next: [], services }
     return { json, text: [...lines, reason].join('\n') }
   }
