@@ -50,6 +50,23 @@ export function waitOf({ objects, waits }: Pick<PeerStatus, 'objects' | 'waits'>
   return { ...wait, endedBy: awaitsOperator(wait) ? 'operator' : undefined }
 }
 
+/**
+ * Returns the roster members of which the queried peer has no record.
+ * @param fellow limits the search to this peer's group. The queried peer is certain to keep only the records of its own group.
+ */
+export function listUnseenMembers(
+  { peers, rosters }: Pick<Status, 'peers' | 'rosters'>,
+  fellow?: PeerStatus
+): string[] {
+  const ownGroup = peers.find(({ self }) => self)?.group
+  const known = new Set(peers.map(({ peer }) => peer))
+  return rosters
+    .filter(({ group }) => fellow === undefined || (group === fellow.group && group === ownGroup))
+    .flatMap(({ members, excluded = [] }) =>
+      members.filter((member) => !known.has(member) && !excluded.includes(member))
+    )
+}
+
 /** Returns true if a server is running but not ready yet, and is still within its configured time to become ready. */
 export const isCatchingUp = ({ why }: Pick<ObjectRecord, 'why'>): boolean => why?.kind === 'ready'
 

@@ -3,10 +3,10 @@ import type { AnnexFields } from '../../src/overlay/protocol/annex.ts'
 import { mayRepairNextTo, type PublishedCondition, readUnreadiness } from '../../src/overlay/protocol/turn.ts'
 import { option, type RemedyOption, step, upstart } from '../../src/remedy.ts'
 import { peerArgument } from './peer-remedies.ts'
-import { isGone, isStayingReady, isSwitching, nameOf } from './peer-status.ts'
+import { isGone, isStayingReady, isSwitching, listUnseenMembers, nameOf } from './peer-status.ts'
 import type { PeerStatus, Status } from './status.ts'
 
-type Fleet = Pick<Status, 'peers' | 'log'>
+type Fleet = Pick<Status, 'peers' | 'log' | 'rosters'>
 
 export const forceRestart = (
   object: string,
@@ -80,6 +80,8 @@ export function findRepairObstacle(status: Fleet, member: PeerStatus, object: st
   const own = conditionOf(status, member, object)
   if (member.group === null || own === undefined || own === 'stopped' || isSwitching(member.objects[object]!))
     return undefined
+  const [unseen] = listUnseenMembers(status, member)
+  if (unseen !== undefined) return `${nameOf({ peer: unseen })} cannot be reached`
   const isServing = member.objects[object]!.serving
   for (const other of status.peers) {
     if (other.peer === member.peer || other.group !== member.group || isGone(other)) continue

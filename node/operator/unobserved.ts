@@ -3,7 +3,7 @@
 import { formatCount, shortPeer } from '../../src/format.ts'
 import { advise, option, type Remedy, type RemedyOption, step, upstart, withFix } from '../../src/remedy.ts'
 import { hostOf, peerArgument, removePeer } from './peer-remedies.ts'
-import { isGone, namesIn } from './peer-status.ts'
+import { isGone, listUnseenMembers, namesIn } from './peer-status.ts'
 import type { PeerStatus, Status, Unobserved } from './status.ts'
 
 const install = (when: string): RemedyOption =>
@@ -76,15 +76,12 @@ function beyondView({ tally }: Status): Unobserved[] {
 
 /** Reports peers without a known record. If the fleet is larger than the view, that is normal, and `beyondView` reports it instead. */
 function unseenPeers(status: Status): Unobserved[] {
-  const { joined, tally, rosters, peers } = status
+  const { joined, tally } = status
   if (joined === false) {
     const text = 'the queried peer has not joined its fleet yet, so it knows nothing about other peers'
     return [{ kind: 'unseen', text, ...withFix(advise('inspect', 'ask another peer')), peers: [] }]
   }
-  const known = new Set(peers.map(({ peer }) => peer))
-  const unseen = rosters.flatMap(({ members, excluded = [] }) =>
-    members.filter((member) => !known.has(member) && !excluded.includes(member))
-  )
+  const unseen = listUnseenMembers(status)
   if (tally.by !== 'records' || unseen.length === 0) return []
   const text = `the queried peer has no record of ${namesIn(status, unseen)}, although a roster lists them`
   const remedy = [

@@ -11,6 +11,7 @@ import {
   isHalted,
   isStayingReady,
   isSwitching,
+  listUnseenMembers,
   type ObjectWait,
   waitOf
 } from './peer-status.ts'
@@ -105,6 +106,7 @@ export class WaitGraph {
 
   #hasMemberOutOfService(peer: PeerStatus): boolean {
     const isFellow = (one: PeerStatus): boolean => one !== peer && one.group === peer.group && !isGone(one)
+    if (listUnseenMembers(this.#status, peer).length > 0) return true
     return peer.group !== null && this.#status.peers.some((one) => isFellow(one) && this.#isOutOfService(one))
   }
 

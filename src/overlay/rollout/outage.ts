@@ -201,8 +201,10 @@ export class Outage {
     assert(this.findObstacle(claim, now) === undefined, 'work begins only when nothing is in its way')
     this.#running = undefined
     if (work.hooks.length === 0 || this.#skipsHooks(claim, now)) return this.#start(work, claim, now)
+    // Work that tries again after neither its hook nor the reversal has succeeded still needs the operator.
+    const refused = this.#refused?.id === claim.id && this.#memory?.stall !== undefined ? this.#refused : undefined
     this.#enter({ ...this.#entitle(claim, now), stage: 'handing over' })
-    this.#memory!.work = work
+    Object.assign(this.#memory!, { work }, refused && { reason: refused.reason, stall: refused.reason.sentence })
     this.#handOver(this.#memory!, now)
   }
 
@@ -284,6 +286,9 @@ export class Outage {
 
   /** Called when the process of a server has ended, which is all the reversal that a version without `afterAbort` gets. */
   onProcessEnded(object: OutageObject): void {
+    // The drained member is now down as after a stop, so it keeps the permit until it is ready again.
+    if (isDrained(object) && this.record?.objects.includes(nameOf(object)) === false)
+      this.#update({ objects: [...this.record.objects, nameOf(object)] })
     if (!this.canReverse(object)) this.#markDrained(object, undefined)
   }
 
@@ -364,11 +369,12 @@ export class Outage {
 
   /** @param refused the claim, if it must not ask again at once */
   #cancel(cause: Parameters<Work['cancel']>[0], why: string, refused?: Claim): number {
-    const { work } = this.#memory!
+    const { work, stall } = this.#memory!
     const reason = { kind: 'hook', sentence: `cannot stop, and keeps running: ${why}` } as const
     if (refused !== undefined)
       this.#refused = { id: refused.id, reason, until: this.#host.context.time + shortened(BROKEN_MS) }
     this.#moveTo('reversing')
+    if (cause === 'failed') this.#memory!.stall = stall
     work?.cancel(cause, why)
     return NEVER
   }
@@ -463,7 +469,8 @@ export class Outage {
   #onAfterAbort(object: OutageObject, event: Done, memory: StageMemory, now: number): void {
     const { ok, declined, reason, drainMs = shortened(DRAIN_MS) } = event
     // The hook may have failed only because the server is still starting.
-    const isPassing = declined === true || (!object.isUp && !this.#hasFault)
+    const hasFault = this.#hasFault || typeof object.server?.readiness?.reason === 'string'
+    const isPassing = declined === true || (!object.isUp && !hasFault)
     memory.retryAt = ok ? 0 : now + (isPassing ? NOT_YET_MS : shortened(BROKEN_MS))
     memory.stall = ok || (isPassing && now < memory.since + drainMs) ? undefined : reason
     if (ok) this.#markDrained(object, undefined)

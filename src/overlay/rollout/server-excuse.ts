@@ -63,8 +63,10 @@ export class ServerExcuse {
     return host.fellowMembers(state.object).some(({ record, annex: { turn }, isConnected }) => {
       const [other, unixMs] = [record?.objects[state.object], host.context.unixTime()]
       if (other === undefined || isTurnOverdue(turn, unixMs)) return false
-      if (!isConnected) return explainsAbsence(turn, unixMs)
-      const isSwitching = record!.permit?.holding === true && (other.why?.kind === 'ready' || BEGUN.has(other.phase))
+      const holdsPermit = record!.permit?.holding === true
+      // A host that already held the permit may have gone down before it could announce that its turn had begun.
+      if (!isConnected) return explainsAbsence(turn, unixMs) || (holdsPermit && turn?.purpose === 'reboot')
+      const isSwitching = holdsPermit && (other.why?.kind === 'ready' || BEGUN.has(other.phase))
       return !other.serving && (turn?.stage === 'working' || isSwitching)
     })
   }
