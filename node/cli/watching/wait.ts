@@ -61,6 +61,8 @@ export interface Reading {
   /** Whether a process of this version has exited recently. If so, the version may be serving now but about to crash again. */
   hasRestarted?: boolean
   mayRecover?: boolean
+  /** Whether the roll-out waits for a peer that cannot be reached. Scripts choose with `--for` how long to wait for such a peer. */
+  awaitsPeer?: boolean
 }
 
 type UpgradeReading = Reading & Omit<WaitResult, 'outcome' | 'reason'> & { notes: string[] }
@@ -72,7 +74,7 @@ type UpgradeReading = Reading & Omit<WaitResult, 'outcome' | 'reason'> & { notes
  */
 const SETTLED_MS = 15_000
 
-/** How long the fault of a host must persist before it is reported, so that a reboot or a restart ends no wait. */
+/** How long the fault of a host must persist before it is reported, so that a restart ends no wait. */
 const RECOVERY_MS = 120_000
 
 /** Adds to the forecast of one upgrade what else `wait` reports. */
@@ -94,7 +96,8 @@ export function readOutcome(told: Status, name: string): UpgradeReading {
   const verdict = cause === null ? found.text : `${found.text}: ${cause}`
   const text = [verdict, ...usualOptions(remedy).map(formatOption), ...notes].join('; ')
   const result = { version, hash, done, of, remedy, canaries, halt, otherConcerns, forecast: found }
-  return { ...result, outcome, text, notes, hasRestarted, mayRecover }
+  const awaitsPeer = mayRecover && status.peers.some(({ peer, missed }) => missed && found.peers.includes(peer))
+  return { ...result, outcome, text, notes, hasRestarted, mayRecover, awaitsPeer }
 }
 
 /** Gives each part its own line. */
@@ -118,10 +121,11 @@ export class Settling {
   }
 
   /** Records an observed outcome and returns whether it is final. @param at The time of the status, in milliseconds. */
-  isFinal({ outcome, hasRestarted, mayRecover }: Pick<Reading, 'outcome'> & Partial<Reading>, at: number): boolean {
+  isFinal(reading: Pick<Reading, 'outcome'> & Partial<Reading>, at: number): boolean {
+    const { outcome, hasRestarted, mayRecover, awaitsPeer } = reading
     if (outcome !== this.#outcome) this.#since = at
     this.#outcome = outcome
-    if (outcome === undefined) return false
+    if (outcome === undefined || awaitsPeer === true) return false
     if ((outcome === 'done' && !hasRestarted) || outcome === 'aborted') return true
     return at - this.#since >= Math.max(this.#settledMs, mayRecover ? RECOVERY_MS : 0)
   }
@@ -181,7 +185,8 @@ function frameOf({ status, reading, silence, isFinal }: Poll<UpgradeReading>): P
   if (reading.outcome === undefined) title.push(...describeStage(status, logged))
   const frame = { title: title.join(' · '), lines }
   if (silence !== undefined || isFinal) return { ...frame, note: silence }
-  if (reading.outcome !== undefined) return { ...frame, note: 'waiting to see whether this state lasts' }
+  if (reading.outcome !== undefined && !reading.awaitsPeer)
+    return { ...frame, note: 'waiting to see whether this state lasts' }
   // In a large fleet, the known peers can all be done while the census still counts others.
   const isHidden = state === 'needs-operator' || lines.every((line) => line.state === 'done')
   return { ...frame, note: isHidden ? formatForecast(reading.forecast) : undefined }

@@ -279,11 +279,11 @@ describe('wait', () => {
       assert.equal((await answer([before, before, retried, statusOf([{}, {}], failed(2))], '2')).code, 0)
     })
 
-    it('an unreachable peer gets two minutes to come back', async () => {
+    it('an unreachable peer is awaited for as long as --for allows, as in earlier releases', async () => {
       const lost = statusOf([{}, {}], { version: 1 })
       lost.peers[1]!.missed = true
-      const back = [...Array.from({ length: 10 }, () => lost), statusOf([{}, {}], {})]
-      assert.deepEqual([(await answer(back, '2')).code, (await answer([lost], '2')).code], [0, 5])
+      const back = [...Array.from({ length: 200 }, () => lost), statusOf([{}, {}], {})]
+      assert.deepEqual([(await answer(back, '2')).code, (await answer([lost], '2', '--for', '300ms')).code], [0, 6])
     })
 
     it('--settle sets how long an outcome must last', async () => {
