@@ -94,7 +94,9 @@ function judgeProgress(status: Status, upgrade: LoggedUpgrade): Verdict {
 /** Finds the faults of a version on the peers that have installed it. */
 const findFaults = (status: Status, { version }: LoggedUpgrade): Obstacle[] =>
   (status.fleetProblems ?? [])
-    .filter(({ kind, subject }) => FAULTS_IN_SERVICE.has(kind) && subject.version === version)
+    // A server that keeps losing its readiness after a planned stop is ready in some of the statuses.
+    .filter(({ kind, facts }) => FAULTS_IN_SERVICE.has(kind) || (kind === 'stalled-stop' && !facts['isDraining']))
+    .filter(({ subject }) => subject.version === version)
     .map((one) => describeProblem(status, one))
 
 function judgeInstalled(status: Status, upgrade: LoggedUpgrade, hosted: readonly Hosted[]): Verdict {

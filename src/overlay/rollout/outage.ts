@@ -393,7 +393,8 @@ export class Outage {
       ...(request?.order && { order: request.order, outcome: undefined }),
       ...{ stage: 'working', work: claim.kind, objects: [...new Set([...earlier.objects, ...taken])] }
     })
-    this.#hasFault = false
+    // The peer restarts a hanging server without an order again and again, and that is no progress.
+    this.#hasFault &&= claim.kind === 'restart' && request !== undefined && request.order === undefined
     this.#refused = this.#yields = undefined
     work.start(now)
   }

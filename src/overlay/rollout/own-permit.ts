@@ -213,6 +213,8 @@ export class OwnPermit {
       this.#confirmationDeadline = undefined
       this.#persist(endAttempt(before, self))
     }
+    // The protocol would not see that a member of a newer roster is down, and would keep the permit that this member needs.
+    if (before.holding && before.askedUnder < before.active && !wish.begun) this.#persist(endAttempt(this.state, self))
     const { unavailable, begun } = wish
     const inputs = [this.state, unavailable, begun, this.#view.changes, statements.size, reports.changes, connected]
     // A repair also reads the annexes.

@@ -60,9 +60,9 @@ export class ServerExcuse {
   /** Whether another member is down for a planned stop that has neither failed nor become overdue. */
   #isOtherStopped(): boolean {
     const { host, state } = this.#owner
-    return host.fellowMembers(state.object).some(({ record, annex: { turn }, isConnected }) => {
+    return host.fellowMembers(state.object).some(({ record, annex: { turn, conditions }, isConnected }) => {
       const [other, unixMs] = [record?.objects[state.object], host.context.unixTime()]
-      if (other === undefined || isTurnOverdue(turn, unixMs)) return false
+      if (other === undefined || isTurnOverdue(turn, unixMs) || conditions?.[state.object] === 'stalled') return false
       const holdsPermit = record!.permit?.holding === true
       // A host that already held the permit may have gone down before it could announce that its turn had begun.
       if (!isConnected) return explainsAbsence(turn, unixMs) || (holdsPermit && turn?.purpose === 'reboot')
