@@ -52,6 +52,8 @@ export class ToyCluster {
   progressMs = 0
   /** Whether the primary is down for a planned stop that began in a healthy cluster, and nothing else has gone wrong since. */
   isPrimaryAway = false
+  /** Whether the operator's last roster lists a single member, which cannot even be upgraded without stopping the last process. */
+  isGroupOfOne = false
   /** The last planned stop that took a serving member. */
   lastTaking: { node: number; atMs: number } | undefined
   /** When a member last responded to a client, or undefined if none ever has. */
@@ -164,7 +166,7 @@ export class ToyCluster {
     const isKnownDown = ({ process, failedAtMs }: ToyMember): boolean =>
       process === undefined ? this.#now() - failedAtMs >= NOTICE_MS : process.isStopping === true
     const isFatal = this.quirks.needsBootstrap && !this.#hasStoppedEntirely && this.listed.every(isKnownDown)
-    if (isFatal && member.isListed && !isExempt)
+    if (isFatal && member.isListed && !isExempt && !this.isGroupOfOne)
       this.#journal.report('law 4', 'a planned stop took the last process of a cluster that then needs a bootstrap')
     this.update()
   }

@@ -211,6 +211,7 @@ export class Commands {
     if (dropped.some(({ node }) => !fleet.machines[node]!.departed)) return
     for (const { node } of dropped) cluster.remove(node)
     for (const node of nodes) if (!cluster.members[node]!.isListed) cluster.add(node)
+    cluster.isGroupOfOne = nodes.length === 1
     const number = (rosters[0]?.number ?? 0) + 1
     this.#sign({ what: 'roster', group: GROUP, number, members: nodes.map((node) => fleet.machines[node]!.id).sort() })
   }

@@ -1,5 +1,6 @@
 /** Plays an episode: first its steps, and then the liveness mode, in which the operator only follows remedies. */
 
+import type { Machine } from '../../../sim/machine/machine.ts'
 import { peerName } from '../../../sim/names.ts'
 import type { Deed, Episode } from '../../../sim/swarm/episode.ts'
 import type { Journal } from '../../../sim/swarm/journal.ts'
@@ -80,6 +81,7 @@ function perform(site: Site, commands: Commands, deed: Deed): void {
       for (const { node, isListed } of cluster.members) {
         const machine = fleet.machines[node]!
         if (deed.what === 'join' && node >= episode.members) machine.isSwitchedOff = false
+        if (!isListed && !machine.up) giveContact(site, machine)
         if (!isListed && !site.leavers.has(node) && (deed.what === 'readmit' || !machine.departed))
           hosts.bringBack(node)
       }
@@ -113,6 +115,14 @@ function perform(site: Site, commands: Commands, deed: Deed): void {
     default:
       return commands.run(deed.what)
   }
+}
+
+/** `host add` gives a new peer the address of a member that exists. With only destroyed hosts as contacts, nobody would learn of it. */
+function giveContact({ cluster, fleet }: Site, { init }: Machine): void {
+  const members = cluster.listed.map(({ node }) => fleet.machines[node]!).filter(({ departed }) => !departed)
+  const [first] = members
+  if (first === undefined || members.some(({ id }) => init.bootstrap.some(({ peer }) => peer === id))) return
+  init.bootstrap = [...init.bootstrap, { peer: first.id, addresses: first.init.addresses }]
 }
 
 /** Whether a majority of the first roster remains if one more member goes. A group of one counts with the size that it grows to. */
