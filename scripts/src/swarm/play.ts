@@ -91,7 +91,10 @@ function perform(site: Site, commands: Commands, deed: Deed): void {
     case 'exclude':
       if (!keepsMajority(site) || fleet.machines[deed.node]!.isSwitchedOff) return
       if (deed.what === 'lose' || (deed.what === 'exclude' && !deed.isMistaken)) hosts.destroy(deed.node)
-      return deed.what === 'lose' ? undefined : commands.run(deed.what, peerName(deed.node))
+      if (deed.what === 'lose') return
+      commands.run(deed.what, peerName(deed.node))
+      // The command exits only after its peer has stored the statement.
+      return site.wait(100)
     case 'lose-majority':
       return loseMajority(site, commands, deed)
     case 'maintain':
