@@ -8,7 +8,7 @@ import type { ObjectTally } from './rollout-timeline.ts'
 import { byUrgency } from './service-summary.ts'
 import type { Forecast, Headline, Status } from './status.ts'
 import { unobservedIn } from './unobserved.ts'
-import { describeUnreadyGroup, findUnreadyGroups } from './unready-groups.ts'
+import { describeUnreadyGroup, describeUnservedClients, findUnreadyGroups } from './unready-groups.ts'
 
 /** Returns the forecast if it needs the operator for something that is not among the problems, such as a later approval. */
 export const findUnlisted = ({ forecast }: Status): Forecast | undefined =>
@@ -36,7 +36,7 @@ export function formatForecast({ state, text, until }: Forecast): string {
 export function verdictOf(status: Status): string {
   const count = (status.concerns?.length ?? 0) + (findUnlisted(status) === undefined ? 0 : 1)
   const [unready] = findUnreadyGroups(status)
-  const outage = unready && describeUnreadyGroup(status, unready.object, unready.group)
+  const outage = unready ? describeUnreadyGroup(status, unready.object, unready.group) : describeUnservedClients(status)
   const needs = count === 1 ? '1 thing needs you' : `${count} things need you`
   if (count > 0) return outage === undefined ? needs : `${needs}, and ${outage}`
   if (outage !== undefined) return outage

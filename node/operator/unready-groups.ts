@@ -38,6 +38,20 @@ export function findUnreadyGroups(status: Pick<Status, 'peers' | 'log' | 'at'>):
   )
 }
 
+/** Clients that have moved to a new version too early are refused, although every member is ready. */
+export function describeUnservedClients({ peers, log }: Pick<Status, 'peers' | 'log'>): string | undefined {
+  const present = peers.filter((peer) => !isGone(peer) && !peer.missed)
+  const classes = log.flatMap((upgrade) => upgrade.classes)
+  const unserved = present
+    .flatMap(({ listeners = [] }) => listeners)
+    .find(({ class: className, version, inUse }) => {
+      const object = classes.find(({ name }) => name === className)?.object ?? className
+      const highest = Math.max(0, ...present.map(({ objects }) => objects[object]?.highest ?? 0))
+      return inUse && highest > 0 && highest < version
+    })
+  return unserved && `no peer serves the clients of ${unserved.class} ${unserved.version} yet`
+}
+
 export function describeUnreadyGroup({ peers }: Pick<Status, 'peers'>, object: string, group: string | null): string {
   const isOnlyGroup = peers.every((peer) => isGone(peer) || peer.group === group || !(object in peer.objects))
   const isComplete = peers.every((peer) => isGone(peer) || peer.group !== group || isReachable(peers, peer))

@@ -133,6 +133,15 @@ describe('concerns', () => {
     assert.match(JSON.stringify(remedy![0]), /"--force","--node","db-2"/)
   })
 
+  it('the verdict says that clients have moved to a version that no peer serves', () => {
+    const verdictWith = (version: number, inUse: boolean): string => {
+      status.peers[0]!.listeners = [{ flag: 'gateway', class: 'ColorSet', version, address: '127.0.0.1:80', inUse }]
+      return verdictOf(withProblems(status))
+    }
+    assert.equal(verdictWith(3, true), 'no peer serves the clients of ColorSet 3 yet')
+    for (const verdict of [verdictWith(3, false), verdictWith(2, true)]) assert.doesNotMatch(verdict, /no peer serves/)
+  })
+
   it('the verdict says at once that no member of a server is ready, and a lasting outage is a problem although all are excused', () => {
     status.log[1]!.servers = [{ object: 'IntSet' }] as never
     const look = (ageS: number) => {
