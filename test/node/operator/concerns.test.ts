@@ -135,10 +135,10 @@ describe('concerns', () => {
 
   it('the verdict says that clients have moved to a version that no peer serves', () => {
     const verdictWith = (version: number, inUse: boolean): string => {
-      status.peers[0]!.listeners = [{ flag: 'gateway', class: 'ColorSet', version, address: '127.0.0.1:80', inUse }]
+      status.peers[0]!.listeners = [{ flag: 'gateway', class: 'IntSet', version, address: '127.0.0.1:80', inUse }]
       return verdictOf(withProblems(status))
     }
-    assert.equal(verdictWith(3, true), 'no peer serves the clients of ColorSet 3 yet')
+    assert.equal(verdictWith(3, true), 'no peer serves the clients of IntSet 3 yet')
     for (const verdict of [verdictWith(3, false), verdictWith(2, true)]) assert.doesNotMatch(verdict, /no peer serves/)
   })
 
