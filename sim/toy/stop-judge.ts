@@ -55,6 +55,8 @@ interface Member {
   hasFailed: boolean
   /** It was serving when it was drained, and has not been stopped since. */
   isOnlyDrained: boolean
+  /** Its last stop was the operator's own doing, such as a signal to its peer. */
+  isStopExempt?: boolean
   /** From when on the member's peer has had the time to reverse the drain, or undefined if it owes no reversal. */
   reversibleAtMs?: number | undefined
   /** From when on the member counts. It is infinite while the member is not in the group. */
@@ -100,6 +102,11 @@ export class StopJudge {
         member.outages.delete('exited')
         // An earlier reboot of the host stopped no server, so the first installation is not a part of that stop.
         if (!member.hasRun) member.outages.delete('stop')
+        // After such a stop, the new process is one that has never been ready, as after a crash. It counts without a pause.
+        if (member.isStopExempt === true && member.outages.has('stop')) {
+          member.outages.set('failed', member.outages.get('stop')!)
+          member.outages.delete('stop')
+        }
         member.hasRun = true
         member.hasFailed = true
         return undefined
@@ -159,6 +166,7 @@ export class StopJudge {
     const isJudged = (isServing || (isOnlyDrained && !hasFailed)) && !isExempt && !outages.has('work')
     begin(member, taking, atMs + (isJudged ? 0 : noticeMs))
     if (taking !== 'work') member.isServing = false
+    if (taking === 'stop') member.isStopExempt = isExempt
     member.isOnlyDrained = isJudged && taking === 'drain'
     member.reversibleAtMs = canReverse ? atMs + minuteMs : undefined
     if (!isJudged || countsAtMs === Number.POSITIVE_INFINITY) return undefined

@@ -19,6 +19,11 @@ describe('the judge of planned stops', () => {
     ['a stop, a exited, a started, b stop', 'b was serving and is stopped, although a is in a planned stop'],
     ['d stop, c serving, b stop', 'b was serving and is stopped, although d is in a planned stop'],
     ['d started, d stop, d exited, d started, b stop', 'b was serving and is stopped, although d is in a planned stop'],
+    ['a stop exempt, a exited, a started, b stop', `b was serving and is stopped, ${HAS_FAILED}`],
+    [
+      'b not-alive, a stop, a exited, a started, b stop',
+      'b was serving and is stopped, although a is in a planned stop'
+    ],
     ['a drain, b drain', 'b was serving and is drained, although a is drained'],
     ['a work, a serving, b stop', 'b was serving and is stopped, although a is under maintenance'],
     ['a work exempt, c serving, b stop', 'b was serving and is stopped, although a is under maintenance'],
@@ -42,6 +47,7 @@ describe('the judge of planned stops', () => {
     'a exited, b stop',
     'd stop, d started, b stop',
     'a stop, b stop exempt',
+    'b not-alive, a stop exempt, a exited, a started, b stop',
     'a stop, b not-serving, b stop',
     'a stop, a removed, b stop',
     'a work, a removed, a added, b work',
