@@ -132,7 +132,8 @@ function judgeRest(status: Status, upgrade: LoggedUpgrade, behind: readonly Host
   })
   const obstacles = [
     ...findFaults(status, upgrade),
-    ...findVersionObstacles(status, listInstallations(status, [upgrade])).filter((one) => !isPlanned(status, one))
+    ...findVersionObstacles(status, listInstallations(status, [upgrade])).filter((one) => !isPlanned(status, one)),
+    ...findAilingGroup(status, upgrade, behind)
   ]
   const waits = behind.flatMap(({ peer, object }) => (peer.missed ? [] : waitOf(peer, object)))
   const [fault] = [...FAULTS.keys()].flatMap((kind) => obstacles.filter((one) => one.kind === kind))
@@ -157,6 +158,25 @@ function judgeRest(status: Status, upgrade: LoggedUpgrade, behind: readonly Host
     until,
     mayRecover: HOST_FAULTS.has(obstacle.kind) && !behind.every(isInstalled)
   }
+}
+
+/** An ordinary version of a server needs all other members to be up, which is unlikely while two of them have a fault. */
+function findAilingGroup(
+  status: Status,
+  { replaces, servers = [] }: LoggedUpgrade,
+  behind: readonly Hosted[]
+): Obstacle[] {
+  if (replaces.length > 0) return []
+  const faults = behind.flatMap(({ peer: { peer, group }, object }) => {
+    const fault = status.fleetProblems?.find(
+      ({ kind, subject, severity }) =>
+        kind === 'unhealthy' && severity === 'bad' && subject.peer === peer && subject.object === object
+    )
+    const isServer = servers.some((one) => one.object === object)
+    return fault !== undefined && group !== null && isServer ? [{ fault, group }] : []
+  })
+  const [first] = [...Map.groupBy(faults, ({ group }) => group).values()].find((some) => some.length > 1) ?? []
+  return first === undefined ? [] : [describeProblem(status, first.fault)]
 }
 
 const isPlanned = ({ peers, at }: Status, { kind, peers: ids }: Obstacle): boolean =>

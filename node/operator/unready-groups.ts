@@ -41,10 +41,10 @@ export function findUnreadyGroups(status: Pick<Status, 'peers' | 'log' | 'at'>):
 /** Clients that have moved to a new version too early are refused, although every member is ready. */
 export function describeUnservedClients({ peers, log }: Pick<Status, 'peers' | 'log'>): string | undefined {
   const present = peers.filter((peer) => !isGone(peer) && !peer.missed)
-  const classes = log.flatMap((upgrade) => upgrade.classes)
   const unserved = present
     .flatMap(({ listeners = [] }) => listeners)
     .find(({ class: className, version, inUse }) => {
+      const classes = log.flatMap((upgrade) => upgrade.classes)
       const object = classes.find(({ name }) => name === className)?.object ?? className
       const highest = Math.max(0, ...present.map(({ objects }) => objects[object]?.highest ?? 0))
       return inUse && highest > 0 && highest < version
