@@ -123,7 +123,9 @@ export class HostedObjects {
   /** A member in an outage is down as planned, so no repair may ignore it, unless the outage has stalled because its server failed. */
   #describeUnreadiness(object: HostedObject, now: number): Unreadiness | undefined {
     const { record, stall } = this.#host.outage
-    const { unreadiness } = object.server!
+    const { unreadiness, readiness } = object.server!
+    // Before its first probe, a server may still be being installed, and so have no process.
+    if (readiness?.last === undefined) return undefined
     if (record === undefined) return unreadiness === 'lapsed' && !needsRepair(object, now) ? undefined : unreadiness
     return unreadiness === 'failed' && record.stage === 'recovering' && stall !== undefined ? 'failed' : undefined
   }

@@ -109,6 +109,16 @@ describe('a degraded group: the member that has failed goes first (SPEC X5)', ()
     assert.deepEqual(member.pending, ['warm'])
   })
 
+  it('X5: a server counts as down for every repair until a probe shows that it has been launched', () => {
+    const member = new ClusterMember()
+    crash(member)
+    member.answer('start')
+    member.passes(DOWN_MS)
+    assert.deepEqual([member.shown.serving, unreadinessOf(member)], [false, undefined])
+    member.probe(false)
+    assert.equal(unreadinessOf(member), 'starting')
+  })
+
   it('X5: a unit that keeps crashing is not left to start', () => {
     const member = new ClusterMember({}, UNIT)
     for (const expected of ['starting', 'failed']) {
