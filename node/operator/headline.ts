@@ -36,11 +36,11 @@ export function formatForecast({ state, text, until }: Forecast): string {
 export function verdictOf(status: Status): string {
   const count = (status.concerns?.length ?? 0) + (findUnlisted(status) === undefined ? 0 : 1)
   const [unready] = findUnreadyGroups(status)
-  const outage = unready ? describeUnreadyGroup(status, unready.object, unready.group) : describeUnservedClients(status)
+  const outage = unready && describeUnreadyGroup(status, unready.object, unready.group)
   const needs = count === 1 ? '1 thing needs you' : `${count} things need you`
   if (count > 0) return outage === undefined ? needs : `${needs}, and ${outage}`
-  if (outage !== undefined) return outage
-  return unobservedIn(status).length === 0 ? 'nothing needs you' : 'no problem is known'
+  const calm = unobservedIn(status).length === 0 ? 'nothing needs you' : 'no problem is known'
+  return outage ?? describeUnservedClients(status) ?? calm
 }
 
 /** A count of zero alone would read like an outage, so the text then says which version the peers still run. */
