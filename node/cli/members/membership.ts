@@ -44,7 +44,6 @@ import {
   type StatementOptions
 } from '../rollout/statement.ts'
 import type { LeaveOptions } from './leave-export.ts'
-import { changeMembers } from './roster-change.ts'
 
 interface RosterOptions extends StatementOptions {
   group: string
@@ -95,6 +94,7 @@ export async function signRoster(connect: Connect, options: RosterOptions, termi
   if (content.number !== newest + 1) return await makeStatement(connect, options, async () => content)
   const isSingle = (options.out ?? options.number) !== undefined
   const change = { group, members: content.members, isSingle, force, report: terminal?.progress }
+  const { changeMembers } = await import('./roster-change.ts')
   const { answers, unfinished, caution } = await changeMembers(connect, options, change).finally(() =>
     terminal?.progress?.('')
   )
