@@ -215,7 +215,7 @@ export async function wait(
     if (hasWaited && (show !== undefined || !isQuiet)) progress.show(frameOf(poll))
   }
   const reading = await pollOutcome(connect, options, terminal, read, onPoll).finally(() => progress.close())
-  const { outcome, text, notes, hasRestarted: _, mayRecover: __, ...result } = reading
+  const { outcome, text, notes, hasRestarted: _, mayRecover: __, awaitsPeer: ___, ...result } = reading
   // The outcome comes last, where scripts and people look for it.
   if (!isQuiet && show === undefined)
     for (const line of listOtherProblems(result.otherConcerns)) printMessage(terminal, line)
