@@ -131,13 +131,19 @@ export class Decision {
     return isKept ? order?.awaitPreparations(now) : order?.consider(attempt, now)
   }
 
+  /** Whether the members that the schedule lets go first cannot get the permit until this member has installed a version (X5). */
+  #isInTheWay({ upgrade }: LineageVersion): boolean {
+    const { host, state, busy } = this.#owner
+    if (state.current !== null) return host.outage.affects(this.#owner) && (host.outage.stall !== undefined || busy)
+    return state.failures.length > 0 && upgrade.schedule.constraints.some(({ kind }) => kind === 'rolling')
+  }
+
   /** Checks everything except the outage and its permit. */
   judge(target: LineageVersion, now: number): Verdict {
     const { host, state, server } = this.#owner
     const isRepair = this.#isRepair(target, now)
     const facts = host.facts(target.entry, state.object)
-    // The members that the schedule lets go first cannot get the permit while this member is in their way.
-    if (isRepair || (host.outage.affects(this.#owner) && (host.outage.stall !== undefined || this.#owner.busy)))
+    if (isRepair || this.#isInTheWay(target))
       facts.isBlocking = (peer) => host.fellowMembers(state.object).some((one) => one.peer === peer)
     const { when, constraints } = target.upgrade.schedule
     const isHastened = host.statements.hastened(target.entry.hash)
