@@ -305,12 +305,12 @@ describe('the gateway of a peer that runs the class', function () {
   it('N29: waits during an upgrade, and for a version that only other peers serve', async () => {
     await shop.ship({ Cart: 'separate', Pool: 'interchangeable' })
     await Promise.all([shop.runs('Cart', 2, 2), shop.runs('Pool', 2, 2)])
+    // A peer upgrades one object at a time, in no fixed order. If Pool went first and were held, Cart would never start.
+    await shop.order('pause', '2', '--class', 'Pool')
     await shop.assertWaits(async () => {
-      const endOfPool = await shop.hold('Pool', async () => {
-        await shop.assertWaits(await shop.hold('Cart', () => shop.order('approve', '2')), ['Cart@1', 'Cart@2'])
-      })
-      await shop.assertMemberStandsIn(endOfPool)
+      await shop.assertWaits(await shop.hold('Cart', () => shop.order('approve', '2')), ['Cart@1', 'Cart@2'])
     }, ['Cart@2'])
+    await shop.assertMemberStandsIn(await shop.hold('Pool', () => shop.order('resume', '2')))
     await Promise.all([shop.runs('Cart', 2), shop.runs('Pool', 2)])
   })
 
