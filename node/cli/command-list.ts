@@ -4,48 +4,16 @@ import { checkCommand, devCommand, initCommand, packCommand, undoCommand } from 
 import { rehearseCommand } from './authoring/rehearse.ts'
 import type { CommandDefinition } from './command.ts'
 import { completionCommand } from './completion.ts'
-import {
-  deployCommand,
-  fleetNewCommand,
-  fleetStopCommand,
-  hostAddCommand,
-  hostArchiveCommand,
-  hostPatchCommand,
-  hostRebootCommand,
-  hostRemoveCommand,
-  hostReplaceCommand,
-  hostUpdateCommand,
-  renewCommand
-} from './fleet/fleet-commands.ts'
+import * as fleet from './fleet/fleet-commands.ts'
 import { rootNewCommand, rootRotateCommand, rootShowCommand, rootVerifyCommand } from './keys/root.ts'
 import { keygenCommand, signCommand } from './keys/sign.ts'
 import { adoptCommand } from './local/adopt.ts'
-import {
-  backupCommand,
-  discardCommand,
-  findingsCommand,
-  lockCommand,
-  logsCommand,
-  readyCommand,
-  rescueCommand,
-  restoreCommand,
-  returnCommand,
-  unlockCommand
-} from './local/local-commands.ts'
+import * as local from './local/local-commands.ts'
 import { admitCommand, excludeCommand, leaveCommand, revokeCommand, rosterCommand } from './members/membership.ts'
 import { fetchCommand, injectCommand } from './rollout/inject.ts'
 import { holdCommand, pauseCommand, releaseCommand, resumeCommand } from './rollout/pauses.ts'
 import { maintainCommand, restartCommand } from './rollout/turn-commands.ts'
-import {
-  abortCommand,
-  acceptCommand,
-  approveCommand,
-  finishCommand,
-  forgetCommand,
-  hastenCommand,
-  retireCommand,
-  retryCommand
-} from './rollout/upgrade-commands.ts'
+import * as upgrade from './rollout/upgrade-commands.ts'
 import { simCommand } from './sim-launcher.ts'
 import { callCommand } from './watching/call.ts'
 import { doctorCommand } from './watching/doctor.ts'
@@ -60,14 +28,14 @@ export const GROUPS: Readonly<Record<string, string>> = {
 
 export const CHAPTERS: Readonly<Record<string, readonly CommandDefinition[]>> = {
   'Set up a fleet and its hosts': [
-    fleetNewCommand,
-    fleetStopCommand,
-    renewCommand,
-    hostAddCommand,
-    hostRemoveCommand,
-    hostReplaceCommand,
-    hostUpdateCommand,
-    hostArchiveCommand
+    fleet.fleetNewCommand,
+    fleet.fleetStopCommand,
+    fleet.renewCommand,
+    fleet.hostAddCommand,
+    fleet.hostRemoveCommand,
+    fleet.hostReplaceCommand,
+    fleet.hostUpdateCommand,
+    fleet.hostArchiveCommand
   ],
   'Write an upgrade': [
     initCommand,
@@ -80,43 +48,43 @@ export const CHAPTERS: Readonly<Record<string, readonly CommandDefinition[]>> = 
     fetchCommand
   ],
   'Deploy and roll back': [
-    deployCommand,
+    fleet.deployCommand,
     undoCommand,
     injectCommand,
-    approveCommand,
-    finishCommand,
+    upgrade.approveCommand,
+    upgrade.finishCommand,
     pauseCommand,
     resumeCommand,
     holdCommand,
     releaseCommand,
-    hastenCommand,
-    findingsCommand,
-    acceptCommand,
-    abortCommand,
-    retryCommand,
-    retireCommand,
-    forgetCommand
+    upgrade.hastenCommand,
+    local.findingsCommand,
+    upgrade.acceptCommand,
+    upgrade.abortCommand,
+    upgrade.retryCommand,
+    upgrade.retireCommand,
+    upgrade.forgetCommand
   ],
   'Look at a fleet': [
     statusCommand,
     explainCommand,
     waitCommand,
     doctorCommand,
-    logsCommand,
+    local.logsCommand,
     historyCommand,
     callCommand
   ],
   'Restart, patch and reboot': [
     restartCommand,
-    hostPatchCommand,
-    hostRebootCommand,
+    fleet.hostPatchCommand,
+    fleet.hostRebootCommand,
     maintainCommand,
-    readyCommand,
-    lockCommand,
-    unlockCommand
+    local.readyCommand,
+    local.lockCommand,
+    local.unlockCommand
   ],
-  'Peers and groups': [rosterCommand, excludeCommand, leaveCommand, adoptCommand, returnCommand],
-  Backups: [discardCommand, backupCommand, rescueCommand, restoreCommand],
+  'Peers and groups': [rosterCommand, excludeCommand, leaveCommand, adoptCommand, local.returnCommand],
+  Backups: [local.discardCommand, local.backupCommand, local.rescueCommand, local.restoreCommand],
   'Keys and trust': [
     keygenCommand,
     rootNewCommand,

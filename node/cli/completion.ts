@@ -3,21 +3,15 @@
 import { type Command, InvalidArgumentError, type Option } from 'commander'
 import { commandsOf, defineCommand } from './command.ts'
 
-interface Words {
-  /** Maps each top-level command, such as `pack` or `root`, to its description. */
-  commands: Map<string, string>
-  /** Maps a command such as `root` to its subcommands, such as `new` and `rotate`. */
-  subcommands: Map<string, string[]>
-  options: Map<string, readonly Option[]>
-  global: readonly Option[]
-}
+type Words = ReturnType<typeof collectWords>
 
 const listFlags = (options: readonly Option[]): string[] =>
   options.flatMap(({ long, short }) => [long, short].filter((flag): flag is string => typeof flag === 'string'))
 const listFlagsWithValues = (options: readonly Option[]): string[] =>
   listFlags(options.filter((one) => one.required || one.optional))
 
-function collectWords(program: Command): Words {
+/** `commands` has the description of each first word, and `subcommands` the words that may follow one such as `root`. */
+function collectWords(program: Command) {
   const groups = program.commands.filter((one) => one.commands.length > 0)
   return {
     commands: new Map(program.commands.map((one) => [one.name(), one.description()])),

@@ -9,7 +9,7 @@ import { formatCommand, upstart } from '../../../src/remedy.ts'
 import type { Effort } from '../../../src/spec/check.ts'
 import { type ChainReport, checkChains } from '../../authoring/check/chain-check.ts'
 import { chainLines, failuresOf, verdictText } from '../../authoring/check/chain-text.ts'
-import { type CheckPlan, withPlan } from '../../authoring/check/check-input.ts'
+import { withPlan } from '../../authoring/check/check-input.ts'
 import { replay, runChecks } from '../../authoring/check/check-process.ts'
 import { reportPage } from '../../authoring/check/html.ts'
 import { KeptHistories } from '../../authoring/check/kept-histories.ts'
@@ -51,18 +51,12 @@ export function checkEffort(effort: string): (typeof EFFORTS)[string] {
   throw new Refusal('Usage', `--effort ${effort}: write ${Object.keys(EFFORTS).join(', ')}`)
 }
 
-export interface Checked {
-  plan: CheckPlan
-  reports: ClassReport[]
-  /** Maps each class that failed to the ID of the failing history. */
-  kept: ReadonlyMap<string, string>
-}
-
+/** In the result, `kept` maps each class that failed to the ID of the failing history. */
 export async function checkSource(
   source: string,
   { parent = [], effort, steps, seed, suggest = false, retired }: CheckOptions,
   progress: (text: string, share: number) => void
-): Promise<Checked> {
+) {
   const { chains: _, ...found } = checkEffort(effort)
   if (!/^\d{1,9}$/.test(seed)) throw new Refusal('Usage', `--seed ${seed}: use a number from 0 to 999999999`)
   if (steps !== undefined && !(steps >= 1 && steps <= MAX_STEPS))

@@ -1,20 +1,10 @@
 /** Implements `upstart dev`, which runs the classes of a directory on this host without a fleet. */
-import { dev } from '../../authoring/dev/dev.ts'
+import { type DevInit, dev } from '../../authoring/dev/dev.ts'
 import { Exit, jsonLine, printable, printMessage, type Terminal } from '../command-output.ts'
 
-export interface DevOptions {
-  data?: string
-  state?: string
-  parent?: string[]
-  port?: number
-  inspector?: number
-}
+export type DevOptions = Pick<DevInit, 'data' | 'state' | 'port' | 'inspector'> & { parent?: string[]; json?: boolean }
 
-export async function devCommand(
-  source: string,
-  { json, ...options }: DevOptions & { json?: boolean },
-  terminal: Terminal
-): Promise<never> {
+export async function devCommand(source: string, { json, ...options }: DevOptions, terminal: Terminal): Promise<never> {
   await dev({
     source,
     data: options.data,

@@ -13,24 +13,12 @@ import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { findUndoing } from '../../authoring/pack/restored-class.ts'
 import { unwritable } from '../../os/system-errors.ts'
 
-export interface BegunAgain {
-  directory: string
-  version: number
-  classes: string[]
-  files: string[]
-  notes: string[]
-}
-
 /**
  * Writes the new version.
  * @param service The parent directory of all versions.
  * @param upgrades All upgrades of the fleet, in ascending order.
  */
-export async function beginAgain(
-  service: string,
-  upgrades: readonly Envelope<Manifest>[],
-  again: number
-): Promise<BegunAgain> {
+export async function beginAgain(service: string, upgrades: readonly Envelope<Manifest>[], again: number) {
   const undone = undoneVersion(service, upgrades, again)
   const source = join(service, `v${again}`)
   const version = upgrades.at(-1)!.content.version + 1

@@ -3,7 +3,6 @@
 import { Refusal } from '../../../src/errors.ts'
 import { advise, formatCommand, upstart } from '../../../src/remedy.ts'
 import { PLACEHOLDER_HOOK } from '../../../src/upgrade/server-recipe.ts'
-import type { Sources } from '../../authoring/scaffold/scaffold.ts'
 import { type DraftHooks, writeFirstUnit } from '../../authoring/scaffold/server-scaffold.ts'
 import { findRecipe } from '../../authoring/scaffold/unit-recipes.ts'
 import { parseGrants, parseUnitName } from '../../fleet/managed-units.ts'
@@ -13,11 +12,6 @@ import { findContext } from '../fleet-selection.ts'
 export interface ManagingHost {
   name: string
   facts: UnitFacts
-}
-
-export interface ManagedSources {
-  sources: Sources
-  notes: string[]
 }
 
 /** Turns `redis-server.service` into `Redis`, and `postgresql@15-main.service` into `Postgresql`. */
@@ -83,12 +77,7 @@ function draftHooks(unit: string, hosts: readonly ManagingHost[]): DraftHooks & 
 }
 
 /** @throws Refusal if no host manages the unit, or if the hosts have different versions */
-export function describeManaged(
-  unit: string,
-  all: readonly ManagingHost[],
-  name: string,
-  version: number
-): ManagedSources {
+export function describeManaged(unit: string, all: readonly ManagingHost[], name: string, version: number) {
   const grantOf = ({ facts, name }: ManagingHost) => parseGrants(facts, name)[unit]
   const hosts = selectManaging(unit, all)
   const packages: Record<string, string> = {}

@@ -55,10 +55,7 @@ interface Known {
   guessed: ServiceFacts
 }
 
-/** Prompts the user, and returns undefined if there is no terminal. */
-type Ask = NonNullable<Terminal['ask']>
-
-async function findFacts({ service, pid, unit, command }: ServiceOptions, ask: Ask | undefined): Promise<Known> {
+async function findFacts({ service, pid, unit, command }: ServiceOptions, ask: Terminal['ask']): Promise<Known> {
   if (service !== undefined && resolve(service) === '/')
     throw new Refusal('Usage', '--service /: the root directory cannot be packed', {
       fix: 'specify the directory that contains the code of the service'
@@ -101,7 +98,7 @@ async function findFacts({ service, pid, unit, command }: ServiceOptions, ask: A
  * Prompts for the directory of a service's code. This is needed if the service runs in the root directory, as daemons do, or if
  * its unit sets no working directory.
  */
-async function askDirectory({ command = '' }: ServiceFacts, ask: Ask | undefined): Promise<string> {
+async function askDirectory({ command = '' }: ServiceFacts, ask: Terminal['ask']): Promise<string> {
   const paths = command
     .split(' ')
     .filter((word) => word.startsWith('/') && !/^\/(usr|bin|sbin|etc|var|run)\//.test(word))

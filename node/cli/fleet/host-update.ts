@@ -9,11 +9,7 @@ import { type Answer, withNotes } from '../command-output.ts'
 import { type HostOptions, HostSetup, remoteOf } from './host-setup.ts'
 import { restartPeer, visitInOrder } from './host-turns.ts'
 
-interface Updated {
-  name: string
-  release: string
-  restarted: boolean
-}
+type Updated = NonNullable<Awaited<ReturnType<typeof updateHost>>>
 
 export async function updateHosts(
   invocation: Invocation,
@@ -37,7 +33,7 @@ export async function updateHosts(
 }
 
 /** @returns Undefined if the restart was postponed, because the host runs a leader. */
-async function updateHost(setup: HostSetup, host: FleetHost, mayPostpone: boolean): Promise<Updated | undefined> {
+async function updateHost(setup: HostSetup, host: FleetHost, mayPostpone: boolean) {
   const remote = remoteOf(host)
   const state = await setup.inspectListed(host)
   await setup.install({ name: host.name, remote, state }, true)

@@ -57,21 +57,15 @@ import {
 } from '../options.ts'
 
 /** The option that sets the keys of each role, and what the role may do. */
-const ROLES: [option: Exclude<keyof RoleOptions, 'open'>, role: RoleName, may: string][] = [
+const ROLES = [
   ['release', 'targets', 'release upgrades'],
   ['operator', 'operator', 'sign every kind of statement'],
   ['control', 'control', 'sign only pause, resume, hold, release, approve, accept and finish'],
   ['admission', 'admission', 'admit peers and operators']
-]
+] as const
 const OPTIONAL_ROLES: ReadonlySet<RoleName> = new Set(['control'])
 
-interface RoleOptions {
-  release?: string
-  operator?: string
-  control?: string
-  admission?: string
-  open?: true
-}
+type RoleOptions = Partial<Record<(typeof ROLES)[number][0], string>> & { open?: true }
 
 interface NewOptions extends RoleOptions, SigningOptions {
   root: string

@@ -3,10 +3,8 @@
  * copy (SPEC D34, D35).
  */
 
-import { execFile } from 'node:child_process'
 import { existsSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import { promisify } from 'node:util'
 import { Refusal } from '../../../src/errors.ts'
 import { shortPeer } from '../../../src/format.ts'
 import { formatRemedy } from '../../../src/remedy.ts'
@@ -14,6 +12,7 @@ import type { Owner } from '../../files/owner-rights.ts'
 import { describeUnignored } from '../../keys/work-tree.ts'
 import { intervalOf, readBackupRecord, recordRestoredBackup, withBackupRecord } from '../../operator/backup-record.ts'
 import { INCOMPLETE_BACKUP_REMEDY } from '../../operator/problems/state-kinds.ts'
+import { runProgram } from '../../os/processes.ts'
 import { sayBytes, sinceWhen } from '../../os/text-layout.ts'
 import { nameOfUser } from '../../os/user-names.ts'
 import { describeAmnesia } from '../../relocation/backup/amnesia.ts'
@@ -198,11 +197,10 @@ function adviseOnConfiguration(
     : [`the peer was started with ${moved.join(', ')}; update these paths in its configuration`]
 }
 
-const run = promisify(execFile)
-
 /** Looks up a user with the `id` command, because the user may exist only in a directory service such as LDAP. */
 async function lookUpUser(name: string): Promise<Owner> {
-  const ask = (flag: string): Promise<number> => run('id', [flag, '--', name]).then(({ stdout }) => Number(stdout))
+  const ask = (flag: string): Promise<number> =>
+    runProgram('id', [flag, '--', name]).then(({ stdout }) => Number(stdout))
   try {
     return { uid: await ask('-u'), gid: await ask('-g') }
   } catch (cause) {

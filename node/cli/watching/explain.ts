@@ -4,8 +4,7 @@
  */
 
 import { Refusal } from '../../../src/errors.ts'
-import type { ObjectRecord } from '../../../src/overlay/protocol/record.ts'
-import { formatCommand, formatOption, type Remedy, upstart } from '../../../src/remedy.ts'
+import { formatCommand, formatOption, upstart } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { type KeyNames, keyNamesFor, NO_NAMES } from '../../keys/key-names.ts'
 import { unreachedMembers } from '../../operator/doctor/reachability.ts'
@@ -18,7 +17,7 @@ import { withRemedies } from '../../operator/problems/earlier-releases.ts'
 import type { DescribedProblem } from '../../operator/problems/problem.ts'
 import { remediesOf, type Unreachable } from '../../operator/remedies.ts'
 import { Activities } from '../../operator/rollout-activity.ts'
-import type { PauseStatus, PeerStatus, Status } from '../../operator/status.ts'
+import type { PeerStatus, Status } from '../../operator/status.ts'
 import { inOneLine, sinceWhen, wrapped } from '../../os/text-layout.ts'
 import type { Answer } from '../command-output.ts'
 import { askEach, type Connect, type ConnectionOptions, fetchStatus } from '../connection.ts'
@@ -62,19 +61,7 @@ async function findStatus(
   )
 }
 
-interface Explained extends Pick<ObjectRecord, 'version' | 'target' | 'phase' | 'serving' | 'reason' | 'failed'> {
-  object: string
-  kind: string | null
-  since: string | null
-  waitsFor: { peer: string; doing: string }[]
-  statement: PauseStatus | null
-  /** A clause that describes why the object is unhealthy at its current version, or null if no problem is known. */
-  unwell: string | null
-  /** The actions that an operator can take, each with its command. */
-  mends: string[]
-  /** The options from which `mends` is rendered. */
-  remedy: Remedy
-}
+type Explained = ReturnType<typeof explainObjects>[number]
 
 const LABELS = { bad: 'problem', poor: 'warning', asks: 'to decide' } as const
 
@@ -82,7 +69,7 @@ const LABELS = { bad: 'problem', poor: 'warning', asks: 'to decide' } as const
 const problemsOf = ({ fleetProblems = [] }: Status, { peer }: PeerStatus): DescribedProblem[] =>
   fleetProblems.filter(({ peers }) => peers.length === 0 || peers.includes(peer))
 
-function explainObjects(status: Status, peer: PeerStatus, unreachable: readonly Unreachable[]): Explained[] {
+function explainObjects(status: Status, peer: PeerStatus, unreachable: readonly Unreachable[]) {
   const activities = new Activities(status)
   const describeActivity = (id: string, object: string): string => {
     const known = status.peers.find((one) => one.peer === id)

@@ -1,16 +1,10 @@
 /** Warns if `call` sends a write to whichever peer comes first, although the peers have separate data. */
-import { formatRemedy, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
+import { formatRemedy, option, step, upstart } from '../../../src/remedy.ts'
 import type { CallRequest } from '../../../src/versions/author-api.ts'
 import { DECLARE_INTERCHANGEABLE, describeUntargetedWrite } from '../../calls/sharing.ts'
 import type { Status } from '../../operator/status.ts'
 import { isStrayWrite } from '../../operator/stray-writes.ts'
 import type { Connection } from '../connection.ts'
-
-export interface CallWarning {
-  text: string
-  fix: string
-  remedy: Remedy
-}
 
 /** @param words the arguments of the method, as the user typed them */
 export async function warnAboutUntargetedWrite(
@@ -18,7 +12,7 @@ export async function warnAboutUntargetedWrite(
   status: Status,
   request: CallRequest,
   words: readonly string[]
-): Promise<CallWarning | undefined> {
+) {
   if ((await isStrayWrite(connection, status, request)) !== true) return undefined
   const { class: className, version, method } = request
   const args = words.some((word) => word.startsWith('-')) ? ['--', ...words] : words

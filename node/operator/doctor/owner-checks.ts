@@ -1,8 +1,9 @@
 /** The `upstart doctor` check for files that the peer cannot use, because root or another user has put them there. */
-import { lstatSync, readdirSync, readFileSync, type Stats, statSync } from 'node:fs'
+import { lstatSync, readdirSync, type Stats, statSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
-import { unlessCode, unlessMissing } from '../../../src/error-codes.ts'
+import { unlessCode } from '../../../src/error-codes.ts'
 import { advise, ITS_HOST, system } from '../../../src/remedy.ts'
+import { nameOfUser } from '../../os/user-names.ts'
 import { PEER_FILES } from '../../store/data-directory.ts'
 import { bad, type Finding, poor } from './finding.ts'
 
@@ -11,11 +12,6 @@ const MAX_FILES = 200_000
 const SHOWN = 3
 /** The account that the installer creates. */
 const ACCOUNT = 'upstart-peer'
-
-function nameOfUser(uid: number): string {
-  const accounts = unlessMissing(() => readFileSync('/etc/passwd', 'utf8'), '').split('\n')
-  return accounts.map((line) => line.split(':')).find(([, , id]) => id === String(uid))?.[0] ?? String(uid)
-}
 
 /** Returns the account that the peer runs as. Root may have replaced the whole data directory of an installed peer. */
 export function findPeerAccount(data: string): Pick<Stats, 'uid' | 'gid'> {

@@ -17,13 +17,6 @@ export function reportedText(problem: Problem): string {
   return problem.quote ?? (isDerived(row) ? undefined : row.text?.(problem)) ?? row.title
 }
 
-interface Advice {
-  concern: ConcernKind
-  affectsClients: boolean
-  explainsFailures: boolean
-  otherPeers: string[]
-}
-
 /** Finds the row of a reported problem. If its facts fail validation, it is treated like a problem of an unknown kind. */
 function validate(problem: Problem): { row: ReportedRow; valid: Problem } {
   const row = rowOf(problem.kind)
@@ -34,7 +27,7 @@ function validate(problem: Problem): { row: ReportedRow; valid: Problem } {
 }
 
 /** Returns what a reported problem means for an operator. */
-export function adviseOn(problem: Problem): Advice {
+export function adviseOn(problem: Problem) {
   const { row, valid } = validate(problem)
   return {
     concern: typeof row.concern === 'string' ? row.concern : row.concern(valid),
