@@ -48,6 +48,9 @@ export function judgeRelease(findings: readonly Finding[], rules: ReleaseRules, 
   )
   // The rollback keeps the data, so the old code usually shows a difference in the same route again.
   const isRepeated = (one: Finding): boolean => one.after === 'rollback' && isChange(one) && changed.has(one.subject)
-  const others = findings.filter((one) => !breaksRollback(one) && !isRepeated(one))
-  return [...joinRollbackFailures(findings.filter(breaksRollback)), ...others.map(judge)]
+  const failures = findings.filter(breaksRollback)
+  // A write that fails in the old code changes the later reads, and no client will see them, because `undo` refuses such a release.
+  const isMoot = (one: Finding): boolean => failures.length > 0 && one.after === 'rollback' && isChange(one)
+  const others = findings.filter((one) => !breaksRollback(one) && !isRepeated(one) && !isMoot(one))
+  return [...joinRollbackFailures(failures), ...others.map(judge)]
 }

@@ -89,7 +89,14 @@ class Skipped extends Error {
   }
 }
 
+class OutOfTime extends Skipped {
+  constructor(limitMs: number) {
+    super('time', `the rehearsal did not finish within ${exactDuration(limitMs)}`)
+  }
+}
+
 function explainEnd(error: unknown): Interruption {
+  if (error instanceof OutOfTime) return { why: error.message, obstacle: error.obstacle, isAtLimit: true }
   if (error instanceof Skipped)
     return { why: error.message, obstacle: error.obstacle, cause: (error.cause as Error | undefined)?.message }
   const cause = errorMessage(error)
@@ -100,7 +107,7 @@ function explainEnd(error: unknown): Interruption {
 }
 
 export function subjectOf(
-  init: Pick<PeerRehearsalInit, 'object' | 'entry' | 'scope' | 'settings' | 'hasSandbox'>
+  init: Pick<PeerRehearsalInit, 'object' | 'entry' | 'scope' | 'settings' | 'limitMs' | 'hasSandbox'>
 ): Subject {
   const scope = init.hasSandbox ? init.scope : 'conversions'
   const mustCompareData = scope !== 'conversions' && init.settings.hasMigration === true
@@ -109,7 +116,8 @@ export function subjectOf(
     version: init.entry.version,
     scope,
     mustCompareData,
-    isRelease: init.settings.release !== undefined
+    isRelease: init.settings.release !== undefined,
+    limitMs: init.limitMs
   }
 }
 
@@ -163,8 +171,7 @@ async function runOnce(init: PeerRehearsalInit, run: Run): Promise<Rehearsed | t
 function watchBounds({ host, limitMs }: PeerRehearsalInit, { begun }: Run, end: (why: Skipped) => void): Disposable {
   const endsAt = begun + limitMs
   const timer = setInterval(() => {
-    if (performance.now() > endsAt)
-      end(new Skipped('time', `the rehearsal did not finish within ${exactDuration(limitMs)}`))
+    if (performance.now() > endsAt) end(new OutOfTime(limitMs))
     else if (freemem() < RESERVE_MEMORY_BYTES) end(new Skipped('space', 'the host has too little free memory'))
     else if (!hasSpace(host.directory, neededBytes(0))) end(new Skipped('space', NO_SPACE))
   }, WATCH_MS)

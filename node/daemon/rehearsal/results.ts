@@ -1,5 +1,6 @@
 /** Splits the report of a rehearsal into the result that is gossiped, and the details that only operators may read. */
 import { formatSome, shortenAtWord } from '../../../src/format.ts'
+import { exactDuration } from '../../../src/schedule/duration.ts'
 import {
   type FindingRank,
   fitLines,
@@ -30,6 +31,8 @@ const MAX_OUTPUT_LINES = 20
 const [MAX_DETAILED, MAX_LISTED] = [50, 500]
 const MAX_EXAMPLE_LENGTH = 1_000
 const MAX_NAMED_CHANGES = 4
+/** A rehearsal runs the migration and its reverse several times, so a limit that is only a little higher would fail again. */
+const LIMIT_FACTOR = 4
 
 interface DetailedFinding extends Partial<Pick<HaltingFinding, 'id' | 'rank'>> {
   summary: string
@@ -64,6 +67,8 @@ export interface Subject extends Pick<RehearsalResult, 'version' | 'scope'> {
   mustCompareData: boolean
   /** Whether the version is a release from a service file, which has no `upgrade.ts` for declarations. @default false */
   isRelease?: boolean
+  /** The time limit of the rehearsal. @default no limit */
+  limitMs?: number
 }
 
 const clip = (text: string, most = MAX_RESULT_TEXT): string => shortenAtWord(text, most)
@@ -82,6 +87,8 @@ export interface Interruption {
   why: string
   /** Null if this peer is not meant to compare the data. */
   obstacle: Obstacle | null
+  /** Whether the time limit has ended the rehearsal. @default false */
+  isAtLimit?: boolean
   /** The message of the error behind it, which may contain users' data. */
   cause?: string | undefined
 }
@@ -91,6 +98,7 @@ interface Observed extends Pick<RehearsalDetails, 'failures' | 'skipped' | 'igno
   /** Undefined if nothing was compared. */
   compared: string | undefined
   obstacle: Obstacle | null
+  isAtLimit: boolean
   isDataChanged: boolean | undefined
   replacedFiles?: readonly string[] | undefined
 }
@@ -106,7 +114,18 @@ function describeChanges(reported: readonly Finding[]): string[] {
   return fitLines(others.length === 0 ? lines : [...lines, `also ${formatSome(others, MAX_NAMED_CHANGES)}`])
 }
 
-function conclude({ object, version, scope, mustCompareData, isRelease }: Subject, observed: Observed): Rehearsed {
+/** Explains why the data was not compared. A retry would reach the time limit again, so that cause comes with its fix. */
+function describeObstacle({ isRelease, limitMs }: Subject, observed: Observed, obstacle: Obstacle): string {
+  const general = `the migrated data was not compared in full, because ${OBSTACLES[obstacle]}`
+  if (!observed.isAtLimit || limitMs === undefined) return general
+  const isUnfinished = isRelease === true && observed.isDataChanged === undefined
+  const cause = isUnfinished ? `${OBSTACLES.time} before "migrate" had finished, so it may change data` : general
+  const file = isRelease === true ? 'the service file' : 'upgrade.ts'
+  return `${cause}; write rehearse: { limit: '${exactDuration(LIMIT_FACTOR * limitMs)}' } in ${file}`
+}
+
+function conclude(subject: Subject, observed: Observed): Rehearsed {
+  const { object, version, scope, mustCompareData, isRelease } = subject
   const { compared, obstacle, isDataChanged, replacedFiles = [], failures, skipped, ignored } = observed
   const counts = { data: 0, failures: 0, values: 0, presentation: 0 }
   const halting: HaltingFinding[] = []
@@ -128,7 +147,7 @@ function conclude({ object, version, scope, mustCompareData, isRelease }: Subjec
   }
   if (mustCompareData && isDataChanged !== false && obstacle !== null) {
     const id = formatId([object, 'not-compared', obstacle])
-    const text = `the migrated data was not compared in full, because ${OBSTACLES[obstacle]}`
+    const text = clip(describeObstacle(subject, observed, obstacle))
     const at = counts.data + counts.failures
     halting.splice(at, 0, { id, rank: 'unknown', text, level: 'data' })
     detailed.splice(at, 0, { id, rank: 'unknown', summary: text, halts: true, examples: [], declaration: null })
@@ -175,6 +194,7 @@ function observe(report: RehearsalReport): Observed {
     findings,
     compared: hasCompared ? describeCompared(report) : undefined,
     obstacle,
+    isAtLimit: obstacle === 'time',
     isDataChanged,
     replacedFiles,
     failures,
@@ -199,13 +219,20 @@ export const describeReport = (subject: Subject, report: RehearsalReport, limits
 /** @param interim the last report before the interruption, whose findings still count */
 export function describeInterrupted(
   subject: Subject,
-  { why, obstacle, cause }: Interruption,
+  { why, obstacle, isAtLimit = false, cause }: Interruption,
   interim?: RehearsalReport
 ): Rehearsed {
-  const { findings = [], compared, failures = [], skipped = [], ignored = [] } = interim ? observe(interim) : {}
+  const {
+    findings = [],
+    compared,
+    replacedFiles,
+    failures = [],
+    skipped = [],
+    ignored = []
+  } = interim ? observe(interim) : {}
   const own = cause === undefined ? [] : [{ step: 'the rehearsal itself', reason: clipExample(cause), output: [] }]
   return conclude(subject, {
-    ...{ findings, compared, ignored },
+    ...{ findings, compared, replacedFiles, ignored, isAtLimit },
     isDataChanged: interim?.isDataChanged,
     obstacle: interim?.obstacle === null ? null : obstacle,
     failures: [...failures, ...own],

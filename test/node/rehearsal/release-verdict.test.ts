@@ -24,6 +24,12 @@ const ORDER = `INSERT INTO orders (price, details, token) VALUES (7, json_object
 const TAKE = "UPDATE stock SET count = count - 1 WHERE name = 'tea'"
 const OLD = { start: '', read: 'SELECT price FROM orders', write: `${ORDER}; ${TAKE}`, upload: '{"size": 1}' }
 const DOUBLED = 'SELECT 2 * price AS price FROM orders'
+/** The orders of the old code fail after the rollback, so its later reads lack them. */
+const REQUIRED = {
+  migrate: `ALTER TABLE orders ADD gift; CREATE TRIGGER required BEFORE INSERT ON orders WHEN NEW.gift IS NULL
+    BEGIN SELECT RAISE(ABORT, 'gift is required'); END`,
+  write: OLD.write.replace('(price,', '(gift, price,').replace('(7,', '(0, 7,')
+}
 
 interface Release extends Partial<typeof OLD>, Partial<ReleaseRules> {
   migrate?: string
@@ -32,6 +38,8 @@ interface Release extends Partial<typeof OLD>, Partial<ReleaseRules> {
   everyStart?: string
   /** The rehearsal runs out of time at this start of a version. The old version has the first start. */
   lastStart?: number
+  /** The rehearsal runs out of time while `migrate` runs. */
+  isSlow?: boolean
   /** The shipped files that the service has rewritten. */
   replaced?: string[]
   isNumbered?: boolean
@@ -79,6 +87,10 @@ function createHost(release: Release, stop: () => void) {
   const sqlOf = (module: string | null) => (module === 'migrate' ? release.migrate : release.revert)
   const warmTransform = async ({ oldDirectory, newDirectory, module }: TransformPlan) => ({
     run: async () => {
+      if (release.isSlow === true) {
+        stop()
+        throw new Error('the process was killed')
+      }
       cpSync(oldDirectory!, newDirectory, { recursive: true, filter: (path) => !path.endsWith('generated') })
       run(newDirectory, sqlOf(module) ?? '')
     },
@@ -118,7 +130,7 @@ async function rehearse(release: Release) {
   }
   const report = await rehearseObject(plan as unknown as RehearsalPlan).finally(() => removeDirectory(work))
   const subject = { object: 'Shop', version: 2, scope: 'all', mustCompareData: true, isRelease: !isNumbered } as const
-  const { result, lists, details } = describeReport(subject, report, [])
+  const { result, lists, details } = describeReport({ ...subject, limitMs: 300_000 }, report, [])
   return { result, details, halts: lists.findings.map(({ id }) => id.replace('Shop:', '')) }
 }
 
@@ -169,6 +181,8 @@ const CASES: [what: string, release: Release, halts: string[], reported?: number
     },
     []
   ],
+  ['a required column that the old code does not fill', REQUIRED, ['no-rollback']],
+  ['the same with strict', { ...REQUIRED, strict: true }, ['no-rollback']],
   [
     'a failed reverse migration',
     { migrate: 'CREATE TABLE more (a)', revert: 'wrong' },
@@ -217,7 +231,12 @@ describe('Q40 the verdict on a release from a service file', function () {
 
   it('marks only a release whose old code fails as irreversible', () => {
     const marked = CASES.filter(([what]) => verdicts.get(what)!.result.isIrreversible).map(([what]) => what)
-    assert.deepEqual(marked, ['a renamed table that the old code uses', 'a failed reverse migration'])
+    assert.deepEqual(marked, [
+      'a renamed table that the old code uses',
+      'a required column that the old code does not fill',
+      'the same with strict',
+      'a failed reverse migration'
+    ])
     assert.deepEqual(verdicts.get('a renamed table that the old code uses')!.result.findings, [
       'this release cannot be rolled back, because order would then fail'
     ])
@@ -236,5 +255,15 @@ describe('Q40 the verdict on a release from a service file', function () {
     assert.deepEqual((await rehearse({ lastStart: 2 })).halts, [])
     assert.deepEqual((await rehearse({ lastStart: 2, migrate })).halts, ['not-compared:time'])
     assert.deepEqual((await rehearse({ lastStart: 1 })).halts, ['not-compared:time'])
+  })
+
+  it('says whether "migrate" had finished at the time limit, and how to raise the limit', async () => {
+    const fix = "; write rehearse: { limit: '20m' } in the service file"
+    assert.deepEqual((await rehearse({ isSlow: true })).result.findings, [
+      `the rehearsal ran out of time before "migrate" had finished, so it may change data${fix}`
+    ])
+    assert.deepEqual((await rehearse({ lastStart: 2, migrate: 'CREATE TABLE more (a)' })).result.findings, [
+      `the migrated data was not compared in full, because the rehearsal ran out of time${fix}`
+    ])
   })
 })

@@ -7,11 +7,14 @@ import { globSync, readdirSync } from 'node:fs'
 import { appendFile, writeFile } from 'node:fs/promises'
 import type { RehearsalDetails } from '../../../../node/daemon/rehearsal/results.ts'
 import { Repository } from '../../../harness/repository.ts'
-import type { Change } from './django-changes.ts'
+import { type Change, MISTAKES } from './django-changes.ts'
 import { EVERYDAY, MISTAKE_GROUPS } from './django-releases.ts'
 import { type Customer, canRunShop, openShop } from './django-shop.ts'
 import { HOSTS } from './first-release.ts'
 import { Site, Traffic } from './site.ts'
+
+/** The default soak of a minute would only add time, because every verdict here comes from the rehearsal before it. */
+const SCHEDULE = 'schedule: { canary: { count: 1, soak: 3s } }\n'
 
 describe('Q40 the releases of a Django application', function () {
   this.timeout(900_000)
@@ -27,6 +30,8 @@ describe('Q40 the releases of a Django application', function () {
     site = await Site.create()
     repository = new Repository(site.at('shop'))
     customers = await openShop(site)
+    await appendFile(site.at('shop/upstart-service.yaml'), SCHEDULE)
+    repository.commit('a short soak')
     first = repository.git('rev-parse', 'HEAD')
     for (const customer of customers) traffic.push(new Traffic((step) => customer.order(step), 1000))
   })
@@ -60,11 +65,16 @@ class Migration(migrations.Migration):
     return findings
   }
 
+  it('plants each of the ten mistakes, both with strict and by default', () => {
+    const planted = MISTAKE_GROUPS.flatMap(({ mistakes }) => mistakes.map(({ name }) => name))
+    assert.deepEqual(planted.sort(), Object.keys(MISTAKES).sort())
+  })
+
   for (const isStrict of [true, false])
     for (const { halts: isDamage, mistakes } of MISTAKE_GROUPS) {
       const halts = isStrict || isDamage
       const names = mistakes.map(({ name }) => name).join('; ')
-      it(`${halts ? 'halts' : 'reports it'}${isStrict ? ' with strict' : ''} if ${names}`, async () => {
+      it(`${halts ? 'halts' : 'reports it'}${isStrict ? ' with strict' : ' by default'} if ${names}`, async () => {
         for (const mistake of mistakes) await apply(mistake)
         if (isStrict) await appendFile(site.at('shop/upstart-service.yaml'), 'strict: true\n')
         repository.commit('a mistake')
@@ -73,7 +83,7 @@ class Migration(migrations.Migration):
         for (const { name, finding } of mistakes) {
           const found = findings.find(({ summary }) => finding.test(summary))
           assert.equal(found?.halts, halts, `${name}: ${JSON.stringify(findings)}`)
-          if (!halts) assert.ok(said.includes(found!.summary.split(':')[0]!), `${name}: ${said}`)
+          assert.ok(said.includes(found!.summary.split(':')[0]!), `${name}: ${said}`)
         }
         const blamed = findings.find(({ id }) => id === 'Shop:no-rollback')?.summary ?? ''
         assert.doesNotMatch(blamed, /GET \/orders\/\*\//, 'a deleted order is missing in both versions')

@@ -7,7 +7,7 @@ import type { Site } from './site.ts'
 
 export const HOSTS = ['a', 'b']
 const MAX_LINES = 10
-/** Debian's Python comes first, and the canary's minute lasts three seconds. */
+/** Debian's Python comes first, and the fixed waiting times are shortened. */
 const ENVIRONMENT = { PATH: `/usr/bin:${process.env['PATH']}`, UPSTART_TEST_SPEED: '20' }
 
 /**

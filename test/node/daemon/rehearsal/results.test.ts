@@ -61,6 +61,29 @@ describe('the result of a rehearsal on a peer', () => {
     assert.deepEqual(ranks(reportOf([])), [])
   })
 
+  it('lets a release pass that was killed at the time limit, once "migrate" is known to have changed nothing', () => {
+    const subject = { ...SUBJECT, isRelease: true, limitMs: 600_000 }
+    const end = { why: 'the time was over', obstacle: 'time', isAtLimit: true } as const
+    const interim = { ...reportOf([], 'error'), isDataChanged: false, replacedFiles: ['db/schema.rb'] }
+    const { findings, skipped, notes } = describeInterrupted(subject, end, interim).result
+    assert.deepEqual([findings, skipped], [[], [end.why]])
+    assert.match(notes.join(), /had rewritten db\/schema.rb/)
+    assert.match(
+      describeInterrupted(subject, end).result.findings.join(),
+      /before "migrate" had finished.*limit: '40m'/
+    )
+  })
+
+  it('advises a higher time limit only if the limit has ended the rehearsal', () => {
+    const explain = (isAtLimit: boolean): string =>
+      describeInterrupted(
+        { ...SUBJECT, limitMs: 60_000 },
+        { why: 'it ended', obstacle: 'time', isAtLimit }
+      ).result.findings.join()
+    assert.match(explain(true), /limit: '4m' } in upgrade.ts$/)
+    assert.doesNotMatch(explain(false), /limit/)
+  })
+
   it('keeps the findings of a starved run, unless the second run is complete', () => {
     const [first, second] = [reportOf([LOST]), reportOf([])]
     assert.deepEqual(withEarlierFindings(second, first).findings, [])
