@@ -110,7 +110,7 @@ function fromRequirements(project: Project, server?: string): Findings {
       build: `rm -rf ${target} && python3 -m pip install --no-compile --target ${target} ${wanted}${extra}`,
       include: [target]
     }),
-    notes: [`add ${target} to .gitignore. The hosts need the same version of Python as this machine`]
+    notes: ['the hosts need the same version of Python as this machine']
   }
 }
 
@@ -119,6 +119,20 @@ function readDjangoPath(settings: string, name: string): string | undefined {
   const pattern = String.raw`^[^#\n]*\b${name}['"]?\s*[:=].*\bBASE_DIR((?:\s*[/,]\s*['"][^'"\n]+['"])+)`
   const [, below] = new RegExp(pattern, 'm').exec(settings) ?? []
   return below && join(...[...below.matchAll(/['"]([^'"]+)['"]/g)].map(([, part]) => part!))
+}
+
+/** Only Django's development server responds with static files, so a project that works there may have pages without styles. */
+function noteStaticFiles(settings: string, root: string | undefined): string[] {
+  const isLocal = /^STATIC_URL\s*=\s*['"](?!https?:|\/\/)/m.test(settings)
+  if (root === undefined)
+    return isLocal
+      ? [
+          'no STATIC_ROOT was found, so pages may lack their static files. Set it, serve it with WhiteNoise, and add "collectstatic" to "build" and its directory to "include"'
+        ]
+      : []
+  return isLocal && !/whitenoise/i.test(settings)
+    ? [`${root} is shipped, but Django does not serve static files in production. Add WhiteNoise to the project`]
+    : []
 }
 
 function fromDjango(project: Project, packages: string | undefined): Findings {
@@ -144,7 +158,8 @@ function fromDjango(project: Project, packages: string | undefined): Findings {
         include: statics && [statics]
       })
     ],
-    revert: DJANGO_REVERT
+    revert: DJANGO_REVERT,
+    notes: noteStaticFiles(settings, statics)
   }
 }
 
@@ -193,7 +208,11 @@ function fromPackage(project: Project, servesPython: boolean): Findings {
         ...(compile.length === 0 ? [] : 'next' in dependencies ? ['.next'] : outputs)
       ],
       migrate: migrate && project.forHosts(migrate)
-    })
+    }),
+    notes:
+      hasPackages && Object.keys(devDependencies).length > 0
+        ? [`"build" removes the development packages from node_modules, and "${tool} install" restores them`]
+        : []
   }
 }
 
@@ -248,6 +267,17 @@ const HINTS: Partial<Record<Key, string>> = {
   hosts: 'write "one", or "each" to give every host its own data'
 }
 
+/** The output of the build would otherwise end up in the next commit. */
+function noteUnignored(project: Project, values: readonly Guess[]): string[] {
+  const ignored = project
+    .read('.gitignore')
+    .split('\n')
+    .map((line) => line.trim().replaceAll(/^\/|\/\*?$/g, ''))
+  const built = (values.find(({ key }) => key === 'include')?.value ?? []) as string[]
+  const missing = built.filter((path) => !ignored.includes(path))
+  return missing.length === 0 ? [] : [`add ${missing.join(' and ')} to .gitignore`]
+}
+
 function formatFile(values: readonly Guess[], revert: string | undefined): string {
   const lines = KEYS.flatMap((key) => {
     const found = values.find((one) => one.key === key)
@@ -293,6 +323,7 @@ export function guessService(directory: string, given: { [One in Key]?: Guess['v
   const values = KEYS.flatMap((key) => (key === 'migrate' && !hasDatabase ? [] : (combine(key, all) ?? [])))
   const revert = hasDatabase ? frameworks.find((one) => one.revert !== undefined)?.revert : undefined
   const notes = [
+    ...noteUnignored(project, values),
     ...frameworks.flatMap((one) => one.notes ?? []),
     ...(hasData ? [] : ['no data was found. List the files and directories that the service writes in "data"']),
     ...(all.some(({ key }) => key === 'migrate') ? [EXTERNAL_DATABASE] : []),

@@ -16,6 +16,7 @@ AUTH_PASSWORD_VALIDATORS = [{ 'NAME': 'django.contrib.auth.password_validation.M
 DATABASES = { 'default': { 'ENGINE': 'django.db.backends.sqlite3', 'NAME': BASE_DIR / 'db.sqlite3' } }
 # MEDIA_ROOT = BASE_DIR / 'old'
 MEDIA_ROOT = os.path.join(BASE_DIR, "var", "media")
+STATIC_URL = 'static/'
 STATIC_ROOT = BASE_DIR / 'staticfiles'
 `
 }
@@ -53,7 +54,27 @@ describe('upstart init --app', () => {
     )
     assert.deepEqual([migrate, revert, variables], ['python3 manage.py migrate', undefined, { PYTHONPATH: 'packages' }])
     assert.match(out, /guesses: .*command, migrate from manage.py/)
+    assert.match(out, /add packages and staticfiles to .gitignore/)
+    assert.match(out, /staticfiles is shipped, but Django does not serve static files/)
     assert.match(out, /external database/)
+  })
+
+  it('it gives no advice that a Django project already follows', async () => {
+    const settings = `${DJANGO['desk/settings.py']}MIDDLEWARE = ['whitenoise.middleware.WhiteNoiseMiddleware']`
+    const { out } = await init({ ...DJANGO, 'desk/settings.py': settings, '.gitignore': '/packages/\r\nstaticfiles\n' })
+    assert.doesNotMatch(out, /gitignore|WhiteNoise/)
+  })
+
+  it('it says if the static files of a Django project cannot be collected', async () => {
+    const { out, include } = await init({ ...DJANGO, 'desk/settings.py': "STATIC_URL = 'static/'" })
+    assert.deepEqual(include, ['packages'])
+    assert.match(out, /no STATIC_ROOT was found/)
+  })
+
+  it('it says that the build removes the development packages', async () => {
+    const manifest = { main: 'app.js', dependencies: { express: '5' }, devDependencies: { mocha: '11' } }
+    const { out } = await init({ 'package.json': JSON.stringify(manifest) })
+    assert.match(out, /"build" removes the development packages from node_modules, and "npm install" restores them/)
   })
 
   it("the comment for Django's reverse migration returns each application to the older code", async () => {
