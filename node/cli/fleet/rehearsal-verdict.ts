@@ -33,13 +33,13 @@ export function warnOfMissingGuards(definition: UpgradeDefinition, { classes }: 
 
 /** Returns a warning for each class that some hosts lack the disk space to rehearse. */
 export function warnOfMissingSpace(definition: UpgradeDefinition, { peers, log }: Status): string[] {
-  return definition.classes.flatMap(({ from, to, transform, ways }) => {
+  return definition.classes.flatMap(({ from, to, transform, ways, application }) => {
     const object = log.flatMap(({ classes }) => classes).findLast(({ name }) => name === from)?.object
     if (object === undefined || isSwitchedOff(definition, to)) return []
     const short = peers.filter((one) => !isGone(one) && one.rehearsalNeedsMib?.[object] !== undefined)
     if (short.length === 0) return []
     const needed = Math.max(...short.map((one) => one.rehearsalNeedsMib![object]!)).toLocaleString('en')
-    const hasMigration = transform !== null || ways.some((way) => way.transform !== null)
+    const hasMigration = application ? application.migrate : [{ transform }, ...ways].some((way) => way.transform)
     const effect = hasMigration ? 'halts the roll-out until you decide' : 'upgrades without a rehearsal'
     return `there is too little disk space to rehearse ${to} on ${formatSome(short.map(nameOf))}, and a canary without that space ${effect}; make sure that ${needed} MiB are free there`
   })

@@ -1,7 +1,8 @@
-/** SPEC Q40: the questions that `deploy` asks about findings, and `undo` of a release that cannot be rolled back. */
+/** SPEC Q40: what `deploy` asks and says about the rehearsal of a release, and `undo` of a release that cannot be rolled back. */
 import assert from 'node:assert/strict'
 import { findVersionToUndo } from '../../../node/cli/authoring/undo.ts'
 import { askAboutFindings } from '../../../node/cli/fleet/finding-questions.ts'
+import { warnOfMissingSpace } from '../../../node/cli/fleet/rehearsal-verdict.ts'
 import type { Status } from '../../../node/operator/status.ts'
 import { FakeFleet } from './fake-fleet.ts'
 
@@ -63,5 +64,16 @@ describe('Q40 undo of a release whose old code failed in the rehearsal', () => {
     )
     assert.throws(undo({}), /cannot be undone.*no peer keeps the state from before the migration/)
     assert.equal(findVersionToUndo(statusWith({}, 2), undefined).version, 2)
+  })
+})
+
+describe('Q40 a host that lacks the space to rehearse a release', () => {
+  it('is said to halt the roll-out only if the service has "migrate"', () => {
+    const status = statusWith({}, 1, { rehearsalNeedsMib: { IntSet: 4200 } })
+    const installed = { from: 'IntSet', to: 'IntSet', transform: './install.js', ways: [] }
+    const warn = (application: object) =>
+      warnOfMissingSpace({ classes: [{ ...installed, application }] } as any, status).join()
+    assert.match(warn({}), /upgrades without a rehearsal/)
+    assert.match(warn({ migrate: ['./migrate'] }), /halts the roll-out/)
   })
 })
