@@ -12,7 +12,7 @@ import type { ServiceFile, ServiceSettings } from './service-file.ts'
 
 export interface ReleaseHosts {
   peers: PeerStatus[]
-  /** The label that selects the host, or undefined if each host runs the service. */
+  /** What the schedule selects the host by, or undefined if each host runs the service. */
   labels: Record<string, string> | undefined
 }
 
@@ -21,7 +21,7 @@ const NEEDED_RELEASE = [0, 5] as const
 
 const namesOf = (peers: readonly PeerStatus[]): string => formatSome(peers.map(nameOf).sort())
 
-function chooseOne({ settings, placeOf }: ServiceFile, known: readonly PeerStatus[], object: string): ReleaseHosts {
+function chooseOne({ settings, placeOf }: ServiceFile, known: readonly PeerStatus[], object: string): PeerStatus {
   const label = fileNameOf(settings.name)
   const hasData = ({ objects }: PeerStatus): boolean => (objects[object]?.version ?? 0) > 0
   const peers = known.filter((peer) => !isGone(peer))
@@ -45,7 +45,7 @@ function chooseOne({ settings, placeOf }: ServiceFile, known: readonly PeerStatu
       fix: 'remove the label from all other hosts, with "upstart host add HOST --set label=" if it is their only one'
     })
   }
-  if (labelled.length === 1) return { peers: labelled, labels: { [label]: 'here' } }
+  if (labelled.length === 1) return labelled[0]!
   const former = known.find(hasData)
   if (holders.length === 0 && former !== undefined)
     throw new Refusal(
@@ -62,8 +62,7 @@ function chooseOne({ settings, placeOf }: ServiceFile, known: readonly PeerStatu
         fix: advise('repair', 'choose the host', upstart`host add HOST --set label+=${label}=here`)
       }
     )
-  // Without this, a host that joins later would start a second instance with no data.
-  return { peers: [only], labels: { [PEER_LABEL]: only.peer } }
+  return only
 }
 
 /**
@@ -71,7 +70,11 @@ function chooseOne({ settings, placeOf }: ServiceFile, known: readonly PeerStatu
  * @throws Refusal if the service is for one host, and it is not clear for which
  */
 export function chooseHosts(service: ServiceFile, known: readonly PeerStatus[], object: string): ReleaseHosts {
-  if (service.settings.hosts === 'one') return chooseOne(service, known, object)
+  if (service.settings.hosts === 'one') {
+    const only = chooseOne(service, known, object)
+    // The schedule names the peer, because any host can get the label later, and would then start a second instance with no data.
+    return { peers: [only], labels: { [PEER_LABEL]: only.peer } }
+  }
   const peers = known.filter((peer) => !isGone(peer))
   const { schedule } = service.settings
   const places = schedule && placesOf(schedule.when)

@@ -19,8 +19,8 @@ const HOLDER = { objects: { Desk: { version: 3 } } }
 const choose = (hosts: string, ...peers: PeerStatus[]) => chooseHosts(serviceFor(hosts), peers, 'Desk')
 
 describe('the hosts of a release', () => {
-  it('U32: a label chooses the host, and without one the only host or the host with the data is named', () => {
-    assert.deepEqual(choose('one', peer('a'), peer('b', LABELLED)).labels, { desk: 'here' })
+  it('U32: the schedule names one peer, which is the host with the label, the only host, or the host with the data', () => {
+    assert.deepEqual(choose('one', peer('a'), peer('b', LABELLED)).labels, { 'upstart.peer': 'id-b' })
     assert.deepEqual(choose('one', peer('a'), peer('b', { gone: true })).labels, { 'upstart.peer': 'id-a' })
     assert.deepEqual(choose('one', peer('a'), peer('b', HOLDER)).labels, { 'upstart.peer': 'id-b' })
   })
@@ -41,7 +41,7 @@ describe('the hosts of a release', () => {
       name: 'Usage',
       message: /data of Desk is on b .*start empty/
     })
-    assert.deepEqual(choose('one', peer('a', LABELLED), left).labels, { desk: 'here' })
+    assert.deepEqual(choose('one', peer('a', LABELLED), left).labels, { 'upstart.peer': 'id-a' })
     assert.deepEqual(choose('one', peer('a', HOLDER), left).labels, { 'upstart.peer': 'id-a' })
   })
 
@@ -64,10 +64,11 @@ describe('the hosts of a release', () => {
   it("the file's schedule applies to releases and stays on the host, and a first installation starts at once", () => {
     const { settings } = serviceFor('one', 'schedule: manual')
     const hosts = choose('one', peer('a', LABELLED))
-    assert.deepEqual(scheduleRelease(settings, hosts, 'first'), { when: where({ desk: 'here' }), constraints: [] })
+    const place = where({ 'upstart.peer': 'id-a' })
+    assert.deepEqual(scheduleRelease(settings, hosts, 'first'), { when: place, constraints: [] })
     const { when, constraints } = scheduleRelease(settings, hosts, 'next')
     assert.ok([...conditionsOf(when)].some(({ kind }) => kind === 'manual'))
-    assert.deepEqual([placesOf(when), constraints.map(({ kind }) => kind)], [where({ desk: 'here' }), ['guard']])
+    assert.deepEqual([placesOf(when), constraints.map(({ kind }) => kind)], [place, ['guard']])
     assert.deepEqual(scheduleRelease(serviceFor('each').settings, choose('each', peer('a')), 'next'), defaultSchedule())
   })
 })
