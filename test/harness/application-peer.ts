@@ -104,6 +104,15 @@ export default defineUpgrade({ version: ${version}, description: '', classes: { 
     return this.#operate(`undo --sign me -o ${++this.#version}.upgrade`)
   }
 
+  /** Runs a command that works on the peer's data directory. */
+  runOnHost(line: string): Promise<Ended> {
+    return this.#run(`${line} --data ${this.data}`)
+  }
+
+  leave(exportTo: string): Promise<Ended> {
+    return this.#operate(`leave --force --sign me --data ${this.data} --export ${exportTo}`)
+  }
+
   /** Waits until the newest version serves or has failed, and the other state has been removed. Returns the reason of a failure. */
   async settle(limitMs = LONGEST_MS): Promise<string | undefined> {
     let reason: string | undefined
@@ -119,8 +128,9 @@ export default defineUpgrade({ version: ${version}, description: '', classes: { 
   }
 
   /** Kills the peer, and starts it again. */
-  async crash(): Promise<void> {
+  async crash(whileDown?: () => Promise<unknown>): Promise<void> {
     await this.#fleet.processes.stop(this.#daemon)
+    await whileDown?.()
     await this.#fleet.processes.restart(this.#daemon)
     this.#client = await this.#fleet.client(this.#daemon.addresses)
   }
