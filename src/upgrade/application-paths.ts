@@ -3,20 +3,24 @@
  * bundles, so it does not import the schema library.
  */
 
-/** The caches, logs and temporary files that every application may lose. An application's own patterns are added to these. */
+/**
+ * The caches, logs and temporary files that every application may lose. An application's own patterns are added to these. The
+ * directories `tmp` and `logs` are not listed as a whole, because applications also keep uploads and records there.
+ */
 export const DEFAULT_SCRATCH: readonly string[] = [
   '__pycache__',
   '*.pyc',
   '.cache',
   '/.npm',
   '/.next/cache',
-  '/log',
-  '/logs',
+  '/tmp/cache',
+  '/log/*.log*',
+  '/logs/*.log*',
   '*.log',
   '*.log.?',
   '*.log.?.gz',
   '/nohup.out',
-  '/tmp',
+  '/tmp/pids',
   '*.tmp',
   '*.pid'
 ]

@@ -42,6 +42,8 @@ export interface ShippedFiles {
 
 /** Python's bytecode differs in every build, and the other files belong to the fleet, not to the application. */
 const NOT_OF_APPLICATION = /^(__pycache__|\.upstart-saved|upstart-fleet\.yaml)$/
+/** A run on this machine may leave anything in these directories. Unlike on a host, leaving them out deletes nothing. */
+const OF_LOCAL_RUNS = ['/tmp', '/log', '/logs']
 const UPGRADE_FILE = /^(v\d+|undo-\d+|rival-\w+)\.upgrade(\.\w+)*$/
 /** An application's own migration may have a name such as `v2.upgrade.sql`. */
 const isUpgradeFile = (name: string): boolean =>
@@ -100,7 +102,10 @@ class Selection {
 
   constructor(service: ServiceFile) {
     this.#service = service
-    this.#paths = new ApplicationPaths(service.settings)
+    this.#paths = new ApplicationPaths({
+      data: service.settings.data,
+      scratch: [...OF_LOCAL_RUNS, ...service.settings.scratch]
+    })
     this.included = new Set(service.settings.include.flatMap((pattern) => this.#expand(pattern)))
   }
 

@@ -2,6 +2,7 @@
 import type { Application } from '../../../src/upgrade/application.ts'
 import type { TransformProgram } from '../../../src/upgrade/program.ts'
 import type { ObjectContext } from '../../../src/versions/author-api.ts'
+import type { Period } from './application-record.ts'
 import { ChangeWatch } from './change-watch.ts'
 import { programVariables } from './host-variables.ts'
 import { endBy, ProgramProcess } from './process.ts'
@@ -19,22 +20,30 @@ export interface CommandContext extends Pick<ObjectContext, 'peer' | 'group' | '
   meanwhile?(): void
 }
 
+export interface CommandOutcome {
+  isDataChanged: boolean
+  /** It is undefined if no command has run. */
+  period?: Period
+}
+
+export const NOT_RUN: CommandOutcome = { isDataChanged: false }
+
 /**
  * Runs the command, if the application has it, without a time limit. Whatever the command has written to the data is durable
  * afterwards.
- * @returns whether the command has changed the data
  * @throws Error if the command fails. The message includes its last output.
  */
 export async function runDataCommand(
   name: 'migrate' | 'revert',
   commands: ApplicationCommands,
   { peer, group, version, directory, log, variables, meanwhile }: CommandContext
-): Promise<boolean> {
+): Promise<CommandOutcome> {
   const command = commands.application[name]
   if (command === undefined) {
     meanwhile?.()
-    return false
+    return NOT_RUN
   }
+  const began = Date.now()
   const watch = await ChangeWatch.begin(directory, commands.application, log)
   const environment = {
     ...programVariables(commands),
@@ -57,5 +66,5 @@ export async function runDataCommand(
   if (code !== 0) throw new Error(`"${name}" failed: ${reason}`)
   const isChanged = await watch.end()
   log(isChanged ? `"${name}" has changed the data` : `"${name}" has changed nothing`)
-  return isChanged
+  return { isDataChanged: isChanged, period: [began, Date.now()] }
 }

@@ -10,12 +10,16 @@ import { writeAtomically } from '../../files/whole-file.ts'
 /** The name of the record in the application's directory. */
 export const MIGRATION_RECORD = '.upstart-release.json'
 
+export type Period = readonly [began: number, ended: number]
+
 export interface MigrationRecord {
   /** The hash of the version's archive. */
   archive: string
   isDataChanged: boolean
   /** The entries of `data` that were kept for this version. A later version must not drop one merely by omitting it. */
   data: readonly string[]
+  /** When `migrate` began and ended, as Unix times in milliseconds. It tells that command's files from those of the service. */
+  migrated?: Period | undefined
   /** Why the first `migrate` on existing data has not finished. The archive is an empty string in that case. */
   unfinished?: string
 }

@@ -14,7 +14,7 @@ import { bytePath, shownPath, systemPath } from '../../files/byte-paths.ts'
 import { makeDirectories, move } from '../../files/directories.ts'
 import { copyTimes } from '../../files/file-attributes.ts'
 import { syncTree } from '../../files/file-sync.ts'
-import { type ApplicationCommands, runDataCommand } from './application-commands.ts'
+import { type ApplicationCommands, type CommandOutcome, NOT_RUN, runDataCommand } from './application-commands.ts'
 import { readMigration, writeMigration } from './application-record.ts'
 import { checkEarly } from './early-check.ts'
 import { type PackedFiles, unpack } from './installation.ts'
@@ -104,11 +104,12 @@ class FreshDirectory {
   finish(
     { rewritten, scratch }: Survey,
     { data }: ApplicationPaths,
-    isDataChanged: boolean,
+    { isDataChanged, period }: CommandOutcome,
     isRollback: boolean
   ): InPlaceOutcome {
     const { directory, log } = this.#context
-    writeMigration(directory, { archive: this.#code.packed.sha256, isDataChanged: isDataChanged && !isRollback, data })
+    const migration = isRollback ? NOT_RUN : { isDataChanged, migrated: period }
+    writeMigration(directory, { archive: this.#code.packed.sha256, ...migration, data })
     const dropped = scratch.filter((path) => sourceOfCache(path) === undefined)
     if (rewritten.length > 0)
       log(`the service had rewritten these shipped files, which were replaced: ${listPaths(rewritten)}`)
@@ -166,12 +167,14 @@ export class ApplicationUpgrade implements InPlaceTransform {
       this.#refuseStrays(survey.strays)
     }
     const context = { ...this.#context, version: this.#context.to, meanwhile }
-    const isDataChanged = await runDataCommand('migrate', this.#code, context)
-    return this.#fresh.finish(survey!, this.#paths, isDataChanged, false)
+    const outcome = await runDataCommand('migrate', this.#code, context)
+    return this.#fresh.finish(survey!, this.#paths, outcome, false)
   }
 
   #refuseStrays(strays: readonly string[]): void {
-    if (strays.length > 0) throw this.#finder.refuse(strays, this.#code.application.data)
+    if (strays.length === 0) return
+    this.#context.log(`these files are neither in "data" nor in "scratch": ${listPaths(strays.map(shownPath))}`)
+    throw this.#finder.refuse(strays, this.#code.application.data)
   }
 }
 
@@ -222,12 +225,14 @@ export class ApplicationRollback implements InPlaceTransform {
     await this.prepare()
     const { directory, from } = this.#context
     const context = { ...this.#context, version: from, variables: { UPSTART_PREVIOUS_CODE: this.#olderDirectory } }
-    const isDataChanged = this.#isRevertDue && (await runDataCommand('revert', this.#newer, context))
-    if (this.#fresh === undefined) return { isDataChanged, replaced: [] }
+    // The command may recreate a file that only the older version lists. That is a change too, and has to be synced.
+    const commands = { ...this.#newer, application: { ...this.#newer.application, data: [...this.#paths.data] } }
+    const outcome = this.#isRevertDue ? await runDataCommand('revert', commands, context) : NOT_RUN
+    if (this.#fresh === undefined) return { isDataChanged: outcome.isDataChanged, replaced: [] }
     const survey = new StrayFinder(directory, this.#paths).survey()
     await this.#save(survey.strays)
     this.#fresh.takeOver(this.#paths)
-    return this.#fresh.finish(survey, this.#paths, isDataChanged, true)
+    return this.#fresh.finish(survey, this.#paths, outcome, true)
   }
 
   /** Moves stray files out of the way. The new directories are private, because the file's own directory may have been. */
@@ -241,8 +246,6 @@ export class ApplicationRollback implements InPlaceTransform {
       move(systemPath(`${bytePath(directory)}/${path}`), systemPath(target))
     }
     await syncTree(join(directory, dirname(savedIn)))
-    log(
-      `these files of the service are not in "data", and have been saved in ${savedIn}: ${listPaths(strays.map(shownPath))}`
-    )
+    log(`these files are not in "data", and have been saved in ${savedIn}: ${listPaths(strays.map(shownPath))}`)
   }
 }

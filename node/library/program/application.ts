@@ -9,7 +9,7 @@ import type { HostedObject, ObjectContext } from '../../../src/versions/author-a
 import { IN_PLACE, type MakeInPlace } from '../../../src/versions/in-place-transform.ts'
 import { makeDirectories } from '../../files/directories.ts'
 import { PACKAGES } from '../../files/state-files.ts'
-import { type ApplicationCommands, runDataCommand } from './application-commands.ts'
+import { type ApplicationCommands, NOT_RUN, runDataCommand } from './application-commands.ts'
 import { readMigration, writeMigration } from './application-record.ts'
 import {
   type ApplicationCode,
@@ -79,8 +79,8 @@ async function installIfMissing(code: ApplicationCode, context: InstallationCont
   }
   try {
     markUnfinished('"migrate" was interrupted')
-    const isDataChanged = isDue && (await runDataCommand('migrate', code, context))
-    writeMigration(directory, { archive: packed.sha256, isDataChanged, data })
+    const { isDataChanged, period } = isDue ? await runDataCommand('migrate', code, context) : NOT_RUN
+    writeMigration(directory, { archive: packed.sha256, isDataChanged, data, migrated: period })
   } catch (error) {
     markUnfinished(errorMessage(error))
     throw error

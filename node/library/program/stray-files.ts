@@ -15,10 +15,11 @@ import { bytePath, shownPath, systemPath } from '../../files/byte-paths.ts'
 import { formatStamp, stampOf } from '../../files/copied-files.ts'
 import { openReadable } from '../../files/held-directory.ts'
 import { readJournalMode } from '../../sqlite/file-format.ts'
-import { MIGRATION_RECORD, readMigration } from './application-record.ts'
+import { MIGRATION_RECORD, type Period, readMigration } from './application-record.ts'
 import { listPaths } from './installation-plan.ts'
 import { fingerprint, type Installed, parentsOf, RECORD, readInstalled, statusOf } from './installation-record.ts'
 import { isKept } from './kept-files.ts'
+import { isPythonCache } from './python-caches.ts'
 
 /** All paths are relative to the service's directory. */
 export interface Survey {
@@ -32,9 +33,14 @@ export interface Survey {
   intact: Set<string>
 }
 
-/** A reason that peers publish has a limited length, and the fix has to fit into it. */
+/** The length of a finding that a peer publishes. It is not imported, because that would add the schema library to every bundle. */
+const MAX_MESSAGE = 160
+const SHORTENED_PATH = 24
 const MAX_NAMED = 2
 const MAX_SUGGESTED = 4
+
+/** The timestamps of files lag behind the clock by up to this time. */
+const TICK_MS = 10
 
 const NON_ASCII = /[\x80-\xff]/
 
@@ -47,6 +53,7 @@ export class StrayFinder {
   readonly #former: ApplicationPaths
   /** In a numbered version, a shipped file that the service has changed is data, so it must not be replaced with a mere note. */
   readonly #mayReplace: boolean
+  readonly #migrated: Period | undefined
   /** The stamps of the files that were intact when they were last read. */
   readonly #stamps = new Map<string, string>()
 
@@ -57,6 +64,7 @@ export class StrayFinder {
     this.installed = readInstalled(directory)
     const migration = readMigration(directory)
     this.#former = new ApplicationPaths({ data: migration?.data ?? [], scratch: [] })
+    this.#migrated = migration?.migrated
     this.#mayReplace = migration?.archive === this.installed.archive
   }
 
@@ -96,18 +104,36 @@ export class StrayFinder {
     return true
   }
 
-  /** The default patterns are only a guess, so they apply neither to former data nor to a symlink that leads to data. */
+  /**
+   * The default patterns are only a guess, so they do not apply to former data, to a database, or to a symlink that leads to data.
+   * A database that was committed by mistake holds live data too, so it is never replaced.
+   */
   #mayHoldData(path: string): boolean {
-    return this.#paths.containsData(path) || (this.#former.isData(path) && !this.#paths.isListedAsScratch(path))
+    if (this.#paths.containsData(path)) return true
+    if (this.#paths.isListedAsScratch(path)) return false
+    return this.#former.isData(path) || (!isPythonCache(path) && this.#mayBeDatabase(withoutCompanionSuffix(path)))
   }
 
-  /** A database that was committed by mistake holds live data, so it is never replaced. */
   #isReplaceable(path: string): boolean {
-    if (!this.#mayReplace || !this.installed.files.has(path)) return false
+    return this.#mayReplace && this.installed.files.has(path)
+  }
+
+  #mayBeDatabase(path: string): boolean {
     const file = join(this.#directory, path)
-    if (statusOf(file)?.isFile() !== true) return true
-    using opened = openReadable(file)
-    return readJournalMode(opened.descriptor) === undefined
+    if (statusOf(file)?.isFile() !== true) return false
+    const read = (): boolean => {
+      using opened = openReadable(file)
+      return readJournalMode(opened.descriptor) !== undefined
+    }
+    return unlessCode(() => unlessCode(read, false, 'ENOENT'), true, 'EACCES')
+  }
+
+  /** Whether a file was last written while `migrate` was running. This decides only whom a message names. */
+  #isOfMigration(path: string): boolean {
+    const written = statusOf(join(this.#directory, path))?.mtimeMs
+    if (this.#migrated === undefined || written === undefined || this.#former.isData(path)) return false
+    const [began, ended] = this.#migrated
+    return began - TICK_MS <= written && written <= ended
   }
 
   /**
@@ -115,19 +141,46 @@ export class StrayFinder {
    * @param data the entries of `data` in the version that is to be installed
    */
   refuse(strays: readonly string[], data: readonly string[]): Refusal {
-    const paths = strays.map(shownPath).sort()
-    const ofCode = new Set([...this.installed.files.keys()].filter(isCode).flatMap(parentsOf))
-    const known = new Set(paths)
-    const additions = [...new Set(paths.map((path) => suggestEntry(path, ofCode, known)))]
-    const entries = [...data.map(withoutTrailingSlash), ...additions.slice(0, MAX_SUGGESTED)]
-    const line = `data: [${entries.map(quoteForYaml).join(', ')}]`
-    const [it, is] = paths.length === 1 ? ['it', 'is'] : ['them', 'are']
-    return new Refusal(
-      'StrayFiles',
-      `the service has written ${listPaths(paths, MAX_NAMED)}, which ${is} not in "data" and would be lost`,
-      { fix: `write "${line}" in upstart-service.yaml, or list ${it} in "scratch" to drop ${it}` }
+    const all = strays.map(shownPath).sort()
+    const { ofMigration = [], ofService = [] } = Object.groupBy(all, (path) =>
+      this.#isOfMigration(path) ? 'ofMigration' : 'ofService'
     )
+    const writer =
+      ofMigration.length === 0
+        ? 'the service has'
+        : ofService.length === 0
+          ? 'an earlier "migrate" has'
+          : 'the service and "migrate" have'
+    const ofCode = new Set([...this.installed.files.keys()].filter(isCode).flatMap(parentsOf))
+    const known = new Set(all)
+    const additions = [...new Set(all.map((path) => suggestEntry(path, ofCode, known)))]
+    return describeStrays(writer, all, data.map(withoutTrailingSlash), additions.slice(0, MAX_SUGGESTED))
   }
+}
+
+/** Chooses the most complete wording that a peer can publish uncut, so that operators see both a file and the fix. */
+function describeStrays(writer: string, paths: string[], data: string[], additions: string[]): Refusal {
+  const it = paths.length === 1 ? 'it' : 'them'
+  const list = (entries: string[]): string => entries.map(quoteForYaml).join(', ')
+  const line = `"data: [${list([...data, ...additions])}]"`
+  const fixes = [
+    `write ${line} in upstart-service.yaml, or list ${it} in "scratch" to drop ${it}`,
+    `write ${line}, or list ${it} in "scratch"`,
+    `add ${list(additions)} to "data" or "scratch"`,
+    `add ${list(additions.slice(0, 1))} to "data" or "scratch"`
+  ]
+  const [first = '', ...others] = paths
+  const shortened = first.length > SHORTENED_PATH ? `…${first.slice(-SHORTENED_PATH).toWellFormed()}` : first
+  const named = [listPaths(paths, MAX_NAMED), listPaths(paths, 1)]
+  const wordings = [
+    ...fixes.flatMap((fix) => named.map((files) => ({ files, fix }))),
+    ...fixes.map((fix) => ({ files: listPaths([shortened, ...others], 1), fix })),
+    // The entry begins with the file's directory, or is the file itself.
+    { files: 'files', fix: fixes.at(-1)! }
+  ].map(({ files, fix }) => ({ problem: `${writer} written ${files}, which would be lost`, fix }))
+  const { problem, fix } =
+    wordings.find((one) => `${one.problem}; ${one.fix}`.length <= MAX_MESSAGE) ?? wordings.at(-1)!
+  return new Refusal('StrayFiles', problem, { fix })
 }
 
 /** Suggests the outermost directory that holds no code, since more files are likely to appear in it. */

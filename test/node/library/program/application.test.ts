@@ -4,6 +4,7 @@ import { existsSync, readFileSync, rmSync, statSync, symlinkSync, utimesSync, wr
 import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import { START_EARLY } from '../../../../src/http-method.ts'
+import { fitLines } from '../../../../src/upgrade/peer-rehearsal.ts'
 import { Site, shell } from './application-fixture.ts'
 
 const sql = (statements: string): string[] => [
@@ -87,6 +88,64 @@ describe('an application from a service file', function () {
       const next = await site.version({ ...files, a: '2' }, { data: [] })
       await assert.rejects(site.upgrade(next, write), { name: 'StrayFiles', message: /data: \[db\]/ })
     })
+
+    for (const path of ['tmp/uploads/a.png', 'tmp/sessions.json', 'logs/workouts.json']) {
+      it(`Y30: ${path} is no scratch file, unlike the caches and logs next to it`, async () => {
+        await site.install(await site.version({ a: '1' }, { data: [] }))
+        site.write({ [path]: 'data', 'tmp/cache/x': '', 'tmp/pids/server': '', 'logs/app.log.2026-01-01': '' })
+        await assert.rejects(site.upgrade(await site.version({ a: '2' }, { data: [] })), {
+          message: new RegExp(`written ${path}, which`)
+        })
+        await site.upgrade(await site.version({ a: '2' }, { data: [path] }))
+        assert.deepEqual(site.read(), { a: '2', [path]: 'data' })
+      })
+    }
+
+    it("Y30: only the application's own patterns drop a database, and a rollback saves it with its WAL", async () => {
+      const [first, second] = [await site.version({ a: '1' }, { data }), await site.version({ a: '2' }, { data })]
+      const create = (): DatabaseSync => {
+        site.write({ '.cache/other': 'cached' })
+        const database = new DatabaseSync(join(site.live, '.cache/jobs'))
+        database.exec('PRAGMA journal_mode = WAL; CREATE TABLE t (a); INSERT INTO t VALUES (7)')
+        return database
+      }
+      await site.install(first)
+      using _dropped = create()
+      await assert.rejects(site.upgrade(second), { name: 'StrayFiles', message: /written \.cache\/jobs, / })
+      await site.upgrade(await site.version({ a: '2' }, { data, scratch: ['.cache'] }))
+      assert.deepEqual(site.read(), { a: '2', 'var/media/': '' })
+      using _open = create()
+      await site.rollBack(second, first)
+      using saved = new DatabaseSync(join(site.live, '.upstart-saved/1/.cache/jobs'))
+      assert.equal(saved.prepare('SELECT a FROM t').get()!['a'], 7)
+    })
+
+    const LONG = 'customer-documents-and-attachments'
+    const MANY = Array.from({ length: 12 }, (_, at) => `storage/database-${at}.sqlite3`)
+    const WORDINGS: [title: string, strays: string[], data: string[], message: RegExp][] = [
+      [
+        'a usual file',
+        ['uploads/2026/12/portrait.png'],
+        ['db.sqlite3'],
+        /portrait\.png.*"data: \[db\.sqlite3, uploads\]"/
+      ],
+      ['much data', ['uploads/a.png'], MANY, /uploads\/a\.png.*add uploads to "data"/],
+      ['a long path', [`uploads/${LONG.repeat(5)}/a.png`], [], /\/a\.png, .*"data: \[uploads\]"/],
+      ['many entries', ['1', '2', '3', '4', '5'].map((one) => `${LONG}${one}/a`), [], /ments1\/a, .*add \S+ments1 to/],
+      ['a long entry', [LONG.repeat(2)], [], new RegExp(`${LONG.repeat(2)}(]"| to "data")`)]
+    ]
+    for (const [title, strays, listed, message] of WORDINGS) {
+      it(`Y30: a rehearsal can publish the file and the fix uncut, with ${title}`, async () => {
+        await site.install(await site.version({ a: '1' }, { data: [] }))
+        site.write(Object.fromEntries(strays.map((path) => [path, ''])))
+        await assert.rejects(site.upgrade(await site.version({ a: '2' }, { data: listed })), (error: Error) => {
+          assert.deepEqual(fitLines([error.message]), [error.message])
+          assert.match(error.message, message)
+          return true
+        })
+        assertSaid(new RegExp(`nor in "scratch": ${strays[0]}`))
+      })
+    }
 
     it('Y30: a symlink in the data does not make its target data', async () => {
       await site.install(await site.version({ a: '1' }, { data: ['media'] }))
@@ -185,6 +244,20 @@ describe('an application from a service file', function () {
       await site.install(second)
       assert.equal(site.read()['data/steps'], '1 s p\n2 s p\n')
     })
+
+    for (const isFirst of [true, false]) {
+      it(`Y31: what the ${isFirst ? 'first' : 'next'} one writes outside of the data stays, and a halt names the command`, async () => {
+        const migrating = await site.version({ a: '2' }, { data: [], migrate: shell('echo rows > moved.csv') })
+        await site.install(isFirst ? migrating : await site.version({ a: '1' }, { data: [] }))
+        if (!isFirst) await site.upgrade(migrating)
+        const next = await site.version({ a: '3' }, { data: [] })
+        await assert.rejects(site.upgrade(next), /an earlier "migrate" has written moved\.csv.*data: \[moved\.csv\]/)
+        site.write({ own: '' })
+        await assert.rejects(site.upgrade(next), /the service and "migrate" have written moved\.csv, own/)
+        await site.upgrade(await site.version({ a: '3' }, { data: ['moved.csv'], scratch: ['own'] }))
+        assert.deepEqual(site.read(), { a: '3', 'moved.csv': 'rows\n' })
+      })
+    }
 
     it('Y31: a first installation whose migration did not finish runs it again', async () => {
       const first = await site.version(
@@ -319,6 +392,17 @@ describe('an application from a service file', function () {
       await site.upgrade(second)
       await site.rollBack(second, first)
       assert.deepEqual(site.read(), { a: '1', db: 'rows\n' })
+    })
+
+    it('Y32: what "revert" writes is a change if the older version lists it, and is saved if neither does', async () => {
+      const first = await site.version({ a: '1' }, { data: ['old.json'] })
+      const commands = { migrate: shell('echo > db'), revert: shell('echo rows > old.json; echo lost > dump.sql') }
+      const second = await site.version({ a: '2' }, { data: ['db'], ...commands })
+      await site.install(first)
+      await site.upgrade(second)
+      assert.equal((await site.rollBack(second, first)).isDataChanged, true)
+      await site.upgrade(await site.version({ a: '3' }, { data: ['db', 'old.json'] }))
+      assert.deepEqual(site.read(), { a: '3', db: '\n', 'old.json': 'rows\n', '.upstart-saved/1/dump.sql': 'lost\n' })
     })
 
     it('Y32: a failed "revert" leaves the data unchanged', async () => {
