@@ -7,8 +7,9 @@ import { Refusal } from '../../../src/errors.ts'
 import { formatCount, formatSome } from '../../../src/format.ts'
 import { advise, formatRemedy, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { finishTarget } from '../../../src/upgrade/server.ts'
-import { findOutage } from '../../operator/peer-obstacles.ts'
+import { describeProblem, findOutage } from '../../operator/peer-obstacles.ts'
 import { nameOf } from '../../operator/peer-status.ts'
+import { withProblems } from '../../operator/problems/earlier-releases.ts'
 import { findMembers } from '../../operator/server-rollback.ts'
 import type { LoggedUpgrade, PeerStatus, Status } from '../../operator/status.ts'
 import { findSuccessor } from '../../operator/upgrade-end.ts'
@@ -120,7 +121,8 @@ function checkFinishable(status: Status, upgrade: LoggedUpgrade): void {
  * Reports how many members have run the `finish` hook. A member on a later version counts as finished, because it could not
  * have upgraded without finishing. This inference does not apply if this version was replaced.
  */
-function readFinish(status: Status, upgrade: LoggedUpgrade): Reading & { remedy?: Remedy } {
+export function readFinish(told: Status, upgrade: LoggedUpgrade): Reading & { remedy?: Remedy } {
+  const status = withProblems(told)
   const { version, hash } = upgrade
   const members = listMembers(status, upgrade)
   const successor = findSuccessor(status, hash)
@@ -139,13 +141,20 @@ function readFinish(status: Status, upgrade: LoggedUpgrade): Reading & { remedy?
   const [outage] = members.flatMap((one) =>
     recordOf(one).serving ? [] : (findOutage(status, one.peer, one.object) ?? [])
   )
-  if (outage !== undefined)
-    return { ...counts, outcome: 'waits for you', text: `${share}; ${outage.text}`, remedy: outage.remedy }
-  const failing = pending.find((one) => recordOf(one).why?.kind === 'hook')
-  const shown = failing ?? pending.find(({ peer }) => peer.missed) ?? pending[0]!
+  const blocked = status.fleetProblems?.find(
+    ({ kind, subject, facts }) =>
+      kind === 'blocked' &&
+      facts['wait'] !== 'downgrade' &&
+      pending.some(({ peer, object }) => peer.peer === subject.peer && object === subject.object)
+  )
+  const obstacle = outage ?? (blocked && describeProblem(status, blocked))
+  if (obstacle !== undefined) {
+    const { text, cause, remedy } = obstacle
+    return { ...counts, outcome: 'waits for you', text: `${share}; ${text}${cause ? `: ${cause}` : ''}`, remedy }
+  }
+  const shown = pending.find(({ peer }) => peer.missed) ?? pending[0]!
   const reason = shown.peer.missed ? 'it cannot be reached' : recordOf(shown).reason || 'it has not run the hook yet'
-  const text = `${share}; ${shown.object} of ${nameOf(shown.peer)}: ${reason}`
-  return { ...counts, outcome: failing === undefined ? undefined : 'waits for you', text }
+  return { ...counts, outcome: undefined, text: `${share}; ${shown.object} of ${nameOf(shown.peer)}: ${reason}` }
 }
 
 export async function finish(

@@ -12,8 +12,8 @@ import { hasBegun, type OrderMark, type RestartResult } from '../../../src/overl
 import { advise, type Remedy, upstart } from '../../../src/remedy.ts'
 import type { RestartOrder } from '../../../src/statements/restart-order.ts'
 import { shortened } from '../../../src/waiting-times.ts'
-import { findRosterObstacles } from '../../operator/peer-obstacles.ts'
-import { hostOf, removePeer, seeOutput } from '../../operator/peer-remedies.ts'
+import { findRosterObstacles, findUnreachable, type Obstacle } from '../../operator/peer-obstacles.ts'
+import { hostOf, seeOutput } from '../../operator/peer-remedies.ts'
 import { isDown, isSwitching, nameIn, nameOf, namer, namesIn } from '../../operator/peer-status.ts'
 import {
   findRepairObstacle,
@@ -25,6 +25,7 @@ import {
 } from '../../operator/repairs.ts'
 import { findMembers } from '../../operator/server-rollback.ts'
 import type { PeerStatus, Status } from '../../operator/status.ts'
+import { isAwayAsPlanned } from '../../operator/turns.ts'
 import type { PeerLine } from '../peer-progress.ts'
 import { RestartWatch } from './restart-watch.ts'
 
@@ -255,8 +256,7 @@ export class RestartPlan {
       status,
       open.map((member) => member.status)
     )
-    if (fault !== undefined)
-      return { outcome: 'waits for you', reason: fault.text, peer: fault.peers[0]!, remedy: fault.remedy }
+    if (fault !== undefined) return endAt(fault)
     const unstable = open.find((member) => member.recoveries >= MAX_RECOVERIES && this.#isDown(member))?.status
     if (unstable === undefined) return undefined
     const { peer, objects } = unstable
@@ -357,12 +357,11 @@ export class RestartPlan {
       this.#isActive(member) && !member.status.missed ? undefined : this.#findBlocker(member)
     )
     const now = Date.parse(status.at)
-    const isStuck = blockers.every((one) => one !== undefined && one.status.turn?.stage !== 'working')
+    const isStuck = blockers.every((one) => one !== undefined && !isAwayAsPlanned(one.status, status.at))
     this.#stuckSince = isStuck ? (this.#stuckSince ?? now) : undefined
     if (!isStuck || (this.#hasOrdered && now < this.#stuckSince! + UNREACHABLE_MS)) return undefined
-    const { peer } = blockers[0]!.status
-    const remedy = [...advise('repair', 'start the peer', null, hostOf(status, peer)), removePeer(status, peer)]
-    return { outcome: 'waits for you', reason: `${nameOf(blockers[0]!.status)} cannot be reached`, peer, remedy }
+    const [absence] = findUnreachable(status, [blockers[0]!.status], 'so the restart cannot continue')
+    return absence && endAt(absence)
   }
 
   #describe(member: Member): PeerLine {
@@ -384,6 +383,10 @@ export class RestartPlan {
     if (!this.#isInTurn(status)) return line('active', `waits until the ${turn.purpose} on its host is over`)
     return line('active', turn.reason ?? (turn.stage === 'handing over' ? 'runs its hooks' : doing))
   }
+}
+
+function endAt({ text, peers, remedy }: Obstacle): PlanStep['end'] {
+  return { outcome: 'waits for you', reason: text, peer: peers[0]!, remedy }
 }
 
 function selectForced(

@@ -248,6 +248,19 @@ describe('the plan of a restart (SPEC X22)', () => {
     assert.deepEqual([orders, end?.outcome, end?.peer], [[], 'waits for you', 'peer-c'])
   })
 
+  it('X22: a host that is down for maintenance is awaited only for as long as the forecast awaits it', () => {
+    const outcomeAfter = (hours: number) => {
+      const group = new Group()
+      const since = Date.UTC(2027, 0) / 1000 - hours * 3600
+      Object.assign(group.peers[2]!, {
+        missed: true,
+        turn: { purpose: 'reboot', stage: 'working', basis: 'permit', since }
+      })
+      return group.step(new RestartPlan(group.status, WISH)).end?.outcome
+    }
+    assert.deepEqual([outcomeAfter(0), outcomeAfter(48)], [undefined, 'waits for you'])
+  })
+
   it('X22: a crashing member gets the first order, and ends the procedure if a new process crashes too', () => {
     const group = new Group()
     const record = Object.assign(group.peers[1]!.objects['Db']!, { crashes: 4, reason: 'exited with 1' })

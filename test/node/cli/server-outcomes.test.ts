@@ -1,5 +1,6 @@
 /** What `wait`, `status` and `deploy` say about the minimum ready time and about killed servers (SPEC X4). */
 import assert from 'node:assert/strict'
+import { readFinish } from '../../../node/cli/rollout/finish.ts'
 import { describeMinReadyGaps } from '../../../node/cli/rollout/server-summary.ts'
 import { readOutcome } from '../../../node/cli/watching/wait.ts'
 import { readableObjects } from '../../../node/operator/peer-status.ts'
@@ -36,6 +37,22 @@ describe('commands and the safeguards of servers', () => {
     assert.match(text, /it did not stop.*upstart retry 1$/)
     const halt = withProblems(status).concerns!.find(({ kind }) => kind === 'halt')
     assert.deepEqual([halt?.grade, halt?.cause, halt?.peers], ['bad', 'it did not stop', [status.peers[1]!.peer]])
+  })
+
+  it('X9: finish --wait needs the operator exactly if the status says that the hook is blocked', () => {
+    const read = (kind: string, ageSeconds: number) => {
+      const since = Date.parse(new FakeFleet().status.at) / 1000 - ageSeconds
+      const status = statusOf({ reason: 'the hook says no', why: { kind, peers: [] }, since })
+      status.log[0]!.servers = [{ object: 'IntSet', finish: true, downgradeTo: null }] as never
+      status.peers[1]!.finish = { IntSet: { version: 1, step: 'agreed' } }
+      return readFinish(status, status.log[0]!)
+    }
+    assert.equal(read('finish', 0).outcome, undefined)
+    for (const { outcome, text, remedy } of [read('hook', 0), read('finish', 3600)]) {
+      assert.equal(outcome, 'waits for you')
+      assert.match(text, /is blocked on .*the hook says no/)
+      assert.equal(remedy![0]!.action, 'inspect')
+    }
   })
 
   it('X4: deploy names the members that run an earlier release, unless the version has no minimum ready time', () => {
