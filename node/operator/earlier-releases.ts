@@ -24,6 +24,9 @@ export function lastingReason(reason: string): string {
   return / (rolled back|failed to install it|is unhealthy)(: |;)/.test(whole) ? withoutDeadline(whole) : whole
 }
 
+/** Names the setting of the time limit that a hook has exceeded, from the reason of a peer that publishes no facts. */
+export const readTimeoutSetting = (reason = ''): string | undefined => findPhrase(reason, 'timeoutSetting')
+
 /** Releases up to 0.3.0 report a fix only as a sentence. */
 export const remedyOf = ({ fix, remedy }: { fix: string; remedy?: Remedy | undefined }): Remedy =>
   remedy ?? advise('repair', fix)

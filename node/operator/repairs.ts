@@ -21,13 +21,15 @@ export function forceMember(status: Pick<Status, 'peers'>, object: string, peer:
 /** In a status, a server that has failed is `unready`, although its annex does not say so to the peers of release 0.4.0. */
 export function readConditions({
   conditions,
-  unreadiness
-}: AnnexFields): Pick<PeerStatus, 'conditions' | 'unreadiness'> {
+  unreadiness,
+  probeTimeouts
+}: AnnexFields): Pick<PeerStatus, 'conditions' | 'unreadiness' | 'probeTimeouts'> {
   if (unreadiness === undefined) return conditions === undefined ? {} : { conditions }
   const failed = Object.keys(unreadiness).filter((object) => unreadiness[object] === 'failed')
   return {
     conditions: { ...Object.fromEntries(failed.map((object) => [object, 'unready'])), ...conditions },
-    unreadiness
+    unreadiness,
+    ...(probeTimeouts && { probeTimeouts })
   }
 }
 

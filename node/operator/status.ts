@@ -153,6 +153,8 @@ export interface PeerStatus {
    * this field.
    */
   unreadiness?: Readonly<Record<string, 'lapsed' | 'starting' | 'failed'>>
+  /** The unready servers whose `ready` hook has exceeded its time limit. Releases up to 0.4.0 omit this field. */
+  probeTimeouts?: Readonly<Record<string, boolean>>
   /** Present while the peer holds its group's permit. Releases up to 0.4.0 omit this field. */
   holdsPermit?: true
   /** For each replicated class, whether the peer votes. Releases up to 0.4.0 omit this field. */

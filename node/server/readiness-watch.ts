@@ -13,6 +13,7 @@ export interface Readiness {
   /** Set if the server was ready before, and has now stayed ready for one of the durations in `minReady`. */
   readyMs?: number
   hasNoProcess?: true
+  isTimedOut?: true
   run?: string
   startMs?: number
   /** Why the `alive` hook calls for a restart. */
@@ -63,11 +64,13 @@ export async function watchReadiness({
   const durationsMs = minReady === null ? [] : [minReady.firstMs, minReady.othersMs].sort((a, b) => a - b)
   const pause = (ms: number): Promise<void> => delay(ms, undefined, { ref: false })
   for (let isDue = isContinued; !signal.aborted; isDue = false) {
-    const { code, hasRun, text } = await probe().catch((error: Error) => ({
-      code: null,
-      hasRun: true,
-      text: error.message
-    }))
+    const { code, hasRun, text, cause } = await probe().catch(
+      (error: Error): HookResult => ({
+        code: null,
+        hasRun: true,
+        text: error.message
+      })
+    )
     if (signal.aborted) return
     const [now, ready] = [performance.now(), code === 0]
     if (last.ready) [unreadySince, allowedMs] = [now, shortened(LAPSE_MS)]
@@ -82,6 +85,7 @@ export async function watchReadiness({
         overdue,
         reason,
         ...(isEmpty && { hasNoProcess: isEmpty }),
+        ...(cause === 'timeout' && { isTimedOut: true }),
         ...(minReady === null ? {} : { minReady })
       }
       reportedAt = now

@@ -3,9 +3,9 @@
  * a rollback of the whole fleet does not repair one host, and it puts all other hosts through another upgrade.
  */
 
-import { findPhrase } from '../../../src/earlier-releases.ts'
 import { formatCount } from '../../../src/format.ts'
 import { option, type Remedy, step, upstart } from '../../../src/remedy.ts'
+import { readTimeoutSetting } from '../earlier-releases.ts'
 import { failingShare, healthOfVersion, listCases, OUTAGE_SHARE } from '../fleet-health.ts'
 import { hostOf, searchHost, seeOutput } from '../peer-remedies.ts'
 import { findFailure, findKills, isAboutCalls, isGone, nameIn, namesIn } from '../peer-status.ts'
@@ -28,8 +28,14 @@ type OfVersion = Required<Pick<Subject, 'object' | 'version'>>
 const versionIn = ({ subject }: Pick<Problem, 'subject'>): OfVersion => subject as OfVersion
 const byVersion = (problem: Pick<Problem, 'subject'>): string => `${problem.subject.object} ${problem.subject.version}`
 
-function withTimeoutAdvice(remedy: Remedy, reason = ''): Remedy {
-  const setting = findPhrase(reason, 'timeoutSetting')
+function withTimeoutAdvice(
+  remedy: Remedy,
+  { subject, detail }: Pick<Problem, 'subject' | 'detail'>,
+  { peers }: Known
+): Remedy {
+  const host = peers.find(({ peer }) => peer === subject.peer)
+  const published = host?.probeTimeouts?.[subject.object!] === true ? 'timeouts.ready' : undefined
+  const setting = host?.waits === undefined ? readTimeoutSetting(detail) : published
   if (setting === undefined) return remedy
   return [
     option('repair', 'if the hook needs more time', step(`ship a version with a higher "${setting}" in its recipe`)),
@@ -91,7 +97,8 @@ export const VERSION_KINDS = {
     remedy: (problem, { status, peers }) =>
       withTimeoutAdvice(
         chooseRemedy(status, versionIn(problem), peers, !OF_CALLS.has(problem.facts.symptom)),
-        problem.detail
+        problem,
+        status
       ),
     affectsClients: () => true,
     example: {

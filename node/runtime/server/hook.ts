@@ -12,6 +12,8 @@ export interface HookResult {
   code: number | null
   /** False if the host could not start the command or killed it. In that case the result says nothing about the server. */
   hasRun: boolean
+  /** Why the hook has exited. It is absent if the host did not get as far as the hook. */
+  cause?: Exit['cause']
   /** A description of how the hook exited, followed by its last lines of output. */
   text: string
 }

@@ -46,6 +46,8 @@ const safetyFields = {
   releasedAttempts: lenient(z.record(peerIdSchema, count)),
   conditions: lenient(byObjectSchema(conditionSchema)),
   unreadiness: lenient(byObjectSchema(unreadinessSchema)),
+  /** The unready servers whose `ready` hook has exceeded its time limit. This only selects advice. */
+  probeTimeouts: lenient(byObjectSchema(z.boolean())),
   /** The turn that the peer holds or waits for, and the results from which `upstart restart` continues (SPEC X21, X22). */
   turn: lenient(turnSchema),
   restarts: lenient(z.array(restartResultSchema).max(MAX_RESTART_RESULTS))

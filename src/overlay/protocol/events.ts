@@ -324,6 +324,8 @@ export type Event =
       pid?: number
       /** The control group of the server's unit is known to be empty. */
       hasNoProcess?: boolean
+      /** The `ready` hook has exceeded its time limit. */
+      isTimedOut?: boolean
       /** Identifies the present run of the server's unit, also across reboots. */
       run?: string
       /** The recipe's time for a start, in milliseconds. */

@@ -104,17 +104,20 @@ export class HostedObjects {
     const [{ outage }, { annex }] = [this.#host, this.#context]
     let conditions: Record<string, PublishedCondition> | undefined
     let unreadiness: Record<string, Unreadiness> | undefined
+    let probeTimeouts: Record<string, boolean> | undefined
     for (const object of this.all) {
       if (object.server?.recipe === undefined) continue
       const cause = this.#describeUnreadiness(object, now)
       const condition = this.#describeCondition(object, cause, now)
       if (cause !== undefined) unreadiness = { ...unreadiness, [object.state.object]: cause }
+      if (cause !== undefined && object.server.readiness?.last?.isTimedOut === true)
+        probeTimeouts = { ...probeTimeouts, [object.state.object]: true }
       if (condition !== undefined) conditions = { ...conditions, [object.state.object]: condition }
     }
     if ((conditions ?? unreadiness ?? annex.conditions ?? annex.unreadiness ?? this.turns) === undefined) return
     const { results } = outage.stored
     const restarts = results.length === 0 ? undefined : results
-    const fields = { conditions, unreadiness, turn: this.turns?.published, restarts }
+    const fields = { conditions, unreadiness, probeTimeouts, turn: this.turns?.published, restarts }
     const published = Object.keys(fields).map((name) => annex[name as keyof typeof fields])
     if (JSON.stringify(Object.values(fields)) !== JSON.stringify(published))
       this.#context.annex = changedFields(annex, fields)

@@ -6,6 +6,7 @@ import { peerFindings } from '../../../../node/operator/doctor/peer-checks.ts'
 import { removePeer } from '../../../../node/operator/peer-remedies.ts'
 import { assess } from '../../../../node/operator/problems/assessment.ts'
 import { Onsets } from '../../../../node/operator/problems/problem.ts'
+import { readConditions } from '../../../../node/operator/repairs.ts'
 import type { PeerStatus, Status, Unreached } from '../../../../node/operator/status.ts'
 import { findUnobserved } from '../../../../node/operator/unobserved.ts'
 import { formatOption } from '../../../../src/remedy.ts'
@@ -58,6 +59,19 @@ describe('problems that are easy to miss', () => {
     const reason = 'the "ready" hook did not exit within 10s (to allow more time, set "timeouts.ready" in the recipe)'
     for (const peer of status.peers) change(peer, { serving: false, reason })
     assert.match(concerns()[0]!.fix, /^if the hook needs more time, .*"timeouts.ready".*; otherwise, .*upstart undo/)
+  })
+
+  it('a peer of this release publishes that its probe has timed out, so the wording of its reason does not matter', () => {
+    for (const peer of status.peers) {
+      change(peer, { serving: false, reason: 'the hook printed: to allow more time, set "timeouts.ready"' })
+      peer.waits = {}
+    }
+    assert.doesNotMatch(concerns()[0]!.fix, /timeouts/)
+    for (const peer of status.peers) {
+      change(peer, { reason: 'other words' })
+      Object.assign(peer, readConditions({ unreadiness: { IntSet: 'lapsed' }, probeTimeouts: { IntSet: true } }))
+    }
+    assert.match(concerns()[0]!.fix, /^if the hook needs more time, .*"timeouts.ready"/)
   })
 
   it('an unreachable peer is said to be stopped only if its port refuses connections', () => {
