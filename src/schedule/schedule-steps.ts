@@ -1,7 +1,8 @@
 /** Describes a schedule as a list of steps for display. Peers do not use these steps; they evaluate the conditions directly. */
-import { formatCount, formatPercent } from '../format.ts'
+import { formatCount, formatPercent, peersInReason } from '../format.ts'
 import { firstWave } from './canaries-and-waves.ts'
 import { formatDuration } from './duration.ts'
+import { PEER_LABEL } from './peer-label.ts'
 import { type Candidate, MAX_JUDGED } from './peer-sample.ts'
 import {
   branchOf,
@@ -151,6 +152,7 @@ function conditionText(condition: Condition, classes: readonly string[]): string
     case 'lock':
       return `while no program on the host holds a lock, or after ${formatDuration(condition.timeoutMs)}`
     case 'where':
+      if (PEER_LABEL in condition.labels) return `only on ${peersInReason(...condition.labels[PEER_LABEL]!)}`
       return `on peers with ${Object.entries(condition.labels)
         .map(([label, values]) => `${label}=${values.join('|')}`)
         .join(', ')}`

@@ -89,16 +89,23 @@ export class Delivery {
     this.#steps.begin(`sending version ${this.#init.version}`)
     const { connect, options, terminal } = this.#steps
     const { sent, obstacles } = await injectUpgrade(connect, this.#file, options, terminal)
-    const warned = withObstacles(sent, obstacles)
     this.#init.report.injected(sent, obstacles)
     const answer = await this.awaitOutcome(manifest)
-    return { ...answer, json: { obstacles: warned.json['obstacles'], ...answer.json } }
+    return { ...answer, json: { obstacles: withObstacles(sent, obstacles).json['obstacles'], ...answer.json } }
   }
 
-  answerDryRun(services: readonly object[], lines: readonly string[]): Answer {
+  answerDryRun({ lines, ...plan }: { lines: readonly string[] }): Answer {
     // The build of a service file runs in a dry run too, and may write files.
     const reason = `this was a dry run, so nothing was ${this.#keptFile === null ? '' : 'written, '}signed or injected`
-    const json = { outcome: 'dry run', version: this.#init.version, path: this.#keptFile, reason, next: [], services }
+    const json = {
+      outcome: 'dry run',
+      version: this.#init.version,
+      path: this.#keptFile,
+      reason,
+      next: [],
+      services: [],
+      ...plan
+    }
     return { json, text: [...lines, reason].join('\n') }
   }
 

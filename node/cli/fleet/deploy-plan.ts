@@ -12,10 +12,9 @@ import { installingModule } from '../../../src/upgrade/application.ts'
 import type { ClassUpgrade, Manifest } from '../../../src/upgrade/manifest.ts'
 import { findServer, findUnit } from '../../../src/upgrade/server.ts'
 import { type LineageVersion, Schema } from '../../../src/upgrade/version-schema.ts'
-import { propertiesOf } from '../../../src/wait-kinds.ts'
 import { isProgram } from '../../authoring/pack/former-code.ts'
 import { toLogEntry } from '../../authoring/pack/parent-files.ts'
-import { isGone, nameOf } from '../../operator/peer-status.ts'
+import { isGone, isPlacedElsewhere, nameOf, namer } from '../../operator/peer-status.ts'
 import type { PeerStatus, Status } from '../../operator/status.ts'
 import { readRehearsalSettings } from '../../rehearsal/settings.ts'
 import { recipeIn } from '../../relocation/export/packed-program.ts'
@@ -115,7 +114,7 @@ class ServicePlanner {
       class: upgrade.to,
       kind: server !== undefined ? 'server' : isProgram(upgrade) ? 'program' : 'class',
       members,
-      order: steps.map(({ text }) => text),
+      order: steps.map(({ text }) => namer(this.#input.status.peers)(text)),
       rehearsal,
       rollback: hasRollback && upgrade.from !== null && !isNowhere ? limit : 'no',
       noRollbackOn,
@@ -126,7 +125,7 @@ class ServicePlanner {
   async #planMembers(): Promise<MemberPlan[]> {
     const { object, upgrade } = this.#target
     const isElsewhere = ({ objects: { [object]: own } }: PeerStatus): boolean =>
-      own?.version === 0 && propertiesOf(own.why).member === 'exempt'
+      own !== undefined && isPlacedElsewhere(own)
     const peers = this.#input.status.peers.filter((peer) => !isGone(peer) && !isElsewhere(peer))
     const missed = peers.filter((peer) => peer.missed).map(nameOf)
     if (missed.length > 0) this.#unknown.add(`the present state of ${formatSome(missed)}, which cannot be reached`)

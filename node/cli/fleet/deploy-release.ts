@@ -5,7 +5,6 @@ import { dirname, join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { advise, option, step, upstart } from '../../../src/remedy.ts'
 import type { Trust } from '../../../src/trust/trust.ts'
-import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { packRelease } from '../../authoring/application/pack-release.ts'
 import type { FleetUpgrades } from '../../authoring/application/release-history.ts'
 import { planRelease, type Release } from '../../authoring/application/release-plan.ts'
@@ -17,12 +16,12 @@ import { withScratchDirectory } from '../../files/temporary-directories.ts'
 import { unwritable } from '../../os/system-errors.ts'
 import { keptUpgradePath } from '../authoring/kept-upgrades.ts'
 import type { CheckedUpgrade } from '../authoring/pack.ts'
-import { type Answer, noteLines, withNotes } from '../command-output.ts'
+import type { Answer } from '../command-output.ts'
 import { expiry, readSigners, UPGRADE_LIFETIME } from '../options.ts'
 import { Delivery, type DeployOptions, holdsUpgrade } from './deploy-delivery.ts'
 import { DeployReport } from './deploy-report.ts'
 import { FleetReader } from './fleet-reader.ts'
-import { adviseOnNewClients } from './missing-listeners.ts'
+import { adviseOnNewClients, hasHosts } from './missing-listeners.ts'
 import type { Steps } from './steps.ts'
 
 type Fleet = FleetUpgrades & { trust: Trust }
@@ -39,7 +38,8 @@ class ReleaseDeployment {
     this.#steps = steps
     this.#fleet = fleet
     this.#release = release
-    this.#report = new DeployReport(steps, release.definition, fleet.status)
+    const earlier = fleet.chain.map(({ envelope }) => envelope.content)
+    this.#report = new DeployReport(steps, release.definition, fleet.status, earlier)
     this.#keptFile = keptUpgradePath(fleet.trust.fleet, release.service.settings.name)
   }
 
@@ -66,34 +66,26 @@ class ReleaseDeployment {
     this.#steps.say(
       `there is nothing to deploy: version ${content.version} has these contents (${content.description})`
     )
-    const answer =
-      this.#steps.options.dryRun === true ? delivery.answerDryRun([], []) : await delivery.awaitOutcome(content)
-    const unchanged = { ...answer, json: { ...answer.json, unchanged: true } }
-    return this.#steps.options.past === undefined ? unchanged : this.#withNewListener(unchanged, content)
+    const { dryRun, past } = this.#steps.options
+    if (past !== undefined)
+      this.#report.closeWith(adviseOnNewClients(content, this.#fleet.status, hasHosts(this.#steps)))
+    const answer = dryRun === true ? delivery.answerDryRun({ lines: [] }) : await delivery.awaitOutcome(content)
+    return { ...answer, json: { ...answer.json, unchanged: true } }
   }
 
   async deploy(scratch: string): Promise<Answer> {
     const { contents, notes } = this.#release
-    this.#report.begin(contents.description, this.#steps.options.dryRun === true)
-    for (const line of noteLines(notes)) this.#steps.say(line)
+    this.#report.begin(contents.description, notes)
     const packed = await this.#pack(join(scratch, 'release.upgrade'))
     this.#report.packed(packed)
     if (this.#steps.options.dryRun === true) return await this.#plan(packed, scratch)
     await this.#refuseOvertaken()
     const file = await this.#chooseFile(packed)
+    this.#report.closeWith(adviseOnNewClients(packed.manifest, this.#fleet.status, hasHosts(this.#steps)))
     const answer = await this.#deliver(file).send(packed.manifest)
     if (answer.json['outcome'] === 'needs signatures') return answer
     removeFile(file)
-    return this.#withNewListener({ ...answer, json: { ...answer.json, path: null } }, packed.manifest)
-  }
-
-  #withNewListener(answer: Answer, { version, classes }: Manifest): Answer {
-    const { to, past } = classes[0]!
-    if (answer.json['outcome'] !== 'done' || past === null || past === 'subtype') return answer
-    const hasHosts = this.#steps.context?.hosts.some(({ ssh }) => ssh !== undefined) === true
-    const advice = adviseOnNewClients(to, version, this.#fleet.status, hasHosts)
-    const next = [...(answer.next ?? []), ...advice.next]
-    return withNotes({ ...answer, json: { ...answer.json, next }, next }, advice.notes)
+    return { ...answer, json: { ...answer.json, path: null } }
   }
 
   async #pack(out: string): Promise<CheckedUpgrade> {
@@ -114,22 +106,15 @@ class ReleaseDeployment {
   }
 
   async #plan(packed: CheckedUpgrade, scratch: string): Promise<Answer> {
-    const { path, hash, rollback } = packed
-    const { describePlan, planDeployment } = await import('./deploy-plan.ts')
-    const { status, chain, rivals } = this.#fleet
+    const { path, hash } = packed
     const unpacked = join(scratch, hash)
     await unpackUpgrade(path, unpacked)
-    const services = await planDeployment({
-      status,
-      chain: [...chain.map(({ envelope }) => envelope), await readEntry(path)],
-      rivals: rivals.map(({ envelope }) => envelope),
-      hasRollback: rollback,
+    const plan = await this.#report.plan(packed, {
+      chain: [...this.#fleet.chain.map(({ envelope }) => envelope), await readEntry(path)],
+      rivals: this.#fleet.rivals.map(({ envelope }) => envelope),
       unpack: async (wanted) => (wanted === hash ? unpacked : undefined)
     })
-    return await this.#report.withForecast(
-      this.#deliver(path).answerDryRun(services, services.map(describePlan)),
-      packed
-    )
+    return this.#deliver(path).answerDryRun(plan)
   }
 
   /** Two versions with one number would fork the upgrade log, and a build leaves much time for that. */

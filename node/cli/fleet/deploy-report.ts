@@ -1,6 +1,9 @@
 /**
  * Decides what `deploy` prints. A success takes a few lines: what is released, what was checked, what was not, and the result.
- * Each step hands its result to this report, which keeps the details for `--verbose`. Warnings are never left out.
+ * Each step hands its result to this report, which keeps the details for `--verbose`.
+ *
+ * A success of one service fits into ten lines. Three lines are fixed, and the remarks of each of three steps share one line:
+ * the start, the packing and the injection. A missing listener takes two lines, and `formatEvidence` needs only the other two.
  */
 
 import { Refusal } from '../../../src/errors.ts'
@@ -14,21 +17,23 @@ import { listRehearsals } from '../../operator/rehearsal-status.ts'
 import type { Status } from '../../operator/status.ts'
 import { unobservedIn } from '../../operator/unobserved.ts'
 import { type CheckedUpgrade, describePacked } from '../authoring/pack.ts'
-import { type Answer, withNotes } from '../command-output.ts'
+import { type Answer, noteLines, withNotes } from '../command-output.ts'
 import { openPeerProgress } from '../peer-progress.ts'
 import { remedyLines } from '../remedy-text.ts'
 import { forecastDeployment } from '../rollout/obstacles.ts'
 import { describeMinReadyGaps, describeMissingRollbacks, describeServers } from '../rollout/server-summary.ts'
 import { type WaitOptions, type WaitResult, wait } from '../watching/wait.ts'
 import { describeHalt } from './deploy-halt.ts'
+import type { PlanInput } from './deploy-plan.ts'
 import {
   type Evidence,
+  foldLines,
   formatEvidence,
   summarizeChecks,
   summarizeForecast,
   summarizeRollout
 } from './deploy-summary.ts'
-import { adviseOnListeners } from './missing-listeners.ts'
+import { adviseOnListeners, hasHosts, type ListenerAdvice } from './missing-listeners.ts'
 import { describeRehearsals, warnOfMissingGuards, warnOfMissingSpace } from './rehearsal-verdict.ts'
 import type { Steps } from './steps.ts'
 
@@ -37,30 +42,59 @@ const MAX_LINES = 10
 /** The lines that name the fleet, the release and the result. */
 const FIXED_LINES = 3
 
+type ReportedSteps = Steps<Steps['options'] & { dryRun?: boolean }>
+
 export class DeployReport {
-  readonly #steps: Steps
+  readonly #steps: ReportedSteps
   readonly #definition: UpgradeDefinition
   /** The status from before the deployment. */
   readonly #before: Status
   /** What this command has checked. There is nothing if the fleet already had the version. */
   readonly #evidence: Evidence[] = []
-  #warnings = 0
+  /** The versions that precede a release from a service file. */
+  readonly #earlier: readonly Manifest[] | undefined
+  /** What follows the result of a success. */
+  readonly #closing: ListenerAdvice = { notes: [], next: [] }
+  /** The warnings and notes of the present step. */
+  readonly #remarks: string[] = []
+  #remarkLines = 0
 
-  constructor(steps: Steps, definition: UpgradeDefinition, before: Status) {
+  constructor(steps: ReportedSteps, definition: UpgradeDefinition, before: Status, earlier?: readonly Manifest[]) {
     this.#steps = steps
     this.#definition = definition
     this.#before = before
+    this.#earlier = earlier
   }
 
   /** Says what is being released, and warns of what the operator may want to correct first. */
-  begin(source: string, isDryRun: boolean): void {
+  begin(source: string, notes: readonly string[] = []): void {
     const [definition, status] = [this.#definition, this.#before]
+    const isDryRun = this.#steps.options.dryRun === true
     const names = definition.classes.map(({ to }) => to).join(', ')
     this.#steps.say(`${isDryRun ? 'checking' : 'deploying'} ${names}, version ${definition.version}, from ${source}`)
     this.#warn(describeMinReadyGaps(definition, status))
     // The plan of a dry run says this itself.
     if (!isDryRun) this.#warn(describeMissingRollbacks(definition, status))
     this.#warn(warnOfMissingSpace(definition, status))
+    this.note(...notes)
+    this.endStep()
+  }
+
+  note(...notes: string[]): void {
+    this.#remarks.push(...noteLines(notes))
+  }
+
+  /** Prints the remarks of a step. */
+  endStep(): void {
+    const { verbose, dryRun } = this.#steps.options
+    const lines = foldLines(this.#remarks.splice(0), verbose === true || dryRun === true ? Number.POSITIVE_INFINITY : 1)
+    this.#remarkLines += lines.length
+    for (const line of lines) this.#steps.say(this.#steps.fit(line))
+  }
+
+  closeWith({ notes, next }: ListenerAdvice): void {
+    this.#closing.notes.push(...notes)
+    this.#closing.next.push(...next)
   }
 
   packed(packed: CheckedUpgrade): void {
@@ -72,6 +106,7 @@ export class DeployReport {
     if (!rollback && classes.some(({ from }) => from !== null))
       this.#warn([`version ${version} has no rollback, so "upstart undo" will be refused`])
     this.#warn(warnOfMissingGuards(this.#definition, manifest))
+    this.endStep()
   }
 
   injected(sent: Answer, obstacles: readonly Obstacle[]): void {
@@ -86,10 +121,11 @@ export class DeployReport {
     const isBrief = options.verbose !== true
     const progress = isBrief && terminal.screen?.() !== undefined ? await openPeerProgress(terminal) : undefined
     const interrupt = (): void => {
-      if (options.undoOnFailure === true) this.#warn(['the version is no longer rolled back if it fails'])
+      if (options.undoOnFailure === true) this.#steps.say('warning: the version is no longer rolled back if it fails')
       this.#steps.say(`interrupted: ${describeAccepted(version)}`)
       process.kill(process.pid, 'SIGINT')
     }
+    this.endStep()
     terminal.progress?.('')
     process.once('SIGINT', interrupt)
     try {
@@ -104,19 +140,21 @@ export class DeployReport {
     return formatEvidence(this.#evidence, Number.POSITIVE_INFINITY).map((line) => this.#steps.fit(line))
   }
 
-  /** Puts the checks and the forecast of the roll-out before the last line of a dry run. */
-  async withForecast(answer: Answer, { hash, manifest }: CheckedUpgrade): Promise<Answer> {
-    const steps = this.#steps
+  /** Works out what the peers would do with the last version of `chain`, and forecasts its roll-out. */
+  async plan({ hash, manifest, rollback }: CheckedUpgrade, files: Pick<PlanInput, 'chain' | 'rivals' | 'unpack'>) {
+    const [steps, status] = [this.#steps, this.#before]
+    const { describePlan, planDeployment } = await import('./deploy-plan.ts')
+    const services = await planDeployment({ ...files, status, hasRollback: rollback })
     const forecast = await steps.connected(steps.options.peer, (connection) =>
-      forecastDeployment(connection, this.#before, { hash, content: manifest })
+      forecastDeployment(connection, status, { hash, content: manifest })
     )
-    const columns = steps.terminal.columns?.() || Number.POSITIVE_INFINITY
-    const verdict = [
-      steps.fit(`forecast: ${summarizeForecast(forecast, this.#before)}`),
-      ...remedyLines(usualOptions(forecast.remedy), columns, '  fix: ')
+    const lines = [
+      ...services.map(describePlan),
+      ...this.describeChecks(),
+      steps.fit(`forecast: ${summarizeForecast(forecast, status)}`),
+      ...remedyLines(usualOptions(forecast.remedy), steps.terminal.columns?.() || Number.POSITIVE_INFINITY, '  fix: ')
     ]
-    const lines = answer.text.split('\n').toSpliced(-1, 0, ...this.describeChecks(), ...verdict)
-    return { ...answer, json: { ...answer.json, forecast }, text: lines.join('\n') }
+    return { lines, services, forecast }
   }
 
   /** Replaces the text of an outcome with the report, and adds what the peers have rehearsed to its JSON. */
@@ -137,6 +175,7 @@ export class DeployReport {
     this.#warn(warnings)
     const answer = { ...outcome, json: { ...outcome.json, rehearsals, ...(warnings.length > 0 && { warnings }) } }
     if (waited.outcome === 'done') return this.#succeed(answer, waited, manifest, status)
+    this.endStep()
     if (waited.outcome === 'time is over')
       return { ...answer, text: `${steps.fit(answer.text)}\n${describeAccepted(version)}` }
     return { ...answer, text: await describeHalt(steps, status, waited) }
@@ -144,8 +183,8 @@ export class DeployReport {
 
   #succeed(answer: Answer, waited: WaitResult, manifest: Manifest, status: Status): Answer {
     const steps = this.#steps
-    const hasHosts = steps.context?.hosts.some(({ ssh }) => ssh !== undefined) === true
-    const { notes, next } = adviseOnListeners(manifest, status, hasHosts)
+    this.closeWith(adviseOnListeners(manifest, status, hasHosts(steps), this.#earlier))
+    const { notes, next } = this.#closing
     const aboutListeners = (status.fleetProblems ?? []).filter(({ kind }) => kind === 'no-listener' && notes.length > 0)
     const others = waited.otherConcerns.filter(({ keys }) => !aboutListeners.some(({ key }) => keys?.includes(key)))
     const remarks = [
@@ -153,8 +192,9 @@ export class DeployReport {
       ...unobservedIn(status).map(({ text }) => text),
       ...describeServers(manifest)
     ]
-    const evidence = [...this.#evidence, summarizeRollout(status, this.#definition), { notes: remarks }]
-    const room = MAX_LINES - FIXED_LINES - this.#warnings - notes.length - next.length
+    const urgent = [...this.#remarks.splice(0), ...noteLines(remarks)]
+    const evidence = [...this.#evidence, summarizeRollout(status, this.#definition), { urgent }]
+    const room = MAX_LINES - FIXED_LINES - this.#remarkLines - notes.length - next.length
     const lines = formatEvidence(evidence, steps.options.verbose === true ? Number.POSITIVE_INFINITY : room)
     const text = [...lines, waited.forecast.text].join('\n')
     const noted = withNotes({ ...answer, json: { ...answer.json, next }, text, next }, notes)
@@ -162,8 +202,7 @@ export class DeployReport {
   }
 
   #warn(warnings: readonly string[]): void {
-    this.#warnings += warnings.length
-    for (const warning of warnings) this.#steps.say(this.#steps.fit(`warning: ${warning}`))
+    this.#remarks.push(...warnings.map((one) => `warning: ${one}`))
   }
 }
 

@@ -14,15 +14,19 @@ import { listFindings, listGaps } from './rehearsal-verdict.ts'
 export interface Evidence {
   checked?: string[]
   unchecked?: string[]
-  /** The differences that a release from a service file passes with. They are never left out. */
-  changed?: string[]
+  /** Whole lines, with their labels, that the operator has to read. They are never left out. */
+  urgent?: string[]
   notes?: string[]
 }
 
 /** Two rows of a terminal. Further items of a list are only counted. */
 const MAX_LIST_LENGTH = 140
 
-/** @param room the number of lines. It is infinite if nothing may be left out. */
+/** Puts the lines for which there is no room on the last line, so that none of them is lost. */
+export const foldLines = (lines: readonly string[], room: number): string[] =>
+  lines.length <= room ? [...lines] : [...lines.slice(0, room - 1), lines.slice(room - 1).join('; ')]
+
+/** @param room the number of lines, of which two are always enough. It is infinite if nothing may be left out. */
 export function formatEvidence(all: readonly Evidence[], room: number): string[] {
   const collect = (part: keyof Evidence): string[] => [...new Set(all.flatMap((one) => one[part] ?? []))]
   const list = (label: string, items: readonly string[]): string[] => {
@@ -31,20 +35,19 @@ export function formatEvidence(all: readonly Evidence[], room: number): string[]
     const more = shown.length < items.length ? `; and ${items.length - shown.length} more (--verbose)` : ''
     return items.length === 0 ? [] : [`${label}: ${shown.join('; ')}${more}`]
   }
-  const lines = [
-    ...list('checked', collect('checked')),
-    ...list('not checked', collect('unchecked')),
-    ...collect('changed').map((one) => `changed: ${one}`)
-  ]
+  const checks = [...list('checked', collect('checked')), ...list('not checked', collect('unchecked'))]
   const notes = collect('notes').map((one) => `note: ${one}`)
-  if (lines.length + notes.length <= room || notes.length <= 1) return [...lines, ...notes]
-  const shown = notes.slice(0, Math.max(0, room - lines.length - 1))
-  return [...lines, ...shown, `note: --verbose shows ${formatCount(notes.length - shown.length, 'more note')}`]
+  const urgent = foldLines(collect('urgent'), Math.max(1, room - checks.length - Math.min(1, notes.length)))
+  const left = room - checks.length - urgent.length
+  const kept = notes.slice(0, Math.max(0, left - 1))
+  const count = `note: --verbose shows ${formatCount(notes.length - kept.length, 'more note')}`
+  const shown = notes.length <= Math.max(1, left) ? notes : [...kept, count]
+  return shown.length <= left ? [...checks, ...urgent, ...shown] : [...foldLines([...checks, ...shown], 1), ...urgent]
 }
 
 /** Summarizes the checks on this machine. They do not run programs and servers, which is not worth a remark. */
 export function summarizeChecks({ manifest, chains, types, hints }: CheckedUpgrade): Evidence {
-  const evidence: Required<Evidence> = { checked: [], unchecked: [], changed: [], notes: [] }
+  const evidence: Required<Evidence> = { checked: [], unchecked: [], urgent: [], notes: [] }
   for (const { className, compared, methods, gaps, findings } of chains) {
     if (manifest.classes.some((one) => one.to === className && isProgram(one))) continue
     const specified = manifest.checked?.classes.includes(className) === true ? ', and its specification' : ''
@@ -74,7 +77,7 @@ export function summarizeForecast({ state, text, cause, of }: Forecast, { concer
 
 /** Summarizes what the peers have observed of a version that they now run. */
 export function summarizeRollout(status: Status, { version, classes }: UpgradeDefinition): Evidence {
-  const evidence: Required<Evidence> = { checked: [], unchecked: [], changed: [], notes: [] }
+  const evidence: Required<Evidence> = { checked: [], unchecked: [], urgent: [], notes: [] }
   const { classes: logged = [], servers = [], ordered = [] } = status.log.find((one) => one.version === version) ?? {}
   for (const { from, to, rehearse } of classes) {
     const object = logged.find(({ name }) => name === to)?.object
@@ -106,7 +109,7 @@ function addRehearsals(evidence: Required<Evidence>, status: Status, all: readon
   evidence.unchecked.push(...(first === undefined ? all : telling).flatMap(listGaps))
   const changing = all.find(({ result }) => result.changes?.length)
   if (changing !== undefined) {
-    evidence.changed.push(...all.flatMap(({ result }) => result.changes ?? []))
+    evidence.urgent.push(...all.flatMap(({ result }) => result.changes ?? []).map((one) => `changed: ${one}`))
     evidence.notes.push(`see examples: ${formatCommand(upstart`findings ${peerArgument(status, changing.peer.peer)}`)}`)
   }
   for (const one of all)

@@ -38,7 +38,7 @@ import { type CheckedUpgrade, type PackOptions, packAndCheck, WITHOUT_ROLLBACK }
 import { chooseService, findNewestVersion, isVersionDirectory, listServices } from '../authoring/service-directories.ts'
 import { selectServiceFile } from '../authoring/service-files.ts'
 import type { Invocation } from '../command.ts'
-import { type Answer, withNotes } from '../command-output.ts'
+import type { Answer } from '../command-output.ts'
 import { conflict } from '../options.ts'
 import { Delivery, type DeployOptions, holdsUpgrade, isSameUpgrade } from './deploy-delivery.ts'
 import { DeployReport } from './deploy-report.ts'
@@ -201,51 +201,46 @@ class Deployment {
     this.#fork = chooseBranch(sources, fleet)
   }
 
-  async run(): Promise<Answer> {
-    const { version, directory } = this.#sources
+  /** The notes of a step are printed even if that step fails. */
+  run(): Promise<Answer> {
+    return this.#deploy().finally(() => this.#report.endStep())
+  }
+
+  async #deploy(): Promise<Answer> {
+    const { version, directory, service } = this.#sources
+    const { head, log } = this.#status
     this.#checkOrder()
-    const injected = this.#status.log.find((one) => one.version === version)
+    const injected = log.find((one) => one.version === version)
     if (injected !== undefined) {
       const manifest = await this.#compareWithFleet(injected)
       if (this.#scratch !== undefined)
-        return this.#delivery.answerDryRun([], [`"deploy" would only wait for version ${version}`])
-      return await this.#awaitEarlier(manifest)
+        return this.#delivery.answerDryRun({ lines: [`"deploy" would only wait for version ${version}`] })
+      const start = formatCommand(upstart`init ${service} --running`)
+      const note = `the fleet already has version ${head.version}; start the next version: ${start}`
+      if (head.version > version) this.#report.closeWith({ notes: [note], next: [] })
+      return await this.#delivery.awaitOutcome(manifest)
     }
     refusePlaceholders(this.#sources)
-    this.#report.begin(directory, this.#scratch !== undefined)
+    this.#report.begin(directory)
     if (this.#scratch !== undefined) return await this.#plan(this.#scratch)
     return await this.#delivery.send(await this.#pack())
   }
 
   /** Packs and checks the sources as usual, and describes what the peers would do with the result. */
   async #plan(scratch: string): Promise<Answer> {
-    const { describePlan, planDeployment } = await import('./deploy-plan.ts')
     const packed = await this.#packDraft()
     const files = await readParents([...this.#fetched, this.#draft])
     const find = (hash: string) => files.find((one) => one.hash === hash)
     const chain: Envelope<Manifest>[] = []
     for (const { hash } of [...this.#status.log, ...this.#fork.branch, packed])
       chain.push(find(hash) ?? (await this.#readFromFleet(hash)))
-    const services = await planDeployment({
-      ...{ status: this.#status, chain, hasRollback: packed.rollback },
-      rivals: files.filter((one) => !chain.includes(one)),
-      unpack: async (hash) => {
-        const file = find(hash)
-        if (file !== undefined) await unpackUpgrade(file.path, join(scratch, hash))
-        return file && join(scratch, hash)
-      }
-    })
-    return await this.#report.withForecast(this.#delivery.answerDryRun(services, services.map(describePlan)), packed)
-  }
-
-  /** Waits for a version that an earlier command has injected. */
-  async #awaitEarlier(manifest: Manifest): Promise<Answer> {
-    const { version, service } = this.#sources
-    const { head } = this.#status
-    const answer = await this.#delivery.awaitOutcome(manifest)
-    if (answer.json['outcome'] !== 'done' || head.version <= version) return answer
-    const start = formatCommand(upstart`init ${service} --running`)
-    return withNotes(answer, [`the fleet already has version ${head.version}; start the next version: ${start}`])
+    const rivals = files.filter((one) => !chain.includes(one))
+    const unpack = async (hash: string) => {
+      const file = find(hash)
+      if (file !== undefined) await unpackUpgrade(file.path, join(scratch, hash))
+      return file && join(scratch, hash)
+    }
+    return this.#delivery.answerDryRun(await this.#report.plan(packed, { chain, rivals, unpack }))
   }
 
   async #readFromFleet(hash: string): Promise<Envelope<Manifest>> {
@@ -286,7 +281,7 @@ class Deployment {
       const failure = await this.#fetch(parent.hash, path)
       if (failure === undefined) files.parent.push(path)
       else if (parent === parents.at(-1)) throw failure
-      else this.#steps.say(`note: version ${parent.version} is skipped, because ${failure.problem}`)
+      else this.#report.note(`version ${parent.version} is skipped, because ${failure.problem}`)
     }
     // If the command is repeated, the version may already have resolved the fork.
     const abandoned = log
@@ -312,7 +307,7 @@ class Deployment {
       status: this.#status,
       terminal: this.#steps.terminal,
       connected: (addresses, use) => this.#steps.connected(addresses ?? this.#steps.options.peer, use),
-      note: (text) => this.#steps.say(`note: ${text}`),
+      note: (text) => this.#report.note(text),
       onFetch: () => this.#steps.begin(`fetching ${path}`)
     })
     if (failure === undefined) this.#fetched.add(path)

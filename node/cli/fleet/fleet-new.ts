@@ -9,7 +9,8 @@ import { mkdir, readdir, readFile } from 'node:fs/promises'
 import { dirname, join, relative } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { peerNameSchema, shortHash } from '../../../src/names.ts'
-import { advise, formatCommand, system, upstart } from '../../../src/remedy.ts'
+import { advise, formatCommand, type RemedyCommand, system, upstart } from '../../../src/remedy.ts'
+import { SERVICE_FILE } from '../../authoring/application/service-file.ts'
 import { writeWhole } from '../../files/whole-file.ts'
 import { FLEET_DIRECTORY, FleetContext, peerOfHost } from '../../fleet/context-file.ts'
 import { LocalPeer } from '../../fleet/local-peer.ts'
@@ -17,6 +18,7 @@ import { generateKeyFiles } from '../../keys/operator-keys.ts'
 import { loadPeerKey } from '../../keys/peer-key.ts'
 import { unwritable } from '../../os/system-errors.ts'
 import { ownDirectory } from '../../store/data-directory.ts'
+import { findNewestVersion, listServices } from '../authoring/service-directories.ts'
 import type { Invocation } from '../command.ts'
 import { type Answer, noteLines } from '../command-output.ts'
 import { CONTEXT_FILE } from '../fleet-selection.ts'
@@ -74,12 +76,18 @@ export async function createFleet(invocation: Invocation, name: string, options:
   const next =
     local === undefined
       ? [`next: ${formatCommand(upstart`host add root@HOST`)}`]
-      : [`next: ${formatCommand(upstart`init ${name}`)}`, `to stop the peers: ${formatCommand(upstart`fleet stop`)}`]
+      : [`next: ${formatCommand(chooseFirstStep(file))}`, `to stop the peers: ${formatCommand(upstart`fleet stop`)}`]
   const headline = `fleet ${name} (${shortHash(fleet)}) is described in ${file}`
   return {
     json: { name, fleet, path: file, peers, notes },
     text: [headline, ...state, ...noteLines(notes), ...next].join('\n')
   }
+}
+
+/** Returns the command that follows once the fleet has peers. */
+export function chooseFirstStep(contextFile: string): RemedyCommand {
+  const isService = (one: string): boolean => existsSync(join(one, SERVICE_FILE)) || findNewestVersion(one) > 0
+  return listServices(contextFile, isService).length > 0 ? upstart`deploy` : upstart`init --app`
 }
 
 /**

@@ -2,10 +2,11 @@
 
 import { HTTP_METHOD } from '../../../src/http-method.ts'
 import { formatCommand, upstart } from '../../../src/remedy.ts'
-import type { Manifest } from '../../../src/upgrade/manifest.ts'
+import type { ClassUpgrade, Manifest } from '../../../src/upgrade/manifest.ts'
 import { findServer } from '../../../src/upgrade/server.ts'
 import { isGone } from '../../operator/peer-status.ts'
 import type { Status } from '../../operator/status.ts'
+import type { Steps } from './steps.ts'
 
 const FIRST_PORT = 8080
 
@@ -14,6 +15,11 @@ export interface ListenerAdvice {
   /** The commands that open the listeners. */
   next: string[]
 }
+
+/** Whether the fleet's hosts are managed over ssh. */
+export const hasHosts = ({ context }: Steps): boolean => context?.hosts.some(({ ssh }) => ssh !== undefined) === true
+
+const changesApi = ({ past }: ClassUpgrade): boolean => past !== null && past !== 'subtype'
 
 const listPorts = (listeners: readonly { address: string }[]): Set<number> =>
   new Set(listeners.map(({ address }) => Number(address.split(':').at(-1))))
@@ -39,27 +45,29 @@ function adviseOpening(
 
 /** Returns the listener for the clients of a breaking change. A service without any listener gets the advice below instead. */
 export function adviseOnNewClients(
-  name: string,
-  version: number,
+  { version, classes }: Manifest,
   { peers }: Pick<Status, 'peers'>,
   hasHosts: boolean
 ): ListenerAdvice {
+  const name = classes[0]!.to
   const listeners = peers.flatMap((peer) => (isGone(peer) ? [] : (peer.listeners ?? [])))
   const own = listeners.filter((one) => one.class === name)
-  if (own.length === 0 || own.some((one) => one.version >= version)) return { notes: [], next: [] }
+  if (!changesApi(classes[0]!) || own.length === 0 || own.some((one) => one.version >= version))
+    return { notes: [], next: [] }
   const listener = { flag: 'proxy', pinned: `${name}@${version}`, port: takePort(listPorts(listeners)) }
   return adviseOpening(`the listeners of ${name} keep the old API, so new clients need their own`, listener, hasHosts)
 }
 
 /**
  * Gives no advice unless every peer has reported its listeners.
- * @param hasHosts whether the fleet's hosts are managed over ssh. Otherwise only HTTP services are mentioned, because a practice
- * fleet is called with `upstart call`.
+ * @param hasHosts if false, only HTTP services are mentioned, because a practice fleet is called with `upstart call`
+ * @param earlier the versions that precede a release from a service file, whose users do not deal with version numbers
  */
 export function adviseOnListeners(
   { version, classes }: Pick<Manifest, 'version' | 'classes'>,
   { peers, log, tally }: Pick<Status, 'peers' | 'log' | 'tally'>,
-  hasHosts: boolean
+  hasHosts: boolean,
+  earlier?: readonly Pick<Manifest, 'classes'>[]
 ): ListenerAdvice {
   const advice: ListenerAdvice = { notes: [], next: [] }
   const present = peers.filter((peer) => !isGone(peer))
@@ -79,7 +87,11 @@ export function adviseOnListeners(
       newest.some((one) => one.object !== object && Object.keys(one.calls).map(objectOf).includes(object))
     if (isReached || (!isHttp && !hasHosts)) continue
     const effect = isHttp ? 'no client can reach it' : 'only "upstart call" and client libraries can call it'
-    const listener = { flag: isHttp ? 'proxy' : 'gateway', pinned: `${name}@${version}`, port: takePort(takenPorts) }
+    // A listener without a version serves the first API, and only for as long as that version is not retired.
+    const lineage = earlier?.flatMap((one) => one.classes).filter(({ to }) => objectOf(to) === object)
+    const hasFirstApi = lineage?.concat(upgrade).some(changesApi) === false && !log.some(({ retired }) => retired)
+    const pinned = hasFirstApi ? name : `${name}@${version}`
+    const listener = { flag: isHttp ? 'proxy' : 'gateway', pinned, port: takePort(takenPorts) }
     const { notes, next } = adviseOpening(`${name} has no listener, so ${effect}`, listener, hasHosts)
     advice.notes.push(...notes)
     advice.next.push(...next)

@@ -82,10 +82,13 @@ export const OPERATION_KINDS = {
     concern: 'host',
     facts: z.object({ class: nameSchema, running: versionSchema }),
     text: ({ subject }) => `${subject.object} is an HTTP service without a listener, so no client can reach it there`,
-    remedy: ({ facts }) =>
-      onItsHost(
-        `add ${facts.class}@${facts.running}=HOST:PORT to "proxy" in the configuration file, or restart the peer with that --proxy`
-      ),
+    remedy: ({ facts: { class: name, running } }, status) => {
+      const isRelease = status.log.some(({ version, fromServiceFile }) => version === running && fromServiceFile)
+      const listener = isRelease
+        ? `${name}=HOST:PORT (${name}@${running} after a breaking change)`
+        : `${name}@${running}=HOST:PORT`
+      return onItsHost(`add ${listener} to "proxy" in the configuration file, or restart the peer with that --proxy`)
+    },
     publishAfterMs: LEARNING_MS,
     example: { subject: { object: 'Cart' }, severity: 'bad', facts: { class: 'Cart', running: 2 } }
   }),

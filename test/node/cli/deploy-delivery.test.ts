@@ -5,8 +5,9 @@ import type { Steps } from '../../../node/cli/fleet/steps.ts'
 
 describe('the last line of a dry run', () => {
   const lastLine = (isTemporary: boolean): string =>
-    new Delivery({} as Steps<DeployOptions>, { file: 'v2.upgrade', isTemporary } as DeliveryInit).answerDryRun([], [])
-      .text
+    new Delivery({} as Steps<DeployOptions>, { file: 'v2.upgrade', isTemporary } as DeliveryInit).answerDryRun({
+      lines: []
+    }).text
 
   it('does not say that nothing was written if the build of a service file may have run', () => {
     assert.match(lastLine(false), /nothing was written, signed or injected$/)

@@ -116,6 +116,7 @@ describe('upstart deploy, from a service file', function () {
     app.commit('Migrate', { [FILE]: failing })
     const { outcome, services } = await upstart('deploy --dry-run')
     assert.deepEqual([outcome, services[0].rollback, status().head.version], ['dry run', 'yes', 3])
+    assert.match(services[0].order[0], /^only on a …\w+$/)
     const { reason, remedy } = await upstart('deploy', 3)
     assert.match(reason, /no such column/)
     assert.doesNotMatch(JSON.stringify(remedy), /"init"/)

@@ -32,6 +32,20 @@ describe('a service without a listener', () => {
     assert.deepEqual([next, advise('get', false).notes], [[], []])
   })
 
+  it('gets a listener without a version if it has a service file, unless its API has changed', () => {
+    const { status } = new FakeFleet()
+    for (const peer of status.peers) Object.assign(peer, { listeners: [], reportsAll: true })
+    const classes = (past: string | null): never =>
+      [{ to: 'IntSet', past, interface: { methods: { http: {} } }, schedule: { constraints: [] } }] as never
+    const next = (before: string | null, now: string) =>
+      adviseOnListeners({ version: 3, classes: classes(now) }, status, true, [{ classes: classes(before) }]).next.join()
+    assert.equal(next(null, 'subtype'), 'upstart host add --set proxy+=IntSet=0.0.0.0:8080')
+    assert.match(next(null, 'past.mjs'), /IntSet@3=/)
+    assert.match(next('past.mjs', 'subtype'), /IntSet@3=/)
+    status.log[0]!.retired = true
+    assert.match(next(null, 'subtype'), /IntSet@3=/)
+  })
+
   it('is not reported if clients can reach it, or if a listener may be unknown', () => {
     const called = (status: Status) => status.log[1]!.classes.push({ name: 'Web', object: 'Web', calls: { IntSet: 1 } })
     const earlier = (status: Status) => delete status.peers[1]!.reportsAll

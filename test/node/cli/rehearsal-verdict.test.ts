@@ -58,10 +58,13 @@ describe('the rehearsals in the verdict of deploy', () => {
 
   it('prints each change once, even if there is no room', () => {
     const changing = { compared: '2 reads', changes: ['GET /a differs', 'GET /b differs'] }
-    assert.deepEqual(summary([changing, changing], definitionWith(), 0).slice(1), [
+    assert.deepEqual(summary([changing, changing]).slice(1), [
       'changed: GET /a differs',
       'changed: GET /b differs',
       'note: see examples: upstart findings web-0'
+    ])
+    assert.deepEqual(summary([changing, changing], definitionWith(), 2).slice(1), [
+      'changed: GET /a differs; changed: GET /b differs'
     ])
   })
 

@@ -153,6 +153,8 @@ describe('a problem of one host, or of the version', () => {
   it('an HTTP service without a listener is a problem', () => {
     status.objects = { IntSet: { className: 'IntSet', version: 2, entrance: 'none' } as never }
     assert.match(fixes(), /^on the host of \S+, add IntSet@2=HOST:PORT/)
+    status.log.find(({ version }) => version === 2)!.fromServiceFile = true
+    assert.match(fixes(), /^on the host of \S+, add IntSet=HOST:PORT/)
   })
 
   it('doctor reports an object that does not serve', () => {
