@@ -174,7 +174,7 @@ export const initCommand = defineCommand<InitOptions>({
         .addOption(peerOption())
     ),
   run: async (options, [service], { connect, terminal }) =>
-    (await import('./init.ts')).init(connect, service, options, terminal)
+    (await import('./init.ts')).init({ connect, options, terminal }, service)
 })
 
 export const packCommand = defineCommand<PackOptions>({

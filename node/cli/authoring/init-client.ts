@@ -24,37 +24,32 @@ import { pythonModuleName } from '../../authoring/types/python-names.ts'
 import { typescriptClient } from '../../authoring/types/typescript-client.ts'
 import { withScratchDirectory } from '../../files/temporary-directories.ts'
 import { unwritable } from '../../os/system-errors.ts'
-import { type Answer, noteLines, type Terminal } from '../command-output.ts'
-import type { Connect } from '../connection.ts'
-import { type HistoryOptions, historyOfFleet } from './init-history.ts'
+import { type Answer, noteLines } from '../command-output.ts'
+import { type HistoryOptions, historyOfFleet, type InitRun } from './init-history.ts'
 
-export interface ClientOptions extends HistoryOptions {
-  client: string
-  class?: string[]
-}
+type ClientOptions = HistoryOptions & { class?: string[] }
 
-export async function initClient(connect: Connect, options: ClientOptions, terminal: Terminal): Promise<Answer> {
-  const { parent, running } = options
+export async function initClient(run: InitRun<ClientOptions>, directory: string): Promise<Answer> {
+  const { parent, running, class: wanted } = run.options
   if (parent === undefined && running !== true)
     throw new Refusal(
       'Usage',
       '--client needs the service definitions: add --running to read them from the fleet, or --parent with an upgrade file'
     )
   return await withScratchDirectory('client', async (work) => {
-    const paths = parent ?? (await historyOfFleet(connect, work, options, terminal)).paths
-    return await writeClients(await readParents(paths), options, work)
+    const paths = parent ?? (await historyOfFleet(run, work)).paths
+    return await writeClients(await readParents(paths), wanted, directory, work)
   })
 }
 
-async function writeClients(files: readonly Parent[], options: ClientOptions, work: string): Promise<Answer> {
-  const { client: directory } = options
+async function writeClients(files: readonly Parent[], wanted: string[] | undefined, directory: string, work: string) {
   const classes = classesInForce(files)
   const texts = new Map<string, string>()
   const notes: string[] = []
   const plans: ClientPlan[] = []
-  const names = selectClasses(options.class, [...classes.keys()])
+  const names = selectClasses(wanted, [...classes.keys()])
   const servers = names.filter((name) => findServer(classes.get(name)!.upgrade) !== undefined)
-  if (servers.length === names.length || (options.class !== undefined && servers.length > 0))
+  if (servers.length === names.length || (wanted !== undefined && servers.length > 0))
     throw new Refusal(
       'Usage',
       `no client can be generated for ${servers[0]}, because it is a server and is not called through a peer`,

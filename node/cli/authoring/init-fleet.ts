@@ -9,10 +9,9 @@ import { formatCommand, upstart } from '../../../src/remedy.ts'
 import { quoted } from '../../../src/shell-words.ts'
 import type { HostSetup } from '../../authoring/scaffold/running-service.ts'
 import { type InstalledPeer, readInstalledPeer } from '../../fleet/installed-peer.ts'
-import type { Terminal } from '../command-output.ts'
-import { type Connect, canConnect, fetchStatus } from '../connection.ts'
+import { canConnect, fetchStatus } from '../connection.ts'
 import { findConfigurationFile } from '../host-defaults.ts'
-import { type History, type HistoryOptions, historyOfFiles, historyOfFleet } from './init-history.ts'
+import { type History, historyOfFiles, historyOfFleet, type InitRun } from './init-history.ts'
 
 /** Returns the peer that `scripts/deploy/install` has set up on this host, or undefined if there is none or it has no root yet. */
 export function findInstalledPeer(): InstalledPeer | undefined {
@@ -22,15 +21,11 @@ export function findInstalledPeer(): InstalledPeer | undefined {
 }
 
 /** Finds the existing versions of the fleet. The result has no paths if the service becomes version 1. */
-export async function findHistory(
-  connect: Connect,
-  upgrades: string,
-  options: HistoryOptions,
-  terminal: Terminal
-): Promise<History> {
+export async function findHistory(run: InitRun, upgrades: string): Promise<History> {
+  const { connect, options } = run
   const { root, parent, running } = options
-  if (running === true) return await historyOfFleet(connect, upgrades, options, terminal)
-  if (parent !== undefined) return await historyOfFiles(connect, parent, options)
+  if (running === true) return await historyOfFleet(run, upgrades)
+  if (parent !== undefined) return await historyOfFiles(run, parent)
   const none: History = { paths: [], rivals: [], status: undefined, notes: [] }
   const advice =
     'If the fleet already has a version, delete the generated files and run this command again with --running or --parent'
@@ -41,7 +36,7 @@ export async function findHistory(
       : unknown('the fleet was not queried, because no peer was specified')
   const status = await fetchStatus(connect, options).catch(toRefusal)
   if (status instanceof Refusal) return unknown(`the fleet could not be queried (${status.problem})`)
-  return status.log.length === 0 ? none : await historyOfFleet(connect, upgrades, options, terminal)
+  return status.log.length === 0 ? none : await historyOfFleet(run, upgrades)
 }
 
 /**

@@ -42,6 +42,13 @@ export interface HistoryOptions extends Partial<ConnectionOptions> {
   running?: boolean
 }
 
+/** What the steps of one `init` command share. */
+export interface InitRun<Options = HistoryOptions> {
+  connect: Connect
+  options: Options
+  terminal: Terminal
+}
+
 /** The versions that precede the new version. */
 export interface History {
   paths: readonly string[]
@@ -145,11 +152,10 @@ async function chooseTip(disputed: readonly BranchEntry[], service: string): Pro
  * @param directory the service directory, or a function that chooses it from the fleet's versions
  */
 export async function historyOfFleet(
-  connect: Connect,
-  directory: string | ((status: Status, disputed: readonly BranchEntry[]) => Promise<string>),
-  { root, peer }: HistoryOptions,
-  terminal: Terminal
+  { connect, options, terminal }: InitRun,
+  directory: string | ((status: Status, disputed: readonly BranchEntry[]) => Promise<string>)
 ): Promise<History & { service: string }> {
+  const { root, peer } = options
   if (root === undefined)
     throw new Refusal(
       'Usage',
@@ -184,11 +190,7 @@ export async function historyOfFleet(
 }
 
 /** Builds the history from the given files. Only a peer knows whether a version was aborted, so a peer is asked if one was specified. */
-export async function historyOfFiles(
-  connect: Connect,
-  paths: readonly string[],
-  options: HistoryOptions
-): Promise<History> {
+export async function historyOfFiles({ connect, options }: InitRun, paths: readonly string[]): Promise<History> {
   const unknown = { paths, rivals: [], status: undefined, notes: [] }
   if (!canConnect(options)) return unknown
   const status = await fetchStatus(connect, options).catch(toRefusal)

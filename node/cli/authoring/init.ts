@@ -22,7 +22,6 @@ import { removeTree } from '../../files/removed-trees.ts'
 import { hasFailed } from '../../operator/version-remedies.ts'
 import { unwritable } from '../../os/system-errors.ts'
 import { type Answer, noteLines, type Terminal } from '../command-output.ts'
-import type { Connect } from '../connection.ts'
 import { findUpwards } from '../fleet-selection.ts'
 import { conflict } from '../options.ts'
 import { beginAgain } from './init-again.ts'
@@ -33,6 +32,7 @@ import {
   type HistoryOptions,
   historyOfFiles,
   historyOfFleet,
+  type InitRun,
   refuseUnreplaced,
   replacementFor
 } from './init-history.ts'
@@ -214,16 +214,12 @@ function buildAnswer(written: Written, steps = written.next): Answer {
   return { json: { data: [], ...written }, text: lines.join('\n') }
 }
 
-async function writeFirst(
-  connect: Connect,
-  service: string,
-  options: InitOptions,
-  terminal: Terminal
-): Promise<Answer> {
+async function writeFirst(run: InitRun<InitOptions>, service: string): Promise<Answer> {
+  const { options, terminal } = run
   if (options.class === undefined) {
     const running = await terminal.ask?.('directory of an existing service to start from', NO_SERVICE)
     if (running !== undefined && running !== NO_SERVICE)
-      return await writeRunning(connect, service, { ...options, service: running }, terminal)
+      return await writeRunning({ ...run, options: { ...options, service: running } }, service)
   }
   const directory = join(service, 'v1')
   const names = options.class ?? [(await terminal.ask?.('name of the first class', FIRST_CLASS)) ?? FIRST_CLASS]
@@ -258,13 +254,9 @@ function firstCommands(directory: string, options: InitOptions, version = 1, par
 }
 
 /** Writes the first version of an existing service or server. Its number follows the fleet's newest version. */
-async function writeRunning(
-  connect: Connect,
-  upgrades: string,
-  options: InitOptions,
-  terminal: Terminal
-): Promise<Answer> {
-  const { place, commands, notes: known, checkName } = await placeNewClass(connect, upgrades, options, terminal)
+async function writeRunning(run: InitRun<InitOptions>, upgrades: string): Promise<Answer> {
+  const { options, terminal } = run
+  const { place, commands, notes: known, checkName } = await placeNewClass(run, upgrades)
   const { version } = place
   const described =
     options.server === true
@@ -278,8 +270,8 @@ async function writeRunning(
 }
 
 /** Finds the version that can add a class to the fleet, and the commands that ship it. */
-async function placeNewClass(connect: Connect, upgrades: string, options: InitOptions, terminal: Terminal) {
-  const { paths, status, notes } = await findHistory(connect, upgrades, options, terminal)
+async function placeNewClass(run: InitRun<InitOptions>, upgrades: string) {
+  const { paths, status, notes } = await findHistory(run, upgrades)
   const files = await readParents(paths)
   refuseUnreplaced(status, replacementFor(status))
   const version = (files.at(-1)?.content.version ?? 0) + 1
@@ -297,23 +289,19 @@ async function placeNewClass(connect: Connect, upgrades: string, options: InitOp
     })
   }
   const place = { directory: join(upgrades, `v${version}`), version }
-  return { place, commands: firstCommands(place.directory, options, version, paths), notes, checkName }
+  return { place, commands: firstCommands(place.directory, run.options, version, paths), notes, checkName }
 }
 
 /** Writes the first version of a server that stays under its own systemd unit. */
-async function writeManaged(
-  connect: Connect,
-  upgrades: string,
-  options: InitOptions,
-  terminal: Terminal
-): Promise<Answer> {
+async function writeManaged(run: InitRun<InitOptions>, upgrades: string): Promise<Answer> {
+  const { options } = run
   const { classNameOf, describeManaged, inspectHosts } = await import('./init-managed.ts')
   if ((options.class ?? []).length > 1)
     throw conflict('--manage generates one service, so --class can be given only once')
   const [unit, hosts] = await inspectHosts(options.manage!, options.contextFile)
   const name = options.class?.[0] ?? classNameOf(unit)
   checkClassName(name)
-  const { place, commands, notes: known, checkName } = await placeNewClass(connect, upgrades, options, terminal)
+  const { place, commands, notes: known, checkName } = await placeNewClass(run, upgrades)
   checkName(name)
   const { sources, notes } = describeManaged(unit, hosts, name, place.version)
   const files = await writeSources(place.directory, sources)
@@ -432,33 +420,23 @@ function refuseServiceFile(named: string | undefined, { running, again }: InitOp
   )
 }
 
-export async function init(
-  connect: Connect,
-  named: string | undefined,
-  options: InitOptions,
-  terminal: Terminal
-): Promise<Answer> {
+export async function init(run: InitRun<InitOptions>, named: string | undefined): Promise<Answer> {
+  const { options, terminal } = run
   if (options.app === true) return await (await import('./init-app.ts')).initApp(named, options, terminal)
   checkOneTask(options)
   const service = named ?? '.'
-  const { client } = options
-  if (client !== undefined) return await initClient(connect, { ...options, client }, terminal)
+  if (options.client !== undefined) return await initClient(run, options.client)
   if (existsSync(join(service, 'upgrade.ts')))
     throw new Refusal('Usage', `${service} is the directory of a single version`, {
       fix: `specify the parent directory, which contains all versions: ${join(service, '..')}`
     })
-  if (options.manage !== undefined) return await writeManaged(connect, service, options, terminal)
-  if (options.server === true || isOfService(options)) return await writeRunning(connect, service, options, terminal)
+  if (options.manage !== undefined) return await writeManaged(run, service)
+  if (options.server === true || isOfService(options)) return await writeRunning(run, service)
   refuseServiceFile(named, options)
   const write = options.again !== undefined ? writeAgain : options.undo === true ? writeUndo : writeNext
   if (options.running === true || (options.again !== undefined && options.parent === undefined)) {
     const directories = new ServiceDirectories(named, options.contextFile)
-    const history = await historyOfFleet(
-      connect,
-      named ?? ((...fleet) => findService(directories, ...fleet, options)),
-      options,
-      terminal
-    )
+    const history = await historyOfFleet(run, named ?? ((...fleet) => findService(directories, ...fleet, options)))
     return await write({ ...history, directories }, options)
   }
   if (options.undo === true && options.parent === undefined)
@@ -466,7 +444,7 @@ export async function init(
       'Usage',
       '--undo needs the existing versions: use --running, or pass their upgrade files with --parent'
     )
-  if (options.parent === undefined) return await writeFirst(connect, service, options, terminal)
+  if (options.parent === undefined) return await writeFirst(run, service)
   const directories = new ServiceDirectories(service, options.contextFile)
-  return await write({ ...(await historyOfFiles(connect, options.parent, options)), service, directories }, options)
+  return await write({ ...(await historyOfFiles(run, options.parent)), service, directories }, options)
 }
