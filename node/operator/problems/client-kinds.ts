@@ -56,7 +56,6 @@ export const NOTIFY_FIX = [
 export const CLIENT_KINDS = {
   descriptors: reportedKind({
     title: 'the peer is short of file descriptors',
-    concern: 'host',
     facts: z.object({ limit: z.int().min(1), effect: z.enum(['refusing', 'closing', 'low']), pid: z.int().min(1) }),
     text: ({ facts }) =>
       `the peer is short of file descriptors (its limit is ${facts.limit}): ${EFFECTS[facts.effect]}`,
@@ -91,7 +90,6 @@ export const CLIENT_KINDS = {
   notify: reportedKind({
     title: 'notifications cannot be delivered',
     concern: 'setting',
-    facts: z.object({}),
     remedy: () => NOTIFY_FIX,
     example: { subject: {}, severity: 'poor', facts: {}, detail: 'the receiver responds with status 404' }
   })

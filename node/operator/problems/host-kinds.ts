@@ -67,7 +67,6 @@ export const HOST_KINDS = {
   inodes: reportedKind({
     title: 'the disk is running out of inodes',
     concern: 'disk',
-    facts: NO_FACTS,
     text: ({ facts: { directory, free } }) =>
       `the disk that holds ${directory} has ${free === 0 ? 'no free inodes, so no file can be created' : `only ${free} free inodes`}`,
     remedy: () => onItsHost(INODES_FIX),
@@ -78,7 +77,6 @@ export const HOST_KINDS = {
   'read-only': reportedKind({
     title: 'the disk is read-only',
     concern: 'disk',
-    facts: NO_FACTS,
     text: ({ facts }) => `the disk that holds ${facts.directory} is read-only`,
     remedy: () => onItsHost(READ_ONLY_FIX),
     affectsClients: () => true,
@@ -88,7 +86,6 @@ export const HOST_KINDS = {
   /** The last annex of a peer has this problem. It ends when the peer starts again. */
   exited: reportedKind({
     title: 'the peer has exited',
-    concern: 'host',
     facts: exitSchema,
     publicCause: (facts) => explainExit(facts).why,
     text: ({ facts }) => `the peer has exited: ${explainExit(facts).why}`,
@@ -98,7 +95,6 @@ export const HOST_KINDS = {
   clock: reportedKind({
     title: 'the clock is wrong',
     concern: 'clock',
-    facts: NO_FACTS,
     remedy: () => onItsHost(CLOCK_FIX),
     example: { subject: {}, severity: 'bad', facts: {}, quote: 'the clock is 61m ahead' }
   }),
@@ -113,14 +109,11 @@ export const HOST_KINDS = {
   }),
   kept: reportedKind({
     title: 'the state of a failed version was kept, and may hold acknowledged writes',
-    concern: 'host',
-    facts: NO_FACTS,
     remedy: () => advise('inspect', 'find the state, so that you can delete it', upstart`doctor`, ITS_HOST),
     example: { subject: { object: 'Cart' }, severity: 'poor', facts: {} }
   }),
   volatile: reportedKind({
     title: 'files are written outside of the state directory',
-    concern: 'host',
     facts: z.object({ pid: z.int().min(1) }),
     text: ({ subject }) =>
       `${subject.object} writes files outside of its state directory, and will lose them when it restarts`,
@@ -136,7 +129,6 @@ export const HOST_KINDS = {
   }),
   unreversed: reportedKind({
     title: 'a server may still be drained',
-    concern: 'host',
     facts: z.object({ hasHook: z.boolean() }),
     remedy: ({ subject: { object }, facts }, status) => {
       if (object === undefined) return ASK_DOCTOR
@@ -167,7 +159,6 @@ export const HOST_KINDS = {
   bootstrap: reportedKind({
     title: 'a bootstrap address does not work',
     concern: 'setting',
-    facts: NO_FACTS,
     remedy: () => ASK_DOCTOR,
     publishAfterMs: LASTING_MS,
     example: { subject: { name: '--bootstrap /ip4/192.0.2.1/tcp/7400' }, severity: 'poor', facts: {} }
@@ -239,8 +230,6 @@ export const HOST_KINDS = {
   /** Also stands for the kinds that only later releases know. */
   unknown: reportedKind({
     title: 'the peer reports a problem that this release does not know',
-    concern: 'host',
-    facts: NO_FACTS,
     remedy: () => ASK_DOCTOR,
     example: { subject: {}, severity: 'poor', facts: {} }
   })

@@ -1,6 +1,6 @@
 /** The two forms of a row in the table of problem kinds (`kinds.ts`). */
 
-import type { z } from 'zod'
+import { z } from 'zod'
 import type { Remedy } from '../../../src/remedy.ts'
 import type { ConcernKind, LineageHealth, Status } from '../status.ts'
 import type { Facts, Observation, Problem } from './problem.ts'
@@ -82,13 +82,16 @@ type AllFacts<Published, Example> = string extends keyof Published
   ? Example
   : Published & Omit<Example, keyof Published>
 
+/** Unless its row says otherwise, a reported problem is a fault of a host, and publishes no facts. */
+const DEFAULTS = { concern: 'host', facts: z.object({}) }
+type Defaulted = keyof typeof DEFAULTS
+
 /** Defines a reported kind. The types of the published facts come from the schema, and those of the other facts from the example. */
 export function reportedKind<Published extends Facts, Example extends Facts>(
-  row: Omit<ReportedRow<Published, NoInfer<AllFacts<Published, Example>>>, 'example'> & {
-    example: Observation<Example>
-  }
+  row: Omit<ReportedRow<Published, NoInfer<AllFacts<Published, Example>>>, Defaulted | 'example'> &
+    Partial<Pick<ReportedRow<Published>, Defaulted>> & { example: Observation<Example> }
 ): ReportedRow<Published, AllFacts<Published, Example>> {
-  return row as unknown as ReportedRow<Published, AllFacts<Published, Example>>
+  return { ...DEFAULTS, ...row } as unknown as ReportedRow<Published, AllFacts<Published, Example>>
 }
 
 /** Defines a derived kind. */

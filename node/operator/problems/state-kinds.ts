@@ -3,7 +3,6 @@
 import { z } from 'zod'
 import { ITS_HOST, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { onItsHost } from '../peer-remedies.ts'
-import { NO_FACTS } from './host-kinds.ts'
 import { reportedKind } from './kind-definition.ts'
 
 /**
@@ -41,7 +40,6 @@ export const INCOMPLETE_BACKUP_REMEDY: Remedy = [
 export const STATE_KINDS = {
   deleted: reportedKind({
     title: 'files of the state were deleted while they were in use',
-    concern: 'host',
     facts: z.object({ isOpen: z.boolean(), copiedAt: z.int().min(0).max(Date.UTC(9999, 0)) }),
     text: ({ subject, facts }) =>
       facts.isOpen
@@ -68,16 +66,12 @@ export const STATE_KINDS = {
   }),
   displaced: reportedKind({
     title: 'rescued files have displaced newer files',
-    concern: 'host',
-    facts: NO_FACTS,
     text: ({ subject }) => `${subject.object} no longer sees the writes in files that had replaced its deleted files`,
     remedy: () => onItsHost('recover those writes, and then remove these files from the state directory'),
     example: { subject: { object: 'Cart' }, severity: 'poor', facts: {}, detail: 'cart.db.displaced-1893456000000' }
   }),
   'backup-incomplete': reportedKind({
     title: 'the last backup lacks data that an earlier backup had',
-    concern: 'host',
-    facts: NO_FACTS,
     remedy: () => INCOMPLETE_BACKUP_REMEDY,
     example: { subject: {}, severity: 'bad', facts: {}, detail: 'Cart lacks cart.db' }
   })

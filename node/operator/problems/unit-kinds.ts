@@ -12,7 +12,6 @@ const EXAMPLE = { unit: 'cart.service' }
 export const UNIT_KINDS = {
   'unit-drift': reportedKind({
     title: "the installed version is not the fleet's",
-    concern: 'host',
     facts: UNIT,
     text: ({ subject }) => `${subject.object} is not installed as the fleet's version says`,
     remedy: ({ facts }) => [
@@ -28,7 +27,6 @@ export const UNIT_KINDS = {
   }),
   'unit-stopped': reportedKind({
     title: 'a unit is stopped, and the peer did not stop it',
-    concern: 'host',
     facts: UNIT,
     text: ({ subject, facts }) => `${subject.object} counts as down, because ${facts.unit} was stopped on its host`,
     remedy: ({ facts }) =>
@@ -37,7 +35,6 @@ export const UNIT_KINDS = {
   }),
   'unit-no-rollback': reportedKind({
     title: 'the packages for a rollback cannot be installed',
-    concern: 'host',
     facts: UNIT,
     // Without a version, the problem is about the next upgrade, which has not been injected yet.
     text: ({ subject: { object, version } }) =>
