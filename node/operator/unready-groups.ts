@@ -3,7 +3,7 @@
  * fault, but it never makes an outage look healthy (SPEC X4).
  */
 import { shortened } from '../../src/waiting-times.ts'
-import { isGone } from './peer-status.ts'
+import { isCatchingUp, isDown, isGone, isStayingReady, isSwitching } from './peer-status.ts'
 import type { PeerStatus, Status } from './status.ts'
 
 /** The peer holds the calls of a class or a program during a short stop, and an election takes less time too. */
@@ -36,6 +36,33 @@ export function findUnreadyGroups(status: Pick<Status, 'peers' | 'log' | 'at'>):
       return isLasting || isServer ? [{ object, group, members, isLasting }] : []
     })
   )
+}
+
+/**
+ * Returns the member whose stop or start may be why a merely unready server is blamed. A `ready` hook that asks about the whole
+ * cluster fails on the leader during every planned stop, so such a lapse is no evidence against a version.
+ */
+export function findStoppedFellow(
+  { peers, log }: Pick<Status, 'peers' | 'log'>,
+  member: PeerStatus,
+  object: string
+): PeerStatus | undefined {
+  if (member.unreadiness?.[object] !== 'lapsed' || member.group === null || member.missed) return undefined
+  const own = member.objects[object]
+  if (own === undefined || !isDown(own) || own.crashes !== undefined) return undefined
+  // A rollback or a restart may be the repair of a lapse that had begun before it.
+  if (log.some(({ version, aborted }) => version === own.version && aborted)) return undefined
+  return peers.find((other) => {
+    const { turn, group, conditions, unreadiness, holdsPermit, missed } = other
+    const record = other.objects[object]
+    if (other === member || group !== member.group || isGone(other) || record === undefined) return false
+    if (conditions?.[object] === 'stalled') return false
+    // Only a turn that has begun has a basis.
+    if (turn?.basis !== undefined) return turn.since <= (own.since ?? 0) && (!missed || turn.stage === 'working')
+    if (missed) return false
+    const isUpgrading = isStayingReady(record) || (!record.serving && (isSwitching(record) || isCatchingUp(record)))
+    return unreadiness?.[object] === 'starting' || (holdsPermit === true && isUpgrading)
+  })
 }
 
 /** Clients that have moved to a new version too early are refused, although every member is ready. */

@@ -8,7 +8,7 @@ import { isDown, isGone, nameIn, nameOf, namesIn } from '../peer-status.ts'
 import { awaitsRepair, findRepairObstacle, forceMember, forceRestart, hasFailed, listUncorrected } from '../repairs.ts'
 import type { PeerStatus, Status } from '../status.ts'
 import { isAwayAsPlanned, isOverdue } from '../turns.ts'
-import { describeUnreadyGroup, findUnreadyGroups } from '../unready-groups.ts'
+import { describeUnreadyGroup, findStoppedFellow, findUnreadyGroups } from '../unready-groups.ts'
 import { leaveVersion } from '../version-remedies.ts'
 import { derivedKind } from './kind-definition.ts'
 import type { Problem } from './problem.ts'
@@ -52,6 +52,32 @@ export const TURN_KINDS = {
       forceMember(status, subject.object!, first!, 'if that server hangs')
     ],
     example: { subject: { object: 'Cart' }, severity: 'poor', facts: {}, peers: ['PEER'], detail: 'no leader' }
+  }),
+
+  'unready-during-stop': derivedKind<{ other: string }>({
+    title: 'a server is not ready while another member stops or starts',
+    concern: 'held',
+    find: ({ status }) =>
+      listConditions(status).flatMap(({ host, object, record }) => {
+        const other = findStoppedFellow(status, host, object)?.peer
+        if (other === undefined) return []
+        return [{ subject: { peer: host.peer, object }, severity: 'bad', facts: { other }, detail: record.reason }]
+      }),
+    groupBy: ({ subject, facts }) => `${subject.object} ${facts.other}`,
+    text: ({ subject, facts }, { status, peers }) =>
+      `${subject.object} is not ready on ${namesIn(status, peers)} during the stop and start of ${nameIn(status, facts.other)}`,
+    remedy: ({ subject: { object, peer }, facts }, { status }) => [
+      option('wait', 'if "ready" asks about the whole cluster', step(`wait for ${nameIn(status, facts.other)}`)),
+      seeOutput(status, object!, peer),
+      forceMember(status, object!, peer!, 'if that server hangs')
+    ],
+    affectsClients: () => true,
+    example: {
+      subject: { peer: 'PEER', object: 'Cart' },
+      severity: 'bad',
+      facts: { other: 'PEER' },
+      detail: 'no quorum'
+    }
   }),
 
   'repair-blocked': derivedKind({
@@ -182,13 +208,15 @@ export const TURN_KINDS = {
 
 /**
  * Whether a problem is only the expected effect of work on a host. A service that was down before the work began stays a problem,
- * so that the work does not look like its recovery.
+ * so that the work does not look like its recovery. A lapse during the stop of another member is reported as `unready-during-stop`.
  */
 export function isPlanned(
   { kind, subject, facts }: Pick<Problem, 'kind' | 'subject' | 'facts'>,
-  { peers, at }: Pick<Status, 'peers' | 'at'>
+  { peers, log, at }: Pick<Status, 'peers' | 'log' | 'at'>
 ): boolean {
   if (kind !== 'unreachable' && (kind !== 'unhealthy' || facts['symptom'] !== 'down')) return false
   const host = peers.find(({ peer }) => peer === subject.peer)
-  return host !== undefined && isAwayAsPlanned(host, at) && (kind === 'unreachable' || host.turn?.basis !== 'down')
+  if (host === undefined) return false
+  if (kind === 'unhealthy' && findStoppedFellow({ peers, log }, host, subject.object!) !== undefined) return true
+  return isAwayAsPlanned(host, at) && (kind === 'unreachable' || host.turn?.basis !== 'down')
 }

@@ -157,6 +157,61 @@ describe('concerns', () => {
     assert.deepEqual(look(50), ['1 thing needs you, and no member of IntSet is ready', ['none-ready']])
   })
 
+  describe('a leader that is merely unready (SPEC X4)', () => {
+    let [leader, follower] = [] as unknown as [PeerStatus, PeerStatus]
+    const kinds = () => withProblems(status).fleetProblems!.map(({ kind }) => kind)
+    const advice = (): string => JSON.stringify(withRemedies(status))
+    const STARTING = { serving: false, why: { kind: 'ready', peers: [] } }
+    const change = (record: object, peer: Partial<PeerStatus>): void => {
+      Object.assign(follower.objects['IntSet']!, record)
+      Object.assign(follower, peer)
+    }
+    const LAPSED_AT = Date.parse(new FakeFleet().status.at) / 1000 - 30
+    const turnSince = (since: number) =>
+      ({ turn: { purpose: 'restart', stage: 'recovering', basis: 'permit', since } }) as const
+    beforeEach(() => {
+      ;[leader, follower] = status.peers as [PeerStatus, PeerStatus]
+      Object.assign(status.log[1]!, { servers: [{ object: 'IntSet', downgradeTo: null }], rollback: true })
+      Object.assign(leader, { unreadiness: { IntSet: 'lapsed' }, conditions: { IntSet: 'unready' } })
+      Object.assign(leader.objects['IntSet']!, {
+        serving: false,
+        reason: 'its server is not ready: 503',
+        since: LAPSED_AT
+      })
+    })
+
+    for (const [what, record, peer] of [
+      ['starts a new version', STARTING, { holdsPermit: true }],
+      ['migrates its data', { serving: false, version: 1, target: 2, phase: 'transforming' }, { holdsPermit: true }],
+      ['has just become ready', { why: { kind: 'minReady', peers: [] } }, { holdsPermit: true }],
+      ['is restarted', STARTING, turnSince(LAPSED_AT - 10)],
+      ['starts again after a crash', STARTING, { unreadiness: { IntSet: 'starting' } }]
+    ] as const)
+      it(`X4: is reported, but is no evidence against the version, while a follower ${what}`, () => {
+        change(record, peer)
+        assert.deepEqual(kinds(), ['unready-during-stop'])
+        assert.doesNotMatch(advice(), /upstart (undo|abort|init)/)
+      })
+
+    for (const [what, record, peer] of [
+      ['is ready', {}, {}],
+      ['is merely unready too', STARTING, { unreadiness: { IntSet: 'lapsed' } }],
+      ['has not started in time', STARTING, { holdsPermit: true, conditions: { IntSet: 'stalled' } }],
+      ['was restarted after the lapse had begun', STARTING, turnSince(LAPSED_AT + 20)]
+    ] as const)
+      it(`X4: counts against the version if the follower ${what}`, () => {
+        change(record, peer)
+        assert.deepEqual([kinds().includes('unhealthy'), kinds().includes('unready-during-stop')], [true, false])
+        assert.match(advice(), /upstart undo/)
+      })
+
+    it('X4: counts against the version once it has failed', () => {
+      change(STARTING, { holdsPermit: true })
+      leader.unreadiness = { IntSet: 'failed' }
+      assert.deepEqual(kinds(), ['unhealthy'])
+    })
+  })
+
   it('restarts of an earlier version, and restarts on a departed peer, are ignored', () => {
     status.peers[1]!.health = { IntSet: { version: 1, restarts: 20 } }
     assert.deepEqual(concerns(), [])
