@@ -35,6 +35,8 @@ export interface PatchedHost {
 /** Stands for all packages of the managed units, when the recipes cannot be read. */
 export const ALL_GRANTED = 'all'
 
+const UPSTART = '/usr/local/bin/upstart'
+
 /** A recipe owns its packages only on the hosts whose peer manages its unit. */
 function openApt({ system, owned }: PatchedHost): AptUpdates {
   const names = [...listGrants(system)].flatMap(([unit, { packages }]) =>
@@ -76,7 +78,7 @@ export async function patch(
   if (mayReboot && findRebootNeed(boot) !== undefined) {
     record({ stage: 'rebooting', installed, restarted, newerKernel: findNewerKernel(boot) })
     // This shares the present turn, and makes it last through the reboot.
-    if (system.perform(['/usr/local/bin/upstart', 'maintain', '--reboot'])) return
+    if (system.perform([UPSTART, 'maintain', '--reboot'])) return
     record({ stage: 'restarting', installed, restarted })
     throw new Error('the reboot was refused')
   }
@@ -84,6 +86,9 @@ export async function patch(
   for (const unit of listUnits(host)) {
     if (findReplacedFiles([unit], system.root)[unit] === undefined) continue
     record({ stage: 'restarting', installed, restarted })
+    // This fails if the turn has lost its permit during the installation.
+    if (!system.perform([UPSTART, 'maintain', '--for', '1s', '--', 'true']))
+      throw new Error(`${unit} was not restarted, because this host no longer has its turn`)
     if (!system.perform(['systemctl', 'try-restart', '--', unit])) throw new Error(`${unit} did not start again`)
     restarted.push(unit)
   }

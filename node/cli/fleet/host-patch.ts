@@ -16,7 +16,16 @@ import type { Answer } from '../command-output.ts'
 import { toUnreachable } from '../connection.ts'
 import { describePatch, describePlan, describeStates, type HostPatch, hasWork } from './host-patch-text.ts'
 import { type HostOptions, HostSetup } from './host-setup.ts'
-import { checkEnabled, isDown, notStopped, onAllHosts, takeTurn, visitInOrder, withProgress } from './host-turns.ts'
+import {
+  checkEnabled,
+  isDown,
+  lostTurn,
+  notStopped,
+  onAllHosts,
+  takeTurn,
+  visitInOrder,
+  withProgress
+} from './host-turns.ts'
 
 export interface PatchOptions extends HostOptions {
   dryRun?: boolean
@@ -169,6 +178,8 @@ class HostRun {
     this.#recordResult(job)
     if (!this.isDown) await this.awaitServices()
     await this.#verify(owned)
+    // A reboot may kill the job, so only a failure with the exit code 0 is a failure of the turn.
+    if (job.turn?.outcome === 'failed' && job.turn.exitCode === 0) throw lostTurn(host, job.turn.reason!)
     return true
   }
 

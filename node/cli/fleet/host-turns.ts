@@ -138,6 +138,7 @@ export async function takeTurn(
   const { outcome = 'failed', reason, exitCode, error } = result
   if (['done', 'rebooting', 'leader'].includes(outcome)) return result
   const cause = error?.message ?? reason ?? `systemctl exited with ${exitCode}`
+  if (outcome === 'failed' && exitCode === 0) throw lostTurn(host, cause)
   if (outcome !== 'time is over' && outcome !== 'waits for you')
     throw new Refusal('HostFailed', `${host.name} could not ${action}: ${cause}`, {
       fix: `look at "ssh ${host.ssh} journalctl -u upstart-peer", and run this command again`
@@ -164,6 +165,9 @@ export async function withProgress<Result>(setup: HostSetup, host: FleetHost, wo
   const [result] = await Promise.all([work.finally(() => finished.abort()), report()])
   return result
 }
+
+export const lostTurn = ({ name }: FleetHost, reason: string): Refusal =>
+  new Refusal('HostFailed', `${name}: ${reason}`, { fix: advise('inspect', 'check its group', upstart`status`) })
 
 export const notStopped = ({ name }: FleetHost, obstacle: string, forced?: RemedyCommand): Refusal =>
   new Refusal('StillNeeded', `${name} was not stopped, because ${obstacle}`, {

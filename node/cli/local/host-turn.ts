@@ -27,6 +27,8 @@ import { describeSurvivor, isStoreLocked } from './peer-presence.ts'
 /** Holds the id of the turn for the commands that run within it. */
 export const TURN_VARIABLE = 'UPSTART_TURN'
 
+export const LOST_PERMIT = "this host has lost its group's permit, so other members may stop at the same time"
+
 const POLL_MS = 100
 /** How often the command looks for the peer's process. */
 const PROCESS_POLL_MS = 1_000
@@ -58,6 +60,7 @@ export interface HostTurn {
   awaitsReboot(): boolean
   /** Whether the request still stands, which it does not after `maintain --end`. */
   stands(): boolean
+  hasLostPermit(): boolean
   /** Lets this command exit although its work may not be done, so the turn continues. */
   keep(): void
   /** Declares that the work is done. Returns false if the turn goes on, because a reboot is due or the turn is nested. */
@@ -86,6 +89,11 @@ function findWork(data: string): RequestFile | undefined {
   return request?.isForced === true || request?.id === readTurnReport(data)?.held?.id ? request : undefined
 }
 
+function hasLostPermit(data: string, id: string): boolean {
+  const report = readTurnReport(data)
+  return report?.held?.id === id && report.hasLostPermit === true
+}
+
 function turnOf(data: string, id: string, basis: HostTurn['basis'], lock?: { close(): void }): HostTurn {
   const own = (): RequestFile | undefined => [readRequest(data)].find((request) => request?.id === id)
   return {
@@ -97,6 +105,7 @@ function turnOf(data: string, id: string, basis: HostTurn['basis'], lock?: { clo
     },
     awaitsReboot: () => own()?.purpose === 'reboot',
     stands: () => own() !== undefined,
+    hasLostPermit: () => hasLostPermit(data, id),
     keep: () => lock?.close(),
     end: () => {
       const isOver = basis !== 'nested' && own()?.purpose !== 'reboot'
@@ -111,7 +120,10 @@ function turnOf(data: string, id: string, basis: HostTurn['basis'], lock?: { clo
 export async function takeHostTurn(wish: TurnWish): Promise<HostTurn | NoTurn> {
   const { data, purpose, note, unlessLeader, isPeerOnly, isForced } = wish
   const outer = findWork(data)
-  if (outer !== undefined && isWithin(outer)) return turnOf(data, outer.id, 'nested')
+  if (outer !== undefined && isWithin(outer)) {
+    if (!isForced && hasLostPermit(data, outer.id)) return { outcome: 'failed', reason: LOST_PERMIT }
+    return turnOf(data, outer.id, 'nested')
+  }
   const deadline = performance.now() + wish.waitMs
   const isOver = (): boolean => performance.now() >= deadline || wish.signal?.aborted === true
   const lock = await awaitLock(wish, isOver)
@@ -188,6 +200,7 @@ async function awaitTurn(request: RequestFile, wish: TurnWish, isOver: () => boo
     const { seen, held, refused, reason = '', isAway } = readTurnReport(data) ?? {}
     const [now, isSeen] = [performance.now(), seen === request.id]
     if (held?.id === request.id) {
+      if (hasLostPermit(data, request.id)) return { outcome: 'failed', reason: LOST_PERMIT }
       const why = `the peer does not see it as a ready member, and has asked for no permit; see "${formatCommand(upstart`status`)}"`
       return (held.basis === 'down' ? await refuseRunning(wish, why, true) : undefined) ?? held.basis
     }

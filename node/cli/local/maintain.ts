@@ -6,6 +6,7 @@
 import { spawn } from 'node:child_process'
 import { constants } from 'node:os'
 import { basename, resolve } from 'node:path'
+import { errorMessage } from '../../../src/error-codes.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { formatCommand, formatRemedy, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
@@ -20,6 +21,7 @@ import { CommandProcesses } from './command-processes.ts'
 import {
   awaitTurnEnd,
   type HostTurn,
+  LOST_PERMIT,
   type NoTurn,
   refuseSilentPeer,
   TURN_VARIABLE,
@@ -85,7 +87,33 @@ export async function maintain(
   // With these options, nothing has verified that the services are down.
   const isUnverified = turn.basis === 'down' && (options.force === true || options.peerOnly === true)
   printMessage(terminal, `${BEGINNINGS[isUnverified ? 'forced' : turn.basis]}; running ${basename(words[0]!)}`)
-  return await work(turn, words, waits, options)
+  if (turn.basis !== 'permit') return await work(turn, words, waits, options)
+  return await watchPermit(turn, terminal, work(turn, words, waits, options))
+}
+
+/** The command is not interrupted if the permit is lost, because it may be in the middle of an installation (SPEC P10). */
+async function watchPermit(turn: HostTurn, terminal: Terminal, working: Promise<Answer>): Promise<Answer> {
+  let isLost = false
+  const look = (): void => {
+    if (isLost || !turn.hasLostPermit()) return
+    isLost = true
+    printMessage(terminal, `warning: ${LOST_PERMIT}`)
+  }
+  const timer = setInterval(() => {
+    try {
+      look()
+    } catch (error) {
+      // An error must not end this process while the command runs. The last look tries again.
+      clearInterval(timer)
+      printMessage(terminal, `warning: the permit cannot be watched: ${errorMessage(error)}`)
+    }
+  }, PROCESS_POLL_MS)
+  const answer = await working.finally(() => clearInterval(timer))
+  look()
+  if (!isLost) return answer
+  const reason = 'the command ran, but this host lost its permit during the turn, probably because it was excluded'
+  const json = { ...answer.json, outcome: 'failed', reason }
+  return { json, text: `${reason}; ${answer.text}`, next: [formatCommand(upstart`status`)], code: answer.code || 1 }
 }
 
 /** Returns the command to run, or undefined if the options ask only for the end of a turn. */

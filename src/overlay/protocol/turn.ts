@@ -112,6 +112,8 @@ export interface LocalTurnState {
   readonly held:
     | { id: string; purpose: Turn['purpose']; stage: BegunStage; basis: TurnBasis; reason: string }
     | undefined
+  /** The turn began with the permit, which has ended since, as it does when the member is excluded (P10). */
+  readonly hasLostPermit?: true
   /** The object and the cause of a restart that is under way without an order. */
   readonly unordered?: { object: string; cause: 'hang' | 'rescue' }
   /** What the first request in line is waiting for. */

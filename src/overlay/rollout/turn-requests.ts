@@ -312,7 +312,10 @@ export class TurnRequests {
       ? { id: turn.id, purpose: turn.purpose, stage: turn.stage, basis: turn.basis, reason: turn.reason }
       : undefined
     const unordered = held && this.#unordered
-    return { held, reason: this.#waiting?.reason ?? '', refused: this.#refused, ...(unordered && { unordered }) }
+    const hasLostPermit =
+      held?.basis === 'permit' && this.#host.outage.record!.permit > 0 && !this.#host.outage.keepsPermit
+    const flags = { ...(unordered && { unordered }), ...(hasLostPermit && { hasLostPermit }) }
+    return { held, reason: this.#waiting?.reason ?? '', refused: this.#refused, ...flags }
   }
 
   get published(): Turn | undefined {

@@ -36,6 +36,7 @@ const newHost = () => ({
   },
   job: { hasApt: true, hasPatcher: true, isRunning: false, hasBooted: true, log: 'dpkg: error' },
   stage: 'rebooting',
+  result: undefined as object | undefined,
   isReady: true,
   isServing: true,
   isEnabled: true,
@@ -62,7 +63,7 @@ function start(name: Name, id: string, flags: string[], owned: string[]): void {
   const host = hosts[name]
   assert.deepEqual(owned, ['db=server', 'db=added'])
   const isPostponed = name === 'a' && flags.includes('--unless-leader')
-  Object.assign(host.job, { id, turn: isPostponed ? { outcome: 'leader' } : undefined })
+  Object.assign(host.job, { id, turn: isPostponed ? { outcome: 'leader' } : host.result })
   if (isPostponed) return
   events.push(`patch ${name}`)
   Object.assign(host.job, { progress: { stage: host.stage, installed: ['libssl3'], restarted: [] } })
@@ -134,6 +135,13 @@ describe('host patch', () => {
     hosts.c.stage = 'done'
     await run()
     assert.equal(events.join(), 'download a,patch c,wait c,patch a,wait a')
+  })
+
+  it('P10: a host that has lost its permit ends the command, although its steps have succeeded', async () => {
+    hosts.b.result = { outcome: 'failed', exitCode: 0, reason: 'it lost its permit' }
+    await assert.rejects(run(), /not patched: a, c; patched: b.*b: it lost its permit/)
+    hosts.c.result = { outcome: 'failed', exitCode: 143, reason: 'this host is rebooting' }
+    assert.match((await run()).text, /c is patched/)
   })
 
   it('an update that breaks a service does not spread when the command is run again', async () => {

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
-import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { readRequest } from '../../../node/daemon/turns/turn-files.ts'
@@ -26,13 +26,17 @@ describe('the end of the work of maintain (SPEC X24)', function () {
   this.timeout(120_000)
   let data: string
   let peer: NodeJS.Timeout
+  let hasLostPermit: true | undefined
   beforeEach(() => {
+    hasLostPermit = undefined
     data = mkdtempSync(join(tmpdir(), 'upstart-maintain-'))
     createDatabase(data)
     writeFileSync(join(data, 'step.sh'), STEP)
     peer = setInterval(() => {
       const id = readRequest(data)?.id
-      writeFileSync(join(data, TURN_FILES.report), JSON.stringify({ seen: id, held: id && { id, basis: 'permit' } }))
+      const report = { seen: id, held: id && { id, basis: 'permit' }, hasLostPermit }
+      writeFileSync(join(data, 'report'), JSON.stringify(report))
+      renameSync(join(data, 'report'), join(data, TURN_FILES.report))
     }, 100)
   })
   afterEach(() => {
@@ -75,6 +79,24 @@ describe('the end of the work of maintain (SPEC X24)', function () {
       rmSync(join(data, 'work'))
       assert.deepEqual([await run.code, purpose(), isEnding(work), isEnding(daemon)], [143, undefined, true, false])
     })
+
+  it('P10: after the permit is lost, the command finishes, no further one starts in its turn, and maintain fails', async () => {
+    const nested = quoteWords([...MAINTAIN, '--for', '1s', '--', 'touch'])
+    const run = start(...maintain(`${nested} before; sh step.sh work; ${nested} after; touch finished`))
+    await awaitStep('work')
+    hasLostPermit = true
+    await run.says('warning: this host has lost')
+    rmSync(join(data, 'work'))
+    await run.says('the command ran, but this host lost its permit')
+    const made = ['before', 'after', 'finished'].filter((name) => existsSync(join(data, name)))
+    assert.deepEqual([await run.code, made, purpose()], [1, ['before', 'finished'], undefined])
+  })
+
+  it('P10: a command does not begin under a permit that is already lost', async () => {
+    hasLostPermit = true
+    const code = await start(...maintain('touch ran')).code
+    assert.deepEqual([code, existsSync(join(data, 'ran')), purpose()], [1, false, undefined])
+  })
 
   it('X24: without a signal, a background process does not hold the turn', async () => {
     assert.equal(await start(...maintain('sh step.sh daemon &')).code, 0)

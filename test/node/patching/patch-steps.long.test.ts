@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import { download, type PatchedHost, type PatchProgress, patch, survey } from '../../../node/patching/patch-steps.ts'
 import { AptHost } from './apt-host.ts'
 
+const CONFIRM = 'maintain --for 1s -- true'
 const names = (updates: { name: string }[]) => updates.map(({ name }) => name).sort()
 
 describe('patching a host @long', function () {
@@ -82,7 +83,11 @@ describe('patching a host @long', function () {
     mkdirSync(join(system.root, 'proc/9/fd'))
     assert.deepEqual((await survey(host, false)).otherUnits, [])
     await work()
-    assert.deepEqual(system.performed, ['try-restart -- upstart-peer.service'])
+    assert.deepEqual(system.performed, [CONFIRM, 'try-restart -- upstart-peer.service'])
+    system.performed.length = 0
+    system.succeeds = false
+    await assert.rejects(work(), /no longer has its turn/)
+    assert.deepEqual(system.performed, [CONFIRM])
   })
 
   it('reboots for a new kernel, and otherwise restarts only the units of the fleet that use replaced files', async () => {
@@ -103,7 +108,7 @@ describe('patching a host @long', function () {
     await work()
     assert.deepEqual([progress.stage, system.performed.splice(0)], ['rebooting', ['maintain --reboot']])
     await work(false)
-    assert.deepEqual([progress.restarted, system.performed], [['db.service'], ['try-restart -- db.service']])
+    assert.deepEqual([progress.restarted, system.performed], [['db.service'], [CONFIRM, 'try-restart -- db.service']])
     system.succeeds = false
     await assert.rejects(work(), /reboot was refused/)
     assert.notEqual(progress.stage, 'rebooting')

@@ -89,6 +89,19 @@ describe('a member that is excluded while it holds the permit (SPEC P10)', () =>
     assert.deepEqual([stageOf(member), member.holdsPermit, member.shown.serving], ['working', false, false])
   })
 
+  it('P10: it tells the running command, but not after a mere restart or a new roster', () => {
+    const member = new ClusterMember()
+    request(member)
+    member.changeRoster()
+    member.reboot()
+    request(member)
+    assert.deepEqual([member.peer.turn?.held?.id, member.peer.turn?.hasLostPermit], ['first', undefined])
+    exclude(member)
+    assert.equal(member.peer.turn?.hasLostPermit, true)
+    request(member, null)
+    assert.equal(member.peer.turn?.hasLostPermit, true)
+  })
+
   it('P10: it does not stop a server whose hand-over had begun', () => {
     const member = new ClusterMember({ beforeStop: true, afterAbort: true })
     orderChecked(member)
