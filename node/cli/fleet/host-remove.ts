@@ -162,11 +162,12 @@ async function exclude(
   setup.say(host, 'removing it from its group')
   // After an interrupted attempt, the newest roster may no longer list the peer, so the group is taken from the context file.
   const { group, number } = roster ?? rosters.find((one) => one.group === host.group) ?? {}
-  if (hasFailed && group !== undefined) await excludeMember(steps.connect, id, { ...options, group, roster: number! })
   if (others.length > 0) {
-    const change = { group: group!, members: others, keepsExclusions: true, force: setup.options.force }
+    const failed = hasFailed ? id : undefined
+    const change = { group: group!, members: others, failed, keepsExclusions: true, force: setup.options.force }
     const waiting = { limitMs: setup.options.for, report: (text: string) => steps.report(text) }
     const { caution } = await changeMembers(steps.connect, options, { ...change, ...waiting })
     if (caution !== undefined) setup.notes.push(caution)
   } else if (group === undefined) await sendLeave(steps.connect, options, id)
+  else if (hasFailed) await excludeMember(steps.connect, id, { ...options, group, roster: number! })
 }

@@ -24,6 +24,8 @@ export interface MemberChange {
   members: string[]
   /** Whether the excluded peers among `members` stay excluded. @default they are readmitted */
   keepsExclusions?: boolean
+  /** A member to exclude from the present roster, once it is certain that the first step will be signed. */
+  failed?: string | undefined
   /** Whether the change has to fit into one roster. @default false */
   isSingle?: boolean
   /** Signs one roster, whatever that does to a replicated class. @default false */
@@ -151,6 +153,8 @@ export async function changeMembers(
     const { members: listed, isLast, isUnconfirmed } = requireStep(status, change, next)
     const caution = findCaution(status, group, objects, listed)
     if (isUnconfirmed && signed !== undefined) return stop(findCaution(status, group, objects, signed.members)!)
+    if (change.failed !== undefined && signed === undefined && roster !== undefined)
+      await send({ what: 'exclude', group, peer: change.failed, roster: roster.number })
     signed = { number: (roster?.number ?? 0) + 1, members: listed }
     // A new roster readmits the excluded members that it lists (SPEC P10).
     for (const peer of roster?.excluded ?? [])

@@ -137,7 +137,8 @@ describe('the host commands change the members of a replicated class (SPEC E1)',
     fleet.status.rosters[0]!.number += 1
     isCatchingUp = true
     assert.match((await run('host remove c --failed --for 1ms')).out, /has not caught up.*pass --force/s)
+    assert.deepEqual(received, [], 'it refuses before it signs')
     assert.equal((await run('host remove c --failed --force')).code, 0)
-    assert.deepEqual(received.slice(-2), ['ab', 'revoke'])
+    assert.deepEqual(received, ['exclude', 'ab', 'revoke'])
   })
 })
