@@ -35,17 +35,17 @@ function isPresent({ peers }: Groups, group: string, member: PeerStatus | undefi
 export function predictLostMajority(
   status: Groups,
   group: string,
-  change: { failed: readonly string[] } | { leaving: string }
+  change: { failed?: readonly string[]; leaving?: string }
 ): LostMajority | undefined {
   const roster = status.rosters.find((one) => one.group === group)
   if (roster === undefined || roster.disputed === true || roster.members.length === 1) return undefined
   const { number, members, excluded = [], lostMajority } = roster
   if (lostMajority !== undefined && lostMajority.roster < number) return lostMajority
-  const lost = [...excluded, ...('failed' in change ? change.failed : [])]
+  const lost = [...excluded, ...(change.failed ?? [])]
   const findRecord = (member: string) => status.peers.find(({ peer }) => peer === member)
   const absent = members.filter((member) => lost.includes(member) || !isPresent(status, group, findRecord(member)))
   const now = findLostMajority(number, members, absent)
-  if (now !== undefined || 'failed' in change) return now
+  if (now !== undefined || change.leaving === undefined) return now
   const stays = (member: string): boolean => member !== change.leaving
   return findLostMajority(number + 1, members.filter(stays), absent.filter(stays))
 }

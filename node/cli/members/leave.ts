@@ -1,15 +1,21 @@
 /** Implements `leave`, which removes a peer from its fleet. */
-import { Refusal } from '../../../src/errors.ts'
+import { setTimeout as delay } from 'node:timers/promises'
+import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { advise, formatRemedy, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { predictLostMajority } from '../../operator/lost-majority.ts'
 import { hostOf } from '../../operator/peer-remedies.ts'
 import { nameOf, namesIn } from '../../operator/peer-status.ts'
-import type { RosterStatus, Status } from '../../operator/status.ts'
+import type { PeerStatus, RosterStatus, Status } from '../../operator/status.ts'
 import type { Answer } from '../command-output.ts'
-import { type Connect, fetchStatus } from '../connection.ts'
+import { askEach, type Connect, type Connection, type ConnectionOptions, fetchStatus } from '../connection.ts'
 import { findPeer } from '../named-peer.ts'
+import { readRoot } from '../options.ts'
 import { makeStatement, type StatementOptions } from '../rollout/statement.ts'
 import { changeMembers } from './roster-change.ts'
+
+/** A peer closes the connection to a frozen member within two ping intervals and the time limit of a ping. */
+const NOTICE_MS = 45_000
+const POLL_MS = 1_000
 
 const adviseOnReturn = (status: Status, peer: string): Remedy => [
   option('repair', 'to bring it back', step('run', upstart`return`, hostOf(status, peer)))
@@ -30,19 +36,49 @@ function leavingIn(status: Status, peer: string): Status['rosters'][number] | un
 }
 
 /** @throws Refusal if the present roster or the next one would have no majority, so that no later roster could take effect (SPEC P6). */
-function requireMajority(status: Status, { group, members, excluded = [] }: RosterStatus, leaving: string): void {
-  const lost = predictLostMajority(status, group, { leaving })
+function requireMajority(status: Status, roster: RosterStatus, leaving: string, failed: string[] = []): void {
+  const { group, members, excluded = [] } = roster
+  const lost = predictLostMajority(status, group, { leaving, failed })
   if (lost === undefined) return
   const problem = `group ${group} would be left without a majority, because it cannot count on ${namesIn(status, lost.absent)}`
   const dropped = excluded.find((one) => one !== leaving)
   const drop = upstart`roster --group ${group} --members ${members.filter((one) => one !== dropped).join(',')}`
-  const canDrop = dropped !== undefined && predictLostMajority(status, group, { failed: [] }) === undefined
+  const canDrop = dropped !== undefined && predictLostMajority(status, group, { failed }) === undefined
   const repair = canDrop
     ? advise('repair', 'first sign a roster with one excluded member fewer', drop)
     : advise('repair', `first bring back ${namesIn(status, lost.absent)}`)
   throw new Refusal('Usage', problem, {
     fix: [...repair, option('force', 'to give up the group', step('pass --force'))]
   })
+}
+
+/**
+ * The connections of a frozen member stay open for a while, so each member has to respond by itself. This machine may have no route
+ * to a member, which therefore also counts if its connection to a fellow member outlasts that while.
+ */
+async function confirmMajority(
+  connect: Connect,
+  options: ConnectionOptions,
+  status: Status,
+  roster: RosterStatus,
+  leaving: string
+): Promise<void> {
+  requireMajority(status, roster, leaving)
+  const root = await readRoot(options.root)
+  const responds = async (connection: Connection): Promise<boolean> => {
+    const response = await connection.status().catch(toRefusal)
+    return !(response instanceof Refusal) || response.code !== 'Unreachable'
+  }
+  const isMember = ({ peer }: Pick<PeerStatus, 'peer'>): boolean => roster.members.includes(peer)
+  const asked = status.peers.filter((one) => isMember(one) && !one.self && !one.missed && one.addresses.length > 0)
+  const responses = await Promise.all(asked.map((one) => askEach(connect, root, [one], responds)))
+  const failed = asked.filter((_, at) => responses[at]![0] !== true).map(({ peer }) => peer)
+  if (predictLostMajority(status, roster.group, { leaving, failed }) === undefined) return
+  for (const end = performance.now() + NOTICE_MS; performance.now() < end; ) {
+    await delay(POLL_MS)
+    const later = await fetchStatus(connect, options)
+    requireMajority(later, roster, leaving, isMember(later) ? [] : failed)
+  }
 }
 
 /**
@@ -68,7 +104,7 @@ export async function sendLeave(
   const peer = name === undefined ? status.peer : await findPeer(name, async () => status)
   const roster = leavingIn(status, peer)
   const { force } = options
-  if (roster !== undefined && force !== true) requireMajority(status, roster, peer)
+  if (roster !== undefined && force !== true) await confirmMajority(connect, options, status, roster, peer)
   // The roster is sent first, because a leaving peer waits for a roster that no longer lists it.
   const members = roster?.members.filter((one) => one !== peer) ?? []
   const change = roster && { group: roster.group, members, keepsExclusions: true, force }

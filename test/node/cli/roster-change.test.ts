@@ -3,8 +3,10 @@ import assert from 'node:assert/strict'
 import { existsSync, mkdtempSync, readFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { mock } from 'node:test'
 import { assess } from '../../../node/operator/problems/assessment.ts'
 import type { PeerStatus } from '../../../node/operator/status.ts'
+import { Refusal } from '../../../src/errors.ts'
 import type { VotingReport } from '../../../src/overlay/protocol/annex-reports.ts'
 import { openTrust } from '../../../src/trust/trust.ts'
 import { removeDirectory } from '../../harness/removal.ts'
@@ -37,8 +39,14 @@ describe('a change of the members of a replicated class (SPEC E1)', () => {
     fleet.status.rosters = [{ group: 'g', number: 2, members: [...members].map(idOf), excluded: [], disputed: false }]
     settle()
   }
-  const connect = async () => {
+  /** Runs when the command queries the member b itself, which then does not respond. */
+  let onSilence: (() => void) | undefined
+  const connect = async (_: Uint8Array, [address]: readonly string[]) => {
     const connection = await fleet.connect()
+    if (onSilence !== undefined && address!.endsWith(idOf('b'))) {
+      onSilence()
+      return { ...connection, status: () => Promise.reject(new Refusal('Unreachable', 'no response')) }
+    }
     const injectStatement = async (bytes: Uint8Array) => {
       const { body } = fleet.trust!.openStatement(bytes)
       if (body.what === 'exclude') received.push(`-${body.peer.at(-1)}`)
@@ -68,7 +76,9 @@ describe('a change of the members of a replicated class (SPEC E1)', () => {
     fleet.trust = openTrust(readFileSync(at('root.json')))
     received = []
     onRoster = settle
+    onSilence = undefined
   })
+  afterEach(() => mock.restoreAll())
   after(() => removeDirectory(directory))
 
   it('E1: roster adds one member, and the next one once the group has caught up', async () => {
@@ -106,6 +116,25 @@ describe('a change of the members of a replicated class (SPEC E1)', () => {
     assert.match((await sign('leave', 'c')).error, /without a majority.*bring back b .*--force/s)
     assert.deepEqual(received, [])
     assert.deepEqual([(await sign('leave', 'c', '--force')).code, received], [0, ['ab']])
+  })
+
+  const beginWithAddresses = (members: string): void => {
+    begin(members, members)
+    for (const one of fleet.status.peers) one.addresses = ['/ip4/127.0.0.1/tcp/1']
+  }
+
+  it('P13: leave does not count on a frozen member whose connection is still open', async () => {
+    beginWithAddresses('abc')
+    onSilence = () => setTimeout(() => Object.assign(peerOf('b'), { connected: false }), 500)
+    assert.match((await sign('leave', 'c')).error, /without a majority.*bring back b /s)
+    assert.deepEqual(received, [])
+  })
+
+  it('P13: leave counts on a member that only this machine cannot reach, once its connection has lasted', async () => {
+    beginWithAddresses('abc')
+    let now = performance.now()
+    onSilence = () => mock.method(performance, 'now', () => (now += 30_000))
+    assert.deepEqual([(await sign('leave', 'c')).code, received], [0, ['ab']])
   })
 
   it('E1: a file takes only one step, and inject checks a file that was signed offline', async () => {
