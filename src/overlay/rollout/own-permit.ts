@@ -162,9 +162,11 @@ export class OwnPermit {
 
   /** Whether a member is known to be more than merely unready: it cannot be reached, has no process, or has failed. */
   hasFailed(peer: string): boolean {
-    const annex = this.#view.annexes.get(peer)?.annex
-    const isStopped = Object.values(annex?.conditions ?? {}).includes('stopped')
-    const isFailing = Object.values(annex?.unreadiness ?? {}).some((one) => one !== 'lapsed')
+    const { conditions = {}, unreadiness } = this.#view.annexes.get(peer)?.annex ?? {}
+    const isStopped = Object.values(conditions).includes('stopped')
+    const isFailing = Object.keys({ ...conditions, ...unreadiness }).some(
+      (name) => (readUnreadiness({ conditions, unreadiness }, name) ?? 'lapsed') !== 'lapsed'
+    )
     return !this.#context.isConnected(peer) || isStopped || isFailing
   }
 

@@ -155,6 +155,7 @@ describe('a degraded group: a member that may no longer stop (SPEC X7)', () => {
 
   for (const [what, fail] of Object.entries<(member: ClusterMember) => unknown>({
     'has failed': (one) => one.fellows(saying('failed'), [B]),
+    'runs release 0.4.0 and is unready': (one) => one.fellows(OTHERS['runs release 0.4.0 and is unready'], [B]),
     'has no process': (one) => one.fellows({ serving: false, conditions: { [OBJECT]: 'stopped' } }, [B]),
     'cannot be reached': (one) => one.step({ type: 'disconnected', peer: B })
   }))
@@ -188,6 +189,12 @@ describe('a degraded group: a member that may no longer stop (SPEC X7)', () => {
     assert.deepEqual(member.pending, [])
     member.passes(1_000)
     assert.deepEqual(member.pending, ['after-abort'])
+  })
+
+  it('X7: it does not give way at once to a member that says that it is merely unready', () => {
+    const member = draining()
+    member.fellows(LAPSED, [B])
+    assert.deepEqual([stageOf(member), member.holdsPermit], ['handing over', true])
   })
 
   it('X7: an upgrade whose drain makes the others unready every time says so, instead of trying for good', () => {
