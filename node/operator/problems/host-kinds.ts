@@ -13,7 +13,6 @@ import { reportedKind } from './kind-definition.ts'
 import type { Facts } from './problem.ts'
 
 export const ASK_DOCTOR = advise('inspect', 'see the fix', upstart`doctor`, ITS_HOST)
-export const NO_FACTS = z.object({})
 /** A path or an address without characters that a shell would interpret. */
 export const wordSchema = z.string().regex(/^[\w.:/@+[\]-]+$/)
 

@@ -8,7 +8,6 @@ import { hostOf, onItsHost, seeOutput } from '../peer-remedies.ts'
 import { CLOCK_FIX } from '../peer-status.ts'
 import { forceRestart } from '../repairs.ts'
 import { findNewestOf, leaveVersion, replaceVersion } from '../version-remedies.ts'
-import { NO_FACTS } from './host-kinds.ts'
 import { reportedKind } from './kind-definition.ts'
 
 /** A peer that has just started may not know yet that another peer forwards requests to it. */
@@ -17,7 +16,6 @@ const LEARNING_MS = 60_000
 export const OPERATION_KINDS = {
   backup: reportedKind({
     title: 'the regular backups have stopped',
-    concern: 'host',
     facts: z.object({ hasFailed: z.boolean() }),
     text: ({ facts: { hasFailed, lastGood } }) => {
       const last = lastGood === '' ? 'there is no good backup' : `the last good one is from ${lastGood.slice(0, 16)}Z`
@@ -43,8 +41,6 @@ export const OPERATION_KINDS = {
   }),
   restored: reportedKind({
     title: 'the peer was restored from a backup or a snapshot, so writes may be lost',
-    concern: 'host',
-    facts: NO_FACTS,
     remedy: () => [
       option(
         'repair',
@@ -58,7 +54,6 @@ export const OPERATION_KINDS = {
   bundles: reportedKind({
     title: 'the bundles have nearly used up their quota',
     concern: 'setting',
-    facts: NO_FACTS,
     text: ({ facts }) => `bundles use ${facts.percent} % of their quota`,
     remedy: (_, { log }) => {
       const unneeded = log.find(({ retired, ordered = [] }) => retired && !ordered.includes('forget'))
@@ -79,7 +74,6 @@ export const OPERATION_KINDS = {
   }),
   'no-listener': reportedKind({
     title: 'an HTTP service has no listener',
-    concern: 'host',
     facts: z.object({ class: nameSchema, running: versionSchema }),
     text: ({ subject }) => `${subject.object} is an HTTP service without a listener, so no client can reach it there`,
     remedy: ({ facts: { class: name, running } }, status) => {
@@ -94,16 +88,12 @@ export const OPERATION_KINDS = {
   }),
   postponed: reportedKind({
     title: 'the host cannot install the upgrade now',
-    concern: 'host',
-    facts: NO_FACTS,
     text: ({ subject }) => `version ${subject.version} of ${subject.object} waits`,
     remedy: () => onItsHost('correct that cause. The old version keeps serving, and the peer tries again every 30 s'),
     example: { subject: { object: 'Cart', version: 2 }, severity: 'bad', facts: {}, detail: 'port 5432 is in use' }
   }),
   'stop-killed': reportedKind({
     title: 'a server was killed because it did not stop in time',
-    concern: 'host',
-    facts: NO_FACTS,
     text: ({ subject }) => `${subject.object} did not stop cleanly, so it may have lost data that it had not saved`,
     remedy: () =>
       advise(
@@ -114,7 +104,6 @@ export const OPERATION_KINDS = {
   }),
   'restart-withheld': reportedKind({
     title: 'a server fails its "alive" hook, but is not restarted',
-    concern: 'host',
     facts: z.object({ canProbe: z.boolean(), isReady: z.boolean().optional() }),
     text: ({ subject, facts }) =>
       facts.isReady === true
@@ -140,8 +129,6 @@ export const OPERATION_KINDS = {
   }),
   flapping: reportedKind({
     title: 'a server keeps losing its readiness',
-    concern: 'host',
-    facts: NO_FACTS,
     text: ({ subject }) => `${subject.object} keeps losing its readiness`,
     remedy: ({ subject: { peer, object, version } }, status) => [
       seeOutput(status, object!, peer),
