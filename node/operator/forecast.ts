@@ -160,14 +160,18 @@ function judgeRest(status: Status, upgrade: LoggedUpgrade, behind: readonly Host
   }
 }
 
-/** An ordinary version of a server needs all other members to be up, which is unlikely while two of them have a fault. */
+/**
+ * An ordinary version of a server needs all other members to be up, which is unlikely while two of them keep crashing. A server
+ * that keeps its process may take the version without a permit, if only its hooks change, so its own wait decides.
+ */
 function findAilingGroup(
   status: Status,
   { replaces, servers = [] }: LoggedUpgrade,
   behind: readonly Hosted[]
 ): Obstacle[] {
   if (replaces.length > 0) return []
-  const faults = behind.flatMap(({ peer: { peer, group }, object }) => {
+  const faults = behind.flatMap(({ peer: { peer, group, objects }, object }) => {
+    if (objects[object]?.crashes === undefined) return []
     const fault = status.fleetProblems?.find(
       ({ kind, subject, severity }) =>
         kind === 'unhealthy' && severity === 'bad' && subject.peer === peer && subject.object === object
