@@ -61,7 +61,8 @@ export function judgeStops(evidence: StopEvidence): Breach | undefined {
     if (what === 'started') running.set(member, sender)
     if (what === 'exited') running.delete(member)
     if (what === 'removed') removed.add(member)
-    if (what === 'added') removed.delete(member)
+    // A host that is brought back runs in the cluster from its start, which is before the tester sees it in a roster.
+    if (what === 'added' || (what === 'started' && seen.isListed === true)) removed.delete(member)
     if (countRunning() < before) exitedAtMs = atMs
     isBootstrapped = countRunning() > 0 && (isBootstrapped || (what === 'serving' && !removed.has(member)))
   }

@@ -130,8 +130,8 @@ export class ToyCluster {
     const sender = ++this.#senders
     const receive = (seen: Sighting): void => {
       const { member, what, start } = seen
-      this.#record({ ...seen, process: sender })
       const own = this.#find(member)
+      this.#record({ ...seen, process: sender, isListed: own.isListed })
       if (what === 'stop' && this.#processes.get(member) === socket) {
         own.process!.isStopping = own.last!.isClean = true
         this.#publish()

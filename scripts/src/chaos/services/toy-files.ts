@@ -26,8 +26,13 @@ export interface ToySettings {
   journalPort: number
 }
 
-/** An entry of the journal. The tester adds `process`, which numbers the senders. */
-export type Sighting = Observation & { process?: number; note?: string; start?: { build: number; state: ToyProcess } }
+/** An entry of the journal. The tester adds `process`, which numbers the senders, and whether the cluster lists the sender. */
+export type Sighting = Observation & {
+  process?: number
+  isListed?: boolean
+  note?: string
+  start?: { build: number; state: ToyProcess }
+}
 
 /** @param ofHost the hooks that a change on the member's host has broken */
 export const listWrongHooks = ({ wrongHook, isCorrected }: Code, ofHost: readonly WrongHook[]): WrongHook[] => [

@@ -42,8 +42,8 @@ describe('law 2 on real peers', () => {
   /** @param story sightings that are one millisecond apart, each as "MEMBER WHAT [PROCESS]" */
   function judge(story: string, more: Partial<StopEvidence> = {}): number | undefined {
     const journal = `a started, b started, a serving, b serving, ${story}`.split(', ').map((line, atMs) => {
-      const [member, what, sender = 1] = line.split(' ')
-      return { atMs, member, what, process: Number(sender) } as Sighting
+      const [member, what, sender = 1, listed] = line.split(' ')
+      return { atMs, member, what, process: Number(sender), isListed: listed === 'listed' } as Sighting
     })
     const limits = { noticeMs: 1, minuteMs: 9, needsBootstrap: false, canReverse: true, untilMs: journal.length }
     return judgeStops({ journal, exemptions: [], ...limits, ...more })?.law
@@ -78,6 +78,12 @@ describe('law 2 on real peers', () => {
   it('a planned stop that makes a bootstrap necessary breaks law 4', () => {
     const story = 'a exited, b not-serving, b stop'
     assert.deepEqual([judge(story), judge(story, { needsBootstrap: true })], [undefined, 4])
+  })
+
+  it('a member that has been brought back prevents a bootstrap, even before a roster lists it', () => {
+    const judgeReturn = (start: string) =>
+      judge(`a exited, a removed, ${start}, a serving 2, b stop`, { needsBootstrap: true })
+    assert.deepEqual([judgeReturn('a started 2 listed'), judgeReturn('a started 2')], [undefined, 4])
   })
 })
 
