@@ -30,6 +30,7 @@ import {
   permitBlockers,
   permitRecord,
   provesPermit,
+  quorum,
   recallPermits,
   startPermits
 } from './permits.ts'
@@ -152,7 +153,22 @@ export class OwnPermit {
       const causes = peers.map((peer) => `${peersInReason(peer)} ${view.down(peer) ?? 'goes first'}`).join(', ')
       return { kind: 'permit', sentence: `may not stop yet, because ${causes}`, peers }
     }
+    const lost = repair === 'none' ? this.#findExcludedMajority() : undefined
+    if (lost !== undefined)
+      return {
+        kind: 'permit',
+        sentence: `may not stop, because ${peersInReason(...lost)} have been excluded`,
+        peers: lost
+      }
     return this.mayResume(now) === true ? undefined : { kind: 'permit', sentence: UNCONFIRMED }
+  }
+
+  /** Returns the excluded members if the others are too few to grant a permit. A permit from before that loss is not used. */
+  #findExcludedMajority(): string[] | undefined {
+    const { self, statements, group } = this.#context
+    const [members, others] = [statements.currentRoster(group)?.members ?? [], this.listOthers() ?? []]
+    const excluded = members.filter((peer) => peer !== self && !others.includes(peer))
+    return excluded.length > 0 && others.length + 1 < quorum(members.length, 1) ? excluded : undefined
   }
 
   #viewFor(repair: Repair): PermitView {
