@@ -9,7 +9,7 @@ import { affectsClients, remedyOf } from './earlier-releases.ts'
 import { describeProblem, type Obstacle } from './peer-obstacles.ts'
 import { seeExplanation } from './peer-remedies.ts'
 import { isStayingReady, isSwitching, nameIn, waitOf } from './peer-status.ts'
-import type { Forecast, LoggedUpgrade, PeerStatus, Status } from './status.ts'
+import type { Concern, Forecast, LoggedUpgrade, PeerStatus, Status } from './status.ts'
 import { findReturnDeadline, isAwayAsPlanned } from './turns.ts'
 import { findEnd, findVersionObstacles, listHosted, listInstallations } from './version-obstacles.ts'
 import { findNewestOf } from './version-remedies.ts'
@@ -86,9 +86,20 @@ function judgeProgress(status: Status, upgrade: LoggedUpgrade): Verdict {
   if (of === 0) return { state: 'waiting', text: `no known peer hosts ${classes.map(({ name }) => name).join(' or ')}` }
   // When a host goes down, its last record still says that it is serving.
   const done = of - count([...behind, ...hosted.filter(({ peer }) => peer.missed)])
-  const verdict = behind.length === 0 ? judgeInstalled(status, upgrade, hosted) : judgeRest(status, upgrade, behind)
+  const verdict =
+    behind.length === 0
+      ? judgeInstalled(status, upgrade, hosted)
+      : withLostPeers(status, judgeRest(status, upgrade, behind), hosted)
   const share = `version ${version} runs on ${done} of ${formatCount(of, 'peer')}`
   return { ...verdict, done, of, text: verdict.text === '' ? share : `${share}; ${verdict.text}` }
+}
+
+/** A peer that was lost after its upgrade holds nobody back, but the roll-out will not be done without it. */
+function withLostPeers(status: Status, verdict: Verdict, hosted: readonly Hosted[]): Verdict {
+  if (verdict.state === 'needs-operator') return verdict
+  const lost = hosted.filter(({ peer }) => peer.missed && !isAwayAsPlanned(peer, status.at))
+  const harm = findHarm(status, ({ object, peers }) => !object && lost.some(({ peer }) => peers.includes(peer.peer)))
+  return harm === undefined ? verdict : { ...harm, outcome: null }
 }
 
 /** Finds the faults of a version on the peers that have installed it. */
@@ -109,14 +120,16 @@ function judgeInstalled(status: Status, upgrade: LoggedUpgrade, hosted: readonly
     .flatMap(({ versions }) => versions.filter(({ version }) => version < upgrade.version))
     .reduce((sum, { run }) => sum + run, 0)
   if (others > 0) return { state: 'moving', text: `about ${others} peers that are not known here run older versions` }
-  const harm = status.concerns?.find(
-    (concern) =>
-      affectsClients(concern) &&
-      hosted.some(({ peer, object }) =>
-        concern.object ? concern.object === object : concern.peers.includes(peer.peer)
-      )
+  const harm = findHarm(status, ({ object, peers }) =>
+    hosted.some((one) => (object ? object === one.object : peers.includes(one.peer.peer)))
   )
-  if (harm === undefined) return { state: 'done', outcome: 'done', text: '' }
+  return harm ?? { state: 'done', outcome: 'done', text: '' }
+}
+
+/** Finds a concern that affects clients, and that therefore keeps a roll-out from counting as done. */
+function findHarm({ concerns }: Status, isRelevant: (concern: Concern) => boolean): Verdict | undefined {
+  const harm = concerns?.find((concern) => affectsClients(concern) && isRelevant(concern))
+  if (harm === undefined) return undefined
   const { text, cause, peers, keys = [] } = harm
   return { state: 'needs-operator', outcome: 'waits for you', text, cause, peers, keys, remedy: remedyOf(harm) }
 }
