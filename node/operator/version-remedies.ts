@@ -126,9 +126,8 @@ export function isCorrectedByDeploy(status: Pick<Known, 'log'>, { version, class
   const first = Math.min(version, findOpenAbort(status)?.version ?? version)
   const isRelease = ({ fromServiceFile, replaces }: LoggedUpgrade): boolean =>
     fromServiceFile === true || status.log.some((one) => one.fromServiceFile === true && replaces.includes(one.hash))
-  return status.log.every(
-    (one) => one.version < first || (isRelease(one) && one.classes[0]!.object === classes[0]!.object)
-  )
+  const isOfService = (one: LoggedUpgrade): boolean => one.classes.every(({ object }) => object === classes[0]!.object)
+  return status.log.every((one) => one.version < first || (isRelease(one) && isOfService(one)))
 }
 
 function listStepsToReplace(status: Known, upgrade: LoggedUpgrade): RemedyStep[] {
