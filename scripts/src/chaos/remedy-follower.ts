@@ -33,7 +33,8 @@ export class RemedyFollower {
       (problem.remedy ?? []).flatMap((option) => {
         const key = `${problem.key} ${option.action} ${option.steps.map(({ command }) => command?.argv)}`
         // Every new version brings new problems, so the rank must not depend on the version.
-        const sort = `${problem.kind} ${option.action}`
+        const isForOneMember = option.steps.some(({ command }) => command?.argv.includes('--node'))
+        const sort = `${problem.kind} ${option.action} ${isForOneMember}`
         // A peer that is down may be the cause of all other problems.
         const rank = problem.kind === 'unreachable' ? -1 : triesOf(sort) + (option.action === 'force' ? 0.5 : 0)
         return triesOf(key) < MAX_TRIES && this.#applies(problem, option)

@@ -34,7 +34,8 @@ export class RemedyFollower {
         const key = `${problem.key} ${option.action} ${option.steps.map(({ command }) => command?.argv)}`
         const tries = this.#tries.get(key) ?? 0
         // Every new version brings new problems, so the rank must not depend on the version.
-        const sort = `${problem.kind} ${option.action}`
+        const isForOneMember = option.steps.some(({ command }) => command?.argv.includes('--node'))
+        const sort = `${problem.kind} ${option.action} ${isForOneMember}`
         const rank = (this.#tries.get(sort) ?? 0) + (option.action === 'force' ? 0.5 : 0)
         return tries < MAX_TRIES && this.#applies(problem, option) ? [{ problem, option, keys: [key, sort], rank }] : []
       })
