@@ -153,7 +153,7 @@ export class OwnPermit {
       const causes = peers.map((peer) => `${peersInReason(peer)} ${view.down(peer) ?? 'goes first'}`).join(', ')
       return { kind: 'permit', sentence: `may not stop yet, because ${causes}`, peers }
     }
-    const lost = repair === 'none' ? this.#findExcludedMajority() : undefined
+    const lost = this.#findExcludedMajority()
     if (lost !== undefined)
       return {
         kind: 'permit',
