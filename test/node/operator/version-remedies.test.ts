@@ -41,6 +41,12 @@ describe('the ways on from a faulty version', () => {
     assert.match(listWays({ ...release, aborted: true }, other).at(-1)!, /^init --running; deploy/)
   })
 
+  it('generate the replacement of a version with several services, even if that version has replaced a release', () => {
+    const classes = ['IntSet', 'Db'].map((name) => ({ name, object: name, calls: {} }))
+    const ways = listWays({ fromServiceFile: true, aborted: true }, { ...ROLLBACK, classes, aborted: true })
+    assert.match(ways.at(-1)!, /^init --running; deploy/)
+  })
+
   it('wait for a rollback only if it can arrive', () => {
     assert.deepEqual(listWays({ aborted: true }, ROLLBACK), ['wait 3'])
     assert.deepEqual(listWays({ aborted: true }, { ...ROLLBACK, aborted: true }), ['init --running; deploy'])
