@@ -12,7 +12,7 @@ import { lstat, mkdir, open, readdir, readFile, rename, rm, stat, statfs } from 
 import { join } from 'node:path'
 import { cached } from '../../src/caches.ts'
 import { hasCode } from '../../src/error-codes.ts'
-import { Refusal } from '../../src/errors.ts'
+import { Refusal, toRefusal } from '../../src/errors.ts'
 import { tryParseJson } from '../../src/text-decoding.ts'
 import { type BundleTable, bundleSchema, MAX_PIECES } from '../../src/upgrade/manifest.ts'
 import { pieceRange } from '../../src/upgrade/piece-lookup.ts'
@@ -35,6 +35,11 @@ const DEFAULTS = {
 }
 
 export type BundlesInit = Partial<typeof DEFAULTS>
+
+/** Removes another bundle, so that a write to this bundle fits. Resolves with false if none may be removed. */
+export type MakeRoom = (bundle: string) => Promise<boolean>
+
+const NO_ROOM: MakeRoom = async () => false
 
 export interface HeldBundle {
   bundle: string
@@ -82,6 +87,8 @@ export class Bundles {
   readonly #unreleased = new Map<string, BundleTable>()
   /** How many more bytes may be written before the free space is checked again. */
   #uncheckedBytes = 0
+  /** The removal that one write has asked for. Other writes wait for it, because each of them would otherwise remove a bundle. */
+  #makingRoom: Promise<unknown> | undefined
 
   constructor(directory: string, init: Required<BundlesInit>) {
     this.#directory = directory
@@ -132,6 +139,18 @@ export class Bundles {
     return bytes
   }
 
+  /** Returns the disk space that would be used if only these bundles were stored, in bytes. */
+  measure(bundles: Iterable<string>): number {
+    const files = new Map<string, number>()
+    let bytes = 0
+    for (const bundle of bundles) {
+      bytes += this.#unpacked.get(bundle) ?? 0
+      for (const piece of this.#pieces.of(bundle).values())
+        if (piece.offset === null) files.set(hashOf(piece), piece.bytes)
+    }
+    return [...files.values()].reduce((sum, one) => sum + one, bytes)
+  }
+
   /** Lists all bundles on disk. The overlay core needs this list at startup. */
   held(): HeldBundle[] {
     const known = new Set([...this.#pieces.bundles(), ...this.#unpacked.keys()])
@@ -150,13 +169,13 @@ export class Bundles {
    * must not use `bytes` afterwards, because an unshared buffer is transferred to a worker thread. Rejects with Refusal
    * `NoSpace` or an I/O error.
    */
-  async store(table: BundleTable, index: number, bytes: Uint8Array): Promise<boolean> {
+  async store(table: BundleTable, index: number, bytes: Uint8Array, makeRoom = NO_ROOM): Promise<boolean> {
     const sha256 = table.pieces[index]
     if (sha256 === undefined) throw new RangeError(`bundle ${table.sha256} has no piece ${index}`)
     const name = `${index}-${sha256}`
     await this.#settled(table.sha256)
     const { byteLength } = bytes
-    const stored = await this.#writingBytes(byteLength, () => {
+    const stored = await this.#writingBytes(table, byteLength, makeRoom, () => {
       const own = isUnshared(bytes) ? bytes : new Uint8Array(bytes)
       const file = this.#file(table.sha256, name)
       return this.#pool.run({ kind: 'store', file, bytes: own, sha256 }, [own.buffer as ArrayBuffer])
@@ -169,7 +188,7 @@ export class Bundles {
    * Reuses the pieces that this bundle shares with other stored bundles. The pieces are verified again and hard-linked where
    * possible. Resolves with the updated bit field, even if some pieces could not be reused.
    */
-  async reuse(table: BundleTable): Promise<Uint8Array> {
+  async reuse(table: BundleTable, makeRoom = NO_ROOM): Promise<Uint8Array> {
     await this.#settled(table.sha256)
     const sources = new Map<string, PieceSource>()
     for (const bundle of this.#pieces.bundles())
@@ -189,7 +208,7 @@ export class Bundles {
     const pieces = found.map(({ from, file, sha256 }) => ({ from, file, sha256 }))
     const copied = found.reduce((sum, { from, length }) => sum + ('file' in from ? 0 : length), 0)
     const run = (): Promise<boolean[]> => this.#pool.run({ kind: 'reuse', pieces })
-    const reused = copied === 0 ? await run() : await this.#writingBytes(copied, run)
+    const reused = copied === 0 ? await run() : await this.#writingBytes(table, copied, makeRoom, run)
     for (const [at, { index, name, length }] of found.entries())
       if (reused[at]) await this.#hold(table.sha256, index, { name, bytes: length, offset: null })
     return this.has(table.sha256)
@@ -224,10 +243,10 @@ export class Bundles {
    * Verifies and unpacks a bundle if necessary, and resolves with its directory. Rejects with a Refusal such as `WrongBundle`
    * or `NoSpace`.
    */
-  unpack(table: BundleTable): Promise<string> {
+  unpack(table: BundleTable, makeRoom = NO_ROOM): Promise<string> {
     return cached(this.#ready, table.sha256, async () => {
       const difference = this.#unpacked.has(table.sha256) ? await this.#inspect(table.sha256) : 'it is not unpacked'
-      return difference === null ? this.#location(table.sha256) : await this.#unpack(table)
+      return difference === null ? this.#location(table.sha256) : await this.#unpack(table, makeRoom)
     })
   }
 
@@ -332,7 +351,7 @@ export class Bundles {
     return bytes > 0 && bytes <= SMALL_BYTES
   }
 
-  async #unpack(table: BundleTable): Promise<string> {
+  async #unpack(table: BundleTable, makeRoom = NO_ROOM): Promise<string> {
     const bundle = table.sha256
     const held = table.pieces.map((sha256, index) => {
       const piece = this.#pieces.of(bundle).get(index)
@@ -348,7 +367,7 @@ export class Bundles {
     const wasUnpacked = this.#unpacked.get(bundle)
     this.#unpacked.delete(bundle)
     try {
-      await this.#writingBytes(table.length, () => this.#pool.run(work))
+      await this.#writingBytes(table, table.length, makeRoom, () => this.#pool.run(work))
     } catch (error) {
       if (wasUnpacked !== undefined) this.#unpacked.set(bundle, wasUnpacked)
       if (!(error instanceof Refusal) || error.code === 'NoSpace' || !(await this.#discardDamaged(bundle, held)))
@@ -407,21 +426,47 @@ export class Bundles {
       await rm(this.#file(bundle, earlier.name), { force: true })
   }
 
-  /** Runs a write after checking that it fits within the quota and leaves the reserved disk space free. */
-  async #writingBytes<T>(bytes: number, write: () => Promise<T>): Promise<T> {
-    const { quotaBytes, reserveBytes } = this.#init
-    if (this.usedBytes + this.#writing + bytes > quotaBytes) {
-      throw new Refusal('NoSpace', `${this.#directory}: bundles would exceed their quota of ${quotaBytes} bytes`, {
-        fix: 'raise --bundle-quota, or retire versions'
-      })
+  /** Runs a write once it fits within the quota and leaves the reserved disk space free. @throws Refusal NoSpace */
+  async #writingBytes<T>(table: BundleTable, bytes: number, makeRoom: MakeRoom, write: () => Promise<T>): Promise<T> {
+    for (;;) {
+      const lack = await this.#reserve(bytes).catch(toRefusal)
+      if (lack === undefined) break
+      if (!(await this.#awaitRoom(() => makeRoom(table.sha256)))) throw lack
     }
-    this.#writing += bytes
     try {
-      this.#uncheckedBytes -= bytes
-      if (this.#uncheckedBytes < 0) await this.#checkFreeSpace(reserveBytes)
       return await write()
     } finally {
       this.#writing -= bytes
+    }
+  }
+
+  /** Resolves with whether a write should try again. */
+  async #awaitRoom(makeRoom: () => Promise<boolean>): Promise<boolean> {
+    if (this.#makingRoom !== undefined) return await this.#makingRoom.then(() => true)
+    const making = makeRoom().finally(() => Promise.allSettled(this.#removals.values()))
+    this.#makingRoom = making
+    try {
+      return await making
+    } finally {
+      this.#makingRoom = undefined
+    }
+  }
+
+  /** Adds a write to `#writing`. @throws Refusal NoSpace */
+  async #reserve(bytes: number): Promise<undefined> {
+    const { quotaBytes, reserveBytes } = this.#init
+    if (this.usedBytes + this.#writing + bytes > quotaBytes) {
+      throw new Refusal('NoSpace', `${this.#directory}: bundles would exceed their quota of ${quotaBytes} bytes`, {
+        fix: 'raise --bundle-quota, or update any peer of release 0.4.0 or older, for which the code of all versions is kept'
+      })
+    }
+    this.#writing += bytes
+    this.#uncheckedBytes -= bytes
+    try {
+      if (this.#uncheckedBytes < 0) await this.#checkFreeSpace(reserveBytes)
+    } catch (error) {
+      this.#writing -= bytes
+      throw error
     }
   }
 

@@ -24,6 +24,8 @@ export interface BundleEffectsInit {
   bytesPerSecond: number | null
   entries(): Iterable<Entry>
   post(event: Event): void
+  /** Removes another bundle, so that a write to this bundle fits. Resolves with false if none may be removed. */
+  makeRoom(bundle: string): Promise<boolean>
   alarm(name: AlarmName, text: string, about?: AlarmSubject): void
 }
 
@@ -85,7 +87,7 @@ export class BundleEffects {
   async #store({ bundle, index, from, bytes }: EffectOf<'store-piece'>): Promise<void> {
     const { bundles, log, post, alarm } = this.#init
     try {
-      const isStored = await bundles.store(this.#table(bundle), index, bytes)
+      const isStored = await bundles.store(this.#table(bundle), index, bytes, this.#init.makeRoom)
       post({ type: 'piece-stored', bundle, index, from, outcome: isStored ? 'stored' : 'wrong' })
     } catch (error) {
       const reason = errorMessage(error)
@@ -97,7 +99,7 @@ export class BundleEffects {
 
   async #reuse(bundle: string): Promise<void> {
     const { bundles, log, post } = this.#init
-    const pieces = await bundles.reuse(this.#table(bundle)).catch((error: unknown) => {
+    const pieces = await bundles.reuse(this.#table(bundle), this.#init.makeRoom).catch((error: unknown) => {
       log.warn({ bundle, error }, 'could not reuse pieces from other bundles; fetching the pieces instead')
       return bundles.has(bundle)
     })
@@ -107,7 +109,7 @@ export class BundleEffects {
   async #unpack(bundle: string): Promise<void> {
     const { bundles, post } = this.#init
     try {
-      await bundles.unpack(this.#table(bundle))
+      await bundles.unpack(this.#table(bundle), this.#init.makeRoom)
       post({ type: 'unpacked', bundle, ok: true, reason: '' })
     } catch (error) {
       if (hasCode(error, 'WrongBundle')) this.#postWrong(bundle, error)

@@ -7,7 +7,7 @@
 
 import type { EventEmitter } from 'node:events'
 import { errorMessage } from '../../src/error-codes.ts'
-import { attempt, Refusal, receivedRefusal } from '../../src/errors.ts'
+import { attempt, Refusal, receivedRefusal, toRefusal } from '../../src/errors.ts'
 import { type Action, type Batch, batchOf } from '../../src/overlay/batch.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
 import type { AlarmName, AlarmSubject } from '../../src/overlay/protocol/alarms.ts'
@@ -118,6 +118,7 @@ export class EventLoop {
       bytesPerSecond: uploadLimit,
       entries: () => peer.log.entries(),
       post: (event) => this.post(event),
+      makeRoom: (bundle) => this.makeRoom(bundle, false),
       alarm: (...alarm) => this.alarm(...alarm)
     })
     this.#endClock = repeat(CLOCK_MS, () => {
@@ -172,6 +173,12 @@ export class EventLoop {
   /** Passes a command from `upstart adopt` to the core, and resolves when it is durable. @throws Refusal */
   async adopt(name: string, order: AdoptionOrder, discardFuture?: boolean): Promise<void> {
     await this.#ask((request) => ({ type: 'adopt', request, name, order, ...(discardFuture ? { discardFuture } : {}) }))
+  }
+
+  /** Asks the core to remove one bundle, so that a write to `bundle` fits. Resolves with whether it has removed one. */
+  async makeRoom(bundle: string, isUploaded: boolean): Promise<boolean> {
+    const answer = await this.#ask((request) => ({ type: 'make-room', request, bundle, isUploaded })).catch(toRefusal)
+    return !(answer instanceof Refusal)
   }
 
   /** Reports a problem to operators, both in the peer's log and in `status`. */

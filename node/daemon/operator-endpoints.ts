@@ -54,6 +54,7 @@ export class OperatorEndpoints {
     this.submissions = new PendingSubmissions({
       peer: core,
       bundles,
+      makeRoom: (bundle) => loop.makeRoom(bundle, true),
       inject: (topic, bytes) => loop.inject(topic, bytes)
     })
     upcalls.on('settled', () => this.#rollout.poll(core))
@@ -120,7 +121,7 @@ export class OperatorEndpoints {
         quotaBytes: options.bundleQuotaMib * 2 ** 20,
         sentBytes: loop.bundles.uploads.sentBytes
       },
-      isFromServiceFile: ({ bundle }) => typeof bundles.textIn(bundle.sha256, RECORD_FILE) === 'string',
+      recordIn: ({ bundle }) => bundles.textIn(bundle.sha256, RECORD_FILE),
       rollbackIn: ({ content }) => bundles.textIn(content.bundle.sha256, ROLLBACK_MANIFEST),
       upMs: performance.now() - this.#startedAt,
       calls: router.counts(),

@@ -69,7 +69,8 @@ function peerInit({ options, snapshot, network, key, entitlement, sandbox }: Res
       takesTurns: true,
       repairsInTurn: true,
       publishesWaits: true,
-      takesAcceptances: true
+      takesAcceptances: true,
+      dropsOldCode: true
     },
     addresses: network.addresses(),
     ...entitlement,

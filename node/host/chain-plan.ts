@@ -4,6 +4,7 @@
  */
 import { join } from 'node:path'
 import { findServer } from '../../src/upgrade/server.ts'
+import { findWay } from '../../src/upgrade/skipping.ts'
 import type { Schema } from '../../src/upgrade/version-schema.ts'
 import type { LinkPlan, TransformPlan } from '../host-protocol/host.ts'
 
@@ -67,7 +68,7 @@ export async function transformPlan(
   Pick<TransformPlan, 'module' | 'from' | 'to' | 'skipped' | 'carried' | 'futures' | 'needs' | 'isForServer'>
 > {
   const target = known(schemas.new, object, to)
-  const way = schemas.new.wayTo(object, target, known(schemas.old, object, version).entry.hash)
+  const way = findWay(schemas.new, object, target, { version, entry: known(schemas.old, object, version).entry.hash })
   if (way === undefined) throw new Error(`${object}: version ${to} has no migration from version ${version}`)
   const { transform } = way
   const module = transform === null ? null : join(await path(target.entry.manifest.bundle.sha256), transform)

@@ -6,7 +6,7 @@ import { getOrInsert, setBounded } from '../../src/caches.ts'
 import { Refusal } from '../../src/errors.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
 import type { BundleTable } from '../../src/upgrade/manifest.ts'
-import type { Bundles } from '../bundles/bundles.ts'
+import type { Bundles, MakeRoom } from '../bundles/bundles.ts'
 import type { EntryAnswer } from '../network/operator-protocol.ts'
 
 /** The maximum number of upgrades that one connection may upload at the same time. */
@@ -15,6 +15,8 @@ const MAX_PENDING = 4
 export interface PendingSubmissionsInit {
   peer: Pick<Peer, 'checkEntry'>
   bundles: Bundles
+  /** @default no bundle is removed */
+  makeRoom?: MakeRoom
   /** Passes a statement, or an entry with a complete bundle, to the core. Resolves when it is durable. @throws Refusal */
   inject(topic: 'entry' | 'statement', bytes: Uint8Array): Promise<string>
 }
@@ -33,20 +35,20 @@ export class PendingSubmissions {
 
   /** @param from identifies the connection that sent the entry @throws Refusal */
   async entry(bytes: Uint8Array, from: object): Promise<EntryAnswer> {
-    const { peer, bundles, inject } = this.#init
+    const { peer, bundles, makeRoom, inject } = this.#init
     // Validate the entry before storing any part of its bundle.
     const entry = peer.checkEntry(bytes)
     if (entry instanceof Refusal) throw entry
     const table = entry.manifest.bundle
     let need = missing(table, bundles.has(table.sha256))
     // Reuse identical pieces from other bundles on this disk, so that they need not be uploaded.
-    if (need.length > 0) need = missing(table, await bundles.reuse(table))
+    if (need.length > 0) need = missing(table, await bundles.reuse(table, makeRoom))
     if (need.length > 0) {
       const pending = getOrInsert(this.#pending, from, () => new Map())
       setBounded(pending, table.sha256, table, MAX_PENDING)
       return { need }
     }
-    await bundles.unpack(table)
+    await bundles.unpack(table, makeRoom)
     const accepted = await inject('entry', bytes)
     this.#pending.get(from)?.delete(table.sha256)
     return { accepted }
@@ -62,7 +64,7 @@ export class PendingSubmissions {
       })
     if (index >= table.pieces.length)
       throw new Refusal('WrongBundle', `${name} has ${table.pieces.length} pieces, so there is no piece ${index}`)
-    if (await this.#init.bundles.store(table, index, bytes)) return
+    if (await this.#init.bundles.store(table, index, bytes, this.#init.makeRoom)) return
     const cause = `piece ${index} of ${name} does not match its hash in the entry`
     throw new Refusal('WrongBundle', cause, { fix: 'the upgrade file is damaged, so copy or pack it again' })
   }

@@ -6,9 +6,10 @@ import type { Peer } from '../../src/overlay/peer.ts'
 import type { TrustedRoot } from '../../src/overlay/protocol/events.ts'
 import { targetOf } from '../../src/overlay/protocol/lifecycle.ts'
 import { hasLeft, isLeaving, type ObjectRecord, type PeerRecord } from '../../src/overlay/protocol/record.ts'
-import { abortOf } from '../../src/overlay/rollout/target.ts'
+import { abortOf, listNextStops } from '../../src/overlay/rollout/target.ts'
 import { parseRoot } from '../../src/trust/root.ts'
 import { isLeftOut, replacedHolders } from '../../src/trust/rotation.ts'
+import { isRelease } from '../../src/upgrade/application.ts'
 import type { Entry, Manifest } from '../../src/upgrade/manifest.ts'
 import { findDowngrade, findServer, finishTarget } from '../../src/upgrade/server.ts'
 import { canRollBack } from '../bundles/rollback.ts'
@@ -80,8 +81,8 @@ export interface StatusInit
   relaying: RelaysReport | undefined
   /** Returns the rollback that was packed with an upgrade, null if it has none, or undefined if its bundle is not on this peer. */
   rollbackIn(upgrade: { content: Manifest }): string | null | undefined
-  /** Whether the bundle of an upgrade is on this peer, and comes from a service file. @default no bundle does */
-  isFromServiceFile?(upgrade: Manifest): boolean
+  /** Returns the record of a release, null if the upgrade has none, or undefined if its bundle is not on this peer. @default undefined */
+  recordIn?(upgrade: Manifest): string | null | undefined
   unavailable(object: string): Pick<ObjectStatus, 'unavailableMs' | 'unavailableAt' | 'cutCalls'>
   progress(object: string): number
 }
@@ -166,7 +167,7 @@ function plainStatus(init: StatusInit): Status {
     root: rootStatus(peer),
     log: log.chain.map((entry) => ({
       ...loggedUpgrade(peer, entry),
-      ...(init.isFromServiceFile?.(entry.manifest) === true && { fromServiceFile: true as const }),
+      ...(isFromServiceFile(entry, init) && { fromServiceFile: true as const }),
       ...(entry.hash === log.head.hash ? rollbackOf(entry, init) : {})
     })),
     fork: log.fork.map(({ version, hash }) => ({ version, hash })),
@@ -227,6 +228,11 @@ function rootStatus(peer: Peer): RootStatus {
 
 /** Caches parsed roots, because the status is requested often and roots never change. */
 const parsed = memoize((root: TrustedRoot) => parseRoot(root.bytes))
+
+function isFromServiceFile({ manifest }: Entry, { recordIn }: StatusInit): boolean {
+  const record = recordIn?.(manifest)
+  return record === undefined ? manifest.classes.every(isRelease) : record !== null
+}
 
 function loggedUpgrade(peer: Peer, entry: Entry): LoggedUpgrade {
   const { log, statements } = peer
@@ -343,6 +349,7 @@ function peerStatus(
     head,
     objects: self ? { ...own } : readableObjects(objects),
     ...waitsIn(annex),
+    ...(annex.dropsOldCode === true && findSkips(peer, record, self ? own : objects)),
     health: { ...health },
     finish: { ...finish },
     lastBackupAt: backupAt === undefined ? null : new Date(backupAt * 1000).toISOString(),
@@ -367,6 +374,22 @@ function peerStatus(
     ...(restarts === undefined ? {} : { restarts }),
     ...(ports === undefined ? {} : { ports: [...ports] })
   }
+}
+
+function findSkips(peer: Peer, record: PeerRecord, objects: PeerRecord['objects']): Pick<PeerStatus, 'skips'> {
+  const { schema } = peer.log
+  const skips = Object.entries(objects).flatMap(([object, { version, entry, highest }]) => {
+    const held = schema.at(object, version)?.entry.hash
+    if (held?.startsWith(entry) !== true || highest > version) return []
+    const subject = { peer: record.peer, labels: record.labels }
+    const stops = listNextStops(peer, object, { version, entry: held }, subject, peer.timeAt(peer.now))
+    const passed = schema
+      .versions(object)
+      .filter((one) => one.version > version && one.version < (stops.at(-1)?.version ?? 0))
+    const skipped = passed.filter((one) => !stops.includes(one) && !schema.replaced.has(one.entry.hash))
+    return skipped.length === 0 ? [] : [[object, skipped.map((one) => one.version)] as const]
+  })
+  return skips.length === 0 ? {} : { skips: Object.fromEntries(skips) }
 }
 
 function ticketNumberOf({ roots }: Peer, { ticket }: PeerRecord): number | null {

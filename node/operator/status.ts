@@ -125,6 +125,8 @@ export interface PeerStatus {
   objects: Record<string, ObjectRecord>
   /** The facts of each object's wait that its record lacks. Omitted if that peer or the reporting peer runs release 0.4.0 or older. */
   waits?: Readonly<Record<string, ReportedWait>>
+  /** The releases that each object will skip on its way to a later one. Omitted if there are none, and by releases up to 0.4.0. */
+  skips?: Record<string, number[]>
   /** Additional health data for each object: its restarts within a day and its failure rate. Peers of earlier releases omit this field. */
   health?: Record<string, ObjectHealth>
   /**
@@ -244,7 +246,7 @@ export interface LoggedUpgrade {
   migrates?: string[]
   /** The schedule of each class, while a known peer has yet to upgrade to this version. Releases up to 0.4.0 omit this field. */
   schedules?: Record<string, Schedule>
-  /** Whether the version is a release from a service file. It is set only if the peer has its bundle. */
+  /** Whether the version is a release from a service file. For a first version, it is set only if the peer has its bundle. */
   fromServiceFile?: true
   /** The rehearsal results by object. It is empty if none were recorded. */
   rehearsed: NonNullable<Manifest['rehearsed']>

@@ -57,7 +57,7 @@ export function listHosted({ log, peers }: Status, object: string): PeerStatus[]
   })
 }
 
-/** Lists the installations that lead to these upgrades. They include earlier versions, because a peer skips only replaced ones. */
+/** Lists the installations that lead to these upgrades. They include the earlier versions that a peer does not skip. */
 export function listInstallations(status: Status, wanted: readonly LoggedUpgrade[]): Installation[] {
   const open = status.log.filter((one) => endOf(status, one) === undefined)
   const goals = open.filter((one) => wanted.includes(one))
@@ -67,7 +67,10 @@ export function listInstallations(status: Status, wanted: readonly LoggedUpgrade
     const versions = open.filter((one) => lineage.includes(one))
     return listHosted(status, object).flatMap((peer) => {
       const running = peer.objects[object]?.version ?? 0
-      const path = running === 0 ? versions.slice(-1) : versions.filter(({ version }) => version > running)
+      const skipped = new Set(peer.skips?.[object])
+      const isAhead = ({ version }: LoggedUpgrade): boolean =>
+        version > running && (version === goal || !skipped.has(version))
+      const path = running === 0 ? versions.slice(-1) : versions.filter(isAhead)
       return path.map((upgrade, at) => ({
         ...{ peer, object, upgrade },
         classes: [lineage[lineage.indexOf(upgrade) - 1], upgrade].flatMap((one) => classIn(one, object) ?? []),

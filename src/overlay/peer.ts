@@ -7,7 +7,7 @@
  * fully optimized the function, which slows down the simulation of large fleets.
  */
 
-import type { Refusal } from '../errors.ts'
+import { Refusal } from '../errors.ts'
 import { formatCommand, upstart } from '../remedy.ts'
 import type { Halt } from '../schedule/guard.ts'
 import type { SmallMap } from '../small-map.ts'
@@ -134,6 +134,10 @@ export class Peer {
   /** Returns the addresses at which to dial a peer: first its direct addresses, then those through its relays. */
   dialAddresses(peer: string): readonly string[] {
     return this.membership.book.dialAddresses(peer)
+  }
+  /** The bundles that this peer does not delete to make room for others. */
+  get protectedBundles(): ReadonlySet<string> {
+    return this.#components.retention.listProtected()
   }
   /** The state of the permit, for status output and invariant checks. */
   get permit(): Readonly<PermitState> {
@@ -308,15 +312,12 @@ export class Peer {
       case 'called':
         return this.census.onCall(event.object, event.version)
       case 'piece-sent':
-        return this.pieces.onSent(event, this.now)
       case 'piece-stored':
-        return this.#onPieceStored(event)
       case 'pieces-reused':
-        return this.pieces.onReused(event)
       case 'piece-lost':
-        return this.pieces.onLost(event.bundle, event.index)
       case 'unpacked':
-        return this.#onUnpacked(event)
+      case 'make-room':
+        return this.#onBundleEvent(event)
       case 'wanted':
       case 'done':
       case 'measured':
@@ -403,6 +404,25 @@ export class Peer {
     this.#host.adopted.on(event, this.objects.get(event.name))
   }
 
+  #onBundleEvent(
+    event: EventOf<'piece-sent' | 'piece-stored' | 'pieces-reused' | 'piece-lost' | 'unpacked' | 'make-room'>
+  ): void {
+    switch (event.type) {
+      case 'piece-sent':
+        return this.pieces.onSent(event, this.now)
+      case 'piece-stored':
+        return this.#onPieceStored(event)
+      case 'pieces-reused':
+        return this.pieces.onReused(event)
+      case 'piece-lost':
+        return this.pieces.onLost(event.bundle, event.index)
+      case 'unpacked':
+        return this.#onUnpacked(event)
+      case 'make-room':
+        return this.#onMakeRoom(event)
+    }
+  }
+
   #onPieceStored(event: EventOf<'piece-stored'>): void {
     const faultySender = this.pieces.onStored(event, this.now)
     if (event.full === true) this.#components.retention.freeSpace(event.bundle)
@@ -411,6 +431,11 @@ export class Peer {
         faultySender,
         `piece ${event.index} of bundle ${event.bundle.slice(0, 12)} does not match its hash`
       )
+  }
+
+  #onMakeRoom({ request, bundle, isUploaded }: EventOf<'make-room'>): void {
+    const hasRoom = this.#components.retention.makeRoom(bundle, isUploaded)
+    this.#context.outbox.answer(request, hasRoom ? '' : new Refusal('NoSpace', 'all stored bundles are needed'))
   }
 
   #onClock(event: EventOf<'clock'>): void {

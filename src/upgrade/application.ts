@@ -3,6 +3,7 @@
  * description. `pack` compiles the description into the modules of the bundle, so the manifest has no field for it.
  */
 import { z } from 'zod'
+import type { ClassUpgrade } from './manifest.ts'
 import { commandSchema, MAX_VARIABLES, variableNameSchema } from './program-fields.ts'
 
 const MAX_PATHS = 64
@@ -64,16 +65,22 @@ export const applicationSchema = z
 
 export type Application = z.infer<typeof applicationSchema>
 
-/** Returns the name of the module that `pack` generates as an application's transform function. */
-export const installingModule = (className: string): string => `./${className}.install.js`
+// Manifests cannot gain new fields, so the names of the generated transform functions tell peers and commands what a version is.
 
-/**
- * Returns the name of the generated transform function of a rollback. The name tells `undo` whether there is a `revert` command,
- * because manifests cannot gain new fields.
- */
+/** Returns the name of the module that `pack` generates as an application's transform function. */
+export const installingModule = (className: string): string => `./${className}.upstart-install.js`
+
+/** Returns the name of the generated transform function of a rollback. */
 export const restoringModule = (className: string, hasRevert: boolean): string =>
-  `./${className}.${hasRevert ? 'revert' : 'restore'}.js`
+  `./${className}.upstart-${hasRevert ? 'revert' : 'restore'}.js`
+
+type Migrated = Pick<ClassUpgrade, 'to' | 'transform'>
 
 /** Whether a class of a rollback runs `revert` on the peers where `migrate` has changed the data. */
-export const runsRevert = ({ to, transform }: { to: string; transform: string | null }): boolean =>
-  `./${transform}` === restoringModule(to, true)
+export const runsRevert = ({ to, transform }: Migrated): boolean => `./${transform}` === restoringModule(to, true)
+
+/** Whether a version is a release of an application. The first version of a class has no transform function, and does not count. */
+export const isRelease = ({ to, transform }: Migrated): boolean => `./${transform}` === installingModule(to)
+
+export const isReleaseRollback = (upgrade: Migrated): boolean =>
+  `./${upgrade.transform}` === restoringModule(upgrade.to, false) || runsRevert(upgrade)

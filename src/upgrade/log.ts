@@ -121,6 +121,11 @@ export class UpgradeLog {
 
   /** Whether this entry would become the head of the undisputed chain. Operators can inject only such entries. */
   wouldBecomeHead(entry: Entry): boolean {
+    // The usual case needs no second copy of the upgrade log.
+    if (entry.parent === this.head.hash && this.fork.length === 0 && entry.manifest.replaces === undefined) {
+      this.check(entry)
+      return true
+    }
     const trial = new UpgradeLog(this.fleet)
     for (const one of this.#state.entries.values()) trial.add(one)
     trial.add(entry)

@@ -15,6 +15,7 @@ import { ITS_HOST, option, step, upstart } from '../../../src/remedy.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { UpgradeLog } from '../../../src/upgrade/log.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
+import { findWay } from '../../../src/upgrade/skipping.ts'
 import { STATE_FILE } from '../../sqlite/object-state.ts'
 import { SQLITE_BUSY, sqliteCodeOf } from '../../sqlite/sqlite.ts'
 import { storeFile } from '../../store/data-directory.ts'
@@ -188,7 +189,7 @@ function checkVersion(
 ): void {
   const schema = log.schemaOf(hash)
   const target = schema.at(object, content.version)
-  if (version < content.version && target !== undefined && schema.wayTo(object, target, entry) !== undefined) return
+  if (version < content.version && target !== undefined && findWay(schema, object, target, { version, entry })) return
   const before = schema.versions(object).findLast((one) => one.version < content.version)?.version
   throw new Refusal(
     'StaleParent',

@@ -11,6 +11,7 @@ import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import { installingModule } from '../../../src/upgrade/application.ts'
 import type { ClassUpgrade, Manifest } from '../../../src/upgrade/manifest.ts'
 import { findServer, findUnit } from '../../../src/upgrade/server.ts'
+import { findWay, listStops } from '../../../src/upgrade/skipping.ts'
 import { type LineageVersion, Schema } from '../../../src/upgrade/version-schema.ts'
 import { isProgram } from '../../authoring/pack/former-code.ts'
 import { toLogEntry } from '../../authoring/pack/parent-files.ts'
@@ -142,7 +143,7 @@ class ServicePlanner {
     return plans
   }
 
-  /** Returns the version from which a peer takes the new one. A peer that lags behind takes the versions in between first. */
+  /** Returns the version from which a peer takes the new one. A peer that lags behind may take other versions first. */
   #findPredecessor({ objects }: PeerStatus): Version | undefined {
     const { object, upgrade, version } = this.#target
     const own = objects[object]
@@ -151,13 +152,9 @@ class ServicePlanner {
       const same = entry.manifest.classes.filter(({ from, to }) => from === upgrade.from || to === upgrade.from)
       return same.map((one) => ({ version: entry.version, upgrade: one, entry }))
     })
-    let held = [...this.#schema.versions(object), ...rivals].find(({ entry }) => entry.hash.startsWith(own.entry))
-    for (let at = { version: own.version, entry: held?.entry.hash ?? own.entry }; ; ) {
-      const next = this.#schema.stepFrom(object, at)?.target
-      if (next === undefined || next.version === version) return held
-      held = next
-      at = { version: next.version, entry: next.entry.hash }
-    }
+    const held = [...this.#schema.versions(object), ...rivals].find(({ entry }) => entry.hash.startsWith(own.entry))
+    const stops = listStops(this.#schema, object, { version: own.version, entry: held?.entry.hash ?? own.entry })
+    return stops.findLast((one) => one.version < version) ?? held
   }
 
   async #judge(old: Version | undefined, isEarlier: boolean): Promise<Verdict> {
@@ -169,7 +166,8 @@ class ServicePlanner {
       const changes = ['it is installed wherever the schedule selects the peer']
       return { changes, restarts: false, reasons: ['a first version stops nothing'], triedHooks, isTrialAdvisory }
     }
-    const { transform } = this.#schema.wayTo(target.object, target, old.entry.hash) ?? {}
+    const { transform } =
+      findWay(this.#schema, target.object, target, { version: old.version, entry: old.entry.hash }) ?? {}
     const migrates = transform !== null
     // The transform function of an application installs its code, and only its own tool knows whether it will change data.
     if (`./${transform}` === installingModule(target.upgrade.to)) {

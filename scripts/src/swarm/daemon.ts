@@ -38,7 +38,8 @@ const ANNEX = {
   takesTurns: true,
   repairsInTurn: true,
   publishesWaits: true,
-  takesAcceptances: true
+  takesAcceptances: true,
+  dropsOldCode: true
 } as const
 
 export interface DaemonHost {

@@ -38,6 +38,8 @@ export interface HolderSearch {
   at: number | undefined
   backoffMs: number
   count: number
+  /** When the search began, or undefined if a piece has arrived since. */
+  since: number | undefined
   /** The keeper that is being dialled for the next request. */
   dialledKeeper: string | undefined
 }

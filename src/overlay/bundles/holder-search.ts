@@ -22,8 +22,9 @@ export interface Searcher {
 export function searchHolder(searcher: Searcher, bundle: Bundle, now: number): Choice | number {
   const { context, hours } = searcher
   const { roundMaxMs, keepMs, pieceTimeoutMs } = context.limits
-  bundle.search ??= { at: undefined, backoffMs: pieceTimeoutMs, count: 0, dialledKeeper: undefined }
+  bundle.search ??= { at: undefined, backoffMs: pieceTimeoutMs, count: 0, since: undefined, dialledKeeper: undefined }
   const { search } = bundle
+  search.since ??= now
   // Wait less than `keepMs`. Otherwise a holder that does not need the bundle could delete it between two requests.
   const mostMs = Math.max(Math.min(roundMaxMs, keepMs / 2), pieceTimeoutMs, hours?.pauseMs(bundle.version) ?? 0)
   // The wait ends early if the version is hastened, a later version arrives, or the clock is set.

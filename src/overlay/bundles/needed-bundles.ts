@@ -1,16 +1,20 @@
 /**
  * Computes the bundles that a peer needs for itself (SPEC B1). The peer needs the bundles of the versions that it runs or will
- * upgrade through. It also needs the bundles with the simulation objects that it hosts or may need for its own calls.
+ * install. It also needs the bundles with the simulation objects that it hosts or may need for its own calls. A `subtype` link has no
+ * code, so it needs no bundle.
  *
  * No bundle is kept for clients outside the fleet. Such a client can call an old version only while the called peer hosts the
  * simulation object for that version.
  */
 import { PHRASES } from '../../earlier-releases.ts'
 import { formatTime } from '../../schedule/duration.ts'
+import { isReleaseRollback } from '../../upgrade/application.ts'
 import type { UpgradeLog } from '../../upgrade/log.ts'
-import type { Entry } from '../../upgrade/manifest.ts'
+import type { ClassUpgrade, Entry } from '../../upgrade/manifest.ts'
 import { missingPermissions, NETWORK, OUTSIDE_NETWORK } from '../../upgrade/permissions.ts'
+import { releaseOf } from '../../upgrade/same-release.ts'
 import { findServer } from '../../upgrade/server.ts'
+import { listStops } from '../../upgrade/skipping.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
 import type { ObjectState } from '../protocol/lifecycle.ts'
 import type { ObjectView } from '../protocol/peer-context.ts'
@@ -27,6 +31,11 @@ export function pendingVersion({ current, phase }: ObjectState): number {
   // Compare entries, because a version on another branch of a fork may have the same number.
   return 'entry' in phase && phase.entry !== current?.entry ? phase.target : 0
 }
+
+/** Whether the upgrade after a version is needed in order to serve that version. */
+type PastRule = (upgrade: ClassUpgrade) => boolean
+
+const hasPastCode: PastRule = ({ past }) => past !== null && past !== 'subtype'
 
 /** Returns the priority of each needed bundle. Within each base priority, the oldest version is fetched first. */
 export function neededBundles(log: UpgradeLog, objects: Iterable<NeedingObject>): Map<string, number> {
@@ -47,70 +56,115 @@ export function neededBundles(log: UpgradeLog, objects: Iterable<NeedingObject>)
     if (newest !== undefined) for (const one of upgradePath(object, newest, log)) add(one.entry, OTHERS)
     if (current === null) continue
     add(log.get(current.entry), OTHERS)
+    if (newest !== undefined) add(findRollbackSource(log, lineage, newest), OTHERS)
     // The `afterAbort` hook is in the bundle of the version that was not installed.
     if (handedOver !== undefined) add(log.get(handedOver.entry), OTHERS)
     for (const version of futures) add(log.get(simulated?.[version] ?? ''), OTHERS)
     const schema = log.schemaOf(current.entry)
-    for (const one of bringingPast(schema.versions(lineage), object.pastOf(current.version))) add(one.entry, OTHERS)
+    const past = bringingPast(schema.versions(lineage), object.pastOf(current.version), hasPastCode)
+    for (const one of past) add(one.entry, OTHERS)
     for (const { className, version } of callsOf(schema.at(lineage, current.version)))
-      for (const one of log.schema.versions(log.schema.lineageOf(className) ?? ''))
-        if (one.version >= version) add(one.entry, OTHERS)
+      for (const one of listCalleeCode(log.schema.versions(log.schema.lineageOf(className) ?? ''), version))
+        add(one.entry, OTHERS)
   }
   return needed
 }
 
+/** Returns the bundles that releases up to 0.4.0 need for these objects although the bundles have no code that they run (SPEC B3). */
+export function neededByEarlierReleases(log: UpgradeLog, objects: Iterable<NeedingObject>): Set<string> {
+  const found: LineageVersion[] = []
+  for (const object of objects) {
+    const { current, object: lineage } = object.state
+    const versions = log.schema.versions(lineage)
+    for (const one of [current, versions.at(-1)])
+      if (one != null) found.push(...bringingPast(versions, object.pastOf(one.version), () => true))
+    for (const { className, version } of callsOf(log.schema.at(lineage, current?.version ?? 0)))
+      found.push(...log.schema.versions(log.schema.lineageOf(className) ?? '').filter((one) => one.version >= version))
+  }
+  return new Set(found.map(({ entry }) => entry.manifest.bundle.sha256))
+}
+
+/** Returns the versions of a called class that have an adapter for its caller, and the newest one, which says how calls are routed. */
+const listCalleeCode = (versions: readonly LineageVersion[], called: number): LineageVersion[] =>
+  versions.filter(
+    (one) => one.version === called || one === versions.at(-1) || (one.version > called && hasPastCode(one.upgrade))
+  )
+
 /**
- * Returns the upgrades whose code an object needs to reach `target`: the upgrade for each step, and the upgrades that contain
- * the past simulation objects that the object will serve. A replaced upgrade is skipped unless it contains one of these
- * simulation objects. A node on another branch of a fork goes directly to `target` (SPEC R3), so it needs all past simulation
- * objects.
+ * Returns the earlier upgrade that belongs to a rollback. A correction without a migration inherits the rollback of the version that
+ * it replaces. The rollback of a release restores a version that late peers install first, and whose record `deploy` reads.
+ */
+function findRollbackSource(log: UpgradeLog, lineage: string, newest: LineageVersion): Entry | undefined {
+  const { upgrade, entry } = newest
+  if (upgrade.transform === null && upgrade.past !== null && entry.manifest.replaces?.includes(entry.parent) === true)
+    return log.get(entry.parent)
+  let origin = newest
+  while (isReleaseRollback(origin.upgrade)) {
+    const restored = log.schema.at(lineage, releaseOf(origin.upgrade.object) ?? 0)
+    if (restored === undefined || restored.version >= origin.version) break
+    origin = restored
+  }
+  return origin.entry
+}
+
+/**
+ * Returns the upgrades whose code an object needs to reach `target`: the upgrade for each step that it does not skip, and the
+ * upgrades that contain the past simulation objects that the object will serve. A node on another branch of a fork goes directly
+ * to `target` (SPEC R3), so it needs all past simulation objects.
  */
 export function upgradePath(object: NeedingObject, target: LineageVersion, log: UpgradeLog): LineageVersion[] {
   const { schema } = log
-  const { current } = object.state
-  const versions = schema.versions(object.state.object)
-  const needed = bringingPast(versions, object.pastOf(target.version))
-  const path: LineageVersion[] = []
-  for (const one of versions) {
-    if (one.version > target.version) break
-    const isStep = current !== null && one.version > current.version && !schema.replaced.has(one.entry.hash)
-    if (one.version === target.version || isStep || needed.includes(one)) path.push(one)
-  }
-  return path
+  const { current, object: lineage } = object.state
+  const versions = schema.versions(lineage)
+  const stops = current === null ? NONE : listStops(schema, lineage, current, target.version)
+  const past = bringingPast(versions, object.pastOf(target.version), hasPastCode)
+  return versions.filter((one) => one.version === target.version || stops.includes(one) || past.includes(one))
 }
 
 /**
  * Returns the upgrades that contain the past simulation objects for these versions. The simulation object for a version is in
  * the upgrade that follows that version.
  */
-function bringingPast(versions: readonly LineageVersion[], past: readonly number[]): readonly LineageVersion[] {
+function bringingPast(
+  versions: readonly LineageVersion[],
+  past: readonly number[],
+  isNeeded: PastRule
+): readonly LineageVersion[] {
   if (past.length === 0) return NONE
   const bringing: LineageVersion[] = []
   let next = 0
   // Both lists are in ascending order.
   for (const version of past) {
     while (next < versions.length && versions[next]!.version <= version) next += 1
-    if (next < versions.length) bringing.push(versions[next]!)
+    if (next < versions.length && isNeeded(versions[next]!.upgrade)) bringing.push(versions[next]!)
   }
   return bringing
 }
+
+/** Returns the first version on the way to `target` whose bundle is not unpacked yet. */
+export const findUnready = (
+  object: NeedingObject,
+  target: LineageVersion,
+  { log, pieces }: { log: UpgradeLog; pieces: PieceTransfer }
+): LineageVersion | undefined =>
+  upgradePath(object, target, log).find(({ entry }) => !pieces.isReady(entry.manifest.bundle.sha256))
 
 /** Returns why an upgrade to `target` is waiting for a bundle, or undefined if all its bundles are unpacked. */
 export function missingBundle(
   object: NeedingObject,
   target: LineageVersion,
-  { log, pieces }: { log: UpgradeLog; pieces: PieceTransfer }
+  host: { log: UpgradeLog; pieces: PieceTransfer }
 ): string | undefined {
-  for (const { version, entry } of upgradePath(object, target, log)) {
-    const { sha256 } = entry.manifest.bundle
-    if (pieces.isReady(sha256)) continue
-    const [held, all] = pieces.pieceCounts(sha256)
-    const trouble = pieces.isDiskFull(sha256) ? '; its disk is full: free up space, or raise --bundle-quota' : ''
-    const sentAt = pieces.sendsAt(version)
-    const hours = sentAt === undefined ? '' : `; upload hours begin at ${formatTime(sentAt)}`
-    return `fetches the bundle of version ${version}: ${held} of ${all} pieces${trouble}${hours}`
-  }
-  return undefined
+  const unready = findUnready(object, target, host)
+  if (unready === undefined) return undefined
+  const { pieces } = host
+  const { version, entry } = unready
+  const { sha256 } = entry.manifest.bundle
+  const [held, all] = pieces.pieceCounts(sha256)
+  const trouble = pieces.isDiskFull(sha256) ? '; its disk is full: free up space, or raise --bundle-quota' : ''
+  const sentAt = pieces.sendsAt(version)
+  const hours = sentAt === undefined ? '' : `; upload hours begin at ${formatTime(sentAt)}`
+  return `fetches the bundle of version ${version}: ${held} of ${all} pieces${trouble}${hours}`
 }
 
 /** Returns why this peer may not run an upgrade's code, or undefined if its operator grants all required permissions (SPEC H11). */

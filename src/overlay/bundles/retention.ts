@@ -3,8 +3,9 @@
  * also stores the bundles for which it is a keeper (`keepers.ts`), for the benefit of peers that join late or return after
  * downtime.
  *
- * A peer needs the bundles of the newest upgrade, of the versions that it runs or will upgrade through, and of the simulation
- * objects that it hosts or may need for its own calls (`needed-bundles.ts`).
+ * A peer needs the bundles of the newest upgrade, of the versions that it runs or will install, and of the simulation objects that
+ * it hosts or may need for its own calls (`needed-bundles.ts`). Releases that every peer skips have no keepers. Peers of earlier
+ * releases need more, so while such a peer is known, this peer deletes none of those bundles.
  *
  * Any other bundle is deleted once it has been neither needed nor requested for `keepMs` (ten minutes by default). If the disk
  * is full, unneeded bundles are deleted at once, followed by the bundles that are kept for other peers. A needed bundle is
@@ -12,11 +13,13 @@
  */
 
 import { listOf, SmallMap, SmallSet } from '../../small-map.ts'
+import { listSuperseded } from '../../upgrade/skipping.ts'
 import type { View } from '../gossip/view.ts'
 import type { Membership } from '../membership/membership.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
+import { isWrittenOff, type SignedRecord } from '../protocol/record.ts'
 import { isKeeper } from './keepers.ts'
-import { neededBundles, pendingVersion } from './needed-bundles.ts'
+import { neededBundles, neededByEarlierReleases, pendingVersion } from './needed-bundles.ts'
 import { PieceTransfer } from './transfer.ts'
 
 /**
@@ -29,6 +32,7 @@ export const PATIENCE_MS = 10 * 60_000
 /** A bundle counts as being downloaded by another peer for this long after the last request for one of its pieces. */
 const FETCHING_MS = 10 * 60_000
 const NOTHING: readonly unknown[] = []
+const NO_BUNDLES: ReadonlySet<string> = new Set()
 /** The base priority of bundles that are only kept for other peers. They are fetched after all needed bundles. */
 const KEEPER_PRIORITY = 2_000_000
 
@@ -108,48 +112,75 @@ export class BundleRetention {
     return sole === undefined ? undefined : `waits until a neighbour holds the bundle of version ${sole.version}`
   }
 
+  /** Returns the bundles that are not deleted even if the disk is full. */
+  listProtected(): ReadonlySet<string> {
+    return new Set([...this.#listPinned(), ...neededBundles(this.#context.log, this.#context.hosted).keys()])
+  }
+
+  /** Returns the bundles that only peers of earlier releases need, if such a peer is known. A peer without an annex may be one. */
+  #listPinned(): ReadonlySet<string> {
+    const { log, hosted, self, statements } = this.#context
+    const pinned = neededByEarlierReleases(log, hosted)
+    if (pinned.size === 0) return pinned
+    const { annexes } = this.#view
+    const isEarlier = ({ record }: SignedRecord): boolean =>
+      record.peer !== self && annexes.get(record.peer)?.annex.dropsOldCode !== true && !isWrittenOff(record, statements)
+    return this.#view.all().some(isEarlier) ? pinned : NO_BUNDLES
+  }
+
   /**
-   * Removes one bundle because the disk was too full for `sha256`, whose transfer is then retried. The bundle that
-   * has been unneeded the longest is removed first. If there is no unneeded bundle and `sha256` is needed, the oldest bundle
-   * that is kept for other peers is removed.
+   * Removes one bundle to make room for `sha256`, and returns whether there was one to remove. The bundle that has been unneeded
+   * the longest goes first. If there is none, and `sha256` is needed or uploaded, the oldest copy for other peers is removed.
    */
-  freeSpace(sha256: string): void {
-    const idle = [...this.#idleSince].sort((a, b) => a[1] - b[1]).map(([one]) => one)
-    for (const one of idle) {
-      if (one === sha256 || !this.pieces.remove(one)) continue
-      this.#idleSince.delete(one)
-      return
-    }
+  makeRoom(sha256: string, isUploaded: boolean): boolean {
     const { log, hosted } = this.#context
-    const needed = neededBundles(log, hosted)
-    const evict = (one: string): boolean => !needed.has(one) && this.pieces.hasPieces(one) && this.pieces.remove(one)
-    const all = [...log.entries()].map(({ manifest }) => manifest.bundle.sha256)
-    const evicted = needed.has(sha256) ? all.find(evict) : sha256
-    if (evicted === undefined) return
-    if (evicted === sha256) evict(evicted)
-    this.#evicted.add(evicted)
-    this.pieces.setPriority(evicted, undefined, false)
+    const kept = this.listProtected()
+    const remove = (one: string): boolean =>
+      one !== sha256 && !kept.has(one) && this.pieces.hasPieces(one) && this.pieces.remove(one)
+    const idle = [...this.#idleSince].sort((a, b) => a[1] - b[1]).find(([one]) => remove(one))
+    if (idle !== undefined) return this.#idleSince.delete(idle[0])
+    if (!isUploaded && !neededBundles(log, hosted).has(sha256)) return false
+    const evicted = [...log.entries()].map(({ manifest }) => manifest.bundle.sha256).find(remove)
+    if (evicted !== undefined) this.#stopKeeping(evicted)
+    return evicted !== undefined
+  }
+
+  /** Handles a write that has failed because the disk was full. A copy for other peers that does not fit is given up. */
+  freeSpace(sha256: string): void {
+    const { log, hosted } = this.#context
+    if (this.makeRoom(sha256, false) || neededBundles(log, hosted).has(sha256)) return
+    const [held, all] = this.pieces.pieceCounts(sha256)
+    if (held > 0 && (held < all || !this.#listPinned().has(sha256))) this.pieces.remove(sha256)
+    this.#stopKeeping(sha256)
+  }
+
+  #stopKeeping(sha256: string): void {
+    this.#evicted.add(sha256)
+    this.#idleSince.delete(sha256)
+    this.pieces.setPriority(sha256, undefined, false)
   }
 
   #assignDuties(now: number): void {
     const { log, statements } = this.#context
     const { pieces } = this
     const needed = neededBundles(log, this.#context.hosted)
+    const superseded = listSuperseded(log.schema)
     const kept = new Set<string>()
     this.#hasUnneeded = false
     for (const entry of log.entries()) {
       const { sha256 } = entry.manifest.bundle
       if (needed.has(sha256)) continue
       this.#hasUnneeded = true
-      const mayKeep = !statements.forgotten(entry.hash) && !this.#evicted.has(sha256)
+      const mayKeep = !statements.forgotten(entry.hash) && !this.#evicted.has(sha256) && !superseded.has(entry)
       if (mayKeep && this.#isKeeperOf(sha256)) kept.add(sha256)
     }
+    const pinned = this.#hasUnneeded ? this.#listPinned() : NO_BUNDLES
     // This needs a second loop, because two entries may name the same bundle. The bundle is kept if either entry requires it.
     for (const entry of log.entries()) {
       const { sha256 } = entry.manifest.bundle
       const priority = needed.get(sha256) ?? (kept.has(sha256) ? KEEPER_PRIORITY + entry.version : undefined)
       pieces.setPriority(sha256, priority, needed.has(sha256))
-      if (priority !== undefined || !pieces.hasPieces(sha256)) this.#idleSince.delete(sha256)
+      if (priority !== undefined || pinned.has(sha256) || !pieces.hasPieces(sha256)) this.#idleSince.delete(sha256)
       else if (!this.#idleSince.has(sha256)) this.#idleSince.set(sha256, now)
     }
   }
@@ -172,7 +203,8 @@ export class BundleRetention {
     for (const [sha256, since] of this.#idleSince) {
       const at = Math.max(since, this.pieces.lastRequestedAt(sha256)) + this.#context.limits.keepMs
       if (at > now) next = Math.min(next, at)
-      else if (this.pieces.remove(sha256)) this.#idleSince.delete(sha256)
+      // A peer of an earlier release may have appeared since the last assignment.
+      else if (this.#listPinned().has(sha256) || this.pieces.remove(sha256)) this.#idleSince.delete(sha256)
       else {
         // The bundle is being written or unpacked, so try again later.
         this.#idleSince.set(sha256, now)

@@ -19,6 +19,7 @@ import {
   countHoldersOf,
   createBundle,
   createRequest,
+  isWanted,
   lengthOf,
   type Stored,
   superSeed
@@ -113,6 +114,13 @@ export class PieceTransfer {
     if (bundle === undefined || bundle.priority === Number.POSITIVE_INFINITY || bundle.unpacking === 'done')
       return false
     return piece === undefined ? bundle.isNeeded : !bundle.held.has(piece)
+  }
+  /** Returns since when this peer has been asking in vain for the missing pieces of a bundle, or undefined if it is not. */
+  soughtSince(sha256: string): number | undefined {
+    const bundle = this.#bundles.get(sha256)
+    if (bundle === undefined || !isWanted(bundle) || !bundle.search?.count) return undefined
+    const isOffered = bundle.holders.some((pieces) => !pieces.isSubsetOf(bundle.held))
+    return isOffered || this.sendsAt(bundle.version) !== undefined ? undefined : bundle.search.since
   }
   isDiskFull(sha256: string): boolean {
     return this.#bundles.get(sha256)?.isDiskFull === true
@@ -372,7 +380,8 @@ export class PieceTransfer {
       this.arrivals += 1
       this.#context.report('bundles')
     }
-    if (search !== undefined) bundle.search = { ...search, at: undefined, backoffMs: limits.pieceTimeoutMs }
+    if (search !== undefined)
+      bundle.search = { ...search, at: undefined, since: undefined, backoffMs: limits.pieceTimeoutMs }
     // Another bundle that is being fetched may have pieces in common with this one.
     if (held.isWhole) {
       this.#requests.searchAgain()

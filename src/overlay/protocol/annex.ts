@@ -82,7 +82,9 @@ const peerFields = {
   /** Whether the peer publishes the facts of its waits. Releases up to 0.4.0 state them only in sentences, and lack this field. */
   publishesWaits: lenient(z.boolean()),
   /** Whether the peer reads the acceptances of single findings. Releases up to 0.3.0 do not, and lack this field. */
-  takesAcceptances: lenient(z.boolean())
+  takesAcceptances: lenient(z.boolean()),
+  /** Whether the peer does without the bundles of older versions that have no adapter. Releases up to 0.4.0 lack this field. */
+  dropsOldCode: lenient(z.boolean())
 }
 
 /** The figures that guards read. If an object's figures are omitted, guards use the counts in the record instead (SPEC S52). */

@@ -357,6 +357,8 @@ export type Event =
       /** How many of the other calls got a 4xx status. It is omitted if there were no HTTP responses to judge. */
       rejected?: number
     }
+  /** A write to a bundle does not fit. The core responds with an `answer`, which is a refusal unless it has removed another bundle. */
+  | { type: 'make-room'; request: number; bundle: string; isUploaded: boolean }
   /** A local program blocks or unblocks upgrades. The core responds with an `answer` that has the same request number. */
   | { type: 'lock'; request: number; name: string; reason: string; forMs: number }
   | { type: 'unlock'; request: number; name: string }

@@ -1,16 +1,18 @@
 /**
- * Chooses the version that an object upgrades to (SPEC L1, L5, L11). An installed object always takes the next version. A new
- * object takes the newest version that its schedule allows now (S10). There is no target if the version is in a disputed fork,
- * has failed on this peer, is aborted, or builds on an aborted version.
+ * Chooses the version that an object upgrades to (SPEC L1, L5, L11). An installed object takes the next version that it may not
+ * skip (L26). A new object takes the newest version that its schedule allows now (S10). There is no target if the version is in a
+ * disputed fork, has failed on this peer, is aborted, or builds on an aborted version.
  */
 
 import { evaluate } from '../../schedule/conditions.ts'
 import { type ConstraintFacts, evaluateConstraints } from '../../schedule/constraints.ts'
-import type { Statement } from '../../statements/statement.ts'
+import type { PauseSubject, Statement } from '../../statements/statement.ts'
 import type { StatementSet } from '../../statements/statement-set.ts'
+import { isRelease, isReleaseRollback } from '../../upgrade/application.ts'
 import type { UpgradeLog } from '../../upgrade/log.ts'
 import type { Entry } from '../../upgrade/manifest.ts'
 import { type Accepted, type FindingLevel, isAccepted, isFindingAccepted } from '../../upgrade/peer-rehearsal.ts'
+import { type HeldVersion, listStops } from '../../upgrade/skipping.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
 import type { Failure, ObjectState } from '../protocol/lifecycle.ts'
 import { type AdoptedClasses, adoptedVersion } from './adoptions.ts'
@@ -89,7 +91,7 @@ export function failureOf(knowledge: Knowledge, state: ObjectState, entry: strin
 }
 
 export function chooseTarget(state: ObjectState, knowledge: ScheduleContext, now: number): Choice {
-  if (state.current !== null) return nextTarget(state, state.current, knowledge)
+  if (state.current !== null) return nextTarget(state, state.current, knowledge, now)
   return knowledge.adopted.all.has(state.object) ? adoptionTarget(state, knowledge) : firstTarget(state, knowledge, now)
 }
 
@@ -155,7 +157,30 @@ function waitFor(one: LineageVersion, object: string, context: ScheduleContext, 
   return verdict.go ? 0 : (verdict.inMs ?? Number.POSITIVE_INFINITY)
 }
 
-function nextTarget(state: ObjectState, held: { version: number; entry: string }, knowledge: Knowledge): Choice {
+/**
+ * Returns the versions that a peer will install, in order, as far as no abort applies. A peer does not skip a version that has a
+ * pause of its own, because later releases contain the changes that the operator wants to hold back.
+ * @param time the fleet's time, in Unix milliseconds
+ */
+export function listNextStops(
+  knowledge: Pick<Knowledge, 'log' | 'statements'>,
+  object: string,
+  held: HeldVersion,
+  peer: Omit<PauseSubject, 'classes'>,
+  time: number
+): LineageVersion[] {
+  const { log, statements } = knowledge
+  const isOpen = ({ entry }: LineageVersion): boolean => abortOf(knowledge, entry) === undefined
+  const last = log.schema.versions(object).findLast((one) => one.version <= held.version || isOpen(one))
+  const isPaused = ({ entry, upgrade }: LineageVersion): boolean =>
+    statements.mayHave('pause') &&
+    statements
+      .pauses(entry.hash, time, { ...peer, classes: [upgrade.from, upgrade.to] })
+      .some(({ body }) => body.what === 'pause' && body.target !== null)
+  return listStops(log.schema, object, held, last?.version ?? 0, isPaused)
+}
+
+function nextTarget(state: ObjectState, held: HeldVersion, knowledge: ScheduleContext, now: number): Choice {
   const step = knowledge.log.schema.stepFrom(state.object, held)
   if (step === undefined) return { target: undefined, reason: '' }
   const { target, way } = step
@@ -166,8 +191,13 @@ function nextTarget(state: ObjectState, held: { version: number; entry: string }
     const reason = `version ${target.version} has no upgrade path from version ${held.version} (${held.entry.slice(0, 12)}), which runs here; replace version ${target.version} with a version that has such a path`
     return { target: undefined, reason: isOnChain || knowledge.log.fork.length === 0 ? reason : '' }
   }
-  const obstacle = obstacleTo(target, state, knowledge)
-  return obstacle === undefined ? { target } : { target: undefined, reason: obstacle }
+  const { self: peer, labels } = knowledge
+  // A future simulation object hands its state only to the migration of its own version.
+  const maySkip = state.futures.length === 0 && (isRelease(target.upgrade) || isReleaseRollback(target.upgrade))
+  const stops = maySkip ? listNextStops(knowledge, state.object, held, { peer, labels }, knowledge.fleetTime(now)) : []
+  const next = stops[0] ?? target
+  const obstacle = obstacleTo(next, state, knowledge)
+  return obstacle === undefined ? { target: next } : { target: undefined, reason: obstacle }
 }
 
 function obstacleTo(one: LineageVersion, state: ObjectState, knowledge: Knowledge): string | undefined {

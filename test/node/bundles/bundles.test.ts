@@ -279,6 +279,21 @@ describe('the bundle store', () => {
     assert.ok(!existsSync(join(directory, bundle)))
   })
 
+  it('writes that exceed the quota together ask for room once, and then succeed', async () => {
+    const other = await sample([0, 1, 2, 3])
+    const bundles = await open({ quotaBytes: table.length + 1000 })
+    await storeAll(bundles)
+    const asked: string[] = []
+    const makeRoom = async (needed: string): Promise<boolean> => {
+      asked.push(needed)
+      void bundles.remove(bundle)
+      return true
+    }
+    const stored = await Promise.all([0, 1].map((at) => bundles.store(other.table, at, other.piece(at), makeRoom)))
+    assert.deepEqual([stored, asked], [[true, true], [other.table.sha256]])
+    assert.deepEqual(indexes(bundles.has(bundle)), [])
+  })
+
   it("pieces shared with another bundle are verified and reused, and survive that bundle's removal", async () => {
     const bundles = await open()
     await storeAll(bundles)

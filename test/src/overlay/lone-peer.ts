@@ -48,6 +48,8 @@ export class LonePeer {
   past = true
   /** Whether new upgrades lack a migration. */
   keepsData = false
+  /** Whether new upgrades are releases of a service file. */
+  isRelease = false
   /** The condition under which their future SOs start without a call. */
   simulate: Condition | undefined
   readonly #rivals: Entry[] = []
@@ -94,6 +96,7 @@ export class LonePeer {
       future: true,
       past: this.past,
       keepsData: this.keepsData,
+      isRelease: this.isRelease,
       replaces,
       needs
     })

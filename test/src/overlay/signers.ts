@@ -11,6 +11,7 @@ import { hash53 } from '../../../src/overlay/protocol/record-signing.ts'
 import type { Condition, Schedule } from '../../../src/schedule/schedule.ts'
 import type { Statement, StatementBody } from '../../../src/statements/statement.ts'
 import type { Ticket } from '../../../src/trust/ticket.ts'
+import { installingModule } from '../../../src/upgrade/application.ts'
 import { type ClassUpgrade, type Entry, MIN_PIECE_BYTES } from '../../../src/upgrade/manifest.ts'
 import type { AcceptanceBody } from '../../../src/upgrade/peer-rehearsal.ts'
 import type { Needs } from '../../../src/upgrade/permissions.ts'
@@ -19,6 +20,8 @@ export const hash64 = (text: string): string => createHash('sha256').update(text
 
 export interface EntryRequest {
   keepsData?: boolean
+  /** Whether the entry is a release of a service file, which has a generated migration and no adapters. */
+  isRelease?: boolean
   /** One class of each: Av1, Av2 … */
   lineages: string[]
   schedule: Schedule
@@ -113,7 +116,9 @@ export class Signers {
       // From every earlier entry, since a peer may be that far behind.
       ...(replaces === undefined
         ? {}
-        : { ways: this.entries.map(({ hash }) => ({ entry: hash, transform: 'transform.js' })) })
+        : { ways: this.entries.map(({ hash }) => ({ entry: hash, transform: 'transform.js' })) }),
+      ...(request.isRelease === true &&
+        !isFirst && { transform: installingModule(`${lineage}v${version}`).slice(2), future: null, past: 'subtype' })
     }
   }
 

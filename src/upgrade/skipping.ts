@@ -1,0 +1,96 @@
+/**
+ * Decides which releases of a service file a peer skips (SPEC L26). Each release brings the application's own migration tool, which
+ * converts the data of any earlier release. The rule reads only the manifests, so it works when the bundles are gone.
+ *
+ * Whether an entry is valid never depends on this rule, because peers of all releases have to judge the upgrade log alike.
+ */
+import { memoize } from '../caches.ts'
+import { isRelease, isReleaseRollback, runsRevert } from './application.ts'
+import type { Entry } from './manifest.ts'
+import type { LineageVersion, Schema, Step } from './version-schema.ts'
+
+export interface HeldVersion {
+  version: number
+  entry: string
+}
+
+interface Hop {
+  target: LineageVersion
+  isSkippable: boolean
+}
+
+/** Whether the step to a version only replaces the code, or runs a migration that any later release runs too. */
+function isSkippable(schema: Schema, lineage: string, target: LineageVersion, from: string): boolean {
+  const { upgrade } = target
+  if (!isRelease(upgrade) && !isReleaseRollback(upgrade)) return false
+  const way = schema.wayTo(lineage, target, from)
+  return way !== undefined && !runsRevert({ to: upgrade.to, transform: way.transform })
+}
+
+/** A rollback that has a way from an earlier version makes the releases in between needless. Removes those from the end of `hops`. */
+function dropBypassed(hops: Hop[], held: HeldVersion, { upgrade: { ways = [] } }: LineageVersion): void {
+  for (let count = hops.length - 1; count >= 0 && hops[count]!.isSkippable; count--) {
+    const from = hops[count - 1]?.target.entry.hash ?? held.entry
+    if (ways.some(({ entry }) => entry === from)) hops.length = count
+  }
+}
+
+/**
+ * Returns the versions that a peer installs, in order, to get from `held` to the newest version that is not replaced.
+ * @param last the highest version to consider
+ * @param mustStop whether the peer has a reason of its own not to skip a version
+ */
+export function listStops(
+  schema: Schema,
+  lineage: string,
+  held: HeldVersion,
+  last = Number.POSITIVE_INFINITY,
+  mustStop: (one: LineageVersion) => boolean = () => false
+): LineageVersion[] {
+  const hops: Hop[] = []
+  for (const target of schema.versions(lineage)) {
+    if (target.version <= held.version || target.version > last || schema.replaced.has(target.entry.hash)) continue
+    if (isReleaseRollback(target.upgrade)) dropBypassed(hops, held, target)
+    const from = hops.at(-1)?.target.entry.hash ?? held.entry
+    hops.push({ target, isSkippable: isSkippable(schema, lineage, target, from) && !mustStop(target) })
+  }
+  const stops: LineageVersion[] = []
+  /** Whether a release follows, and the peer may skip everything before that release. */
+  let isCovered = false
+  for (const { target, isSkippable } of hops.toReversed()) {
+    const isSkipped: boolean = isCovered && isSkippable
+    if (!isSkipped) stops.push(target)
+    isCovered = isSkipped || isRelease(target.upgrade)
+  }
+  return stops.reverse()
+}
+
+/** Returns the migration with which a peer gets from `held` to `target` in one step, or undefined if there is none. */
+export function findWay(schema: Schema, lineage: string, target: LineageVersion, held: HeldVersion): Step['way'] {
+  const way = schema.wayTo(lineage, target, held.entry)
+  if (way !== undefined || !isRelease(target.upgrade)) return way
+  const [first, ...others] = listStops(schema, lineage, held, target.version)
+  return first === target && others.length === 0 ? { transform: target.upgrade.transform } : undefined
+}
+
+/** The newest release can still be rolled back, and peers that are behind then install the release before it. */
+const CURRENT_RELEASES = 2
+
+/** Returns the entries that every peer skips, whatever version it runs. Only their adapters can still be of use. */
+export const listSuperseded = memoize((schema: Schema): ReadonlySet<Entry> => {
+  const [superseded, inUse] = [new Set<Entry>(), new Set<Entry>()]
+  for (const versions of schema.lineages.values()) {
+    let laterReleases = 0
+    for (const { upgrade, entry } of versions.toReversed()) {
+      const isOfRelease = isRelease(upgrade) || isReleaseRollback(upgrade)
+      const isSkipped = isOfRelease && !runsRevert(upgrade) && laterReleases >= CURRENT_RELEASES
+      if (isSkipped) superseded.add(entry)
+      else inUse.add(entry)
+      if (schema.replaced.has(entry.hash)) continue
+      const isAppendedRevert = runsRevert(upgrade) && entry.manifest.replaces === undefined
+      if (isRelease(upgrade)) laterReleases += 1
+      else if (!isOfRelease || isAppendedRevert) laterReleases = 0
+    }
+  }
+  return new Set([...superseded].filter((entry) => !inUse.has(entry)))
+})
