@@ -3,6 +3,8 @@
  * served by the object itself, and other versions by simulation objects (SOs).
  */
 import { join } from 'node:path'
+import { isRelease, isReleaseRollback } from '../../src/upgrade/application.ts'
+import type { ClassUpgrade } from '../../src/upgrade/manifest.ts'
 import { findServer } from '../../src/upgrade/server.ts'
 import { findWay } from '../../src/upgrade/skipping.ts'
 import type { Schema } from '../../src/upgrade/version-schema.ts'
@@ -75,7 +77,8 @@ export async function transformPlan(
   // A past simulation object keeps its state only if its code is unchanged. After a fork, a different upgrade may supply the
   // code (SPEC R3).
   const isSame = (past: number) => schemas.old.next(object, past)?.entry === schemas.new.next(object, past)?.entry
-  const carried = [...schemas.old.past(object, version).filter(isSame), ...future.filter((one) => one > to)]
+  const isCarried = (past: number) => isSame(past) && mayHaveState(schemas.old.next(object, past)!.upgrade)
+  const carried = [...schemas.old.past(object, version).filter(isCarried), ...future.filter((one) => one > to)]
   const skipped = schemas.new.between(object, version, to)
   const isForServer = [target, known(schemas.old, object, version)].some(
     ({ upgrade }) => findServer(upgrade) !== undefined
@@ -86,6 +89,12 @@ export async function transformPlan(
   const needs = isForServer ? files : target.upgrade.needs
   const futures = future.filter((one) => one <= to)
   return { module, from: version, to, skipped, carried, futures, needs, ...(isForServer ? { isForServer } : {}) }
+}
+
+/** A `subtype` link stores nothing itself, but a hand-written migration may have left data in its place. */
+function mayHaveState(next: ClassUpgrade): boolean {
+  const isMigrated = next.transform !== null || next.ways !== undefined
+  return next.past !== 'subtype' || (isMigrated && !isRelease(next) && !isReleaseRollback(next))
 }
 
 function known(schema: Schema, object: string, version: number) {

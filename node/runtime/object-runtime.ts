@@ -26,6 +26,7 @@ import type { CallTicket, ChainCall, OutwardCall } from '../../src/versions/chai
 import type { Count } from '../../src/versions/class-metrics.ts'
 import { versionsLike } from '../../src/versions/form-methods.ts'
 import type { LinkInit } from '../../src/versions/link.ts'
+import { mergeLinks } from '../../src/versions/merged-links.ts'
 import {
   CHAIN_SPACE,
   MAX_VALUE_BYTES,
@@ -141,8 +142,11 @@ export class ObjectRuntime {
     this.#state = state
     if (this.#plan.isExposed === true) this.#watchWrites(state)
     this.#quarantineMissing(state)
-    const inits: LinkInit[] = []
-    for (const link of links) inits.push(this.#linkInit(link, this.#code.get(link)!))
+    const restored = new Set([...this.#code.values()].flatMap((code) => code?.sameAs ?? []))
+    const inits = mergeLinks(links, restored).map(({ link, earlier }) => ({
+      ...this.#linkInit(link, this.#code.get(link)!),
+      earlier
+    }))
     this.#syncNames()
     this.#chain = new Chain(
       {

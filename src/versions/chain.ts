@@ -169,6 +169,7 @@ export class Chain {
         throw new Error(`${orphan.title} depends on a version that is being removed; remove it as well`)
       for (const link of gone) await this.#stopLink(link, operation)
       this.#links = rest
+      for (const link of rest) link.earlier = link.earlier.filter((one) => !versions.includes(one))
       // Calls that are waiting for the lock have already chosen their link. They must not run on a link that has been stopped.
       for (const link of gone) link.fault = 'it was removed'
       for (const link of rest) link.dependents = link.dependents.filter((one) => !gone.includes(one))
@@ -372,9 +373,10 @@ export class Chain {
     if (version > highest.version) {
       throw unavailable(`version ${version} is not served here yet; the newest is ${highest.title}`)
     }
-    const link = this.#links.findLast((one) => one.version <= version)
+    const link = this.#links.findLast((one) => one.oldest <= version)
     if (link !== undefined) return link
-    throw new CallError('Retired', `version ${version} is retired; the oldest version served is ${lowest.title}`)
+    const oldest = `${lowest.className}@${lowest.oldest}`
+    throw new CallError('Retired', `version ${version} is retired; the oldest version served is ${oldest}`)
   }
 
   #track<T>(operation: Operation, code: (operation: Operation) => Promise<T> | T): Promise<T> | T {
@@ -410,11 +412,11 @@ export class Chain {
     method: string,
     args: Value[],
     caller: Caller,
-    { ticket, simulates }: Pick<ChainCall, 'ticket' | 'simulates'> = {}
+    { ticket, simulates, version = called.version }: Partial<ChainCall> = {}
   ): Promise<Value> | Value {
     const link = called.serving
     // The serving link may have more methods than the called version, so check that the called version declares the method too.
-    if (link !== called) called.declared(method)
+    if (link !== called || version < called.version) called.declared(method, version)
     const { kind, concurrent } = link.declared(method)
     if (!concurrent && caller.held) {
       throw new CallError(
@@ -433,7 +435,8 @@ export class Chain {
       // later.
       if (caller.operation.stage === 'waiting' && caller.operation.leftMs() <= 0)
         throw notExecuted('DeadlineExceeded', 'the call timed out before it was executed')
-      const checked = () => simulates !== undefined && checkPlacement(this.#links, called.version, simulates)
+      const checked = () =>
+        simulates !== undefined && checkPlacement(this.#links, called.versionFor(version), simulates)
       checked()
       caller.operation.stage = 'running'
       const answer = this.#execution.run(link, method, args, caller, hold !== null)

@@ -23,6 +23,8 @@ export interface LinkInit {
   directory: string
   /** The earlier versions that have the same code. @default none */
   sameAs?: readonly number[]
+  /** The older versions that this link serves too, in ascending order (`merged-links.ts`). @default none */
+  earlier?: readonly number[]
   /** Returns whether the link's directory contains any files. @default the directory is assumed to be empty */
   hasFiles?: () => boolean
   /** Creates the instance. It is null for `past: 'subtype'`, where calls are passed to the delegate unchanged. */
@@ -42,6 +44,8 @@ export class Link {
   readonly space: KeyValueStore
   /** The adjacent link in the direction of the current object, or null for the current object itself. */
   readonly delegate: Link | null
+  /** The older versions that this link serves too, in ascending order. */
+  earlier: readonly number[]
   /** The started links that use this link as their delegate. There is at most one past and one future dependent. */
   dependents: Link[] = []
   readonly #init: LinkInit
@@ -60,6 +64,17 @@ export class Link {
     this.intercepts = new Set(init.intercepts)
     this.space = space
     this.delegate = delegate
+    this.earlier = init.earlier ?? []
+  }
+
+  /** The lowest version that this link serves. */
+  get oldest(): number {
+    return this.earlier[0] ?? this.version
+  }
+
+  /** Returns the version as which this link serves a call. That is the newest of its versions at or below the called one. */
+  versionFor(called: number): number {
+    return called >= this.version ? this.version : this.earlier.findLast((one) => one <= called)!
   }
 
   get title(): string {
@@ -67,12 +82,12 @@ export class Link {
   }
 
   /** Returns the declaration of a method. @throws CallError NoSuchMethod */
-  declared(method: string): MethodDeclaration {
+  declared(method: string, called = this.version): MethodDeclaration {
     if (Object.hasOwn(this.interface.methods, method)) return this.interface.methods[method]!
     const known = Object.keys(withoutFormMethods(this.interface.methods))
     throw new CallError(
       'NoSuchMethod',
-      `${this.title} has no method ${method}; it has: ${known.join(', ')}${didYouMean(method, known)}`
+      `${this.className}@${this.versionFor(called)} has no method ${method}; it has: ${known.join(', ')}${didYouMean(method, known)}`
     )
   }
 

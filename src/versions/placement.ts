@@ -78,11 +78,13 @@ export function place(
 
 /** @throws CallError Misplaced if this chain serves a version that is closer to the simulated version than `delegate` is */
 export function checkPlacement(
-  links: readonly { version: number; fault: string | null }[],
+  links: readonly { version: number; earlier?: readonly number[]; fault: string | null }[],
   delegate: number,
   simulated: number
 ): void {
-  const served = links.filter(({ fault }) => fault === null).map(({ version }) => version)
+  const served = links
+    .filter(({ fault }) => fault === null)
+    .flatMap(({ version, earlier = [] }) => [...earlier, version])
   const [low, high] = [Math.min(delegate, simulated), Math.max(delegate, simulated)]
   const better = served.find((version) => version !== delegate && low <= version && version <= high)
   if (better === undefined) return
