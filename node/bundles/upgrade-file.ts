@@ -4,7 +4,7 @@
  * however large it is.
  */
 
-import { type FileHandle, open } from 'node:fs/promises'
+import { type FileHandle, open, readFile } from 'node:fs/promises'
 import { Readable } from 'node:stream'
 import { buffer as readToBuffer } from 'node:stream/consumers'
 import { pipeline } from 'node:stream/promises'
@@ -24,6 +24,11 @@ import { FIXED_HEADER } from './archive.ts'
 const BLOCK = 512
 const CHUNK_BYTES = 1024 * 1024
 const padded = (size: number): number => Math.ceil(size / BLOCK) * BLOCK
+
+/** The suffix of a file that holds only the signed entry. It can stand in for a parent whose code is not needed. */
+export const ENTRY_SUFFIX = '.entry'
+
+export const hasBundle = (path: string): boolean => !path.endsWith(ENTRY_SUFFIX)
 
 export interface UpgradeFile extends AsyncDisposable {
   readonly path: string
@@ -116,6 +121,11 @@ async function readable(handle: Source, path: string): Promise<Layout> {
   }
 }
 
+const lacksBundle = ({ content: { version } }: Envelope<Manifest>): Refusal =>
+  new Refusal('Usage', `the code of version ${version} is needed, but only its signed entry is at hand`, {
+    fix: advise('repair', `get v${version}.upgrade from someone who has it, or download it`, upstart`fetch ${version}`)
+  })
+
 /**
  * Opens an upgrade file. Every declared size is validated before any memory is allocated for it.
  *
@@ -124,6 +134,7 @@ async function readable(handle: Source, path: string): Promise<Layout> {
 export async function openUpgradeFile(file: string | Uint8Array): Promise<UpgradeFile> {
   const path = typeof file === 'string' ? file : 'upgrade file'
   const failed = unreadable(path, 'specify a file created by "upstart pack"')
+  if (!hasBundle(path)) throw lacksBundle(await readEntry(path))
   const handle = typeof file === 'string' ? await open(file, 'r').catch(failed) : inMemory(file)
   try {
     const { entry, bundleLength } = await readable(handle, path)
@@ -181,6 +192,10 @@ export async function openUpgradeFile(file: string | Uint8Array): Promise<Upgrad
 
 /** The signed entry of an upgrade file. Its signatures are not verified. */
 export async function readEntry(path: string): Promise<Envelope<Manifest>> {
+  if (!hasBundle(path)) {
+    const bytes = await readFile(path).catch(unreadable(path, 'specify the upgrade file instead'))
+    return ofFile(path, () => parseEntry(bytes))
+  }
   await using file = await openUpgradeFile(path)
   return file.envelope
 }

@@ -10,6 +10,7 @@ import { findServer, findUnit } from '../../../src/upgrade/server.ts'
 import { unpackBundle } from '../../bundles/archive.ts'
 import type { Hashed } from '../../bundles/rollback.ts'
 import { readRollback } from '../../bundles/rollback-code.ts'
+import { hasBundle } from '../../bundles/upgrade-file.ts'
 import { isInternal, isProgram } from '../pack/former-code.ts'
 import { readParents, unpackUpgrade } from '../pack/parent-files.ts'
 import { findRestored } from '../pack/restored-class.ts'
@@ -61,6 +62,7 @@ export interface ChainPlan {
 /** An upgrade whose bundle is unpacked only if some class needs it. */
 interface Source extends Hashed {
   unpacked(): Promise<string>
+  lacksCode?: boolean
 }
 
 interface Link {
@@ -87,9 +89,10 @@ async function openRollback(own: Source, directory: string): Promise<Source | un
 /** Returns a plan for each class that replaces an earlier class. @param directory the directory into which the code is unpacked */
 export async function planChains(input: ChainInput, directory: string): Promise<ChainPlan[]> {
   const { upgrade: entry, bundle, changes, examples = {}, retired } = input
-  const parents = (await readParents(input.parents)).map((one) =>
-    createSource(one, directory, (into) => unpackUpgrade(one.path, into))
-  )
+  const parents = (await readParents(input.parents)).map((one) => ({
+    ...createSource(one, directory, (into) => unpackUpgrade(one.path, into)),
+    lacksCode: !hasBundle(one.path)
+  }))
   const own = createSource(entry, directory, (into) => unpackBundle(bundle, into, entry.content.bundle))
   const plans: ChainPlan[] = []
   let rollback: Source | undefined
@@ -143,6 +146,8 @@ function listServedVersions(
     if (isOlder && old <= retired) return { links, gaps: [] }
     if (isOlder && (isProgram(upgrade) || findServer(upgrade) !== undefined))
       return { links, gaps: [`version ${old}, because it is a program`] }
+    if (isOlder && source.lacksCode === true)
+      return { links, gaps: [`versions up to ${old}, because the code of version ${old} is not at hand`] }
     links.unshift({ source, upgrade })
   }
 }

@@ -1,5 +1,6 @@
 /** The adapters that `upstart dev` runs for callers of older versions. */
 import { join } from 'node:path'
+import { getOrInsert } from '../../../src/caches.ts'
 import { chainLinks } from '../../host/chain-plan.ts'
 import type { LinkPlan } from '../../host-protocol/host.ts'
 import type { ClassInForce } from '../pack/former-code.ts'
@@ -33,9 +34,14 @@ export async function olderLinks(
   const [object] = [...schema.lineages].find(([, versions]) =>
     versions.some(({ version, className }) => version === current && className === upgrade.to)
   )!
-  for (const { path, content } of parents) await unpackUpgrade(path, join(work, content.bundle.sha256))
   const versions = { past: schema.past(object, current), current, future: [] }
-  const bundlePath = async (sha256: string) => join(work, sha256)
+  const unpacked = new Map<string, Promise<string>>()
+  const bundlePath = (sha256: string) =>
+    getOrInsert(unpacked, sha256, async () => {
+      const { path } = parents.find(({ content }) => content.bundle.sha256 === sha256)!
+      await unpackUpgrade(path, join(work, sha256))
+      return join(work, sha256)
+    })
   const links = await chainLinks(schema, () => schema, object, versions, bundlePath)
   return links.filter(({ role }) => role === 'past')
 }

@@ -6,6 +6,7 @@ import { Refusal } from '../../../src/errors.ts'
 import type { ClassDefinition } from '../../../src/upgrade/define.ts'
 import type { Interface } from '../../../src/upgrade/manifest.ts'
 import { hasFormMethods, withoutFormMethods } from '../../../src/versions/form-methods.ts'
+import { hasBundle } from '../../bundles/upgrade-file.ts'
 import { inspectBuilt } from './author-modules.ts'
 import { type BundledFiles, type ClassInForce, formerCode } from './former-code.ts'
 import type { Statics } from './module-exports.ts'
@@ -43,10 +44,11 @@ export async function findRelatedVersions(
   paths: readonly string[]
 ): Promise<number[]> {
   const replaced = new Set(lineage.flatMap(({ entry }) => entry.content.replaces ?? []))
+  const withoutCode = new Set((await readParents(paths.filter((path) => !hasBundle(path)))).map(({ hash }) => hash))
   const editions = new Set([again])
   for (const one of lineage.toReversed()) {
     const { version } = one.entry.content
-    if (!replaced.has(one.entry.hash)) continue
+    if (!replaced.has(one.entry.hash) || withoutCode.has(one.entry.hash)) continue
     const { sameAs = [] } = await packedStatics(one.upgrade.object, one, paths)
     const like = [version, ...sameAs]
     if (like.some((other) => editions.has(other))) for (const other of like) editions.add(other)

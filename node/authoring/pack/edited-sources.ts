@@ -7,6 +7,7 @@ import { dirname, join, relative, resolve } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { sourceParts } from '../../bundles/source-parts.ts'
+import { hasBundle } from '../../bundles/upgrade-file.ts'
 import { findUpgrade, readDefinition } from './author-modules.ts'
 import { buildModules, bundledPath } from './build.ts'
 import { formerCode, isProgram } from './former-code.ts'
@@ -34,7 +35,7 @@ export async function editedSources(
   if (classes.every((one) => one.from === null || isProgram(one))) return []
   const directory = dirname(await findUpgrade(source))
   const notes: string[] = []
-  for (const entry of await readParents(paths)) {
+  for (const entry of await readParents(paths.filter(hasBundle))) {
     const { path } = entry
     const { version } = entry.content
     const released = resolve(directory, `../v${version}`)

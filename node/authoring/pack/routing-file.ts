@@ -6,7 +6,7 @@ import { extract } from 'tar-stream'
 import { Refusal } from '../../../src/errors.ts'
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
 import { findServer } from '../../../src/upgrade/server.ts'
-import { openUpgradeFile, type UpgradeFile } from '../../bundles/upgrade-file.ts'
+import { openUpgradeFile, readEntry, type UpgradeFile } from '../../bundles/upgrade-file.ts'
 import { ROUTING_FILE, type RoutingFile, readSharing } from '../../calls/sharing.ts'
 import type { BuiltUpgrade } from './built-upgrade.ts'
 import type { ClassInForce } from './former-code.ts'
@@ -47,8 +47,9 @@ async function readRoutingFile(
   if (bundled !== undefined)
     return bundled.has(ROUTING_FILE) ? new TextDecoder().decode(bundled.get(ROUTING_FILE)) : null
   for (const path of files) {
+    if ((await readEntry(path)).hash !== hash) continue
     await using file = await openUpgradeFile(path)
-    if (file.envelope.hash === hash) return await extractRoutingFile(file)
+    return await extractRoutingFile(file)
   }
   return undefined
 }

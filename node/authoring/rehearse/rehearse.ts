@@ -18,7 +18,7 @@ import { findDowngrade, findServer } from '../../../src/upgrade/server.ts'
 import type { Schema } from '../../../src/upgrade/version-schema.ts'
 import { planVersion, type VersionPlan } from '../../attempt/version-plan.ts'
 import { unpackBundle } from '../../bundles/archive.ts'
-import { openUpgradeFile, type UpgradeFile } from '../../bundles/upgrade-file.ts'
+import { hasBundle, openUpgradeFile, readEntry, type UpgradeFile } from '../../bundles/upgrade-file.ts'
 import { Encoded } from '../../encoding/encoded-value.ts'
 import { copyTree } from '../../files/mirror.ts'
 import { checkSpace, sizeOf } from '../../files/state-files.ts'
@@ -71,13 +71,14 @@ const NO_ROLLBACK = 'the upgrade was packed without a rollback, so "upstart undo
 export async function rehearse(init: RehearsalInit): Promise<Rehearsal[]> {
   await using opened = new AsyncDisposableStack()
   const files: UpgradeFile[] = []
-  for (const path of [init.upgrade, ...init.parents]) files.push(opened.use(await openUpgradeFile(path)))
+  for (const path of [init.upgrade, ...init.parents.filter(hasBundle)])
+    files.push(opened.use(await openUpgradeFile(path)))
   const prefix = resolve(init.work ?? tmpdir(), 'upstart-rehearsal-')
   return await withTemporaryDirectory(prefix, (work) => rehearseIn(work, init, files))
 }
 
 async function rehearseIn(work: string, init: RehearsalInit, files: readonly UpgradeFile[]): Promise<Rehearsal[]> {
-  const [upgrade, ...parents] = files.map((one) => one.envelope)
+  const [upgrade, parents] = [files[0]?.envelope, await Promise.all(init.parents.map(readEntry))]
   await checkIsolation(upgrade!.content, init.sandbox)
   const observers = await readObservers(init)
   const found = await (init.state === undefined

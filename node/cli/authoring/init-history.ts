@@ -9,6 +9,7 @@ import { findOpenAbort, needsReplacement, replaceVersion } from '../../operator/
 import { unwritable } from '../../os/system-errors.ts'
 import type { Terminal } from '../command-output.ts'
 import { type Connect, type ConnectionOptions, canConnect, fetchStatus, withConnection } from '../connection.ts'
+import { fetchEntries, provideParents } from './fleet-parents.ts'
 import {
   type BranchEntry,
   type Downloads,
@@ -40,6 +41,7 @@ export const CAUSES: Readonly<Record<Replacement['cause'], string>> = {
 export interface HistoryOptions extends Partial<ConnectionOptions> {
   parent?: string[]
   running?: boolean
+  again?: number
 }
 
 /** What the steps of one `init` command share. */
@@ -148,14 +150,14 @@ async function chooseTip(disputed: readonly BranchEntry[], service: string): Pro
 }
 
 /**
- * Downloads the fleet's upgrade files into the service directory, and skips files that it already has.
+ * Downloads the upgrade files that the next version needs into the service directory, and skips files that it already has.
  * @param directory the service directory, or a function that chooses it from the fleet's versions
  */
 export async function historyOfFleet(
   { connect, options, terminal }: InitRun,
   directory: string | ((status: Status, disputed: readonly BranchEntry[]) => Promise<string>)
 ): Promise<History & { service: string }> {
-  const { root, peer } = options
+  const { root, peer, again } = options
   if (root === undefined)
     throw new Refusal(
       'Usage',
@@ -176,15 +178,18 @@ export async function historyOfFleet(
         other === undefined ? use(connection) : withConnection(connect, { root, peer: other }, use),
       note: (text) => history.notes.push(text)
     }
-    const provide = async (hash: string, path: string): Promise<string> => {
-      const failure = await provideUpgrade(hash, path, downloads)
-      if (failure !== undefined) throw failure
-      return path
-    }
+    const provide = async (hash: string, path: string) => (await provideUpgrade(hash, path, downloads)) ?? path
     const { branch, rivals } = splitFork(disputed, await chooseTip(disputed, service))
-    for (const { version, hash } of [...status.log, ...branch])
-      history.paths.push(await provide(hash, upgradePath(service, version)))
-    for (const { hash } of rivals) history.rivals.push(await provide(hash, rivalPath(service, hash)))
+    const chain = await fetchEntries(connection, [...status.log, ...branch])
+    // The new version may roll back the newest one.
+    const firstRevised = Math.min(chain.length, replacementFor(status)?.version ?? chain.length, again ?? chain.length)
+    const places = { service, entryDirectory: service }
+    history.paths = await provideParents({ chain, firstRevised, provide, note: downloads.note, ...places })
+    for (const { hash } of rivals) {
+      const path = await provide(hash, rivalPath(service, hash))
+      if (path instanceof Refusal) throw path
+      history.rivals.push(path)
+    }
     return history
   })
 }

@@ -13,17 +13,20 @@ import { advise, formatCommand, formatRemedy, option, step, upstart } from '../.
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { Trust } from '../../../src/trust/trust.ts'
 import type { UpgradeDefinition } from '../../../src/upgrade/define.ts'
+import type { Head } from '../../../src/upgrade/log.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { HOOKS, PLACEHOLDER_HOOK } from '../../../src/upgrade/server-recipe.ts'
 import { findUpgrade, readDefinition } from '../../authoring/pack/author-modules.ts'
 import { readParents, unpackUpgrade } from '../../authoring/pack/parent-files.ts'
 import { forbidsRollback } from '../../authoring/pack/rollback-plan.ts'
+import { hasBundle } from '../../bundles/upgrade-file.ts'
 import { moveDurably } from '../../files/directories.ts'
 import { removeFile } from '../../files/removed-trees.ts'
 import { withScratchDirectory } from '../../files/temporary-directories.ts'
 import type { LoggedUpgrade, Status } from '../../operator/status.ts'
 import { replaceVersion } from '../../operator/version-remedies.ts'
 import { unreadable } from '../../os/system-errors.ts'
+import { fetchEntries, provideParents } from '../authoring/fleet-parents.ts'
 import {
   type BranchEntry,
   listDisputed,
@@ -173,13 +176,15 @@ class Deployment {
   readonly #report: DeployReport
   readonly #delivery: Delivery
   readonly #fork: ReturnType<typeof splitFork>
+  /** A temporary directory. */
+  readonly #work: string
   /** In a dry run, the temporary directory that receives every file. */
   readonly #scratch: string | undefined
   readonly #draft: string
   /** The upgrade files of earlier versions that have been found or fetched. */
   readonly #fetched = new Set<string>()
 
-  constructor(steps: Steps<DeployOptions>, sources: Sources, fleet: Fleet, scratch?: string) {
+  constructor(steps: Steps<DeployOptions>, sources: Sources, fleet: Fleet, work: string) {
     this.#steps = steps
     this.#sources = sources
     this.#status = fleet.status
@@ -196,8 +201,9 @@ class Deployment {
       trust: fleet.trust,
       report: this.#report
     })
-    this.#scratch = scratch
-    this.#draft = `${upgradePath(scratch ?? sources.service, sources.version)}.draft`
+    this.#work = work
+    this.#scratch = steps.options.dryRun === true ? work : undefined
+    this.#draft = `${upgradePath(this.#scratch ?? sources.service, sources.version)}.draft`
     this.#fork = chooseBranch(sources, fleet)
   }
 
@@ -237,8 +243,13 @@ class Deployment {
     const rivals = files.filter((one) => !chain.includes(one))
     const unpack = async (hash: string) => {
       const file = find(hash)
-      if (file !== undefined) await unpackUpgrade(file.path, join(scratch, hash))
-      return file && join(scratch, hash)
+      if (file === undefined) return undefined
+      // A peer that is far behind may run a version whose code was not needed for packing.
+      const usual = upgradePath(this.#sources.service, file.content.version)
+      const path = hasBundle(file.path) ? file.path : await this.#fetch(hash, usual)
+      if (path instanceof Refusal) return undefined
+      await unpackUpgrade(path, join(scratch, hash))
+      return join(scratch, hash)
     }
     return this.#delivery.answerDryRun(await this.#report.plan(packed, { chain, rivals, unpack }))
   }
@@ -269,30 +280,35 @@ class Deployment {
     return basename(directory) === `v${next}` ? `write "version: ${next}" in the definition in ${directory}` : undefined
   }
 
-  /** Fetches the upgrade files of earlier versions that are missing locally. */
+  /** Fetches the upgrade files of earlier versions that are needed, and missing locally. */
   async #fetchParents(): Promise<Pick<PackOptions, 'parent' | 'rival' | 'retired'>> {
-    const { service, version } = this.#sources
+    const { service, version, definition } = this.#sources
     const { log } = this.#status
     const earlier = log.filter((one) => one.version < version)
-    const parents = [...earlier, ...this.#fork.branch]
-    const files = { parent: [] as string[], rival: [] as string[] }
-    for (const parent of parents) {
-      const path = await this.#locate(parent.hash, upgradePath(service, parent.version))
-      const failure = await this.#fetch(parent.hash, path)
-      if (failure === undefined) files.parent.push(path)
-      else if (parent === parents.at(-1)) throw failure
-      else this.#report.note(`version ${parent.version} is skipped, because ${failure.problem}`)
-    }
+    const heads = [...earlier, ...this.#fork.branch]
+    const chain = await this.#steps.connected(this.#steps.options.peer, (connection) => fetchEntries(connection, heads))
+    const isReplaced = ({ version, hash }: Head): boolean =>
+      definition.replaces.some((name) => (name.length < 8 ? String(version) === name : hash.startsWith(name)))
+    const parent = await provideParents({
+      chain,
+      service,
+      entryDirectory: this.#work,
+      firstRevised: Math.min(heads.find(isReplaced)?.version ?? version, definition.again ?? version),
+      changed: definition.classes.flatMap(({ from }) => from ?? []),
+      provide: (hash, usual) => this.#fetch(hash, usual),
+      note: (text) => this.#report.note(text)
+    })
+    const files = { parent, rival: [] as string[] }
     // If the command is repeated, the version may already have resolved the fork.
     const abandoned = log
       .find((one) => one.version === version)
       ?.replaces.filter((hash) => log.every((one) => one.hash !== hash))
     for (const hash of abandoned ?? this.#fork.rivals.map((one) => one.hash)) {
-      const path = await this.#locate(hash, rivalPath(service, hash))
-      const failure = await this.#fetch(hash, path)
-      if (failure !== undefined) throw failure
+      const path = await this.#fetch(hash, rivalPath(service, hash))
+      if (path instanceof Refusal) throw path
       files.rival.push(path)
     }
+    for (const path of [...files.parent, ...files.rival]) this.#fetched.add(path)
     return { ...files, retired: earlier.findLast((one) => one.retired)?.version }
   }
 
@@ -302,7 +318,8 @@ class Deployment {
     return join(this.#scratch, basename(usual))
   }
 
-  async #fetch(hash: string, path: string): Promise<Refusal | undefined> {
+  async #fetch(hash: string, usual: string): Promise<string | Refusal> {
+    const path = await this.#locate(hash, usual)
     const failure = await provideUpgrade(hash, path, {
       status: this.#status,
       terminal: this.#steps.terminal,
@@ -310,8 +327,7 @@ class Deployment {
       note: (text) => this.#report.note(text),
       onFetch: () => this.#steps.begin(`fetching ${path}`)
     })
-    if (failure === undefined) this.#fetched.add(path)
-    return failure
+    return failure ?? path
   }
 
   /**
@@ -402,6 +418,5 @@ export async function deploy(
     const status = await connection.status()
     return { status, disputed: await listDisputed(connection, status), trust: await connection.trust() }
   })
-  const run = (scratch?: string) => new Deployment(steps, sources, fleet, scratch).run()
-  return await (options.dryRun === true ? withScratchDirectory('dry-run', run) : run())
+  return await withScratchDirectory('deploy', (work) => new Deployment(steps, sources, fleet, work).run())
 }

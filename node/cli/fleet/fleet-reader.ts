@@ -5,6 +5,7 @@ import type { Trust } from '../../../src/trust/trust.ts'
 import type { RemoteUpgrade } from '../../authoring/application/packed-release.ts'
 import type { FleetUpgrades } from '../../authoring/application/release-history.ts'
 import type { Status } from '../../operator/status.ts'
+import { fetchEntries } from '../authoring/fleet-parents.ts'
 import { listDisputed, readFromAnyPeer, splitFork } from '../authoring/fleet-upgrades.ts'
 import { replacementFor } from '../authoring/init-history.ts'
 import type { Connection } from '../connection.ts'
@@ -25,14 +26,11 @@ export class FleetReader implements AsyncDisposable {
       const [status, trust] = [await connection.status(), await connection.trust()]
       const disputed = await listDisputed(connection, status)
       const { branch, rivals } = splitFork(disputed, disputed.at(-1))
-      const load = async (heads: readonly { hash: string }[]): Promise<RemoteUpgrade[]> => {
-        const upgrades: RemoteUpgrade[] = []
-        for (const { hash } of heads) {
-          const { envelope } = await connection.upgrade(hash)
-          upgrades.push({ envelope, piece: (index) => this.#readPiece(envelope, index, status, trust) })
-        }
-        return upgrades
-      }
+      const load = async (heads: readonly { hash: string }[]): Promise<RemoteUpgrade[]> =>
+        (await fetchEntries(connection, heads)).map((envelope) => ({
+          envelope,
+          piece: (index) => this.#readPiece(envelope, index, status, trust)
+        }))
       const chain = await load([...status.log, ...branch])
       return { status, trust, chain, rivals: await load(rivals), firstFaulty: replacementFor(status, [name])?.version }
     })
