@@ -47,6 +47,8 @@ const PATTERNS = {
   // If a program exits with code 0, a bundle that a release from a584021c to 0.2.0 packed prints this text as its last line, and
   // then kills its own process with SIGTERM.
   programExitedWithZero: /^the program ended: \S+ exited with code 0\b/,
+  // The version whose bundle a peer is fetching, unless its disk or the upload hours explain the wait.
+  fetchedVersion: /(?<=^fetches the bundle of version )\d+(?=: \d+ of \d+ pieces$)/,
   // Releases up to 0.4.0 say only in the reason of a record that a hook has timed out.
   timeoutSetting: /(?<=to allow more time, set ")timeouts\.\w+/
 }

@@ -27,6 +27,9 @@ export function lastingReason(reason: string): string {
 /** Names the setting of the time limit that a hook has exceeded, from the reason of a peer that publishes no facts. */
 export const readTimeoutSetting = (reason = ''): string | undefined => findPhrase(reason, 'timeoutSetting')
 
+/** Returns the version whose bundle a peer is fetching, from its reason. */
+export const readFetchedVersion = (reason: string): number => Number(findPhrase(reason, 'fetchedVersion'))
+
 /** Releases up to 0.3.0 report a fix only as a sentence. */
 export const remedyOf = ({ fix, remedy }: { fix: string; remedy?: Remedy | undefined }): Remedy =>
   remedy ?? advise('repair', fix)

@@ -27,7 +27,16 @@ const FAULTS: ReadonlyMap<string, Forecast['outcome']> = new Map([
 ])
 /** The faults that show only once a peer has installed the version. */
 const FAULTS_IN_SERVICE = new Set(['killed', 'unhealthy', 'flapping'])
-const HOST_FAULTS = new Set(['unreachable', 'postponed', 'disk', 'unit-stopped', 'overdue-turn', 'unhealthy', 'stuck'])
+const HOST_FAULTS = new Set([
+  'unreachable',
+  'postponed',
+  'lost-bundle',
+  'disk',
+  'unit-stopped',
+  'overdue-turn',
+  'unhealthy',
+  'stuck'
+])
 /** The kinds of waits during which a peer is at work, or is about to be. */
 const WORKING = new Set(['rehearsal', 'check', 'turn', 'permit', 'beforeStop', 'ready', 'minReady'])
 /** The kinds under which the status lists those obstacles that have another name there. */

@@ -194,7 +194,7 @@ function findUnfinished(status: Status, pending: readonly Installation[]): Obsta
 }
 
 /** The kinds of problems that stop the roll-out of the version in their subject. */
-const STOPPING = new Set(['halted', 'blocked', 'postponed'])
+const STOPPING = new Set(['halted', 'blocked', 'postponed', 'lost-bundle'])
 const FAILURES = new Set(['rolled-back', 'rehearsal-finding', 'rehearsal-incomplete'])
 
 /** @param fellows the members of the groups whose permits the installations need */

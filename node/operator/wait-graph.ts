@@ -34,6 +34,7 @@ const BLOCKING: ReadonlySet<string> = new Set<ProblemKind>([
   'no-majority',
   'excluded',
   'postponed',
+  'lost-bundle',
   'unreversed',
   'overdue-turn',
   'repair-blocked',

@@ -48,6 +48,15 @@ function openEntry(trust: Trust, path: string, { envelope: { bytes } }: UpgradeF
   })
 }
 
+/** An upgrade that is in the upgrade log only brings back its bundle, so it may have expired since. */
+async function openForFleet(connection: Connection, trust: Trust, path: string, file: UpgradeFile): Promise<Entry> {
+  const entry = attempt(() => openEntry(trust, path, file))
+  if (!(entry instanceof Refusal)) return entry
+  if (entry.code !== 'Expired' || (await connection.upgrade(file.envelope.hash).catch(toRefusal)) instanceof Refusal)
+    throw entry
+  return trust.openEntry(file.envelope.bytes)
+}
+
 /**
  * Runs a check against the local root file before connecting. Unknown keys, thresholds and expiry are ignored here, because
  * the fleet may have a newer root.
@@ -80,7 +89,7 @@ export async function injectUpgrade(
   const fetchTrust = checkOffline(() => openEntry(openTrust(rootBytes), path, file))
   await file.verify()
   return await connected(connect, rootBytes, options.peer, async (connection) => {
-    const { version, hash } = openEntry(await fetchTrust(connection), path, file)
+    const { version, hash } = await openForFleet(connection, await fetchTrust(connection), path, file)
     const answer = await connection.injectUpgrade(file, (done, of) =>
       terminal.progress?.(`sending version ${version}`, done / of)
     )

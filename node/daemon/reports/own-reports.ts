@@ -2,10 +2,12 @@
 
 import { errorMessage } from '../../../src/error-codes.ts'
 import { splitReason } from '../../../src/errors.ts'
+import { findUnready } from '../../../src/overlay/bundles/needed-bundles.ts'
 import type { LostPeer } from '../../../src/overlay/protocol/annex.ts'
 import { MAX_FAULT_TEXT } from '../../../src/overlay/protocol/annex.ts'
 import { targetOf } from '../../../src/overlay/protocol/lifecycle.ts'
 import { advise } from '../../../src/remedy.ts'
+import { shortened } from '../../../src/waiting-times.ts'
 import type { ServerHost } from '../../host/server-host.ts'
 import { findBackupProblem, readBackupRecord } from '../../operator/backup-record.ts'
 import { entranceOf } from '../../operator/entrances.ts'
@@ -38,6 +40,8 @@ const LOST_PEERS = 'lost-peers'
 /** Bundles count as a problem once they use this percentage of their quota. */
 const NEARLY_FULL_PERCENT = 90
 const REBOOT_NEED_MS = 60_000
+/** A bundle counts as lost once a peer has asked for it in vain for this long. */
+const LOST_AFTER_MS = 60_000
 
 type Below = Pick<Resources, 'snapshot' | 'store' | 'options' | 'bundles'> &
   Pick<RunningCore, 'core' | 'upcalls' | 'now' | 'changes'> &
@@ -74,7 +78,7 @@ export function connectReports(below: Below): LostPeers {
 }
 
 /** Reports on the data directory: its backups, a recent restore, and the space that bundles use. */
-function watchData({ options: { data, bundleQuotaMib }, bundles, now, annex, problems }: Below): void {
+function watchData({ options: { data, bundleQuotaMib }, core, bundles, now, annex, problems }: Below): void {
   problems.add(() => findBackupProblem(readBackupRecord(data), now()))
   annex.addFields(() => {
     const lastAt = readBackupRecord(data).goodAt.at(-1)
@@ -85,7 +89,10 @@ function watchData({ options: { data, bundleQuotaMib }, bundles, now, annex, pro
     return quote === undefined ? [] : [{ kind: 'restored', subject: {}, severity: 'poor', facts: {}, quote }]
   })
   problems.add(() => {
-    const percent = Math.round((100 * bundles.usedBytes) / (bundleQuotaMib * 2 ** 20))
+    const percentOf = (bytes: number): number => Math.round((100 * bytes) / (bundleQuotaMib * 2 ** 20))
+    if (percentOf(bundles.usedBytes) < NEARLY_FULL_PERCENT) return []
+    // Any other bundle gives way when a write needs the room.
+    const percent = percentOf(bundles.measure(core.protectedBundles))
     return percent >= NEARLY_FULL_PERCENT
       ? [{ kind: 'bundles', subject: {}, severity: 'poor', facts: { percent } }]
       : []
@@ -166,6 +173,7 @@ function watchObjects({ snapshot, host, core, upcalls, now, annex, problems, obj
     return findMissingListeners(Object.fromEntries(installed))
   })
   problems.add(() => findPostponed(core))
+  problems.add(() => findLostBundles(core))
 
   const servers = new ServerTroubles({
     core,
@@ -204,4 +212,14 @@ export const findPostponed = (core: Below['core']): OwnProblem[] =>
         advice: fix === undefined ? undefined : advise('repair', fix)
       }
     ]
+  })
+
+export const findLostBundles = (core: Below['core']): OwnProblem[] =>
+  [...core.objects].flatMap(([object, view]) => {
+    const version = view.state.phase.name === 'fetching' ? targetOf(view.state.phase) : 0
+    const target = core.log.schema.at(object, version)
+    const missing = target && findUnready(view, target, core)
+    const since = missing && core.pieces.soughtSince(missing.entry.manifest.bundle.sha256)
+    if (missing === undefined || since === undefined || core.now - since < shortened(LOST_AFTER_MS)) return []
+    return [{ kind: 'lost-bundle', subject: { object, version }, severity: 'bad', facts: { missing: missing.version } }]
   })

@@ -6,9 +6,11 @@ import type { ObjectRecord } from '../../../src/overlay/protocol/record.ts'
 import { advise, formatCommand, ITS_HOST, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { commandToLift, endOfPause } from '../../../src/statements/describe.ts'
 import { shortened } from '../../../src/waiting-times.ts'
+import { readFetchedVersion } from '../earlier-releases.ts'
 import { hostOf, onItsHost, placeOn, removePeer, seeOutput, signRoster } from '../peer-remedies.ts'
 import { findFinishDeadline, isCatchingUp, isGone, isStayingReady, nameIn, namesIn, waitOf } from '../peer-status.ts'
 import { findMembers, isFinishing, needsFinish } from '../server-rollback.ts'
+import type { PeerStatus } from '../status.ts'
 import { endOf } from '../upgrade-end.ts'
 import { leaveVersion, replaceVersion } from '../version-remedies.ts'
 import { derivedKind, type Known } from './kind-definition.ts'
@@ -23,6 +25,7 @@ interface Wait extends ObjectRecord {
 
 /** As long as some member can grant a permit, a permit request will list the members that it is waiting for within this time. */
 const ASKING_MS = 60_000
+const FETCHING_MS = 120_000
 
 const waitsIn = ({ peers }: Known): Wait[] =>
   peers
@@ -52,6 +55,14 @@ function isHeld({ peer, group, kind, why, since }: Wait, { rosters, peers, at }:
     .flatMap(({ objects }) => Object.values(objects))
   const changedAt = Math.max(...records.map((one) => one.since ?? 0))
   return since !== undefined && Date.parse(at) - changedAt * 1000 >= shortened(ASKING_MS)
+}
+
+/** Whether a peer of an earlier release has long been waiting for an older bundle, which later releases do without (SPEC B10). */
+function lacksOldCode({ peer, phase, reason, target, since }: Wait, { peers, at }: Known): boolean {
+  if (phase !== 'fetching' || since === undefined || !(readFetchedVersion(reason) < target)) return false
+  const isEarlier = (one: PeerStatus): boolean => one.waits === undefined
+  const isMixed = isEarlier(peers.find((one) => one.peer === peer)!) && !peers.every(isEarlier)
+  return isMixed && Date.parse(at) - since * 1000 >= shortened(FETCHING_MS)
 }
 
 const isFinishOverdue = (wait: Wait, status: Known): boolean =>
@@ -224,6 +235,29 @@ export const DECISION_KINDS = {
   }),
 
   /** A member of a cluster needs an operator, because a hook fails or does not end, or because a rollback is refused. */
+  'old-code': derivedKind({
+    title: 'a peer of an earlier release waits for code that the other peers may have deleted',
+    concern: 'held',
+    find: ({ status }) =>
+      waitsIn(status)
+        .filter((one) => lacksOldCode(one, status))
+        .map(({ peer, object, target, reason }) => ({
+          subject: { peer, object, version: target },
+          severity: 'poor',
+          facts: {},
+          detail: reason
+        })),
+    groupBy: ({ subject }) => subject.object!,
+    text: ({ subject }, { status, peers }) =>
+      `${subject.object} waits for the code of an old version on ${namesIn(status, peers)}. Releases up to 0.4.0 need that code, but later releases delete it`,
+    remedy: () => advise('repair', 'update the peers', upstart`host update`),
+    example: {
+      subject: { peer: 'PEER', object: 'Cart', version: 9 },
+      severity: 'poor',
+      facts: {},
+      detail: 'fetches the bundle of version 2: 0 of 12 pieces'
+    }
+  }),
   blocked: derivedKind<{ wait: string; running: number }>({
     title: 'the upgrade of a server is blocked',
     concern: 'held',

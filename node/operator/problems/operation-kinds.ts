@@ -5,7 +5,7 @@ import { shortPeer } from '../../../src/format.ts'
 import { nameSchema, peerIdSchema, versionSchema } from '../../../src/names.ts'
 import { advise, ITS_HOST, option, step, system, upstart } from '../../../src/remedy.ts'
 import { hostOf, onItsHost, seeOutput } from '../peer-remedies.ts'
-import { CLOCK_FIX } from '../peer-status.ts'
+import { CLOCK_FIX, isGone } from '../peer-status.ts'
 import { forceRestart } from '../repairs.ts'
 import { findNewestOf, leaveVersion, replaceVersion } from '../version-remedies.ts'
 import { reportedKind } from './kind-definition.ts'
@@ -55,22 +55,25 @@ export const OPERATION_KINDS = {
     title: 'the bundles have nearly used up their quota',
     concern: 'setting',
     text: ({ facts }) => `bundles use ${facts.percent} % of their quota`,
-    remedy: (_, { log }) => {
-      const unneeded = log.find(({ retired, ordered = [] }) => retired && !ordered.includes('forget'))
-      return [
-        ...onItsHost('raise the quota with --bundle-quota'),
-        ...(unneeded === undefined
-          ? []
-          : [
-              option(
-                'repair',
-                'to make room instead',
-                step('remove the bundle of a retired version', upstart`forget ${unneeded.version}`)
-              )
-            ])
-      ]
-    },
+    remedy: (_, { peers }) => [
+      ...onItsHost('raise the quota with --bundle-quota'),
+      ...(peers.some((one) => !isGone(one) && one.waits === undefined)
+        ? [option('repair', 'to let the peers delete old code', step('update all peers', upstart`host update`))]
+        : [])
+    ],
     example: { subject: {}, severity: 'poor', facts: { percent: 95 } }
+  }),
+  'lost-bundle': reportedKind({
+    title: 'the peer cannot find code that it needs',
+    facts: z.object({ missing: versionSchema }),
+    text: ({ subject, facts }) =>
+      `${subject.object} cannot upgrade without the bundle of version ${facts.missing}, which none of the peers that were asked has`,
+    remedy: ({ facts: { missing } }) => [
+      option('repair', null, step('send its upgrade file again', upstart`inject v${missing}.upgrade`)),
+      option('repair', 'if a peer that is down may have the bundle', step('start that peer')),
+      option('repair', 'if the file is lost', step('replace this host with a new one, which starts without its data'))
+    ],
+    example: { subject: { object: 'Cart', version: 2 }, severity: 'bad', facts: { missing: 2 } }
   }),
   'no-listener': reportedKind({
     title: 'an HTTP service has no listener',

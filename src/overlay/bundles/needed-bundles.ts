@@ -70,7 +70,7 @@ export function neededBundles(log: UpgradeLog, objects: Iterable<NeedingObject>)
   return needed
 }
 
-/** Returns the bundles that releases up to 0.4.0 need for these objects although the bundles have no code that they run (SPEC B3). */
+/** Returns the bundles that releases up to 0.4.0 need for these objects although the bundles have no code that they run (SPEC B10). */
 export function neededByEarlierReleases(log: UpgradeLog, objects: Iterable<NeedingObject>): Set<string> {
   const found: LineageVersion[] = []
   for (const object of objects) {

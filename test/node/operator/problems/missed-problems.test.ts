@@ -39,6 +39,15 @@ describe('problems that are easy to miss', () => {
     assert.match(concern!.cause!, /^p3 \S+ 100 % of its calls fail; p2 \S+ its process exited 5 times/)
   })
 
+  it('B10: a peer of an earlier release that waits for deleted code is advised to update', () => {
+    for (const peer of [status.peers[0]!, second]) peer.waits = {}
+    const since = Date.parse(status.at) / 1000 - 600
+    change(third, { phase: 'fetching', target: 2, since, reason: 'fetches the bundle of version 2: 0 of 9 pieces' })
+    assert.deepEqual(concerns(), [])
+    change(third, { reason: 'fetches the bundle of version 1: 0 of 9 pieces' })
+    assert.match(concerns()[0]!.fix, /upstart host update/)
+  })
+
   it('the fix for a crash names the command that shows all output', () => {
     for (const peer of status.peers) change(peer, { serving: false, reason: 'it exited with code 2: usage' })
     assert.match(concerns()[0]!.fix, /upstart undo.*upstart logs IntSet/)

@@ -42,7 +42,7 @@ class ReleasePeer extends LonePeer {
   }
 }
 
-describe('a peer and the releases of a service file (SPEC L26, B1 to B3)', () => {
+describe('a peer and the releases of a service file (SPEC L26, B1, B2, B10)', () => {
   it('L26: a peer that is behind installs only the newest release', () => {
     const peer = new ReleasePeer()
     for (let count = 0; count < 20; count++) peer.inject(HELD)
@@ -94,7 +94,7 @@ describe('a peer and the releases of a service file (SPEC L26, B1 to B3)', () =>
     assert.deepEqual([peer.makeRoom(), peer.makeRoom(), peer.stored], [true, false, [4]])
   })
 
-  it('B3: older releases stay while a peer of an earlier release is known', () => {
+  it('B10: older releases stay while a peer of an earlier release is known', () => {
     const peer = new ReleasePeer()
     peer.step({ type: 'connected', peer: 'peer-n' })
     peer.step({ type: 'message', from: 'peer-n', message: { kind: 'neighbour', what: 'ask', urgent: true } })
