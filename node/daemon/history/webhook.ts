@@ -7,9 +7,13 @@ import type { IncomingMessage } from 'node:http'
 import { errorCode } from '../../../src/error-codes.ts'
 import { isNotifyUrl, type NotifyFormat } from '../../config/notify-target.ts'
 import { formatBody, recogniseFormat } from './chat-formats.ts'
+import { findRefusal, mayRefuseInBody, withConfirmation } from './chat-refusals.ts'
+import { isProxyException } from './proxy-exceptions.ts'
 
 /** These statuses reject the message itself, so a retry would only block the messages behind it. */
 const REJECTIONS: ReadonlySet<number> = new Set([400, 413, 415, 422])
+/** A refusal is short, so the rest of a body is not read. */
+const MAX_READ_BYTES = 8 * 1024
 
 export interface Webhook {
   /** A URL, or the absolute path of a file that contains the URL. */
@@ -36,15 +40,26 @@ export function readRetryAfterMs({ 'retry-after': value = '', date = '' }: Incom
 }
 
 /** Returns the variables for Node's agent. As in Go, a proxy needs no scheme, and is not asked for a receiver on this host. */
-function selectProxy({ protocol, hostname }: URL, environment: NodeJS.ProcessEnv): NodeJS.ProcessEnv | undefined {
+function selectProxy(receiver: URL, environment: NodeJS.ProcessEnv): NodeJS.ProcessEnv | undefined {
+  const { protocol, hostname } = receiver
   const read = (name: string): string | undefined => environment[name] || environment[name.toUpperCase()]
   const name = protocol === 'https:' ? 'https_proxy' : 'http_proxy'
   const proxy = read(name)
   if (!proxy || ['localhost', '127.0.0.1', '127.0.1.1', '[::1]'].includes(hostname)) return undefined
+  if (isProxyException(receiver, read('no_proxy') ?? '')) return undefined
   const url = proxy.includes('://') ? proxy : `http://${proxy}`
   // Node would silently bypass a proxy of another kind.
   if (!isNotifyUrl(url)) throw Object.assign(new Error('invalid proxy'), { code: 'ERR_PROXY_INVALID_CONFIG' })
-  return { [name]: url, no_proxy: read('no_proxy') }
+  return { [name]: url }
+}
+
+async function readStart(response: IncomingMessage): Promise<string> {
+  let start = Buffer.of()
+  for await (const chunk of response) {
+    start = Buffer.concat([start, chunk])
+    if (start.length >= MAX_READ_BYTES) break
+  }
+  return start.toString('utf8', 0, MAX_READ_BYTES)
 }
 
 function describeError(error: unknown, hasProxy: boolean): string {
@@ -84,18 +99,22 @@ export async function post(
       const signal = AbortSignal.any([timeout, closed])
       // A request does not react to its signal while it waits for the tunnel of a proxy.
       timeout.addEventListener('abort', () => reject(timeout.reason))
-      request(url, { method: 'POST', headers, signal, agent }, resolve)
+      request(withConfirmation(url), { method: 'POST', headers, signal, agent }, resolve)
         .on('error', reject)
         .end(formatBody(format, message, url))
     })
+    const status = response.statusCode ?? 0
+    const isSuccess = status >= 200 && status < 300
+    const body = isSuccess && mayRefuseInBody(format, url) ? await readStart(response) : ''
     response.destroy()
+    const refusal = findRefusal(format, url, body)
     // Without TLS there is no tunnel, so the response may be the proxy's own.
     const who = proxyEnv?.['http_proxy'] === undefined ? 'the receiver' : 'the receiver or HTTP_PROXY'
-    const status = response.statusCode ?? 0
+    const text = `${who} responds with status ${status} to a message in the format "${format}"`
     return {
-      isDelivered: status >= 200 && status < 300,
-      text: `${who} responds with status ${status} to a message in the format "${format}"`,
-      isFinal: REJECTIONS.has(status),
+      isDelivered: isSuccess && refusal === undefined,
+      text: refusal === undefined ? text : `${text}, but ${refusal.text}`,
+      isFinal: refusal?.isUncertain === true || REJECTIONS.has(refusal?.status ?? status),
       retryAfterMs: readRetryAfterMs(response.headers)
     }
   } catch (error) {

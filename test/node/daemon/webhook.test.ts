@@ -5,6 +5,8 @@ import type { AddressInfo } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { json } from 'node:stream/consumers'
 import { type BodyFormat, formatBody, recogniseFormat } from '../../../node/daemon/history/chat-formats.ts'
+import { mayRefuseInBody, withConfirmation } from '../../../node/daemon/history/chat-refusals.ts'
+import { isProxyException } from '../../../node/daemon/history/proxy-exceptions.ts'
 import { post, readRetryAfterMs, type Webhook } from '../../../node/daemon/history/webhook.ts'
 
 describe('the formats of chat services (SPEC C81)', () => {
@@ -64,6 +66,30 @@ describe('the formats of chat services (SPEC C81)', () => {
     assert.ok(content.length <= 2000 && content.endsWith('a>; …\n```'))
   })
 
+  it("C81: Discord is asked for a confirmation, and that of Slack's workflows is read", () => {
+    const confirmed = (url: string): string => withConfirmation(new URL(url)).search
+    assert.equal(confirmed('https://discord.com/api/webhooks/1/x?thread_id=2'), '?thread_id=2&wait=true')
+    assert.equal(confirmed('https://alerts.example/api/webhooks/1/x'), '')
+    assert.ok(mayRefuseInBody('json', new URL('https://hooks.slack.com/triggers/T0/1/x')))
+  })
+
+  it('C81: NO_PROXY covers subdomains, ports and ranges of addresses', () => {
+    for (const [list, covered, others] of [
+      ['corp.example', 'corp.example chat.eu.corp.example chat.corp.example.:8443', 'mycorp.example corp.example.org'],
+      ['a.example .CORP.example.,', 'corp.example chat.corp.example', 'example'],
+      ['*.corp.example', 'chat.corp.example', 'corp.example'],
+      ['corp.example:443', 'chat.corp.example', 'chat.corp.example:8443'],
+      ['192.0.2.0/25, 2001:db8::/32', '192.0.2.9 [2001:db8::1]', '192.0.2.200 [2001:db9::1] corp.example'],
+      ['192.0.2.1-192.0.2.9,[2001:db8::1]:443', '192.0.2.9 [2001:db8::1]', '192.0.2.10 [2001:db8::1]:80'],
+      ['2.1,192.0.2.0/99,192.0.2.9-192.0.2.0,.,2001:db8::1', '[2001:db8::1]', '192.0.2.1 corp.example'],
+      ['*', 'corp.example 192.0.2.1', '']
+    ] as const) {
+      const hosts = `${covered} ${others}`.trim().split(' ')
+      const found = hosts.filter((host) => isProxyException(new URL(`https://${host}`), list))
+      assert.equal(found.join(' '), covered, list)
+    }
+  })
+
   it('C81: Retry-After is read as seconds or as a date', () => {
     const date = 'Sun, 06 Nov 1994 08:49:00 GMT'
     const read = (value: string): number => readRetryAfterMs({ 'retry-after': value, date })
@@ -82,6 +108,7 @@ describe('the delivery of a notification (SPEC C81)', () => {
   let server: Server
   let address: string
   let seen: string[]
+  let responseBody: string
   let tunnels: Duplex[]
   let onTunnel: (socket: Duplex) => void
   const send = (target: string, more: Partial<Webhook>, timeoutMs = 20_000) =>
@@ -90,9 +117,10 @@ describe('the delivery of a notification (SPEC C81)', () => {
   // One server is both the receiver and the proxy. A request to a proxy has the whole URL as its target.
   beforeEach(async () => {
     ;[seen, tunnels] = [[], []]
+    responseBody = ''
     server = createServer(async (request, response) => {
       seen.push(`${request.url} ${Object.keys((await json(request)) as object)[0]}`)
-      response.end()
+      response.end(responseBody)
     }).on('connect', ({ url, headers }, socket) => {
       seen.push(`CONNECT ${url} ${headers['proxy-authorization']}`)
       tunnels.push(socket)
@@ -110,6 +138,30 @@ describe('the delivery of a notification (SPEC C81)', () => {
     for (const format of ['auto', 'json'] as const) await send(`http://${address}/api/webhooks/1/x`, { format })
     assert.deepEqual(seen, ['/api/webhooks/1/x content', '/api/webhooks/1/x text'])
   })
+
+  const FAILED = 'Webhook message delivery failed with error: secret'
+  for (const [format, path, body, expected] of [
+    ['teams', '/webhookb2/x', '1', 'delivered'],
+    ['teams', '/webhookb2/x', `${FAILED} endpoint returned HTTP error 429`, 'retried'],
+    ['teams', '/webhookb2/x', `${FAILED} endpoint returned HTTP error 413`, 'given up'],
+    ['teams', '/webhookb2/x', 'A secret is required.', 'given up'],
+    ['teams', '/relay', FAILED, 'retried'],
+    ['teams', '/workflows/x', 'Thank you', 'delivered'],
+    ['slack', '/x', 'ok', 'delivered'],
+    ['slack', '/x', '{"ok":false,"error":"secret"}', 'retried'],
+    ['slack', '/x', '{"success":false}', 'retried'],
+    ['slack', '/x', 'channel_not_found', 'given up'],
+    ['mattermost', '/x', `<!DOCTYPE html>${' secret'.repeat(100_000)}`, 'given up'],
+    ['discord', '/x', '{"id":"1","content":"HTTP error 500"}', 'delivered'],
+    ['google-chat', '/x', '{"name":"spaces/x/messages/y"}', 'delivered'],
+    ['json', '/x', '<html>Thank you', 'delivered']
+  ] as const)
+    it(`C81: a message for ${format} is ${expected} after status 200 with ${body.slice(-30)}`, async () => {
+      responseBody = body
+      const { isDelivered, isFinal, text } = await send(`http://${address}${path}`, { format })
+      assert.equal(isDelivered ? 'delivered' : isFinal ? 'given up' : 'retried', expected)
+      assert.doesNotMatch(text, /secret/)
+    })
 
   it('C81: a proxy is used unless NO_PROXY lists the receiver, and one of an unknown kind is not bypassed', async () => {
     for (const environment of [
