@@ -1,11 +1,11 @@
 /** Reads the systemd units of a host over ssh, and writes root's list of the units that its peer may manage. */
 
 import { isDeepStrictEqual } from 'node:util'
+import { errorMessage } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import { advise, option, step, system, upstart } from '../../src/remedy.ts'
-import { tryParseJson } from '../../src/text-decoding.ts'
-import { GRANTS_FILE, type Grant, isGrant } from '../agent/grants.ts'
-import { ACCOUNT_NAME, isRecord, PACKAGE_NAME, UNIT_NAME } from '../agent/requests.ts'
+import { type Grant, parseEntries, parseGrant } from '../agent/grants.ts'
+import { ACCOUNT_NAME, PACKAGE_NAME, UNIT_NAME } from '../agent/requests.ts'
 import { isDynamicId, PRIVILEGED_GROUPS } from '../agent/systemd.ts'
 import type { RemoteHost, UnitFacts } from './remote-host.ts'
 
@@ -47,9 +47,12 @@ export function parseManaged({ manage = [], hookUser, package: packages = [] }: 
 
 /** @throws Refusal if root's file is damaged, so that it is never replaced by accident */
 export function parseGrants({ grants }: Pick<UnitFacts, 'grants'>, host: string): Record<string, Grant> {
-  const parsed = tryParseJson(grants ?? '{}')
-  if (isRecord(parsed) && Object.values(parsed).every(isGrant)) return parsed as Record<string, Grant>
-  throw new Refusal('HostFailed', `${GRANTS_FILE} on ${host} is not valid`, { fix: 'correct or delete that file' })
+  try {
+    const entries = Object.entries(parseEntries(grants ?? '{}'))
+    return Object.fromEntries(entries.map(([unit, entry]) => [unit, parseGrant(unit, entry)]))
+  } catch (cause) {
+    throw new Refusal('HostFailed', `on ${host}, ${errorMessage(cause)}`, { fix: 'correct that file', cause })
+  }
 }
 
 /**

@@ -1,23 +1,22 @@
 /** Finds a managed unit that may be serving although its peer is down (SPEC X35). What cannot be read counts as running. */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { errorMessage, unlessMissing } from '../../src/error-codes.ts'
-import { GRANTS_FILE } from '../agent/grants.ts'
-import { isRecord, parseJson } from '../agent/requests.ts'
+import { errorCode, errorMessage, unlessMissing } from '../../src/error-codes.ts'
+import { GRANTS_FILE, parseEntries } from '../agent/grants.ts'
 import { obstacle } from '../os/system-errors.ts'
 import { LOCAL_SYSTEM, type QueriedSystem } from '../os/system-query.ts'
 import { isEmpty, type UnitActivity } from './unit-state.ts'
 
 /** Returns why a unit counts as running, or undefined if every managed unit is known to have no process. */
 export function describeActiveUnit(system = LOCAL_SYSTEM): string | undefined {
-  const unknown = (cause: string): string => `a managed unit may be running (${GRANTS_FILE} ${cause})`
-  let grants: unknown
+  let grants: object
   try {
-    grants = parseJson(unlessMissing(() => readFileSync(join(system.root, GRANTS_FILE), 'utf8'), '{}'))
+    grants = parseEntries(unlessMissing(() => readFileSync(join(system.root, GRANTS_FILE), 'utf8'), '{}'))
   } catch (error) {
-    return unknown(`cannot be read: ${obstacle(error)}`)
+    const isUnreadable = errorCode(error) !== undefined
+    const cause = isUnreadable ? `${GRANTS_FILE} cannot be read: ${obstacle(error)}` : errorMessage(error)
+    return `a managed unit may be running (${cause})`
   }
-  if (!isRecord(grants)) return unknown('is not a valid JSON object')
   for (const unit of Object.keys(grants)) {
     try {
       if (!isEmpty(readActivity(system, unit))) return `${unit} is running`

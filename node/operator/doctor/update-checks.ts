@@ -4,7 +4,8 @@ import { join } from 'node:path'
 import { errorMessage } from '../../../src/error-codes.ts'
 import { formatSome } from '../../../src/format.ts'
 import { advise, upstart } from '../../../src/remedy.ts'
-import { type Grant, listGrants } from '../../agent/grants.ts'
+import { GRANTS_FILE, type Grant, listGrants, listUnknownKeys } from '../../agent/grants.ts'
+import { UNIT_NAME } from '../../agent/requests.ts'
 import { type Boot, findRebootNeed } from '../../os/reboot-need.ts'
 import type { QueriedSystem } from '../../os/system-query.ts'
 import { findReplacedFiles, PEER_UNIT } from '../../patching/replaced-files.ts'
@@ -38,6 +39,7 @@ export function updateFindings(host: CheckedHost): Finding[] {
   if (!existsSync(join(host.root, 'etc/systemd/system', PEER_UNIT))) return []
   const checks = {
     'the kernel': checkReboot,
+    'the managed units': checkKeys,
     'replaced libraries': checkLibraries,
     'unattended-upgrades': checkUnattended,
     needrestart: checkNeedrestart
@@ -53,6 +55,15 @@ export function updateFindings(host: CheckedHost): Finding[] {
       )
     }
   })
+}
+
+/** The agent passes over a key that resembles none of its own, because that key may be a note. */
+function checkKeys(_: CheckedHost, grants: ReadonlyMap<string, Grant>): Finding[] {
+  const ignored = [...grants].flatMap(([unit, grant]) => (UNIT_NAME.test(unit) ? listUnknownKeys(grant) : [unit]))
+  if (ignored.length === 0) return []
+  const keys = formatSome(ignored.map((key) => JSON.stringify(key)))
+  const fix = 'write the name of each unit with ".service", and only the keys "packages" and "hookUser" in its entry'
+  return [poor(ABOUT, `the agent ignores ${keys} in ${GRANTS_FILE}`, fix)]
 }
 
 function ask(host: CheckedHost, words: readonly [string, ...string[]]): string[] {

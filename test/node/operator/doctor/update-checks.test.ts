@@ -79,6 +79,14 @@ describe('the need for updates', () => {
     assert.ok(troubles().some(({ text }) => text.startsWith('replaced libraries could not be checked')))
   })
 
+  it('the keys that the agent ignores are named', () => {
+    write('etc/upstart-agent.json', JSON.stringify({ [UNIT]: { packages: [], owner: 'ops' }, redis: { packages: [] } }))
+    assert.deepEqual(
+      troubles().map(({ text }) => text),
+      ['the agent ignores "owner", "redis" in /etc/upstart-agent.json']
+    )
+  })
+
   it('the printed settings end the warnings about unattended-upgrades', function () {
     if (!existsSync('/usr/bin/apt-config')) this.skip() // lacks: apt
     write('usr/bin/unattended-upgrade')
