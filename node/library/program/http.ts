@@ -4,13 +4,14 @@ import type { SimulationContext, Value } from '../../../src/versions/author-api.
 import { type Body, bytesOf, type HttpRequest, type HttpResponse } from '../../http1/message.ts'
 import type { Respond } from '../../http1/request-connection.ts'
 import { forward, HttpTunnels, type Step } from '../../http1/tunnel.ts'
-import { fetchConverted } from './converted-json.ts'
+import { fetchConverted, withForm, withJson } from './converted-bodies.ts'
 import { bodyOf, wholeIfOneChunk } from './fetch-bodies.ts'
 import { replaceResponseJson } from './json-response.ts'
+import { currentSources, JsonSources } from './json-sources.ts'
 import { PassedResponse } from './passed-response.ts'
 import { passedOn, ServedRequest } from './served-request.ts'
 
-export { bodyOf }
+export { bodyOf, withForm, withJson }
 
 /**
  * An adapter that handles the HTTP requests of one version. Implement `fetch`, and call `next` to send a request to the
@@ -57,7 +58,8 @@ export abstract class HttpSimulation {
   /**
    * Like `next`, but replaces the JSON body of a successful response with the result of `convert`. The status and the headers
    * are kept, except for the headers that describe the original bytes. `convert` may edit the headers. Errors, redirects, 304s,
-   * empty bodies and other content types are not converted. Integers beyond 2⁵³ are bigints, so they keep all their digits.
+   * empty bodies and other content types are not converted. Integers beyond 2⁵³ are bigints, and other numbers are ordinary
+   * numbers. Whatever `convert` does not change keeps its digits, its order and its character set.
    * @throws TypeError if a body with a JSON content type is not JSON, or if `convert` returns nothing
    */
   nextJson<Json>(request: Request, convert: (json: Json, headers: Headers) => unknown): Promise<Response> {
@@ -152,7 +154,7 @@ interface Serving {
 }
 
 const serving = new AsyncLocalStorage<Serving>()
-replaceResponseJson(() => serving.getStore() !== undefined)
+replaceResponseJson()
 
 /**
  * Wraps a Fetch API handler so that it accepts and returns this project's HTTP messages.
@@ -162,7 +164,7 @@ export const answerOf =
   (fetch: (request: Request) => Promise<Response>) =>
   async (received: HttpRequest, unread?: Body[]): Promise<HttpResponse> => {
     const request = new ServedRequest(received)
-    const response = await serving.run({ request, unread }, () => fetch(request))
+    const response = await serving.run({ request, unread }, () => currentSources.run(new JsonSources(), fetch, request))
     const passed = response instanceof PassedResponse ? response : undefined
     const untouched = passed?.passOn()
     return {

@@ -1,6 +1,7 @@
 /** The `Response` that a simulation object receives from the adjacent version. */
 import { type Body, bytesOf, type HttpResponse } from '../../http1/message.ts'
 import { contentOf, received } from './fetch-bodies.ts'
+import { currentSources } from './json-sources.ts'
 
 /**
  * A response that creates its `Headers` and its body stream lazily, because creating them costs more than the rest of the
@@ -65,10 +66,10 @@ const UTF8 = new TextDecoder()
  * Builds a `text` or `json` method that reads a buffered body directly. For a small response, creating a stream would be the
  * largest cost.
  */
-const readsText = (name: 'text' | 'json', read: (text: string) => unknown) => ({
+const readsText = (read: (text: string) => unknown) => ({
   async value(this: PassedResponse) {
     const bytes = this.take()
-    return bytes === undefined ? await this.whole[name]() : read(UTF8.decode(bytes))
+    return read(bytes === undefined ? await this.whole.text() : UTF8.decode(bytes))
   }
 })
 const reads = (read: (response: PassedResponse) => unknown) => ({
@@ -92,8 +93,8 @@ for (const [name, { value }] of Object.entries(Object.getOwnPropertyDescriptors(
 Object.defineProperties(PassedResponse.prototype, {
   ...methods,
   constructor: { value: Response },
-  text: readsText('text', (text) => text),
-  json: readsText('json', JSON.parse),
+  text: readsText((text) => text),
+  json: readsText((text) => (currentSources.getStore() ?? JSON).parse(text)),
   clone: {
     value(this: PassedResponse) {
       const { status, statusText, headers } = this

@@ -4,6 +4,7 @@
  */
 import { type Headers as HeaderPairs, type HttpRequest, signalOf } from '../../http1/message.ts'
 import { bodyOf, contentOf, received, wholeIfOneChunk } from './fetch-bodies.ts'
+import { restoreFields } from './form-fields.ts'
 
 /** A `Request` that remembers the original message. Any part that user code never accessed is forwarded exactly as the client sent it. */
 export class ServedRequest extends Request {
@@ -86,5 +87,7 @@ function targetOf(request: Request, client: ServedRequest | undefined): string {
   if (client === undefined) return pathname + search
   const [, path = '', query = ''] = /^([^?]*)(.*)$/s.exec(client.received.target)!
   const before = new URL(client.url)
-  return (pathname === before.pathname ? path : pathname) + (search === before.search ? query : search)
+  const sentPath = pathname === before.pathname ? path : pathname
+  if (search === before.search) return sentPath + query
+  return search === '' ? sentPath : `${sentPath}?${restoreFields(query.slice(1), search.slice(1))}`
 }

@@ -76,7 +76,7 @@ describe('requests and responses of simulation objects', () => {
     }
     await served.http({ step: 'answer', request: received, respond: (response) => void answered.resolve(response) })
     const { body, ...head } = await answered.promise
-    return { ...head, body: String((await body?.read()) ?? ''), asked }
+    return { ...head, body: String(Buffer.from((await body?.read()) ?? [])), asked }
   }
 
   for (const [body, type] of [
@@ -158,6 +158,31 @@ describe('requests and responses of simulation objects', () => {
       Response.json = json
     }
     assert.equal(calls, 1)
+  })
+
+  it('Y33: Response.json writes what response.json() has read as the service wrote it', async () => {
+    const body = '{"id":9007199254740993,"rate":2.0,"7":1234.123456789012345678,"added":1}'
+    for (const init of [[], [{ status: 201 }]] as const) {
+      const served = await serve(
+        async (request, next) => {
+          const { added: _, ...rest } = (await (await next(request)).json()) as Record<string, unknown>
+          assert.equal(typeof rest['id'], 'number')
+          return Response.json(rest, ...(init as []))
+        },
+        { status: 200, reason: 'OK', headers: [], body }
+      )
+      assert.equal(served.body, body.replace(',"added":1', ''))
+    }
+  })
+
+  it('Y33: the parameters of a query that the adapter has not changed are forwarded as the client sent them', async () => {
+    const edit = (request: Request, next: HttpSimulation['next']): Promise<Response> => {
+      const url = new URL(request.url)
+      url.searchParams.set('page', 'a b')
+      return next(new Request(url))
+    }
+    const { asked } = await serve(edit, undefined, { target: '/a?q=caf%E9&q=caf%E8&page=1&path=/a%20b&flag' })
+    assert.equal(asked[0]!.target, '/a?q=caf%E9&q=caf%E8&page=a+b&path=/a%20b&flag')
   })
 
   it('headers are forwarded as the client sent them, unless the adapter has accessed them', async () => {
