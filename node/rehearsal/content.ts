@@ -15,6 +15,8 @@ export interface Content {
   /** For each XML element, its own values and those of its children, at the same paths as in `value`. */
   items?: unknown[]
   hasHeading?: boolean
+  /** The text of a JSON body. */
+  json?: string
 }
 
 /** Returns the contents of the tags by their names. @param isJoined whether a tag's attributes and text are one value */
@@ -117,7 +119,7 @@ export function contentOf(sample: Sample, { body, headers }: Observation, isLega
   if (!isUnicode && (isLegacy || !type.startsWith('text/'))) return structure(summary)
   const text = bytes.toString(isUnicode ? 'utf8' : 'latin1')
   const json = parseJson(text)
-  if (json !== undefined) return structure(json)
+  if (json !== undefined) return { ...structure(json), json: text }
   if (!isLegacy) {
     if (type.includes('html') && text.includes('<'))
       return { format: 'page', value: summary, page: pageIn(bytes, text) }

@@ -184,7 +184,12 @@ export class Evidence {
     const noise = writer === 'upgrade' ? this.#newNoise(phase === 'restarted' ? 'rereads' : phase) : undefined
     const now = phase === 'writes' ? writes!.round : round
     const comparesForms = after === 'upgrade' && this.#plan.declared.release !== undefined
-    const comparison = compareRounds({ old, now, after, subtypes, noise, comparesForms, isLegacy: this.#isLegacy })
+    const followsWrites = phase === 'rereads' || phase === 'restarted'
+    const otherReads = followsWrites ? this.old.reads : [...this.old.rereads, ...this.old.restarted]
+    // The rules of release 0.3.0 ignore all values of a field that varies, which must not hide changes of the existing data.
+    const elsewhere = phase === 'writes' || (this.#isLegacy && !followsWrites) ? [] : otherReads
+    const rules = { after, subtypes, noise, comparesForms, followsWrites, isLegacy: this.#isLegacy }
+    const comparison = compareRounds({ old, now, elsewhere, ...rules })
     const compared = new Set(comparison.compared)
     const missed = [...round.keys()]
       .filter((one) => !compared.has(one) && old[0]?.has(one))

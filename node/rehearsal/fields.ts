@@ -4,38 +4,47 @@
  * comparison meaningful for unordered lists, and for items whose ids are random.
  */
 import { keyOf } from '../../src/spec/deep-equality.ts'
+import { Decimal, isComputed, readNumber, withoutRoundingError } from './numbers.ts'
 import { withoutId } from './samples.ts'
 
 /** The path of the value as a whole. */
 export const ROOT = '$'
+/** The only path of a file that the rehearsal cannot read. */
+export const CONTENT = 'content'
 
 export type Columns = Map<string, unknown[]>
 
-/** Floating-point arithmetic in another order changes only later digits. */
-const SIGNIFICANT_DIGITS = 12
-const NEARLY_ZERO = 1e-9
+/** Returns a string that is equal for two scalars if they are exactly equal. */
+export const scalarKey = (value: unknown): string => (value instanceof Decimal ? value.digits : keyOf(value))
 
-/** Returns a string that is equal for two scalars if they are equal, apart from floating-point rounding. */
-export function scalarKey(value: unknown): string {
-  if (typeof value !== 'number' || Number.isInteger(value)) return keyOf(value)
-  return Math.abs(value) < NEARLY_ZERO ? '0' : String(Number(value.toPrecision(SIGNIFICANT_DIGITS)))
-}
+/** Like `scalarKey`, but disregards the digits that floating-point rounding may have changed. */
+export const roundedKey = (value: unknown): string => scalarKey(withoutRoundingError(value))
 
-/** Parses JSON without rounding large integers. Returns undefined if the string is not JSON. */
-export function parseJson(marked: string): unknown {
+/** Matches every literal that a double may not hold. */
+const LONG_NUMBER = /\d[\d.]{15}|\d[eE][+-]?\d{3}/
+
+/** Parses JSON without rounding any number. Returns undefined if the string is not JSON. */
+export const parseJson = (text: string): unknown => parseWith(text, LONG_NUMBER.test(text) ? readNumber : undefined)
+
+/** Like `parseJson`, but each number is its literal, so that 2.0 differs from 2. */
+export const parseLiterals = (text: string): unknown => parseWith(text, (literal) => new Decimal(literal))
+
+function parseWith(marked: string, read: ((literal: string, value: number) => unknown) | undefined): unknown {
   const text = marked.startsWith('\uFEFF') ? marked.slice(1) : marked
-  const exactly = (_: string, value: unknown, { source = '' }: { source?: string } = {}) =>
-    typeof value === 'number' && !Number.isSafeInteger(value) && /^-?\d+$/.test(source) ? BigInt(source) : value
+  const revive = (_: string, value: unknown, { source = '' }: { source?: string } = {}): unknown =>
+    typeof value === 'number' ? read!(source, value) : value
   try {
-    return /\d{16}/.test(text) ? JSON.parse(text, exactly) : JSON.parse(text)
+    return JSON.parse(text, read && revive)
   } catch (error) {
     if (error instanceof SyntaxError || error instanceof RangeError) return undefined
     throw error
   }
 }
 
-const isRecord = (value: unknown): value is Record<string, unknown> =>
-  typeof value === 'object' && value !== null && !(value instanceof Uint8Array) && !(value instanceof Date)
+export const isRecord = (value: unknown): value is Record<string, unknown> =>
+  typeof value === 'object' &&
+  value !== null &&
+  !(value instanceof Uint8Array || value instanceof Date || value instanceof Decimal)
 
 const itemPath = (path: string): string => (path === ROOT ? '[]' : `${path}[]`)
 const fieldPath = (path: string, key: string): string => `${path === ROOT ? '' : `${path}.`}${withoutId(key)}`
@@ -67,29 +76,56 @@ export interface FieldDifference {
   now: string | undefined
   /** Whether only the second value has this field. */
   isAdded: boolean
+  /** Whether the columns differ only by floating-point rounding. */
+  isRounded: boolean
+}
+
+/** Returns one value that only the first column has, and one that only the second column has. */
+function findSurplus(
+  before: readonly unknown[],
+  after: readonly unknown[],
+  toKey: (value: unknown) => string
+): Pick<FieldDifference, 'was' | 'now'> | undefined {
+  const [old, now] = [before.map(toKey), after.map(toKey)]
+  const surplus = new Map<string, number>()
+  for (const key of old) surplus.set(key, (surplus.get(key) ?? 0) + 1)
+  for (const key of now) surplus.set(key, (surplus.get(key) ?? 0) - 1)
+  const gone = old.findIndex((key) => surplus.get(key)! > 0)
+  const come = now.findIndex((key) => surplus.get(key)! < 0)
+  if (gone < 0 && come < 0) return undefined
+  return { was: gone < 0 ? undefined : scalarKey(before[gone]), now: come < 0 ? undefined : scalarKey(after[come]) }
 }
 
 export function differingColumns(before: Columns, after: Columns): FieldDifference[] {
   return [...new Set([...before.keys(), ...after.keys()])].flatMap((path) => {
-    const surplus = new Map<string, number>()
-    const tally = (column: unknown[] | undefined, step: number): void => {
-      for (const key of column?.map(scalarKey) ?? []) surplus.set(key, (surplus.get(key) ?? 0) + step)
-    }
-    tally(before.get(path), 1)
-    tally(after.get(path), -1)
-    const [was] = [...surplus].find(([, count]) => count > 0) ?? []
-    const [now] = [...surplus].find(([, count]) => count < 0) ?? []
-    return was === undefined && now === undefined ? [] : [{ path, was, now, isAdded: !before.has(path) }]
+    const [old, now] = [before.get(path) ?? [], after.get(path) ?? []]
+    const exact = findSurplus(old, now, scalarKey)
+    if (exact === undefined) return []
+    const beyondRounding = old.some(isComputed) || now.some(isComputed) ? findSurplus(old, now, roundedKey) : exact
+    return [{ path, ...(beyondRounding ?? exact), isAdded: !before.has(path), isRounded: beyondRounding === undefined }]
   })
 }
 
+/** The paths that a comparison leaves out, and those at which it disregards floating-point rounding. */
+export interface Leniency {
+  ignored: ReadonlySet<string>
+  rounded: ReadonlySet<string>
+}
+
+export const pathsOf = (differences: readonly Pick<FieldDifference, 'path'>[]): string[] =>
+  differences.map(({ path }) => path)
+
 /**
- * Returns a string that is equal for two values if they are equal apart from the ignored paths. Unlike the columns, it shows
- * which values belong to the same item.
+ * Returns a string that is equal for two values if they are equal apart from the leniency. Unlike the columns, it shows which
+ * values belong to the same item.
  */
-export function canonicalText(value: unknown, ignored: ReadonlySet<string>, isOrdered: boolean, path = ROOT): string {
-  if (!isRecord(value) || Object.keys(value).length === 0) return ignored.has(path) ? '' : scalarKey(value)
-  const textOf = (one: unknown, at: string) => canonicalText(one, ignored, isOrdered, at)
+export function canonicalText(value: unknown, leniency: Leniency, isOrdered: boolean, path = ROOT): string {
+  const { ignored, rounded } = leniency
+  if (!isRecord(value) || Object.keys(value).length === 0) {
+    if (ignored.has(path)) return ''
+    return rounded.has(path) ? roundedKey(value) : scalarKey(value)
+  }
+  const textOf = (one: unknown, at: string) => canonicalText(one, leniency, isOrdered, at)
   const parts = Array.isArray(value)
     ? value.map((item) => textOf(item, itemPath(path)))
     : Object.entries(value).map(([key, field]) => {
@@ -101,24 +137,39 @@ export function canonicalText(value: unknown, ignored: ReadonlySet<string>, isOr
   return kept.length === 0 ? '' : `(${kept.join()})`
 }
 
+/** Returns the paths that may hold rounding errors. Two items can exchange such errors, which leaves their column as it was. */
+export const findComputed = (...all: readonly Columns[]): Set<string> =>
+  new Set(all.flatMap((columns) => [...columns].flatMap(([path, column]) => (column.some(isComputed) ? [path] : []))))
+
 /**
- * Compares two stored values, in which the order of a list matters. Returns the paths that differ.
+ * Compares two stored values, in which the order of a list matters. Returns the paths that differ by more than floating-point rounding.
  * @param mayGrow whether the second value may have additional fields
  */
 export function changedPaths(before: unknown, after: unknown, mayGrow: boolean): string[] {
-  const differences = differingColumns(columnsOf(before), columnsOf(after))
-  const added = new Set(differences.flatMap(({ path, isAdded }) => (isAdded && mayGrow ? [path] : [])))
-  const paths = differences.flatMap(({ path }) => (added.has(path) ? [] : [path]))
+  const [old, now] = [columnsOf(before), columnsOf(after)]
+  const differences = differingColumns(old, now)
+  const ignored = new Set(pathsOf(differences.filter(({ isAdded }) => isAdded && mayGrow)))
+  const paths = pathsOf(differences.filter(({ path, isRounded }) => !isRounded && !ignored.has(path)))
   if (paths.length > 0) return paths
-  return canonicalText(before, added, true) === canonicalText(after, added, true) ? [] : [ROOT]
+  const leniency = { ignored, rounded: findComputed(old, now) }
+  return canonicalText(before, leniency, true) === canonicalText(after, leniency, true) ? [] : [ROOT]
 }
 
 const MAX_NAMED = 50
 
-/** Returns the paths to name in a finding. A difference in the value as a whole needs no name. */
+/**
+ * Returns the paths to name in a finding. A difference in the value as a whole needs no name if it is the only one. Next to names,
+ * `ROOT` stands for all that has none, so that declaring or accepting the named fields excuses nothing else.
+ */
 export function namedPaths(paths: Iterable<string>): string[] {
-  return [...new Set(paths)].filter((path) => path !== ROOT && path !== '[]').slice(0, MAX_NAMED)
+  const all = [...new Set(paths)]
+  const named = all.filter((path) => path !== ROOT && path !== '[]').slice(0, MAX_NAMED)
+  return named.length > 0 && named.length < all.length ? [...named, ROOT] : named
 }
+
+/** Joins the paths of several differences. A difference that has no path concerns the value as a whole. */
+export const joinPaths = (lists: readonly (readonly string[])[]): string[] =>
+  lists.flatMap((paths) => (paths.length === 0 ? ROOT : paths))
 
 /** Returns the first part of a key, such as "order/". A key without a separator has the empty prefix. */
 export const prefixOf = (key: string): string => /^[^/:]{0,48}[/:]/.exec(key)?.[0] ?? ''

@@ -5,6 +5,7 @@
 import { sha256 } from '../../src/canonical-json.ts'
 import { formatCount, formatSome } from '../../src/format.ts'
 import { FINDING_RANKS, type FindingRank, MAX_FINDING_ID } from '../../src/upgrade/peer-rehearsal.ts'
+import { joinPaths } from './fields.ts'
 import type { Declared } from './settings.ts'
 
 export type FindingKind =
@@ -44,6 +45,14 @@ export type FindingKind =
 export type Moment = 'upgrade' | 'rollback'
 export type Unit = 'request' | 'call' | 'row' | 'entry' | 'file'
 
+const UNCONFIRMED = {
+  time: 'the time ran out before the old version ran again',
+  failure: 'the old version failed when it ran again',
+  end: 'the rehearsal ended before the old version ran again'
+} as const
+
+export type Unconfirmed = keyof typeof UNCONFIRMED
+
 export interface Finding {
   kind: FindingKind
   after: Moment
@@ -51,6 +60,8 @@ export interface Finding {
   subject: string
   /** The fields or columns that differ. */
   fields: string[]
+  /** The HTTP statuses that requests get instead of their earlier ones. */
+  statuses?: string[]
   /** The finding applies to `count` of the `of` things that were compared. */
   count: number
   of: number
@@ -62,6 +73,8 @@ export interface Finding {
   cause?: string
   /** Whether this is a change that does not halt a release from a service file, but that its author has to be shown. */
   isReported?: true
+  /** Why the old version has not run again, to show whether it causes this difference by itself. */
+  unconfirmed?: Unconfirmed
   /** Users' data. Never log or gossip it. */
   examples: string[]
 }
@@ -106,25 +119,48 @@ export const worstFirst = (a: Finding, b: Finding): number =>
 
 const ID_HASH_LENGTH = 8
 
-/**
- * Returns the id by which an operator accepts a finding, such as `Shop:fails:GET:/checkout`. It is the same on every peer, and
- * needs no quotes in a shell. It names the fields of stored data, so that accepting a dropped column accepts no other loss.
- */
-export function findingId(service: string, { kind, after, subject, fields, unit }: Finding): string {
+/** Returns the id that release 0.4.0 gives to a finding. It names the fields of stored data, but not those of a response. */
+function broadId(service: string, { kind, after, subject, fields, unit }: Finding): string {
   if (kind === 'irreversible') return formatId([service, 'no-rollback'])
   const what = `${after === 'rollback' ? 'rollback-' : ''}${kind.replace(' ', '-')}`
-  const columns = RANKS[kind] === 'data' || kind === 'stored' || kind === 'field lost' ? fields.toSorted() : []
+  const namesFields = RANKS[kind] === 'data' || kind === 'stored' || kind === 'field lost'
+  const columns = namesFields ? fields.toSorted() : []
   const parts = [service, what, ...(unit === 'row' || unit === 'entry' ? [unit === 'row' ? 'table' : 'prefix'] : [])]
   parts.push(...(unit === 'row' ? [subject] : subject.split(' ')), ...columns)
   return formatId(parts)
+}
+
+/**
+ * Returns the id by which an operator accepts a finding, such as `Shop:lost:table:orders`. It is the same on every peer, and needs
+ * no quotes in a shell. A hash stands for whatever else the finding shows apart from its counts, so that the id covers no other field
+ * or status (SPEC L24).
+ */
+export function findingId(service: string, finding: Finding): string {
+  const { kind, fields, statuses = [], unconfirmed } = finding
+  const broad = broadId(service, finding)
+  const showsMore = statuses.length > 0 || unconfirmed !== undefined
+  if (kind !== 'response' && kind !== 'order' && !showsMore) return broad
+  return withHash(broad, [broad, fields.toSorted(), statuses.toSorted(), unconfirmed !== undefined])
+}
+
+/** Returns the other ids whose acceptance covers a finding: that of the confirmed finding, and that of release 0.4.0. */
+export function listWiderIds(service: string, finding: Finding): string[] {
+  const { unconfirmed: _, ...confirmed } = finding
+  const ids = new Set([findingId(service, confirmed), broadId(service, finding)])
+  ids.delete(findingId(service, finding))
+  return [...ids]
+}
+
+function withHash(id: string, hashed: unknown): string {
+  const hash = sha256(JSON.stringify(hashed)).slice(0, ID_HASH_LENGTH)
+  return `${id.slice(0, MAX_FINDING_ID - ID_HASH_LENGTH - 1)}@${hash}`
 }
 
 export function formatId(parts: readonly string[]): string {
   const plain = parts.map((part) => part.replaceAll(/[^\w./-]+/g, '_')).join(':')
   if (plain === parts.join(':') && plain.length <= MAX_FINDING_ID) return plain
   // The hash keeps the subjects apart that differ only in what was replaced or cut off.
-  const hash = sha256(JSON.stringify(parts)).slice(0, ID_HASH_LENGTH)
-  return `${plain.slice(0, MAX_FINDING_ID - ID_HASH_LENGTH - 1)}@${hash}`
+  return withHash(plain, parts)
 }
 
 export const excused = (finding: Finding, excuse: string): Finding =>
@@ -133,13 +169,21 @@ export const excused = (finding: Finding, excuse: string): Finding =>
 /** Merges the findings that have the same kind and subject. */
 export function mergeFindings(findings: readonly Finding[]): Finding[] {
   const groups = Map.groupBy(findings, (one) => [one.kind, one.after, one.unit, one.excuse, one.subject].join('\n'))
-  return [...groups.values()].map((group) => ({
-    ...group[0]!,
-    fields: [...new Set(group.flatMap(({ fields }) => fields))],
+  return [...groups.values()].map(mergeGroup)
+}
+
+function mergeGroup(group: readonly Finding[]): Finding {
+  const lists = group.map(({ fields }) => fields)
+  const statuses = [...new Set(group.flatMap((one) => one.statuses ?? []))].sort()
+  return {
+    // What one comparison has confirmed is a difference in any case.
+    ...(group.find(({ unconfirmed }) => unconfirmed === undefined) ?? group[0]!),
+    fields: lists.some(({ length }) => length > 0) ? [...new Set(joinPaths(lists))] : [],
+    ...(statuses.length > 0 && { statuses }),
     count: group.reduce((sum, { count }) => sum + count, 0),
     of: group.reduce((sum, { of }) => sum + of, 0),
     examples: [...new Set(group.flatMap(({ examples }) => examples))].slice(0, MAX_EXAMPLES)
-  }))
+  }
 }
 
 export const formatUnits = (count: number, unit: Unit): string =>
@@ -166,8 +210,16 @@ const EFFECTS: Readonly<Record<CountedKind, string>> = {
 }
 
 /** Describes a finding in one sentence that contains no users' data. */
-export function summarize({ kind, after, subject, fields, count, of, unit, excuse, cause }: Finding): string {
+export function summarize(finding: Finding): string {
+  const { excuse, cause, unconfirmed } = finding
   const why = excuse !== undefined ? `; ${excuse}` : cause !== undefined ? `, and ${cause}` : ''
+  if (unconfirmed === undefined) return describe(finding, why)
+  // The word comes first, because a long sentence is shortened for the status.
+  return `unconfirmed: ${describe(finding, `; ${UNCONFIRMED[unconfirmed]}${why}`)}`
+}
+
+function describe(finding: Finding, why: string): string {
+  const { kind, after, subject, fields, statuses, count, of, unit, cause } = finding
   if (kind === 'irreversible')
     return `this release cannot be rolled back, because ${formatSome(fields, SHOWN_ROUTES)} would then fail`
   if (kind === 'failure' && cause !== undefined) return cause
@@ -183,7 +235,8 @@ export function summarize({ kind, after, subject, fields, count, of, unit, excus
   if (kind === 'stored')
     return `${describeSubject(subject, unit)}: the same writes now store other values${where}${why}`
   const amount = `${count.toLocaleString('en')} of ${formatUnits(of, unit)}`
-  return `${describeSubject(subject, unit)}: ${amount} ${EFFECTS[kind]}${when}${where}${why}`
+  const now = statuses === undefined ? '' : ` (now ${statuses.join(', ')})`
+  return `${describeSubject(subject, unit)}: ${amount} ${EFFECTS[kind]}${when}${where}${now}${why}`
 }
 
 /** Returns the field of `upgrade.ts` that can declare a finding as intended, or undefined if it cannot be intended. */

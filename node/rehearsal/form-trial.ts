@@ -13,7 +13,7 @@ import { type AnyClass, authored } from '../library/forms/linked-class.ts'
 import { ownEntries } from '../library/forms/side-rows.ts'
 import type { Form as ReplicatedForm } from '../library/replicated/form.ts'
 import { type FormedEntry, valueIn } from '../library/replicated/formed-entry.ts'
-import { changedPaths, namedPaths, prefixOf } from './fields.ts'
+import { changedPaths, joinPaths, namedPaths, prefixOf } from './fields.ts'
 import { type Finding, MAX_EXAMPLES } from './findings.ts'
 import type { RehearsedForm, RehearsedRule } from './report.ts'
 
@@ -112,8 +112,8 @@ function tryEntries(trial: Trial, files: number): FormResult {
       }
       findings.push(finding)
     }
+    finding.fields = namedPaths(finding.count === 0 ? paths : joinPaths([finding.fields, paths]))
     finding.count += 1
-    finding.fields = namedPaths([...finding.fields, ...paths])
     if (finding.examples.length < MAX_EXAMPLES) finding.examples.push(example())
     return true
   }

@@ -5,9 +5,10 @@
 import { closeSync, lstatSync, openSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
+import { unlessCode } from '../../src/error-codes.ts'
 import { ApplicationPaths } from '../../src/upgrade/application-paths.ts'
 import { RESERVED } from '../../src/versions/state-store.ts'
-import { readFully } from '../files/file-contents.ts'
+import { readFully, sha256OfFile } from '../files/file-contents.ts'
 import { fingerprint, RECORD, readRecord } from '../library/program/installation-record.ts'
 import { lacksSpace } from '../os/system-errors.ts'
 import { filesOf, STATE_FILE } from '../sqlite/object-state.ts'
@@ -33,7 +34,7 @@ export interface Inventory {
   collections: Collection[]
   /** The readable tables of each database. All paths are relative to the object's files. */
   databases: Map<string, CountedTable[]>
-  /** The other data files. */
+  /** The other data files. Each stands for its journals too. */
   files: string[]
   gaps: Gap[]
 }
@@ -47,6 +48,9 @@ const CODE = /(^|\/)(node_modules|__pycache__)\/|(^|\/)\.upstart|\.pyc$/
 const DISPOSABLE = /(^|\/)(\.?cache|tmp)\/|\.(pid|lock|tmp)$/
 /** SQLite reads these files together with their database. */
 const JOURNAL = /-(wal|shm|journal)$/
+/** These journals hold changes that are not in their database yet, or the pages that undo them. */
+const DATA_JOURNALS = ['-wal', '-journal']
+const DATABASE_NAME = /\.(db3?|sqlite3?)$/
 /** The names of log files, including rotated ones. Storage engines give such names to their data too. */
 const LOG = /(^|\/)logs?\/|\.log([.-][\d.-]*\d)?(\.(gz|bz2|xz|zst))?$/
 const COMPRESSED = /\.(gz|bz2|xz|zst|zip)$/
@@ -59,6 +63,10 @@ const TRANSIENT: Why = { cause: 'scope', reason: 'logs, caches and temporary fil
 const IRREGULAR: Why = { cause: 'format', reason: 'only regular files with UTF-8 names are read' }
 const NO_CONTENT: Why = { cause: 'format', reason: 'such a virtual table is only an index, or needs an extension' }
 const DEFINITION: Why = { cause: 'scope', reason: 'only the tables of a database are compared' }
+export const UNREADABLE_DATABASE: Why = {
+  cause: 'format',
+  reason: 'the rehearsal cannot read the database, which may be encrypted'
+}
 export const DAMAGED: Why = { cause: 'error', reason: 'the database is damaged' }
 
 export const objectFiles = (state: string): string => filesOf(state, 'object')
@@ -69,6 +77,23 @@ export const groupOf = (file: string): string => file.replace(/\/.*/s, '/')
 export const ownEntries = (table: string): string => `${table}.space = 'object' AND ${table}.key < '${RESERVED}'`
 
 export const isFile = (path: string): boolean => lstatSync(path, { throwIfNoEntry: false })?.isFile() === true
+
+const hasContents = (path: string): boolean => isFile(path) && lstatSync(path).size > 0
+
+/** Returns the suffixes of a file's journals. Merely opening a database creates an empty one. */
+export const listJournals = (path: string): string[] =>
+  DATA_JOURNALS.filter((suffix) => unlessCode(() => hasContents(path + suffix), false, 'ENAMETOOLONG'))
+
+/** Whether one of the other data files is a database, although it lacks SQLite's header. */
+export const seemsDatabase = (path: string): boolean => DATABASE_NAME.test(path) || listJournals(path).length > 0
+
+export function hasSameJournals(was: string, now: string): boolean {
+  const describe = (path: string): string =>
+    listJournals(path)
+      .map((suffix) => suffix + sha256OfFile(path + suffix))
+      .join()
+  return describe(was) === describe(now)
+}
 
 /** Opens a database without checkpointing its WAL, so that a migration finds the files as the service left them. */
 export function openCopy(path: string): DatabaseSync {
@@ -228,9 +253,11 @@ function sortFiles(root: string, data: readonly string[] | undefined): Pick<Inve
   for (const file of listFiles(root, skip, isWanted)) {
     const path = join(root, file)
     try {
-      if (CODE.test(file) || (Object.hasOwn(shipped, file) && shipped[file] === fingerprint(path))) continue
+      if (CODE.test(file)) continue
+      const isAsShipped = Object.hasOwn(shipped, file) && shipped[file] === fingerprint(path)
+      if (isAsShipped && listJournals(path).length === 0) continue
       const owner = path.replace(JOURNAL, '')
-      if (owner !== path && isFile(owner) && isDatabase(owner)) continue
+      if (owner !== path && isFile(owner)) continue
       if (owner !== path || DISPOSABLE.test(file) || isMessageLog(root, file)) skip(file, TRANSIENT)
       else if (isDatabase(path)) databases.set(file, countTables(path, gaps))
       else files.push(file)

@@ -6,7 +6,8 @@ import { hash } from 'node:crypto'
 import { closeSync, openSync } from 'node:fs'
 import { hasCode } from '../../src/error-codes.ts'
 import { readFully } from '../files/file-contents.ts'
-import { parseJson, ROOT, scalarKey } from './fields.ts'
+import { parseJson, ROOT, roundedKey, scalarKey } from './fields.ts'
+import { isComputed } from './numbers.ts'
 import { withoutId } from './samples.ts'
 
 const CHUNK_BYTES = 64 * 1024
@@ -79,7 +80,7 @@ function expect(isValid: boolean): void {
 }
 
 /** Calls `add` for each scalar, empty container and id. @throws SyntaxError */
-function walk(tokens: Tokens, add: (path: string, fact: string) => void): void {
+function walk(tokens: Tokens, add: (path: string, location: string, value?: unknown) => void): void {
   const visitField = (token: string, path: string, location: string): void => {
     expect(token.startsWith('"') && tokens.next() === ':')
     const key: string = JSON.parse(token)
@@ -91,7 +92,7 @@ function walk(tokens: Tokens, add: (path: string, fact: string) => void): void {
     if (first !== '[' && first !== '{') {
       const value = parseJson(first)
       expect(value !== undefined)
-      add(path, `${location}=${scalarKey(value)}`)
+      add(path, `${location}=`, value)
       return
     }
     const last = first === '[' ? ']' : '}'
@@ -108,19 +109,41 @@ function walk(tokens: Tokens, add: (path: string, fact: string) => void): void {
   expect(tokens.next() === '')
 }
 
-type Checksums = ReadonlyMap<string, number>
+interface Checksum {
+  exact: number
+  /** The checksum without the digits that floating-point rounding may have changed. */
+  rounded: number
+  /** Whether the path has a number that may have a rounding error. */
+  isComputed: boolean
+}
+
+type Checksums = ReadonlyMap<string, Checksum>
+
+const digestOf = (fact: string): number => Number.parseInt(hash('sha256', fact).slice(0, CHECKSUM_DIGITS), 16)
+
+function addTo(sum: Checksum, location: string, value: unknown): void {
+  const [exact, rounded] = [scalarKey(value), typeof value === 'number' ? roundedKey(value) : undefined]
+  const digest = digestOf(location + exact)
+  const roundedDigest = rounded === undefined || rounded === exact ? digest : digestOf(location + rounded)
+  sum.exact = (sum.exact + digest) % 16 ** CHECKSUM_DIGITS
+  sum.rounded = (sum.rounded + roundedDigest) % 16 ** CHECKSUM_DIGITS
+  sum.isComputed ||= isComputed(value)
+}
+
+const isSame = (was: Checksum, now: Checksum | undefined): boolean =>
+  was.isComputed || now?.isComputed === true ? was.rounded === now?.rounded : was.exact === now?.exact
 
 /** Returns undefined if the file is not JSON. @param original limits the result to the paths that another file has */
 export function readChecksums(file: string, original?: Checksums, encoding?: string): Checksums | undefined {
-  const sums = new Map<string, number>()
+  const sums = new Map<string, Checksum>()
   const known = original ?? sums
   using tokens = new Tokens(file, encoding)
   try {
-    walk(tokens, (path, fact) => {
+    walk(tokens, (path, location, value) => {
       const key = known.has(path) || known.size < MAX_PATHS ? path : ROOT
       if (original?.has(key) === false) return
-      const digest = Number.parseInt(hash('sha256', fact).slice(0, CHECKSUM_DIGITS), 16)
-      sums.set(key, ((sums.get(key) ?? 0) + digest) % 16 ** CHECKSUM_DIGITS)
+      if (!sums.has(key)) sums.set(key, { exact: 0, rounded: 0, isComputed: false })
+      addTo(sums.get(key)!, location, value)
     })
     return sums
   } catch (error) {
@@ -136,5 +159,5 @@ export function compareJsonFiles(before: string, after: string): string[] | unde
   const was = readChecksums(before)
   if (was === undefined) return undefined
   const now = readChecksums(after, was)
-  return now === undefined ? [ROOT] : [...was.keys()].filter((path) => was.get(path) !== now.get(path))
+  return now === undefined ? [ROOT] : [...was.keys()].filter((path) => !isSame(was.get(path)!, now.get(path)))
 }

@@ -21,23 +21,28 @@ import {
   placesOf,
   type Why
 } from './coverage.ts'
-import { changedPaths, namedPaths, parseJson, prefixOf, scalarKey, shortened } from './fields.ts'
+import { CONTENT, changedPaths, isRecord, joinPaths, namedPaths, parseJson, prefixOf, shortened } from './fields.ts'
 import { excused, type Finding, MAX_EXAMPLES, mergeFindings, UNREADABLE, type Unit } from './findings.ts'
 import {
   type Collection,
   type CountedTable,
   DAMAGED,
   groupOf,
+  hasSameJournals,
   type Inventory,
+  listJournals,
   objectFiles,
   openCopy,
   ownEntries,
   queryCounts,
   quoted,
   readStart,
-  type Table
+  seemsDatabase,
+  type Table,
+  UNREADABLE_DATABASE
 } from './inventory.ts'
 import { compareJsonFiles } from './json-files.ts'
+import { isComputed, withoutRoundingError } from './numbers.ts'
 import { findRenames, isBlank, type Renames } from './renames.ts'
 import type { CollectionCounts, Gap } from './report.ts'
 
@@ -124,7 +129,10 @@ export function compareCounts(
 /** Whether the upgrade has written anything that could hold the contents of the files that it has deleted. */
 function hasNewData(before: Inventory, after: Inventory): boolean {
   const [old, files] = [byKey(before), new Set(before.files)]
-  const sizeOf = ({ directory }: Inventory, file: string): number => statSync(join(objectFiles(directory), file)).size
+  const sizeOf = ({ directory }: Inventory, file: string): number => {
+    const path = join(objectFiles(directory), file)
+    return ['', ...listJournals(path)].reduce((sum, suffix) => sum + statSync(path + suffix).size, 0)
+  }
   const hasGrown = (one: Collection): boolean => {
     const { count = 0, filled } = old.get(keyOfCollection(one)) ?? {}
     return one.count > count || [...one.filled].some(([column, values]) => values > (filled?.get(column) ?? 0))
@@ -168,13 +176,13 @@ function findShrunk(before: Inventory, after: Inventory, isLegacy: boolean): Fin
 function isEquivalent(before: unknown, after: unknown): boolean {
   if (typeof before === 'string' && typeof after === 'string') {
     const [was, now] = [parseJson(before), parseJson(after)]
-    return typeof was === 'object' && now !== undefined && changedPaths(was, now, false).length === 0
+    return isRecord(was) && now !== undefined && changedPaths(was, now, false).length === 0
   }
   if (typeof before !== 'number' && typeof after !== 'number') return false
   // SQLite has compared the two numbers exactly, so a large integer has lost digits.
   if ([before, after].some((one) => typeof one === 'bigint' && !Number.isSafeInteger(Number(one)))) return false
-  const keyFor = (value: unknown) => scalarKey(typeof value === 'bigint' ? Number(value) : value)
-  return keyFor(before) === keyFor(after)
+  const [was, now] = [before, after].map((value) => (typeof value === 'bigint' ? Number(value) : value))
+  return (isComputed(was) || isComputed(now)) && withoutRoundingError(was) === withoutRoundingError(now)
 }
 
 /**
@@ -226,17 +234,27 @@ function compareByKey(database: DatabaseSync, table: CountedTable, back: Table, 
 
 /** Compares the rows of a table without a usable key as two multisets. */
 function compareAsSets(database: DatabaseSync, { name, columns }: Table, back: CountedTable, of: number): Finding[] {
-  const rounded = (column: string) =>
-    `CASE typeof(${column}) WHEN 'real' THEN CAST(printf('%.12g', ${column}) AS REAL) ELSE ${column} END`
+  let computed: string[] = []
+  const read = (column: string): string => {
+    const value = quoted(column)
+    return `CASE WHEN ${Number(computed.includes(column))} AND typeof(${value}) = 'real' THEN rounded(${value}) ELSE ${value} END`
+  }
+  const hasComputed = (table: string, column: string): boolean => {
+    const where = `CASE typeof(${quoted(column)}) WHEN 'real' THEN computed(${quoted(column)}) END`
+    return database.prepare(`SELECT 1 FROM ${table} NOT INDEXED WHERE ${where} LIMIT 1`).get() !== undefined
+  }
   const countMissing = (some: readonly string[]): number => {
     const values = (has: (column: string) => boolean) =>
-      some.map((column, at) => `${has(column) ? rounded(quoted(column)) : 'NULL'} AS c${at}`).join()
+      some.map((column, at) => `${has(column) ? read(column) : 'NULL'} AS c${at}`).join()
     const both = `SELECT ${values(() => true)}, 1 AS side FROM main.${quoted(name)} NOT INDEXED UNION ALL SELECT ${values((one) => back.columns.includes(one))}, -1 FROM back.${quoted(back.name)} NOT INDEXED`
     const groups = `SELECT sum(side) AS surplus FROM (${both}) GROUP BY ${some.map((_, at) => `c${at}`).join()}`
     return queryCounts(database, ['total(max(surplus, 0))'], `FROM (${groups})`)[0]!
   }
   const lost = Math.max(0, of - back.count)
-  const changed = countMissing(columns) - lost
+  const inexact = countMissing(columns) - lost
+  const tables = inexact === 0 ? [] : [`main.${quoted(name)}`, `back.${quoted(back.name)}`]
+  computed = columns.filter((one) => back.columns.includes(one) && tables.some((table) => hasComputed(table, one)))
+  const changed = computed.length === 0 ? inexact : countMissing(columns) - lost
   const fields = changed === 0 ? [] : columns.filter((column) => countMissing([column]) > lost)
   // Values that have moved between rows show in no single column. They must not hide behind a column that varies or is declared.
   const others = columns.filter((column) => !fields.includes(column))
@@ -266,6 +284,8 @@ function compareDatabase(file: string, before: Inventory, after: Inventory, only
   const open = (): DatabaseSync => {
     const database = stack.use(openCopy(join(objectFiles(before.directory), file)))
     database.function('equivalent', { useBigIntArguments: true }, (a, b) => Number(isEquivalent(a, b)))
+    database.function('computed', (value) => Number(isComputed(value)))
+    database.function('rounded', (value) => withoutRoundingError(value))
     database.prepare('ATTACH ? AS back').run(join(objectFiles(after.directory), file))
     return database
   }
@@ -320,7 +340,7 @@ class Tally {
     return { findings: [...this.#findings.values()], compared, gaps: [...this.#gaps.values()] }
   }
 
-  skip(group: string, why: Why): void {
+  skip(group: string, why: Why & Pick<Gap, 'element'>): void {
     const name = this.#sizes.has(group) ? group : ''
     this.#gaps.set(`${why.reason} ${name}`, { ...placeOf(this.#unit, name), ...why })
   }
@@ -346,8 +366,8 @@ class Tally {
     const fresh = findingOf({ kind, subject, unit: this.#unit, count: 0, of: this.#sizes.get(subject) ?? 0 })
     const finding = this.#findings.get(key) ?? (excuse === undefined ? fresh : excused(fresh, excuse))
     this.#findings.set(key, finding)
+    finding.fields = namedPaths(finding.count === 0 ? paths : joinPaths([finding.fields, paths]))
     finding.count += 1
-    finding.fields = namedPaths([...finding.fields, ...paths])
     if (finding.examples.length < MAX_EXAMPLES) finding.examples.push(example())
   }
 }
@@ -392,11 +412,15 @@ function compareFiles(before: Inventory, after: Inventory, isLegacy: boolean): O
     const [was, now] = [before, after].map(({ directory }) => join(objectFiles(directory), file)) as [string, string]
     const exists = statusOf(now)?.isFile() === true
     if (!exists) tally.add('lost', groupOf(file), () => `the file ${file} is missing`)
-    if (!exists || sha256OfFile(was) === sha256OfFile(now)) return
+    if (!exists) return
+    const areJournalsSame = hasSameJournals(was, now)
+    if (areJournalsSame && sha256OfFile(was) === sha256OfFile(now)) return
     const paths = compareJsonFiles(was, now)
     const example = () => `the file ${file} has changed`
-    if (paths === undefined) tally.add('changed', groupOf(file), example, [], UNREADABLE)
-    else if (paths.length > 0)
+    if (paths === undefined || (paths.length === 0 && !areJournalsSame)) {
+      tally.add('changed', groupOf(file), example, [], UNREADABLE)
+      if ([was, now].some(seemsDatabase)) tally.skip(groupOf(file), { ...UNREADABLE_DATABASE, element: CONTENT })
+    } else if (paths.length > 0)
       tally.add('changed', groupOf(file), example, paths, isLegacy && !isLegacyJson(was) ? LEGACY : undefined)
   }
   for (const file of before.files) tally.attempt(groupOf(file), () => compareFile(file))
@@ -450,7 +474,8 @@ export function withoutOwnChanges(finding: Finding, own: readonly Finding[], isL
   const isOpaque = finding.unit === 'file' && alike.some(({ fields }) => fields.length === 0)
   const same = isOpaque ? alike : alike.filter(({ kind }) => kind === finding.kind)
   const ownCount = same.reduce((sum, { count }) => sum + count, 0)
-  const varying = finding.fields.filter((field) => isOpaque || same.some((one) => one.fields.includes(field)))
+  const ownFields = joinPaths(same.map(({ fields }) => fields))
+  const varying = finding.fields.filter((field) => isOpaque || ownFields.includes(field))
   const fields = finding.fields.filter((field) => !varying.includes(field))
   const gapsIn = (some: string[]) => placesOf({ ...finding, fields: some }).map((place) => ({ ...place, ...VARIES }))
   if (fields.length > 0) return { findings: [{ ...finding, fields }], gaps: varying.length > 0 ? gapsIn(varying) : [] }

@@ -30,16 +30,18 @@ import {
   MIGRATION,
   type Moment,
   mergeFindings,
+  UNREADABLE,
   type Unit,
   worstFirst
 } from './findings.ts'
 import type { Counted, Reading } from './inspection.ts'
 import { Inspector } from './inspector.ts'
+import { UNREADABLE_DATABASE } from './inventory.ts'
 import { combineLosses, isBookkeeping, STORED_UNITS, withoutOwnChanges } from './losses.ts'
 import { OutcomeMask } from './outcome-mask.ts'
 import type { RehearsalPlan } from './plan.ts'
 import { judgeRelease, type Rewrite } from './release-verdict.ts'
-import { type ListWritten, Replay } from './replay.ts'
+import { explainUnconfirmed, type ListWritten, Replay } from './replay.ts'
 import type { Gap, RehearsalReport } from './report.ts'
 import { hasCurrentRules } from './settings.ts'
 import { currentOf, type Run, type Stage } from './stage.ts'
@@ -83,6 +85,8 @@ class Rehearsal {
   #installation: Pick<RehearsalReport, 'isDataChanged' | 'replacedFiles'> = {}
   /** The changes that the old version makes to its data by merely running. */
   readonly #ownChanges: Outcome[] = []
+  /** The run of the old version that shows those changes. There is none if the old version cannot run on the copy at all. */
+  #control: 'none' | 'due' | 'failed' | 'done' = 'none'
   /** Why the comparison of the data cannot be completed, once that is known. */
   #noData: Why | undefined
 
@@ -131,6 +135,7 @@ class Rehearsal {
   async #tryVersions(): Promise<Why | undefined> {
     const { snapshot, old, rollback, scope, isIsolated, declared } = this.#plan
     const noOld = await this.#steps.tryOld(() => this.#stage.run({ version: old, directory: snapshot }))
+    if (noOld === undefined) this.#control = 'due'
     const noForm = await this.#tryForm()
     if (noForm !== undefined) return noForm
     if (this.#converted !== null) await this.#checkpoint()
@@ -179,7 +184,8 @@ class Rehearsal {
   #judge(findings: Finding[]): Finding[] {
     const { release } = this.#plan.declared
     if (release === undefined) return findings
-    const isKnown = this.#isMigrationListed || this.#installation.isDataChanged === false
+    const hasUnread = joinOutcomes(this.#migrated).gaps.some(({ reason }) => reason === UNREADABLE_DATABASE.reason)
+    const isKnown = (this.#isMigrationListed && !hasUnread) || this.#installation.isDataChanged === false
     const rewrite: Rewrite = this.#findRewrites().length > 0 || (isKnown ? false : undefined)
     return judgeRelease(findings, release, rewrite)
   }
@@ -278,6 +284,16 @@ class Rehearsal {
         await this.#compareData(directory, this.#ownChanges)
       })
     )
+    this.#control = this.#ownChanges.length === STORED_UNITS.length ? 'done' : 'failed'
+    await this.#checkpoint()
+  }
+
+  /** Marks the losses that the old version may also cause by merely running, as long as it has not shown whether it does. */
+  #markUnconfirmed(losses: Outcome, unfinished: Why | undefined): Outcome {
+    if (this.#control === 'none' || this.#control === 'done') return losses
+    const unconfirmed = explainUnconfirmed(this.#control === 'failed', unfinished)
+    const mark = (one: Finding): Finding => (one.halts && one.kind !== 'constraint' ? { ...one, unconfirmed } : one)
+    return { ...losses, findings: losses.findings.map(mark) }
   }
 
   #judgeLosses(): Outcome {
@@ -310,13 +326,16 @@ class Rehearsal {
   /** @param unfinished why the remaining steps were not taken */
   async #report(unfinished: Why | undefined): Promise<RehearsalReport> {
     const { legs, oldFailure } = this.#steps
-    const [losses, replayed] = [this.#judgeLosses(), this.#replay.conclude(unfinished)]
+    const losses = this.#markUnconfirmed(this.#judgeLosses(), unfinished)
+    const replayed = this.#replay.conclude(unfinished)
     const gaps = this.#listUnreached(losses, this.#noData ?? unfinished ?? KILLED)
     const others = { findings: [...this.#formFindings, ...this.#steps.findings], gaps }
     const outcome = await this.#mask.apply(joinOutcomes([others, losses, replayed]))
     const coverage = partition(outcome)
     const collections = this.#counted?.collections ?? []
     const total = (unit: Unit) => collections.reduce((sum, one) => sum + (one.unit === unit ? (one.before ?? 0) : 0), 0)
+    const unread = joinOutcomes(this.#restored).findings.filter(({ excuse }) => excuse === UNREADABLE)
+    const files = unread.reduce((left, { count }) => left - count, total('file'))
     return {
       findings: this.#judge(mergeFindings(outcome.findings)).sort(worstFirst),
       coverage,
@@ -324,7 +343,7 @@ class Rehearsal {
       ...this.#installation,
       compared: {
         ...replayed.counts,
-        ...{ rows: total('row'), entries: total('entry'), files: total('file') },
+        ...{ rows: total('row'), entries: total('entry'), files },
         converted: this.#converted?.entries ?? 0,
         rollback: this.#restored.length === STORED_UNITS.length
       },

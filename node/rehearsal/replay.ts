@@ -13,7 +13,7 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { ALL_RESPONSES, type Outcome, type Why } from './coverage.ts'
 import { DIVERGED, Evidence, type Judgement, LACKS_NEEDS, mayLackNeeds, mergePhases, type Phase } from './evidence.ts'
-import { excused, isDeclared, type Moment } from './findings.ts'
+import { excused, isDeclared, type Moment, type Unconfirmed } from './findings.ts'
 import type { RehearsalPlan } from './plan.ts'
 import { type Observation, Player, type Round, type Target } from './player.ts'
 import type { Compared, Gap } from './report.ts'
@@ -74,6 +74,7 @@ export class Replay {
   /** When the first run of the old version ended, and how long it took. */
   #reference = { endedAt: 0, tookMs: 0 }
   #controls = 0
+  #hasFailedControl = false
   #listWritten: ListWritten | undefined
   /** What the writes have stored in each run of the old version, and in the new version. */
   readonly #stored: { old: (Written | Why)[]; now?: Written | Why } = { old: [] }
@@ -186,6 +187,7 @@ export class Replay {
       scripts.push((send) => send('restarted', this.#reads))
     }
     const failure = await this.#tryOld(...scripts)
+    this.#hasFailedControl = failure !== undefined
     if (failure === undefined) this.#evidence.confirm(phases)
     await this.#checkpoint()
     return failure === undefined
@@ -291,11 +293,12 @@ export class Replay {
     const judgement = this.#evidence.judge()
     const { responses, compared, ignored } = judgement
     const isStrict = hasCurrentRules(this.#plan.declared)
-    const judged = responses.map((one) =>
-      isStrict || one.isConfirmed || one.finding.kind === 'fails'
-        ? one
-        : { ...one, finding: excused(one.finding, UNCONFIRMED) }
-    )
+    const unconfirmed = explainUnconfirmed(this.#hasFailedControl, unfinished)
+    const judged = responses.map((one) => {
+      const { finding, isConfirmed } = one
+      if (isConfirmed || !finding.halts || finding.kind === 'fails') return one
+      return { ...one, finding: isStrict ? { ...finding, unconfirmed } : excused(finding, UNCONFIRMED) }
+    })
     const [reads, writes] = [this.#reads, this.#writes].map((some) => some.filter((one) => compared.upgrade.has(one)))
     const countRefused = (samples: readonly Sample[], [round]: readonly Round[]) =>
       samples.filter((one) => round?.get(one)?.outcome !== 'success').length
@@ -337,6 +340,10 @@ export class Replay {
     return [...missed, { ...ALL_RESPONSES, cause: 'scope', ...lacking }]
   }
 }
+
+/** @param unfinished why the rehearsal has not taken its remaining steps */
+export const explainUnconfirmed = (hasFailed: boolean, unfinished: Why | undefined): Unconfirmed =>
+  hasFailed ? 'failure' : unfinished?.cause === 'time' ? 'time' : 'end'
 
 export interface Replayed extends Outcome {
   counts: Pick<Compared, 'reads' | 'writes' | 'refusedReads' | 'refusedWrites'>

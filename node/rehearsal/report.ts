@@ -63,7 +63,10 @@ export interface Compared {
   /** How many of those the old version already refused. They show only whether the new version refuses them too. */
   refusedReads: number
   refusedWrites: number
-  /** The amount of old data that was counted after the upgrade, and compared after the rollback if there was one. */
+  /**
+   * The amount of old data that was counted after the upgrade, and compared after the rollback if there was one. It leaves out the
+   * files that have changed but could not be read.
+   */
   rows: number
   entries: number
   files: number

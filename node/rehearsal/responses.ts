@@ -21,6 +21,10 @@ export interface ComparisonInit {
   after: Moment
   /** The versions whose author has declared the new version a subtype. Their responses may gain fields. */
   subtypes: readonly number[]
+  /** The old version's rounds of the same reads, on the other side of the writes. What varies there is ignored here too. @default none */
+  elsewhere?: readonly Round[]
+  /** Whether these reads follow the writes. @default false */
+  followsWrites?: boolean
   /** Further paths to ignore. @default none */
   noise?: Noise | undefined
   /** Whether the version was packed by release 0.3.0, and so keeps the rules of that release. @default false */
@@ -48,8 +52,8 @@ const describeSample = (sample: Sample): string =>
 const isObserved = ({ old: [first], now }: Pair): boolean =>
   (first!.outcome === 'success' || first!.outcome === 'refusal') && now.outcome !== 'unknown'
 
-const hasSteadyStatus = ({ old }: Pair): boolean =>
-  old.every(({ outcome, status }) => outcome === 'unknown' || status === old[0]!.status)
+const hasOneStatus = (runs: readonly Observation[]): boolean =>
+  new Set(runs.flatMap(({ outcome, status }) => (outcome === 'unknown' ? [] : status))).size <= 1
 
 const isReworded = ({ old: [was], now }: Pair): boolean =>
   was!.outcome === 'refusal' && now.outcome === 'refusal' && was!.body?.digest !== now.body?.digest
@@ -79,40 +83,49 @@ function toFinding(
   after: Moment,
   isLegacy: boolean
 ): Finding {
-  const { kind, sample } = differences[0]!
+  const { kind, sample, excuse } = differences[0]!
   const paths = differences.flatMap((one) => one.paths)
-  const fields = namedPaths(paths)
-  // Declaring the named fields must not excuse a difference that has no name.
-  if (!isLegacy && fields.length > 0 && fields.length < new Set(paths).size) fields.push(ROOT)
+  const fields = namedPaths(paths).filter((path) => !isLegacy || path !== ROOT)
+  const hasStatuses = (kind === 'status' || kind === 'fails') && !isCall(sample)
   const finding: Finding = {
     kind,
     after,
     subject,
     fields,
+    ...(hasStatuses && { statuses: [...new Set(differences.map(({ now }) => now))].sort() }),
     count: samplesOf(differences).length,
     of,
     unit: isCall(sample) ? 'call' : 'request',
     halts: kind !== 'succeeds' && kind !== 'disallowed' && kind !== 'presentation',
     examples: differences.slice(0, MAX_EXAMPLES).map(describeDifference)
   }
+  if (excuse !== undefined) return excused(finding, excuse)
   return kind === 'order' && paths.length === 0 ? excused(finding, 'the list does not seem to be sorted') : finding
 }
 
 export function compareRounds(init: ComparisonInit): Comparison {
   const { old, now, after, subtypes, noise, isLegacy = false, comparesForms = false } = init
+  const { elsewhere = [], followsWrites = false } = init
+  const runsOf = (rounds: readonly Round[], sample: Sample) => rounds.flatMap((round) => round.get(sample) ?? [])
+  // A status that varies only after the writes says nothing about the reads before them.
+  const hasSteadyStatus = (pair: Pair): boolean =>
+    hasOneStatus(pair.old) && (!followsWrites || hasOneStatus(pair.elsewhere))
+  const rules = { subtypes, isLegacy, comparesForms, followsWrites, isRollback: after === 'rollback' }
   const pairs = [...now]
     .filter(([sample]) => old[0]?.has(sample))
-    .map(([sample, one]): Pair => ({ sample, old: old.flatMap((round) => round.get(sample) ?? []), now: one }))
+    .map(
+      ([sample, one]): Pair => ({ sample, old: runsOf(old, sample), elsewhere: runsOf(elsewhere, sample), now: one })
+    )
     .filter(isObserved)
   const compared = pairs.filter(hasSteadyStatus).map(({ sample }) => sample)
   const result: Comparison = { findings: [], compared, notCompared: [], noise: new Map() }
   for (const [route, all] of Map.groupBy(pairs, ({ sample }) => routeOf(sample, isLegacy))) {
     const some = all.filter(hasSteadyStatus)
     const successes = some.filter((one) => one.now.outcome === 'success' && one.now.status === one.old[0]!.status)
-    const comparison = new RouteComparison(successes, { subtypes, noise: noise?.get(route), isLegacy, comparesForms })
+    const comparison = new RouteComparison(successes, { ...rules, noise: noise?.get(route) })
     const differences = [...some.map(statusDifference), ...successes.flatMap((one) => comparison.differencesOf(one))]
     const found = differences.filter((one) => one !== undefined)
-    for (const group of Map.groupBy(found, ({ kind }) => kind).values())
+    for (const group of Map.groupBy(found, ({ kind, excuse }) => `${kind} ${excuse}`).values())
       result.findings.push({
         finding: toFinding(group, route, some.length, after, isLegacy),
         samples: samplesOf(group)

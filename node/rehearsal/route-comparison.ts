@@ -7,11 +7,17 @@ import {
   columnsOf,
   differingColumns,
   type FieldDifference,
+  findComputed,
+  type Leniency,
+  parseLiterals,
+  pathsOf,
   ROOT,
+  roundedKey,
   scalarKey,
   shortened
 } from './fields.ts'
 import type { FindingKind } from './findings.ts'
+import { Decimal } from './numbers.ts'
 import type { Page } from './page.ts'
 import { comparePages, keysOfPage } from './page-changes.ts'
 import { findLostFields } from './page-forms.ts'
@@ -26,12 +32,16 @@ export interface Difference {
   paths: string[]
   was: string
   now: string
+  /** Why the difference does not halt. */
+  excuse?: string
 }
 
 /** A sample with the responses of the old version, and the response to compare with them. */
 export interface Pair {
   sample: Sample
   old: Observation[]
+  /** The old version's responses on the other side of the writes. */
+  elsewhere: Observation[]
   now: Observation
 }
 
@@ -42,9 +52,11 @@ export interface RouteInit {
   noise: Iterable<string> | undefined
   isLegacy: boolean
   comparesForms: boolean
+  followsWrites: boolean
+  isRollback: boolean
 }
 
-type Change = Omit<FieldDifference, 'isAdded'>
+type Change = Pick<FieldDifference, 'path' | 'was' | 'now'>
 
 const VARIES: RouteGap = { cause: 'varies', reason: 'the values also vary without an upgrade' }
 const TEMPLATE: RouteGap = { ...VARIES, element: 'template' }
@@ -62,6 +74,11 @@ const SCRIPTS: RouteGap = {
   reason: 'a rehearsal does not run the scripts of a page'
 }
 
+const ROUNDED = 'only the last digits of floating-point numbers differ'
+const RESPELLED = 'the numbers are equal, but are written differently'
+/** Matches every literal whose value has a shorter or a more usual one. */
+const UNUSUAL_NUMBER = /\.\d*0(?!\d)|\d[eE][+-]?\d|-0(?!\.)/
+
 /** A list counts as sorted if it is this unlikely that its items are in that order by chance. */
 const SORTED_BY_CHANCE = 1 / 500
 
@@ -69,19 +86,32 @@ const logFactorial = (count: number): number => (count < 2 ? 0 : Math.log(count)
 
 function isSorted(column: readonly unknown[], direction: number): boolean {
   const precedes = (a: unknown, b: unknown) => typeof a === typeof b && (a as number) <= (b as number)
-  const ordered = direction > 0 ? column : column.toReversed()
+  const values = column.map((one) => (one instanceof Decimal ? Number(one.digits) : one))
+  const ordered = direction > 0 ? values : values.toReversed()
   return ordered.every((one, at) => at === 0 || precedes(ordered[at - 1], one))
 }
 
-const isKept = ({ old, now }: Pair): boolean => old[0]!.body!.bytes !== undefined && now.body!.bytes !== undefined
-const successesOf = ({ old }: Pair): Observation[] => old.filter(({ outcome }) => outcome === 'success')
+/** Rounds a key if it is that of a double. */
+const roundKey = (key: string): string => (String(Number(key)) === key ? roundedKey(Number(key)) : key)
 
-function toDifference(sample: Sample, changes: readonly Change[]): Difference | undefined {
+const isKept = ({ old, now }: Pair): boolean => old[0]!.body!.bytes !== undefined && now.body!.bytes !== undefined
+const successesIn = (runs: readonly Observation[]): Observation[] => runs.filter(({ outcome }) => outcome === 'success')
+const hasOneBody = (runs: readonly Observation[]): boolean =>
+  runs.every(({ body }) => body!.digest === runs[0]!.body!.digest)
+
+function toDifference(sample: Sample, changes: readonly Change[], excuse?: string): Difference | undefined {
   if (changes.length === 0) return undefined
   const { path, was = 'nothing', now = 'nothing' } = changes[0]!
   const place = path === ROOT ? '' : ` in ${path}`
-  const paths = changes.map((one) => one.path)
-  return { kind: 'response', sample, paths, was: shortened(was), now: shortened(now) + place }
+  const shown = { was: shortened(was), now: shortened(now) + place }
+  return { kind: 'response', sample, paths: pathsOf(changes), ...shown, ...(excuse !== undefined && { excuse }) }
+}
+
+/** Finds the numbers of two JSON bodies that are equal but have other literals, such as 2.0 and 2. */
+function findRespelled({ json: was }: Content, { json: now }: Content, ignored: ReadonlySet<string>): Change[] {
+  if (was === undefined || now === undefined || !(UNUSUAL_NUMBER.test(was) || UNUSUAL_NUMBER.test(now))) return []
+  const differences = differingColumns(columnsOf(parseLiterals(was)), columnsOf(parseLiterals(now)))
+  return differences.filter(({ path }) => !ignored.has(path))
 }
 
 /** Returns the paths of the empty objects that have gained their first fields. */
@@ -95,10 +125,10 @@ function findFilled(before: Columns, after: Columns, added: readonly Change[]): 
   })
 }
 
-function arrangementOf({ value, items }: Content, ignored: ReadonlySet<string>, isOrdered: boolean): string {
+function arrangementOf({ value, items }: Content, leniency: Leniency, isOrdered: boolean): string {
   const parts = isOrdered || items === undefined ? [value] : items
   return parts
-    .map((one) => canonicalText(one, ignored, isOrdered))
+    .map((one) => canonicalText(one, leniency, isOrdered))
     .sort()
     .join('')
 }
@@ -118,11 +148,23 @@ export class RouteComparison {
     this.#init = init
     this.#variation = new Variation(init.noise)
     for (const pair of pairs) {
-      const runs = successesOf(pair)
+      const runs = successesIn(pair.old)
       if (!init.isLegacy) this.#variation.learn(runs.map(headerValuesOf))
-      if (isKept(pair) && runs.some(({ body }) => body!.digest !== runs[0]!.body!.digest))
+      if (isKept(pair) && !hasOneBody(runs))
         this.#withinLimits(() => this.#variation.learn(this.#oldContents(pair).map((one) => this.#keysOf(one))))
     }
+    this.#learnElsewhere()
+  }
+
+  #learnElsewhere(): void {
+    const { isLegacy, followsWrites, isRollback } = this.#init
+    const headers = isLegacy ? [] : this.#pairs.map(({ elsewhere }) => successesIn(elsewhere).map(headerValuesOf))
+    const needsBodies = this.noise.size > 0 || this.#pairs.some(({ elsewhere }) => !hasOneBody(successesIn(elsewhere)))
+    const readKeys = ({ sample, elsewhere }: Pair): Keys[] =>
+      this.#withinLimits(() => this.#contentsOf(sample, elsewhere).map((one) => this.#keysOf(one))) ?? []
+    const bodies = needsBodies ? this.#pairs.map(readKeys) : []
+    // The rolled-back version reads writes that are older than those that the old version reads in any of its runs.
+    this.#variation.learnElsewhere([...headers, ...bodies], followsWrites && isRollback)
   }
 
   /** The paths at which some or all values are ignored. */
@@ -137,7 +179,7 @@ export class RouteComparison {
   differencesOf(pair: Pair): Difference[] {
     if (pair.now.isUnmodified && !pair.old.some((one) => one.isUnmodified)) this.#gaps.add(UNMODIFIED)
     return [
-      this.#withinLimits(() => this.#compareBodies(pair)),
+      ...[this.#withinLimits(() => this.#compareBodies(pair))].flat(),
       this.#withinLimits(() => this.#compareForms(pair)),
       this.#compareHeaders(pair)
     ].filter((one) => one !== undefined)
@@ -174,10 +216,14 @@ export class RouteComparison {
   }
 
   /** Returns the old version's first body, and then the distinct bodies of its other runs. */
-  #oldContents(pair: Pair): Content[] {
-    const [first, ...others] = successesOf(pair).filter(({ body }) => body!.bytes !== undefined)
+  #contentsOf(sample: Sample, runs: readonly Observation[]): Content[] {
+    const [first, ...others] = successesIn(runs).filter(({ body }) => body!.bytes !== undefined)
     const distinct = new Map(others.map((one) => [one.body!.digest, one]))
-    return [first!, ...distinct.values()].map((one) => this.#contentOf(pair.sample, one))
+    return first === undefined ? [] : [first, ...distinct.values()].map((one) => this.#contentOf(sample, one))
+  }
+
+  #oldContents({ sample, old }: Pair): Content[] {
+    return this.#contentsOf(sample, old)
   }
 
   /** Text is split into words, so that a time in a line does not hide the rest of the line. */
@@ -188,11 +234,14 @@ export class RouteComparison {
     return new Map([...columnsOf(parts)].map(([path, column]) => [path, column.map(scalarKey)]))
   }
 
-  /** Compares the values at a path that do not vary. Where some values vary, their number is compared too. */
-  #compareSteady(runs: readonly Keys[], after: Keys, path: string): Change[] {
+  /**
+   * Compares the values at a path that do not vary. Where some values vary, their number is compared too.
+   * @param isRounded whether the path may hold rounding errors
+   */
+  #compareSteady(runs: readonly Keys[], after: Keys, path: string, isRounded = false): Change[] {
     const [before, now] = [runs[0]!.get(path) ?? [], after.get(path) ?? []]
     const steady = before.filter((_, at) => this.#variation.isSteady(runs, path, at))
-    const [was] = surplusOf(steady, now, String)
+    const [was] = surplusOf(steady, now, isRounded ? roundKey : String)
     if (was !== undefined) return [{ path, was, now: now.find((one, at) => before[at] === was && one !== was) }]
     if (before.length === 0 || before.length === now.length || !this.#variation.keepsSize(path)) return []
     return [{ path, was: before[now.length], now: now[before.length] }]
@@ -200,21 +249,21 @@ export class RouteComparison {
 
   #compareHeaders(pair: Pair): Difference | undefined {
     if (this.#init.isLegacy) return undefined
-    const [runs, after] = [successesOf(pair).map(headerValuesOf), headerValuesOf(pair.now)]
+    const [runs, after] = [successesIn(pair.old).map(headerValuesOf), headerValuesOf(pair.now)]
     return toDifference(
       pair.sample,
       [...after.keys()].flatMap((path) => this.#compareSteady(runs, after, path))
     )
   }
 
-  #compareBodies(pair: Pair): Difference | undefined {
+  #compareBodies(pair: Pair): Difference | (Difference | undefined)[] | undefined {
     const { sample, now } = pair
     if (pair.old[0]!.body!.digest === now.body!.digest) return undefined
     if (!isKept(pair)) return void this.#gaps.add(TOO_LARGE)
     const old = this.#oldContents(pair)
     const after = contentOf(sample, now, this.#init.isLegacy, old[0])
     if (old[0]!.format === 'asset' && after.format === 'asset') return toNote(sample)
-    if (old[0]!.page === undefined || after.page === undefined) return this.#compareValues(sample, old, after)
+    if (old[0]!.page === undefined || after.page === undefined) return this.#compareValues(pair, old, after)
     return this.#comparePages(
       sample,
       old.flatMap(({ page }) => page ?? []),
@@ -230,38 +279,50 @@ export class RouteComparison {
     return toDifference(sample, changes) ?? (hasOtherTemplate ? toNote(sample) : undefined)
   }
 
-  #compareValues(sample: Sample, old: readonly Content[], now: Content): Difference | undefined {
-    const [before, after, { noise }] = [old[0]!.value, now.value, this]
-    const columns = differingColumns(columnsOf(before), columnsOf(after))
+  /** Returns the difference that halts, and those in numbers that do not. */
+  #compareValues(pair: Pair, old: readonly Content[], now: Content): (Difference | undefined)[] {
+    const { sample } = pair
+    const { noise } = this
+    const [before, after] = [columnsOf(old[0]!.value), columnsOf(now.value)]
+    const columns = differingColumns(before, after)
     const added = this.#init.subtypes.includes(sample.version) ? columns.filter(({ isAdded }) => isAdded) : []
-    const filled =
-      this.#init.isLegacy || added.length === 0 ? [] : findFilled(columnsOf(before), columnsOf(after), added)
-    const ignored = new Set([...noise, ...filled, ...added.map(({ path }) => path)])
-    const changes: Change[] = columns.filter(({ path }) => !ignored.has(path))
+    const filled = this.#init.isLegacy || added.length === 0 ? [] : findFilled(before, after, added)
+    const ignored = new Set([...noise, ...filled, ...pathsOf(added)])
+    const compared = columns.filter(({ path }) => !ignored.has(path))
+    const changes: Change[] = compared.filter(({ isRounded }) => !isRounded)
+    const rounded = findComputed(before, after)
     if (!this.#init.isLegacy && noise.size > 0) {
       const [runs, keys] = [old.map((one) => this.#keysOf(one)), this.#keysOf(now)]
-      for (const path of noise) changes.push(...this.#compareSteady(runs, keys, path))
+      for (const path of noise) changes.push(...this.#compareSteady(runs, keys, path, rounded.has(path)))
     }
+    const notes = [
+      toDifference(
+        sample,
+        compared.filter(({ isRounded }) => isRounded),
+        ROUNDED
+      ),
+      toDifference(sample, findRespelled(old[0]!, now, new Set([...ignored, ...pathsOf(columns)])), RESPELLED)
+    ]
     const changed = toDifference(sample, changes)
-    if (changed !== undefined && this.#init.isLegacy) return changed
+    if (changed !== undefined && this.#init.isLegacy) return [changed, ...notes]
     // The author may declare the changed paths, so the other values must still belong together.
     for (const { path } of changes) ignored.add(path)
-    const moved = this.#compareArrangement(sample, old, now, ignored)
-    if (changed === undefined) return moved
-    return { ...changed, paths: [...changed.paths, ...(moved?.paths ?? [])] }
+    const moved = this.#compareArrangement(pair, old, now, { ignored, rounded })
+    if (changed === undefined) return [moved, ...notes]
+    return [{ ...changed, paths: [...changed.paths, ...(moved?.paths ?? [])] }, ...notes]
   }
 
-  #compareArrangement(
-    sample: Sample,
-    old: readonly Content[],
-    now: Content,
-    ignored: ReadonlySet<string>
-  ): Difference | undefined {
+  #compareArrangement(pair: Pair, old: readonly Content[], now: Content, leniency: Leniency): Difference | undefined {
+    const { sample, elsewhere } = pair
     const [before, after] = [old[0]!.value, now.value]
     for (const isOrdered of [false, true]) {
-      const [was, ...rest] = old.map((one) => arrangementOf(one, ignored, isOrdered))
+      const arrange = (one: Content): string => arrangementOf(one, leniency, isOrdered)
+      const [was, ...rest] = old.map(arrange)
       if (rest.some((one) => one !== was)) return void this.#gaps.add(REGROUPED)
-      if (arrangementOf(now, ignored, isOrdered) === was) continue
+      if (arrange(now) === was) continue
+      // An order that varies only after the writes may follow their random ids, and says nothing about the reads before them.
+      const earlier = this.#init.followsWrites ? this.#contentsOf(sample, elsewhere) : []
+      if (new Set(earlier.map(arrange)).size > 1) return void this.#gaps.add(REGROUPED)
       const paths = isOrdered ? this.#unsortedIn(columnsOf(before), columnsOf(after)) : [ROOT]
       const shown = { was: shortened(keyOf(before)), now: shortened(keyOf(after)) }
       return { kind: isOrdered ? 'order' : 'response', sample, paths, ...shown }
@@ -272,7 +333,7 @@ export class RouteComparison {
   /** Returns the paths by which the old version sorts, and whose values are now in another order. */
   #unsortedIn(before: Columns, after: Columns): string[] {
     this.#sortedBy ??= this.#findSortedPaths()
-    const textOf = (column: unknown[] = []) => column.map(scalarKey).join()
+    const textOf = (column: unknown[] = []) => column.map(roundedKey).join()
     return this.#sortedBy.filter((path) => textOf(before.get(path)) !== textOf(after.get(path)))
   }
 

@@ -3,6 +3,7 @@
  * rollback, but a wrong value in the database stays. The new version may store more, such as new columns and additional rows.
  */
 import { ALL_RESPONSES, isObstacle, type Outcome, placeOf, type Why } from './coverage.ts'
+import { namedPaths, ROOT } from './fields.ts'
 import { excused, type Finding, MAX_EXAMPLES, UNREADABLE } from './findings.ts'
 import type { Gap } from './report.ts'
 import { surplusOf } from './variation.ts'
@@ -20,7 +21,8 @@ const byName = ({ fields }: Written) => new Map(fields.map((one) => [keyOf(one),
 
 /** Describes how the second run differs from the first, or returns undefined if it has stored all that the first has. */
 function describeDifference(was: WrittenField | undefined, now: WrittenField | undefined): string | undefined {
-  const [old, values] = [was?.values ?? [], now?.values ?? []]
+  const list = was?.isComputed === true || now?.isComputed === true ? 'rounded' : 'values'
+  const [old, values] = [was?.[list] ?? [], now?.[list] ?? []]
   const [missing] = surplusOf(old, values, String)
   const [instead = 'nothing'] = surplusOf(values, old, String)
   if (missing !== undefined) return `the new version stores ${instead}, but the old version stored ${missing}`
@@ -44,7 +46,7 @@ function toFinding(differing: readonly { written: WrittenField; example: string 
   const { unit, subject, isOpaque } = differing[0]!.written
   const finding: Finding = {
     ...{ kind: 'stored', after: 'upgrade', subject, unit, count: 1, of: 1, halts: true },
-    fields: differing.flatMap(({ written }) => written.field || []),
+    fields: namedPaths(differing.map(({ written }) => written.field || ROOT)),
     examples: differing.slice(0, MAX_EXAMPLES).map(({ written, example }) => `${written.field || subject}: ${example}`)
   }
   return isOpaque ? { ...excused(finding, UNREADABLE), isReported: true } : finding

@@ -18,6 +18,8 @@ export class Variation {
   readonly #unsteady = new Map<string, Set<string>>()
   readonly #resized = new Set<string>()
   readonly #given: Set<string>
+  /** For some paths that vary, the only values that are compared, because they were steady on the other side of the writes. */
+  readonly #proven = new Map<string, ReadonlySet<string>>()
 
   /** @param given further paths that are known to vary */
   constructor(given: Iterable<string> = []) {
@@ -25,7 +27,7 @@ export class Variation {
   }
 
   get paths(): Set<string> {
-    return new Set([...this.#given, ...this.#unsteady.keys()])
+    return new Set([...this.#given, ...this.#unsteady.keys(), ...this.#proven.keys()])
   }
 
   /** Ignores a path that varies in a way that its values alone do not show. */
@@ -45,16 +47,38 @@ export class Variation {
       }
   }
 
+  /**
+   * Adds what varies on the other side of the writes. A value that the writes have just stored is the same in every run of the old
+   * version, as in "0 minutes ago", so only the older values show that its place varies.
+   * @param all for each request, the responses of the old version on that side
+   * @param distrustsOwnRuns whether the old version's runs on this side cannot show that a value at a varying path is steady
+   */
+  learnElsewhere(all: readonly (readonly Keys[])[], distrustsOwnRuns: boolean): void {
+    const other = new Variation()
+    for (const runs of all) other.learn(runs)
+    for (const path of other.#resized) this.#resized.add(path)
+    const paths = distrustsOwnRuns
+      ? [...other.#unsteady.keys(), ...this.#unsteady.keys()]
+      : [...other.#unsteady.keys()].filter((path) => !this.#unsteady.has(path))
+    for (const path of paths) {
+      const seen = new Set(all.flatMap((runs) => (runs.length > 1 && runs[0]!.get(path)) || []))
+      for (const value of other.#unsteady.get(path) ?? []) seen.delete(value)
+      this.#proven.set(path, seen)
+    }
+    for (const [path, values] of other.#unsteady) for (const value of values) this.#unsteady.get(path)?.add(value)
+  }
+
   /** Whether the values at a path vary, but their number does not. */
   keepsSize(path: string): boolean {
-    return this.#unsteady.has(path) && !this.#resized.has(path)
+    return (this.#unsteady.has(path) || this.#proven.has(path)) && !this.#resized.has(path)
   }
 
   /** Whether a value of the first run can be compared. At a path that varies, it must have kept its position in every run. */
   isSteady(runs: readonly Keys[], path: string, at: number): boolean {
+    const values = runs[0]!.get(path)!
+    if (this.#proven.get(path)?.has(values[at]!) === false) return false
     const unsteady = this.#unsteady.get(path)
     if (unsteady === undefined) return !this.#given.has(path)
-    const values = runs[0]!.get(path)!
     if (runs.length === 1 || values.length === 1 || unsteady.has(values[at]!)) return false
     return runs.every((run) => run.get(path)?.[at] === values[at])
   }

@@ -10,10 +10,21 @@ import { getOrInsert } from '../../src/caches.ts'
 import { hasSameTime } from '../files/file-attributes.ts'
 import { sha256OfFile } from '../files/file-contents.ts'
 import { explainError, placeOf, type Why } from './coverage.ts'
-import { columnsOf, parseJson, ROOT, scalarKey, shortened } from './fields.ts'
+import { CONTENT, columnsOf, isRecord, parseJson, ROOT, scalarKey, shortened } from './fields.ts'
 import type { Finding } from './findings.ts'
-import { groupOf, type Inventory, objectFiles, openCopy, quoted, type Table } from './inventory.ts'
+import {
+  groupOf,
+  hasSameJournals,
+  type Inventory,
+  objectFiles,
+  openCopy,
+  quoted,
+  seemsDatabase,
+  type Table,
+  UNREADABLE_DATABASE
+} from './inventory.ts'
 import { readChecksums } from './json-files.ts'
+import { isComputed, withoutRoundingError } from './numbers.ts'
 import type { Gap } from './report.ts'
 
 /** What was written to one column of a table, or to one field of a group of files. */
@@ -26,6 +37,10 @@ export interface WrittenField {
   replaced: number
   /** The new values. They are users' data. */
   values: string[]
+  /** The same values without the digits that floating-point rounding may have changed. */
+  rounded: string[]
+  /** Whether one of the values may have a rounding error. */
+  isComputed: boolean
   /** Whether the values are the hashes of files that the rehearsal cannot read. */
   isOpaque: boolean
 }
@@ -71,7 +86,16 @@ class WrittenValues {
   }
 
   #fieldOf(unit: WrittenField['unit'], subject: string, field: string): WrittenField {
-    const create = () => ({ unit, subject, field, replaced: 0, values: [], isOpaque: false })
+    const create = () => ({
+      unit,
+      subject,
+      field,
+      replaced: 0,
+      values: [],
+      rounded: [],
+      isComputed: false,
+      isOpaque: false
+    })
     return getOrInsert(this.#fields, JSON.stringify([unit, subject, field]), create)
   }
 
@@ -80,9 +104,11 @@ class WrittenValues {
     this.#gaps.set(JSON.stringify(gap), gap)
   }
 
-  #add({ unit, subject, field, values }: WrittenField, value: string): void {
-    if (values.length < MAX_VALUES) values.push(value)
-    else this.#skip(unit, subject, TOO_MANY, field || undefined)
+  #add(written: WrittenField, value: string, rounded = value): void {
+    if (written.values.length < MAX_VALUES) {
+      written.values.push(value)
+      written.rounded.push(rounded)
+    } else this.#skip(written.unit, written.subject, TOO_MANY, written.field || undefined)
   }
 
   #readDatabase(file: string): void {
@@ -143,10 +169,12 @@ class WrittenValues {
   /** JSON is split into its fields, so that it may gain a field, and a time in it does not hide the rest. */
   #addCell(table: string, column: string, value: unknown, row: string): void {
     const parsed = typeof value === 'string' ? parseJson(value) : undefined
-    const parts = typeof parsed === 'object' && parsed !== null ? columnsOf(parsed) : new Map([[ROOT, [value]]])
+    const parts = isRecord(parsed) ? columnsOf(parsed) : new Map([[ROOT, [value]]])
     for (const [path, scalars] of parts) {
       const field = this.#fieldOf('row', table, path === ROOT ? column : `${column}.${path}`)
-      for (const scalar of scalars) this.#add(field, `${describeValue(scalar)} in ${row}`)
+      const describe = (scalar: unknown): string => `${describeValue(scalar)} in ${row}`
+      field.isComputed ||= scalars.some(isComputed)
+      for (const scalar of scalars) this.#add(field, describe(scalar), describe(withoutRoundingError(scalar)))
     }
   }
 
@@ -167,17 +195,23 @@ class WrittenValues {
 
   #readFile(file: string, hasExisted: boolean): void {
     const [was, now] = [join(objectFiles(this.#before.directory), file), join(objectFiles(this.#after.directory), file)]
-    if (hasExisted && isUnchanged(was, now)) return
+    if (hasExisted && isUnchanged(was, now) && hasSameJournals(was, now)) return
     const group = groupOf(file)
     // The name of a new file may be random.
     const name = hasExisted ? `the file ${file}` : 'a new file'
     this.#add(this.#fieldOf('file', group, ''), hasExisted ? `a change of ${name}` : name)
+    const describe = (sum: number | string) => `data with the checksum ${String(sum).slice(0, HASH_DIGITS)} in ${name}`
     const sums = readChecksums(now)
-    for (const [path, sum] of sums ?? [['contents', sha256OfFile(now)]]) {
+    for (const [path, sum] of sums ?? []) {
       const field = this.#fieldOf('file', group, path)
-      field.isOpaque = sums === undefined
-      this.#add(field, `data with the checksum ${String(sum).slice(0, HASH_DIGITS)} in ${name}`)
+      field.isComputed ||= sum.isComputed
+      this.#add(field, describe(sum.exact), describe(sum.rounded))
     }
+    if (sums !== undefined) return
+    if (seemsDatabase(now)) this.#skip('file', group, UNREADABLE_DATABASE, CONTENT)
+    const field = this.#fieldOf('file', group, CONTENT)
+    field.isOpaque = true
+    this.#add(field, describe(sha256OfFile(now)))
   }
 }
 

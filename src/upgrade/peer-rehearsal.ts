@@ -92,6 +92,8 @@ export type RankedFinding = Readonly<z.infer<typeof rankedFindingSchema>>
 export interface HaltingFinding extends Pick<RankedFinding, 'id' | 'rank'> {
   readonly text: string
   readonly level: FindingLevel
+  /** Further ids whose acceptance covers this finding, such as the one that release 0.4.0 gives to it. They are not published. */
+  readonly widerIds?: readonly string[]
 }
 
 /** The complete lists behind a result, with the worst item first. The peer stores them, and publishes as much as fits. */
@@ -164,5 +166,8 @@ export interface Accepted {
   readonly acceptances?: { has(entryHash: string, id: string): boolean } | undefined
 }
 
-export const isFindingAccepted = (known: Accepted, entryHash: string, { id, level }: HaltingFinding): boolean =>
-  known.acceptances?.has(entryHash, id) === true || isAccepted(known.statements, entryHash, level)
+export function isFindingAccepted(known: Accepted, entryHash: string, finding: HaltingFinding): boolean {
+  const { id, level, widerIds = [] } = finding
+  const isListed = [id, ...widerIds].some((one) => known.acceptances?.has(entryHash, one))
+  return isListed || isAccepted(known.statements, entryHash, level)
+}

@@ -71,6 +71,19 @@ function acceptAll({ status, hash, version }: Subject, { describe }: Making): Co
   return command
 }
 
+/**
+ * Release 0.4.0 named a changed response by its route alone, and scripts may pass such an id. Unless a peer still reports that id,
+ * it stands for the findings that peers report about the route now.
+ */
+export function narrowIds(status: Pick<Status, 'peers'>, version: number, ids: readonly string[]): string[] {
+  const known = listRehearsals(status, version).flatMap(({ result }) => result.ranked?.map(({ id }) => id) ?? [])
+  const narrowed = ids.flatMap((id) => {
+    const narrower = known.filter((one) => one.replace(/@\w+$/, '') === id)
+    return known.includes(id) || narrower.length === 0 ? id : narrower
+  })
+  return [...new Set(narrowed)]
+}
+
 /** An acceptance cannot be withdrawn, so nothing is sent if an id is certainly mistyped. */
 function acceptSome({ status, hash, version }: Subject, ids: string[], making: Making): Content | Settled {
   checkTakesAcceptances(status)
@@ -116,11 +129,12 @@ export async function accept(
   terminal: Terminal
 ): Promise<Answer> {
   checkOptions(options)
-  const ids = options.only && [...new Set(options.only)]
+  let ids: string[] | undefined
   let subject!: Subject
   const made = await makeStatement(connect, options, async (ask, making) => {
     const [hash, status] = [await findEntryHash(upgrade, ask), await ask()]
     subject = { status, hash, version: status.log.find((one) => one.hash === hash)?.version ?? 0 }
+    ids = options.only && narrowIds(status, subject.version, options.only)
     return ids === undefined ? acceptAll(subject, making) : acceptSome(subject, ids, making)
   })
   const isSent = made.json['injected'] === true

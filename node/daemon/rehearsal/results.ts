@@ -19,6 +19,7 @@ import {
   findingId,
   formatId,
   isAboutResponses,
+  listWiderIds,
   rankOf,
   summarize,
   worstFirst
@@ -134,7 +135,8 @@ function conclude(subject: Subject, observed: Observed): Rehearsed {
   for (const one of sorted) {
     const [id, rank, summary, { halts }] = [findingId(object, one), rankOf(one), summarize(one), one]
     if (halts || rank === 'presentation') counts[rank] += 1
-    if (halts) halting.push({ id, rank, text: clip(summary), level: isAboutResponses(one) ? 'responses' : 'data' })
+    const level = isAboutResponses(one) ? 'responses' : 'data'
+    if (halts) halting.push({ id, rank, text: clip(summary), level, widerIds: listWiderIds(object, one) })
     const examples = detailed.length < MAX_DETAILED ? one.examples.map(clipExample) : []
     detailed.push({
       id,
@@ -207,7 +209,9 @@ function observe(report: RehearsalReport): Observed {
 export function withEarlierFindings(report: RehearsalReport, earlier: RehearsalReport | undefined): RehearsalReport {
   if (earlier === undefined || !report.coverage.notCompared.some(({ cause }) => cause in OBSTACLES)) return report
   const known = new Set(report.findings.map((one) => findingId('', one)))
-  const missed = earlier.findings.filter((one) => !known.has(findingId('', one)))
+  const missed = earlier.findings.filter(
+    (one) => ![findingId('', one), ...listWiderIds('', one)].some((id) => known.has(id))
+  )
   const { isDataChanged = earlier.isDataChanged } = report
   return { ...report, ...(isDataChanged !== undefined && { isDataChanged }), findings: [...report.findings, ...missed] }
 }
@@ -232,7 +236,8 @@ export function describeInterrupted(
   } = interim ? observe(interim) : {}
   const own = cause === undefined ? [] : [{ step: 'the rehearsal itself', reason: clipExample(cause), output: [] }]
   return conclude(subject, {
-    ...{ findings, compared, replacedFiles, ignored, isAtLimit },
+    ...{ compared, replacedFiles, ignored, isAtLimit },
+    findings: findings.map((one) => (isAtLimit && one.unconfirmed === 'end' ? { ...one, unconfirmed: 'time' } : one)),
     isDataChanged: interim?.isDataChanged,
     obstacle: interim?.obstacle === null ? null : obstacle,
     failures: [...failures, ...own],

@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { failureNotes } from '../../../node/cli/authoring/init-history.ts'
+import { narrowIds } from '../../../node/cli/rollout/accept.ts'
 import { REHEARSAL_KINDS } from '../../../node/operator/problems/rehearsal-kinds.ts'
 import type { Status } from '../../../node/operator/status.ts'
 import { formatRemedy } from '../../../src/remedy.ts'
@@ -53,6 +54,17 @@ describe('the advice after a finding', () => {
     assert.deepEqual(commands(), [...alone, '--only values:0 values:4 --wait'])
     status.peers = [earlier!, current]
     assert.deepEqual(commands(), [...alone, '--only values:0 values:4'])
+  })
+
+  it('L24: an id of release 0.4.0 stands for the findings that are reported about its route', () => {
+    const status = haltedStatus(true)
+    const reported = ['A:response:get@11111111', 'A:response:getAll@22222222', 'A:fails:put', 'A:fails:put@33333333']
+    Object.assign(status.peers[0]!.rehearsals!['IntSet']!, { ranked: reported.map((id) => ({ id, rank: 'values' })) })
+    assert.deepEqual(narrowIds(status, 2, ['A:response:get', reported[0]!, 'A:fails:put', 'A:response']), [
+      reported[0],
+      'A:fails:put',
+      'A:response'
+    ])
   })
 
   it('is to replace the version if it has no rollback, or if "undo" would act on a later version', () => {

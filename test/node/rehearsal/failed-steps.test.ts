@@ -7,6 +7,7 @@ import { DatabaseSync } from 'node:sqlite'
 import { Encoded } from '../../../node/encoding/encoded-value.ts'
 import { Interrupted } from '../../../node/host/hosted-process.ts'
 import type { ObjectPlan, Outward, TransformPlan } from '../../../node/host-protocol/host.ts'
+import { summarize } from '../../../node/rehearsal/findings.ts'
 import inspect from '../../../node/rehearsal/inspection.ts'
 import type { RehearsalPlan } from '../../../node/rehearsal/plan.ts'
 import { rehearseObject } from '../../../node/rehearsal/rehearsal.ts'
@@ -133,6 +134,19 @@ describe("a failed step in a peer's rehearsal", () => {
     assert.equal(report.obstacle, 'error')
   })
 
+  it('leaves a loss unconfirmed if the old version does not get through its second run', async () => {
+    const explain = async (second: (stopped: AbortController) => Promise<unknown>) => {
+      const stopped = new AbortController()
+      let runs = 0
+      const starts = { 1: () => (++runs === 2 ? second(stopped) : nothing()) }
+      const { findings } = await rehearse({ starts, kept: 1 }, { signal: stopped.signal })
+      return findings.map(({ halts, unconfirmed }) => [halts, unconfirmed])
+    }
+    assert.deepEqual(await explain(nothing), [[true, undefined]])
+    assert.deepEqual(await explain(fail), [[true, 'failure']])
+    assert.deepEqual(await explain(async (stopped) => stopped.abort()), [[true, 'time']])
+  })
+
   it('does not drop a loss that was already counted, even from an interim report', async () => {
     const reports: RehearsalReport[] = []
     const faults: Faults = { kept: 1, inspect: (name, ...args) => (name === 'count' ? inspect(name, ...args) : fail()) }
@@ -213,6 +227,15 @@ describe('a rehearsal on a slow host', () => {
   it('has time to tell a wrong value from a clock', async () => {
     assert.ok(halting(await rehearseSlowly(30_000, wrong, { declared: LEGACY })).includes('response'))
     assert.deepEqual(halting(await rehearseSlowly(30_000, () => performance.now())), [])
+  })
+
+  it('says that a difference is unconfirmed if the time ran out, and only then', async () => {
+    const describeFirst = async (startMs: number) => summarize((await rehearseSlowly(startMs, wrong)).findings[0]!)
+    assert.match(
+      await describeFirst(52_000),
+      /^unconfirmed: get: .*; the time ran out before the old version ran again$/
+    )
+    assert.doesNotMatch(await describeFirst(30_000), /unconfirmed/)
   })
 
   it('halts for a difference that it could not confirm, unless release 0.3.0 packed the version', async () => {

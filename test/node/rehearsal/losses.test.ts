@@ -206,6 +206,57 @@ describe('the comparison of stored data', () => {
     ])
   })
 
+  it('lists a database that it cannot read as not compared, unless all of its files are unchanged', () => {
+    const files = { store: '\x01cipher', 'store-wal': '\x02rows', 'store-shm': '1', 'app.sqlite': '\x01cipher' }
+    const before = state({ files })
+    assert.deepEqual([before.files.toSorted(), before.gaps], [['app.sqlite', 'store'], []])
+    const listGaps = (changed: Record<string, string>) =>
+      describeGaps(compare(before, state({ files: { ...files, ...changed } })).gaps)
+    const because = 'content, because the rehearsal cannot read the database, which may be encrypted'
+    assert.deepEqual(listGaps({ 'store-shm': '2', 'app.sqlite-wal': '' }), [])
+    for (const name of ['store', 'store-wal', 'store-journal'])
+      assert.deepEqual(listGaps({ [name]: '\x03other' }), [`store ${because}`])
+    assert.deepEqual(listGaps({ 'store-wal': '' }), [`store ${because}`])
+    assert.deepEqual(listGaps({ 'app.sqlite': '\x01other' }), [`app.sqlite ${because}`])
+  })
+
+  it('compares a file whose name leaves no room for a journal', () => {
+    const files = { ['x'.repeat(255)]: '1' }
+    assert.deepEqual(restored(state({ files }), state({ files })), [])
+  })
+
+  for (const [was, now, isChanged] of [
+    ['1234567890.123', '1234567890.124', true],
+    ['0.1234567890123', '0.1234567890124', true],
+    ['1e-10', '0', true],
+    ['0.30000000000000004', '0.3', false]
+  ] as const)
+    it(`Q41: ${isChanged ? 'finds' : 'accepts'} that a stored ${was} comes back as ${now}`, () => {
+      const storing = (number: string) =>
+        state({
+          sql: `CREATE TABLE keyed (id INTEGER PRIMARY KEY, n, json); CREATE TABLE plain (n);
+            INSERT INTO keyed VALUES (1, ${number}, '[${number}]'); INSERT INTO plain VALUES (${number})`,
+          entries: { 'a/1': Number(number) },
+          files: { 'a.json': number }
+        })
+      const all = ['changed keyed 1 n json', 'changed plain 1 n', 'changed a/ 1', 'changed a.json 1']
+      assert.deepEqual(brief(restored(storing(was), storing(now))), isChanged ? all : [])
+    })
+
+  it('Q41: finds a decimal in stored JSON that was rounded to a double', () => {
+    const storing = (json: string) =>
+      state({ sql: `CREATE TABLE t (id PRIMARY KEY, json); INSERT INTO t VALUES (1, '${json}')`, files: { a: json } })
+    const found = restored(storing('{"n":1234.123456789012345678}'), storing('{"n":1234.1234567890124}'))
+    assert.deepEqual(brief(found), ['changed t 1 json', 'changed a 1 n'])
+  })
+
+  it('does not let a named field stand for entries that have changed as a whole', () => {
+    const before = state({ entries: { 'a/1': { due: 1 }, 'a/2': 5 } })
+    const [finding] = restored(before, state({ entries: { 'a/1': { due: 2 }, 'a/2': 6 } }))
+    assert.deepEqual(finding!.fields, ['due', '$'])
+    assert.equal(applyDeclarations(finding!, { changes: [], loses: ['a/ due'] }).halts, true)
+  })
+
   it('lists views and triggers as not compared, if a database has any', () => {
     const sql = `${ROWS} CREATE VIEW zips AS SELECT zip FROM bills;
       CREATE TRIGGER untag AFTER DELETE ON bills BEGIN DELETE FROM tags; END`

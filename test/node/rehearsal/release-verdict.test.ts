@@ -43,6 +43,8 @@ interface Release extends Partial<typeof OLD>, Partial<ReleaseRules> {
   /** The shipped files that the service has rewritten. */
   replaced?: string[]
   isNumbered?: boolean
+  /** What `migrate` writes to the WAL of an encrypted database. */
+  encrypted?: string
 }
 
 const nothing = async (): Promise<void> => undefined
@@ -93,6 +95,8 @@ function createHost(release: Release, stop: () => void) {
       }
       cpSync(oldDirectory!, newDirectory, { recursive: true, filter: (path) => !path.endsWith('generated') })
       run(newDirectory, sqlOf(module) ?? '')
+      if (release.encrypted !== undefined)
+        writeFile(join(objectFiles(newDirectory), 'media/vault-wal'), release.encrypted)
     },
     outcome: { isDataChanged: sqlOf(module) !== undefined, replaced: release.replaced ?? [] },
     kill: nothing
@@ -107,6 +111,7 @@ async function rehearse(release: Release) {
   writeFile(module, `${TABLES} ${ORDER} list order media contents`)
   mkdirSync(objectFiles(snapshot), { recursive: true })
   run(snapshot, TABLES)
+  if (release.encrypted !== undefined) writeFile(join(objectFiles(snapshot), 'media/vault'), '\x01cipher')
   const version = (number: number, migration: string) => ({
     links: [
       { version: number, className: 'Shop', role: 'current', module },
@@ -158,6 +163,12 @@ const CASES: [what: string, release: Release, halts: string[], reported?: number
     [],
     1
   ],
+  [
+    'changed values after a migration of an encrypted database',
+    { read: DOUBLED, migrate: '', encrypted: 'x' },
+    ['response:list']
+  ],
+  ['changed values next to an unchanged encrypted database', { read: DOUBLED, migrate: '', encrypted: '' }, [], 1],
   ['filled blanks', { migrate: "UPDATE orders SET note = 'none' WHERE note IS NULL" }, []],
   ['a dropped constraint', { migrate: 'DROP INDEX tokens' }, [], 1],
   ['overwritten values', { migrate: "UPDATE orders SET note = 'none'" }, ['rollback-changed:table:orders:note']],
@@ -194,6 +205,13 @@ const CASES: [what: string, release: Release, halts: string[], reported?: number
   ['a write that stores another value', { write: OLD.write.replace('7', '8') }, ['stored:table:orders:price'], 1],
   ['another value inside JSON', { write: OLD.write.replace("'L'", "'S'") }, ['stored:table:orders:details.size']],
   ['a write that changes too many rows', { write: OLD.write.replace(/WHERE.*/, '') }, ['stored:table:stock:count']],
+  [
+    'a write that stores other last digits',
+    { write: OLD.write.replace('7', '7.0000000000001') },
+    ['stored:table:orders:price'],
+    1
+  ],
+  ['a write with a rounding error', { write: OLD.write.replace('7', '0.07 * 100') }, []],
   ['a write that is dropped', { write: ORDER }, ['stored:table:stock:count']],
   ['a write that deletes a row', { write: `${OLD.write}; DELETE FROM stock WHERE count = 4` }, ['stored:table:stock']],
   ['a write that stores another file', { upload: '{"size": 2}' }, ['stored:media/:size']],
@@ -240,6 +258,13 @@ describe('Q40 the verdict on a release from a service file', function () {
     assert.deepEqual(verdicts.get('a renamed table that the old code uses')!.result.findings, [
       'this release cannot be rolled back, because order would then fail'
     ])
+  })
+
+  it('does not count an encrypted database that has changed as compared', () => {
+    const changed = verdicts.get('changed values after a migration of an encrypted database')!
+    assert.doesNotMatch(changed.result.compared!, /file/)
+    assert.match(changed.details.skipped.join(), /media\/ content, because .* encrypted/)
+    assert.match(verdicts.get('changed values next to an unchanged encrypted database')!.result.compared!, /1 file/)
   })
 
   it('notes the shipped files that it replaces', () => {

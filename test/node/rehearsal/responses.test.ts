@@ -1,8 +1,14 @@
 /** SPEC Q34: which differences between responses are findings, and which are not. */
 import assert from 'node:assert/strict'
 import { hash } from 'node:crypto'
-import { Evidence } from '../../../node/rehearsal/evidence.ts'
-import { applyDeclarations, declarationFor } from '../../../node/rehearsal/findings.ts'
+import { Evidence, mergePhases, type Phase } from '../../../node/rehearsal/evidence.ts'
+import {
+  applyDeclarations,
+  declarationFor,
+  findingId,
+  type Moment,
+  summarize
+} from '../../../node/rehearsal/findings.ts'
 import type { Observation, Round } from '../../../node/rehearsal/player.ts'
 import { compareRounds } from '../../../node/rehearsal/responses.ts'
 import type { Sample } from '../../../node/rehearsal/samples.ts'
@@ -194,5 +200,120 @@ describe('the comparison of responses', () => {
     }
     assert.deepEqual(judged(201), [['response'], 0])
     assert.deepEqual(judged(409), [['succeeds'], 1])
+  })
+})
+
+describe('Q41 the comparison of numbers', () => {
+  const findingsFor = (was: string, now: string) => findingsOf([response(`{"n":${was}}`)], response(`{"n":${now}}`))
+
+  for (const [was, now] of [
+    ['1234.123456789012345678', '1234.1234567890124'],
+    ['0.10000000000000000001', '0.10000000000000000002'],
+    ['1234567890.123', '1234567890.124'],
+    ['0.1234567890123', '0.1234567890124'],
+    ['1700000000.123456', '1700000000.123'],
+    ['1e-10', '0'],
+    ['1.2345678901234568e-12', '0'],
+    ['1e400', '1e401']
+  ] as const)
+    it(`halts if ${was} becomes ${now}`, () =>
+      assert.partialDeepStrictEqual(findingsFor(was, now), [{ kind: 'response', fields: ['n'], halts: true }]))
+
+  for (const [was, now, why] of [
+    ['2.0', '2', /written differently/],
+    ['1E+2', '100', /written differently/],
+    ['1234.1234567890123456780', '1234.123456789012345678', /written differently/],
+    ['0.30000000000000004', '0.3', /last digits/],
+    ['1234.5600000000231', '1234.56', /last digits/],
+    ['5.551115123125783e-17', '0', /last digits/]
+  ] as const)
+    it(`reports that ${was} becomes ${now}, but does not halt`, () => {
+      const [finding, ...others] = findingsFor(was, now)
+      assert.deepEqual([finding!.halts, finding!.fields, others], [false, ['n'], []])
+      assert.match(summarize(finding!), why)
+      assert.ok(finding!.examples[0]!.includes(`returns ${now} in n, but returned ${was} `))
+    })
+
+  it('lets no rounding error hide a wrong or a moved value', () => {
+    const rows = (...prices: number[]) => prices.map((price, id) => ({ id, price }))
+    assert.deepEqual(halting([rows(0.1 + 0.2, 5, 7)], rows(0.3, 5, 8)), ['response [].price'])
+    assert.deepEqual(halting([rows(0.1 + 0.2, 5, 7)], rows(0.3, 7, 5)), ['response'])
+    assert.deepEqual(halting([rows(0.1 + 0.2, 0.3)], rows(0.3, 0.1 + 0.2)), [])
+  })
+})
+
+describe('Q34 a place that varies in one comparison', () => {
+  const POST = request('POST', '/orders')
+
+  /** @param old the responses of the old version in each of its runs, before and after the writes */
+  function judge(old: Record<'reads' | 'rereads', Observation[]>, after: Moment, phase: Phase, now: Observation) {
+    const version = { links: [], needs: undefined }
+    const declared = { changes: [], loses: [], rules: 2 }
+    const evidence = new Evidence({ old: version, next: version, rollback: version, declared, isIsolated: true })
+    const writes: Round = new Map([[POST, response({})]])
+    evidence.old.writes.push(writes)
+    for (const name of ['reads', 'rereads'] as const)
+      for (const one of old[name]) evidence.old[name].push(new Map([[GET, one]]))
+    for (const moment of ['upgrade', 'rollback'] as const) evidence.add(moment, 'writes', writes)
+    evidence.add(after, phase, new Map([[GET, now]]))
+    const { responses, ignored } = evidence.judge()
+    return { found: mergePhases(responses).map(({ kind, fields }) => [kind, ...fields].join(' ')), ignored }
+  }
+  const aged = (minutes: number[], total = 5) => response({ total, ages: minutes.map((one) => `${one} minutes ago`) })
+  const LATER = [
+    ['upgrade', 'rereads'],
+    ['rollback', 'rereads'],
+    ['rollback', 'restarted']
+  ] as const
+
+  for (const [after, phase] of LATER)
+    it(`is ignored in the phase "${phase}" after the ${after}, unlike its neighbours`, () => {
+      const old = { reads: [aged([1]), aged([4])], rereads: [aged([0]), aged([0])] }
+      assert.deepEqual(judge(old, after, phase, aged([2])), { found: [], ignored: ['GET /orders/* ages[]'] })
+      assert.deepEqual(judge(old, after, phase, aged([2], 500)).found, ['response total'])
+      assert.deepEqual(judge(old, after, phase, aged([2, 2])).found, ['response ages[]'])
+    })
+
+  it('includes the new item of a list after the rollback, but not an item that never varied', () => {
+    const old = { reads: [aged([1, 90]), aged([4, 90])], rereads: [aged([0, 1, 90]), aged([0, 4, 90])] }
+    assert.deepEqual(judge(old, 'rollback', 'restarted', aged([2, 3, 90])).found, [])
+    assert.deepEqual(judge(old, 'rollback', 'restarted', aged([2, 3, 91])).found, ['response ages[]'])
+  })
+
+  it('does not hide a change of the existing data if only the written values vary', () => {
+    const old = { reads: [aged([90]), aged([90])], rereads: [aged([90, 0]), aged([90, 1])] }
+    assert.deepEqual(judge(old, 'upgrade', 'reads', aged([30])).found, ['response ages[]'])
+  })
+
+  it('includes a page, a header, a status and an order', () => {
+    const page = (text: string) => ({ ...response(`<p>${text} minutes ago`), headers: { 'content-type': 'text/html' } })
+    const moved = (location: string) => ({ ...response({}), headers: { location } })
+    const [sorted, reversed] = [response(items(1, 2, 3, 4, 5, 6)), response(items(6, 5, 4, 3, 2, 1))]
+    for (const [usual, other] of [
+      [page('0'), page('2')],
+      [moved('/a'), moved('/b')],
+      [response({}), response({}, 503)],
+      [sorted, reversed]
+    ] as const) {
+      const judgeWith = (control: Observation) =>
+        judge({ reads: [usual, control], rereads: [usual, usual] }, 'rollback', 'restarted', other).found.length
+      assert.deepEqual([judgeWith(usual), judgeWith(other)], [1, 0])
+    }
+  })
+})
+
+describe('L24 the id of a changed response', () => {
+  it('differs for each set of fields and for each status', () => {
+    const old = [response({ label: 'a', total: 1 })]
+    const ids = [
+      response({ label: 'b', total: 1 }),
+      response({ label: 'a', total: 2 }),
+      response({ label: 'b', total: 2 }),
+      response('gone'),
+      ...[201, 302, 404, 500].map((status) => response({}, status))
+    ].map((now) => findingId('Shop', findingsOf(old, now)[0]!))
+    assert.equal(new Set(ids).size, ids.length)
+    assert.equal(findingId('Shop', findingsOf(old, response({ total: 1, label: 'c' }))[0]!), ids[0])
+    assert.match(summarize(findingsOf(old, response({}, 404))[0]!), /failed instead of succeeding .*\(now 404\)$/)
   })
 })

@@ -1,9 +1,9 @@
 /** The ranks and ids of findings, and what remains of a rehearsal that was interrupted. */
 import assert from 'node:assert/strict'
 import { describeInterrupted, describeReport, withEarlierFindings } from '../../../../node/daemon/rehearsal/results.ts'
-import { applyDeclarations, type Finding, findingId } from '../../../../node/rehearsal/findings.ts'
+import { applyDeclarations, type Finding, findingId, mergeFindings } from '../../../../node/rehearsal/findings.ts'
 import { emptyLeg, type RehearsalReport } from '../../../../node/rehearsal/report.ts'
-import { findingIdSchema } from '../../../../src/upgrade/peer-rehearsal.ts'
+import { findingIdSchema, isFindingAccepted } from '../../../../src/upgrade/peer-rehearsal.ts'
 
 const finding = (kind: Finding['kind'], subject: string, more: Partial<Finding> = {}): Finding => ({
   ...{ kind, subject, after: 'upgrade', fields: [], count: 1, of: 2, unit: 'request', halts: true },
@@ -28,7 +28,7 @@ describe('the result of a rehearsal on a peer', () => {
     const report = reportOf([note, finding('response', 'GET /'), finding('fails', 'GET /checkout'), LOST])
     const { result, lists } = describeReport(SUBJECT, report, [])
     assert.deepEqual(
-      lists.findings.map(({ id }) => id),
+      lists.findings.map(({ id }) => id.split('@')[0]),
       ['Shop:lost:table:orders', 'Shop:fails:GET:/checkout', 'Shop:response:GET:/']
     )
     assert.deepEqual(result.counts, { data: 1, failures: 1, values: 1, presentation: 1 })
@@ -50,6 +50,46 @@ describe('the result of a rehearsal on a peer', () => {
       changes.map((change) => findingIdSchema.parse(findingId('Shop', { ...LOST, subject, ...change })))
     )
     assert.equal(new Set(ids).size, ids.length)
+  })
+
+  describe('L24: an acceptance', () => {
+    const changed = (...fields: string[]) => finding('response', 'GET /invoices', { fields })
+    const covers = (accepted: string | Finding, found: Finding): boolean => {
+      const id = typeof accepted === 'string' ? accepted : findingId('Shop', accepted)
+      const known = {
+        statements: { approved: () => false },
+        acceptances: { has: (_: string, one: string) => one === id }
+      }
+      return isFindingAccepted(known, 'entry', describeReport(SUBJECT, reportOf([found]), []).lists.findings[0]!)
+    }
+
+    it('covers only the fields that were shown', () => {
+      const all = [changed(), changed('label'), changed('total'), changed('label', 'total')]
+      all.push(...mergeFindings([changed('label'), changed()]), { ...changed('label'), kind: 'order' })
+      for (const shown of all) for (const found of all) assert.equal(covers(shown, found), shown === found)
+      assert.ok(covers(changed('label', 'total'), { ...changed('total', 'label'), count: 2 }))
+    })
+
+    it('of an unconfirmed finding does not cover the confirmed one', () => {
+      for (const confirmed of [changed('at'), LOST]) {
+        const unconfirmed = { ...confirmed, unconfirmed: 'time' } as const
+        assert.deepEqual([covers(unconfirmed, confirmed), covers(confirmed, unconfirmed)], [false, true])
+      }
+    })
+
+    it('of release 0.4.0 still covers its whole route', () => {
+      assert.ok(covers('Shop:response:GET:/invoices', changed('total')))
+      assert.ok(covers('Shop:fails:GET:/cart', finding('fails', 'GET /cart', { statuses: ['500'] })))
+      assert.ok(!covers('Shop:response:GET:/cart', changed('total')))
+    })
+  })
+
+  it('blames the time limit for an unconfirmed finding of a process that was killed there', () => {
+    const interim = reportOf([finding('response', 'GET /', { unconfirmed: 'end' })])
+    const explain = (isAtLimit: boolean): string =>
+      describeInterrupted(SUBJECT, { why: 'it ended', obstacle: 'time', isAtLimit }, interim).result.findings[0]!
+    assert.match(explain(true), /^unconfirmed: .*the time ran out/)
+    assert.match(explain(false), /^unconfirmed: .*the rehearsal ended/)
   })
 
   it('keeps the findings of a killed process, and halts for the data only if it was not compared yet', () => {
