@@ -1,4 +1,4 @@
-/** Reads `NO_PROXY` as curl does. Entries with a port, with a leading "*." or with a range of addresses work too, as in Node.js. */
+/** Reads `NO_PROXY` as curl does. Entries with a port, with a leading "*." or with a range of addresses work too, as in Node. */
 import { BlockList, isIP } from 'node:net'
 
 const familyOf = (address: string): 'ipv4' | 'ipv6' => (isIP(address) === 6 ? 'ipv6' : 'ipv4')

@@ -25,7 +25,7 @@ function detectUtf16([first, second]: Uint8Array): string | undefined {
   return second === 0 || (first === 0xff && second === 0xfe) ? 'utf-16le' : undefined
 }
 
-/** Returns the bytes of each non-ASCII character in a body, as a Latin-1 string. Node.js has no encoders for such character sets. */
+/** Returns the bytes of each non-ASCII character in a body, as a Latin-1 string. Node has no encoders for such character sets. */
 function listCharacters(bytes: Uint8Array, charset: string): Map<string, string> {
   const decoder = new TextDecoder(charset)
   const known = new Map<string, string>()

@@ -37,28 +37,29 @@ for my $unit (@ARGV) {
 /** Returns nothing unless the host has the peer's systemd unit. */
 export function updateFindings(host: CheckedHost): Finding[] {
   if (!existsSync(join(host.root, 'etc/systemd/system', PEER_UNIT))) return []
-  const checks = {
-    'the kernel': checkReboot,
-    'the managed units': checkKeys,
-    'replaced libraries': checkLibraries,
-    'unattended-upgrades': checkUnattended,
-    needrestart: checkNeedrestart
+  const checkUnits = (): Finding[] => {
+    const grants = listGrants(host)
+    return [
+      ...checkKeys(grants),
+      ...attempt('replaced libraries', () => checkLibraries(host, grants)),
+      ...attempt('unattended-upgrades', () => checkUnattended(host, grants)),
+      ...attempt('needrestart', () => checkNeedrestart(host, grants))
+    ]
   }
-  return Object.entries(checks).flatMap(([subject, check]) => {
-    try {
-      return check(host, listGrants(host))
-    } catch (error) {
-      return poor(
-        ABOUT,
-        `${subject} could not be checked: ${errorMessage(error)}`,
-        'correct the cause, and try again as root'
-      )
-    }
-  })
+  return [...attempt('the kernel', () => checkReboot(host)), ...attempt('the managed units', checkUnits)]
+}
+
+function attempt(subject: string, check: () => Finding[]): Finding[] {
+  try {
+    return check()
+  } catch (error) {
+    const problem = `${subject} could not be checked: ${errorMessage(error)}`
+    return [poor(ABOUT, problem, 'correct the cause, and try again as root')]
+  }
 }
 
 /** The agent passes over a key that resembles none of its own, because that key may be a note. */
-function checkKeys(_: CheckedHost, grants: ReadonlyMap<string, Grant>): Finding[] {
+function checkKeys(grants: ReadonlyMap<string, Grant>): Finding[] {
   const ignored = [...grants].flatMap(([unit, grant]) => (UNIT_NAME.test(unit) ? listUnknownKeys(grant) : [unit]))
   if (ignored.length === 0) return []
   const keys = formatSome(ignored.map((key) => JSON.stringify(key)))

@@ -76,10 +76,13 @@ describe('the need for updates', () => {
 
   it('what cannot be read is reported as unchecked', () => {
     write('etc/upstart-agent.json', ',')
-    assert.ok(troubles().some(({ text }) => text.startsWith('replaced libraries could not be checked')))
+    const [trouble, ...others] = troubles()
+    assert.match(trouble!.text, /^the managed units could not be checked: .* syntax error at line 1/)
+    assert.deepEqual(others, [])
   })
 
   it('the keys that the agent ignores are named', () => {
+    rmSync(join(host.root, 'etc/upstart-agent.json'))
     write('etc/upstart-agent.json', JSON.stringify({ [UNIT]: { packages: [], owner: 'ops' }, redis: { packages: [] } }))
     assert.deepEqual(
       troubles().map(({ text }) => text),
