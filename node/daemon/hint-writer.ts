@@ -73,6 +73,7 @@ export function keepPeerHints({ core, post, options, store, listeners }: HintWri
       data: options.data,
       files,
       proxy: listeners.configured.proxy,
+      watchesFiles: true as const,
       ...(spare.bundles.length === 0 ? {} : { spare })
     }
     if (isDeepStrictEqual(hints, written)) return

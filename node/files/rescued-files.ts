@@ -1,28 +1,23 @@
 /** Copies deleted files from their descriptors, and moves the copies into a state directory. Relative paths are byte paths. */
-import { existsSync, fchmodSync, fstatSync, mkdirSync, renameSync } from 'node:fs'
+import { existsSync, mkdirSync, renameSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
-import { setImmediate } from 'node:timers/promises'
 import { hasCode, unlessCode } from '../../src/error-codes.ts'
 import { bytePath } from './byte-paths.ts'
-import { copyContents } from './file-contents.ts'
+import { readFully } from './file-contents.ts'
 import { syncNow, syncOne } from './file-sync.ts'
-import { HeldDirectory, HeldFile, NEW_FILE, openReadable } from './held-directory.ts'
+import { HeldDirectory, openReadable } from './held-directory.ts'
 import { removeFile } from './removed-trees.ts'
+import { copyOpenFile } from './single-files.ts'
 import { makeDurableDirectory } from './state-files.ts'
 import { PARTIAL } from './whole-file.ts'
 
-async function copyFile(source: number, to: string | Buffer): Promise<void> {
-  using target = new HeldFile(to, NEW_FILE)
-  for (const step of copyContents(source, target.descriptor, { isBesideObject: true }, true))
-    await (step ?? setImmediate())
-  fchmodSync(target.descriptor, fstatSync(source).mode & 0o777)
-  await syncOne(to)
-}
+/** The header of a WAL changes whenever SQLite writes the WAL from its start again. */
+const WAL_HEADER_BYTES = 32
 
 /** Writes durable copies to a new directory. Each copy is named after its index. */
 export async function copyOpenFiles(descriptors: readonly number[], to: string): Promise<void> {
   await makeDurableDirectory(to)
-  for (const [index, descriptor] of descriptors.entries()) await copyFile(descriptor, join(to, String(index)))
+  for (const [index, descriptor] of descriptors.entries()) await copyOpenFile(descriptor, join(to, String(index)))
   await syncOne(to)
 }
 
@@ -40,13 +35,15 @@ function openParent(stack: DisposableStack, state: string, path: string): HeldDi
 /**
  * Moves the copies to their paths. After a crash, another call continues the work.
  * @param suffix is added to the name of a file that has taken the place of a deleted file
+ * @param unmoved the WALs that have never left their places. Such a WAL stays if it has only grown since its copy was made.
  * @returns the new paths of such files
  */
 export async function moveCopiesBack(
   copies: string,
   paths: readonly string[],
   state: string,
-  suffix: string
+  suffix: string,
+  unmoved: readonly string[] = []
 ): Promise<string[]> {
   await makeDurableDirectory(state)
   const displaced: string[] = []
@@ -56,8 +53,10 @@ export async function moveCopiesBack(
     // SQLite finds a WAL or a journal by the name of its database, and would apply it to the wrong one.
     const [, stem, ending = ''] = /^(.*?)(-wal)?$/s.exec(name)!
     const aside = `${stem}${suffix}${ending}`
-    if (existsSync(copy)) {
-      if (directory.statusOf(name) !== undefined && directory.statusOf(aside) === undefined)
+    if (existsSync(copy) && !(unmoved.includes(path) && hasSameHeader(copy, directory.at(name)))) {
+      const successor = directory.statusOf(name)
+      const isEmptyWal = ending !== '' && successor?.size === 0
+      if (successor !== undefined && !isEmptyWal && directory.statusOf(aside) === undefined)
         for (const end of paths.includes(`${path}-wal`) ? ['-journal', ''] : ['-wal', '-journal', ''])
           unlessCode(() => renameSync(directory.at(name + end), directory.at(aside + end)), undefined, 'ENOENT')
       await moveFile(copy, directory, name)
@@ -65,6 +64,24 @@ export async function moveCopiesBack(
     if (directory.statusOf(aside) !== undefined) displaced.push(join(dirname(path), aside))
   }
   return displaced
+}
+
+function hasSameHeader(...paths: (string | Buffer)[]): boolean {
+  const [first, second] = paths.map((path) => {
+    using file = openReadable(path)
+    const header = Buffer.alloc(WAL_HEADER_BYTES)
+    readFully(file.descriptor, header, 0)
+    return header
+  })
+  return first!.equals(second!)
+}
+
+/** Durably removes a file of the state. */
+export function removeFromState(state: string, path: string): void {
+  using stack = new DisposableStack()
+  const directory = openParent(stack, state, path)
+  removeFile(directory.at(basename(path)))
+  syncNow(directory.at('.'))
 }
 
 async function moveFile(from: string, directory: HeldDirectory, name: string): Promise<void> {
@@ -75,7 +92,7 @@ async function moveFile(from: string, directory: HeldDirectory, name: string): P
     if (!hasCode(error, 'EXDEV')) throw error
     using source = openReadable(from)
     removeFile(directory.at(name + PARTIAL))
-    await copyFile(source.descriptor, directory.at(name + PARTIAL))
+    await copyOpenFile(source.descriptor, directory.at(name + PARTIAL))
     renameSync(directory.at(name + PARTIAL), directory.at(name))
   }
   await syncOne(directory.at('.'))

@@ -1,58 +1,283 @@
 /**
- * Finds the files of a state directory that processes still have open although they were deleted. The kernel does not
- * say who has deleted a file, so the ways in which programs do that on purpose are recognized by their traces. Linux only. Paths are
- * byte paths, relative to the state directory.
+ * Finds the files that processes have open although their paths in a state directory no longer name them (SPEC D44). Whether such
+ * a file was deleted, moved or replaced makes no difference to the next start, so all of them are called deleted. Linux only. Paths
+ * are byte paths, relative to the state directory.
  */
-import { lstatSync, readdirSync, realpathSync, type Stats, statSync } from 'node:fs'
+import { constants, fstatSync, lstatSync, opendirSync, readdirSync, realpathSync, type Stats, statSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
+import { getOrInsert } from '../../src/caches.ts'
 import { unlessCode, unlessMissing } from '../../src/error-codes.ts'
 import { bytePath, systemPath } from '../files/byte-paths.ts'
+import { HeldFile } from '../files/held-directory.ts'
 import { isScratchFile } from '../files/state-files.ts'
 import { isOpenForWriting } from '../os/open-files.ts'
-import { readProcessLink, unlessUnreadable } from '../os/processes.ts'
+import { readProcessFile, readProcessLink, unlessUnreadable } from '../os/processes.ts'
+import { isDatabase, isWal, readJournalMode } from '../sqlite/file-format.ts'
+import { type Content, hasDataName, isDraft, isLog, isRenamedOnPurpose, isRotatedLog } from './deliberate-changes.ts'
 
 const DELETED = ' (deleted)'
+/** A sandbox shows this path for a file that was moved out of the directory that it has mounted. */
+const UNREACHABLE = '/'
+const [MAX_LISTED_DIRECTORIES, MAX_SIBLINGS] = [64, 200]
 
-export interface DeletedFile {
+export interface StateFile {
   path: string
-  /** The entry in /proc through which the file can still be opened. */
+  /** The entry in /proc through which the file can be opened. */
   source: string
   status: Stats
+}
+
+export interface DeletedFile extends StateFile {
   isWritable: boolean
+  content: Content
+  /** Whether it has another name in the state. */
+  isRenamed: boolean
+  /** Whether the file that has taken its path is open too. */
+  isSuccessorOpen: boolean
+  /** For a WAL, whether a SQLite connection uses it. A process that has only inherited the descriptor holds no lock. */
+  isConnected: boolean
+  /** For a database, its WAL, if that is still in its place. */
+  wal: StateFile | undefined
+  siblings: Sighting['siblings']
+}
+
+/** What a scan remembers of an open file. Once the file has been moved, the kernel no longer tells where it was. */
+export interface Sighting {
+  path: string
+  birthtimeMs: number
+  sources: readonly string[]
+  /** The names in its directory, when the file was last seen there. */
+  siblings: readonly string[]
 }
 
 export interface OpenState {
-  /** The open files that have a name. */
+  /** The paths that name an open file. */
   named: Set<string>
-  /** The deleted files by their inodes, without scratch files. */
+  /** The deleted files by their inodes, without scratch files and rotated logs. */
   deleted: Map<number, DeletedFile>
+  /** The input of the next scan, by inode. */
+  sightings: Map<number, Sighting>
 }
 
-export async function scanOpenState(directory: string, pids: readonly number[]): Promise<OpenState> {
+interface Holder {
+  pid: number
+  descriptor: string
+}
+
+interface OpenFile {
+  link: string
+  /** The path that the kernel shows, or undefined if that is outside of the state. */
+  shown: string | undefined
+  status: Stats
+  holders: Holder[]
+}
+
+const sourceOf = ({ pid, descriptor }: Holder): string => `/proc/${pid}/fd/${descriptor}`
+
+/** @param earlier the sightings of the last scan. Without them, a file that was moved is not recognized. */
+export async function scanOpenState(
+  directory: string,
+  pids: readonly number[],
+  earlier: ReadonlyMap<number, Sighting> = new Map()
+): Promise<OpenState> {
+  return new Scan(directory, await listOpenFiles(directory, pids, earlier), earlier).run()
+}
+
+async function listOpenFiles(
+  directory: string,
+  pids: readonly number[],
+  earlier: ReadonlyMap<number, Sighting>
+): Promise<Map<number, OpenFile>> {
   // A sandbox shows the path that was mounted, and any other process shows the real path.
   const prefixes = [directory, resolveLinks(directory)].map((one) => `${bytePath(one)}/`)
-  const found: OpenState = { named: new Set(), deleted: new Map() }
+  const watched = new Set([...earlier.values()].flatMap(({ sources }) => sources))
+  const files = new Map<number, OpenFile>()
+  const byLink = new Map<string, OpenFile>()
   for (const pid of pids) {
     for (const descriptor of unlessUnreadable(() => readdirSync(`/proc/${pid}/fd`)) ?? []) {
+      const holder = { pid, descriptor }
       const link = readProcessLink(pid, `fd/${descriptor}`, 'latin1')
+      const name = link.endsWith(DELETED) ? link.slice(0, -DELETED.length) : link
       const prefix = prefixes.find((one) => link.startsWith(one))
-      if (prefix === undefined) continue
-      if (!link.endsWith(DELETED)) {
-        found.named.add(link.slice(prefix.length))
+      // Other files are left alone, because they may be on a network file system that hangs.
+      const mayHaveLeft = name === UNREACHABLE || (link.startsWith('/') && watched.has(sourceOf(holder)))
+      if (prefix === undefined && !mayHaveLeft) continue
+      const status = byLink.get(link)?.status ?? unlessUnreadable(() => statSync(sourceOf(holder)))
+      if (status === null || (prefix === undefined && earlier.get(status.ino)?.birthtimeMs !== status.birthtimeMs))
         continue
-      }
-      const [path, source] = [link.slice(prefix.length, -DELETED.length), `/proc/${pid}/fd/${descriptor}`]
-      const status = isScratchFile(path) ? null : unlessUnreadable(() => statSync(source))
-      if (status?.isFile() !== true || status.nlink > 0) continue
-      const isWritable = found.deleted.get(status.ino)?.isWritable === true || isOpenForWriting(pid, descriptor)
-      found.deleted.set(status.ino, { path, source, status, isWritable })
+      const shown = prefix && name.slice(prefix.length)
+      const file = getOrInsert(files, status.ino, (): OpenFile => ({ link, shown, status, holders: [] }))
+      file.holders.push(holder)
+      if (prefix !== undefined && name === link) byLink.set(link, file)
     }
     // A database server may have hundreds of processes.
     await setImmediate()
   }
-  return found
+  return files
 }
+
+/** Compares the open files with the state directory, and with the last scan. */
+class Scan {
+  readonly #directory: string
+  readonly #files: ReadonlyMap<number, OpenFile>
+  readonly #earlier: ReadonlyMap<number, Sighting>
+  readonly #listings = new Map<string, string[]>()
+  /** The open files that are in their places, and the others, by the paths that should name them. */
+  readonly #inPlace = new Map<string, OpenFile>()
+  readonly #outOfPlace: [path: string, file: OpenFile][] = []
+
+  constructor(directory: string, files: ReadonlyMap<number, OpenFile>, earlier: ReadonlyMap<number, Sighting>) {
+    this.#directory = directory
+    this.#files = files
+    this.#earlier = earlier
+  }
+
+  run(): OpenState {
+    const sightings = new Map<number, Sighting>()
+    for (const [inode, file] of this.#files) {
+      const { path, isInPlace } = this.#locate(file)
+      if (isInPlace) this.#inPlace.set(path, file)
+      else if (file.status.isFile()) this.#outOfPlace.push([path, file])
+      if (!file.status.isFile()) continue
+      const siblings = isInPlace ? this.#list(dirname(path)) : (this.#recall(file)?.siblings ?? [])
+      sightings.set(inode, {
+        path,
+        birthtimeMs: file.status.birthtimeMs,
+        sources: file.holders.map(sourceOf),
+        siblings
+      })
+    }
+    const deleted = new Map<number, DeletedFile>()
+    for (const [path, file] of this.#outOfPlace) {
+      const found = isScratchFile(path.replace(/-wal$/, '')) ? undefined : this.#describe(path, file)
+      if (found !== undefined) deleted.set(file.status.ino, found)
+    }
+    return { named: new Set(this.#inPlace.keys()), deleted, sightings }
+  }
+
+  /** The system reuses the numbers of inodes. */
+  #recall({ status }: OpenFile): Sighting | undefined {
+    const seen = this.#earlier.get(status.ino)
+    return seen?.birthtimeMs === status.birthtimeMs ? seen : undefined
+  }
+
+  #isAt(path: string, { status }: OpenFile): boolean {
+    // A program may have made a directory of its own unreadable.
+    return unlessCode(() => statusIn(this.#directory, path)?.ino === status.ino, true, 'EACCES', 'ENAMETOOLONG')
+  }
+
+  /** Returns the path at which the program will look for a file when it starts again. */
+  #locate(file: OpenFile): { path: string; isInPlace: boolean } {
+    const [seen, { shown, link }] = [this.#recall(file), file]
+    if (seen !== undefined && this.#isAt(seen.path, file)) return { path: seen.path, isInPlace: true }
+    const isFollowed = shown !== undefined && (seen === undefined || this.#isRenamedOnPurpose(file, seen, shown))
+    const path = isFollowed ? shown : seen!.path
+    // The name of a file may end like the kernel's mark.
+    if (link.endsWith(DELETED) && this.#isAt(path + DELETED, file)) return { path: path + DELETED, isInPlace: true }
+    return { path, isInPlace: isFollowed && this.#isAt(path, file) }
+  }
+
+  #isRenamedOnPurpose(file: OpenFile, seen: Sighting, to: string): boolean {
+    const from = seen.path
+    if (from === to) return false
+    const isReopened = !file.holders.some((holder) => seen.sources.includes(sourceOf(holder)))
+    const isReplacement = [...this.#earlier.values()].some(({ path }) => path === to)
+    // Without a time of birth, this may be a new file with the number of an old one.
+    if (isReopened || isReplacement || seen.birthtimeMs === 0) return true
+    const hasKeptWal = [...this.#files.values()].some((one) => this.#recall(one)?.path === `${from}-wal`)
+    return isRenamedOnPurpose({ from, to, content: readContent(file), hasKeptWal })
+  }
+
+  #describe(path: string, file: OpenFile): DeletedFile | undefined {
+    const { link, shown, status, holders } = file
+    const content = this.#findContent(path, file)
+    const isMoved = status.nlink > 0 || shown !== path
+    if (content === 'other' && (isMoved ? isLog(path) : isRotatedLog(path))) return undefined
+    // A program can also rename a file by linking and unlinking it, as PostgreSQL has done to recycle a WAL segment.
+    const isLinked = status.nlink > 0 && shown === path && link.endsWith(DELETED)
+    if (isLinked && (isDraft(path, '') || (content === 'other' && !hasDataName(path)))) return undefined
+    // The file may have been renamed or closed during the scan.
+    const holder = holders.find(({ pid, descriptor }) => readProcessLink(pid, `fd/${descriptor}`, 'latin1') === link)
+    if (holder === undefined) return undefined
+    return {
+      path,
+      source: sourceOf(holder),
+      status,
+      content,
+      isWritable: holders.some(({ pid, descriptor }) => isOpenForWriting(pid, descriptor)),
+      isRenamed: shown !== undefined && shown !== path,
+      isSuccessorOpen: this.#inPlace.has(path),
+      isConnected: content === 'wal' && this.#isConnected(path, file),
+      wal: content === 'database' ? this.#findWal(path, file) : undefined,
+      siblings: this.#recall(file)?.siblings ?? []
+    }
+  }
+
+  #openAt(path: string): OpenFile[] {
+    const files = [...this.#outOfPlace.filter(([at]) => at === path).map(([, file]) => file), this.#inPlace.get(path)]
+    return files.filter((file) => file !== undefined)
+  }
+
+  /** A WAL has no header before its first write, and after a checkpoint has truncated it. */
+  #findContent(path: string, file: OpenFile): Content {
+    const content = readContent(file)
+    const databases = path.endsWith('-wal') ? this.#openAt(path.slice(0, -'-wal'.length)) : []
+    return content === 'other' && databases.some((one) => readContent(one) === 'database') ? 'wal' : content
+  }
+
+  /** For as long as a connection has a WAL open, its process has a lock on the database and on the index of the WAL. */
+  #isConnected(path: string, wal: OpenFile): boolean {
+    const database = path.replace(/-wal$/, '')
+    return [...this.#openAt(database), ...this.#openAt(`${database}-shm`)]
+      .flatMap(({ holders }) => holders)
+      .filter(({ pid }) => wal.holders.some((one) => one.pid === pid))
+      .some(({ pid, descriptor }) => /^lock:/m.test(readProcessFile(pid, `fdinfo/${descriptor}`)))
+  }
+
+  #findWal(database: string, file: OpenFile): StateFile | undefined {
+    const path = `${database}-wal`
+    const [wal] = this.#openAt(path)
+    if (wal === undefined || wal !== this.#inPlace.get(path) || readFrom(file, readJournalMode) === 'rollback')
+      return undefined
+    return { path, source: sourceOf(wal.holders[0]!), status: wal.status }
+  }
+
+  #list(parent: string): readonly string[] {
+    if (!this.#listings.has(parent) && this.#listings.size < MAX_LISTED_DIRECTORIES) {
+      const path = systemPath(join(bytePath(this.#directory), parent))
+      this.#listings.set(
+        parent,
+        unlessCode(() => listFirstNames(path), [], 'ENOENT', 'ENOTDIR', 'EACCES', 'ENAMETOOLONG')
+      )
+    }
+    return this.#listings.get(parent) ?? []
+  }
+}
+
+/** A directory may have millions of entries. */
+function listFirstNames(path: Buffer): string[] {
+  const directory = opendirSync(path, { encoding: 'latin1' })
+  try {
+    const names: string[] = []
+    for (let entry = directory.readSync(); entry !== null && names.length < MAX_SIBLINGS; entry = directory.readSync())
+      names.push(entry.name)
+    return names
+  } finally {
+    directory.closeSync()
+  }
+}
+
+/** Returns undefined if the file has been closed in the meantime. */
+function readFrom<Value>({ holders, status }: OpenFile, read: (descriptor: number) => Value): Value | undefined {
+  const source = holders.map(sourceOf).find((one) => unlessUnreadable(() => statSync(one))?.ino === status.ino)
+  if (source === undefined || !status.isFile()) return undefined
+  using file = unlessUnreadable(() => new HeldFile(source, constants.O_RDONLY | constants.O_NONBLOCK))
+  return file !== null && fstatSync(file.descriptor).ino === status.ino ? read(file.descriptor) : undefined
+}
+
+const readContent = (file: OpenFile): Content =>
+  readFrom(file, (descriptor) => (isDatabase(descriptor) ? 'database' : isWal(descriptor) ? 'wal' : 'other')) ?? 'other'
 
 /** The directory itself may have been deleted too. */
 const resolveLinks = (path: string): string =>
@@ -60,18 +285,3 @@ const resolveLinks = (path: string): string =>
 
 export const statusIn = (directory: string, path: string): Stats | undefined =>
   unlessCode(() => lstatSync(systemPath(join(bytePath(directory), path))), undefined, 'ENOENT', 'ENOTDIR')
-
-const seriesOf = (name: string): string =>
-  name.replaceAll(/[\da-f]*\d[\da-f]*/gi, (digits) => '0'.repeat(digits.length))
-
-/**
- * Whether another file has taken over: one with the same name, or the later files of a numbered series whose earlier files are
- * gone too. An idle connection of PostgreSQL, for example, keeps a removed WAL segment open for days.
- */
-export function isSuperseded(directory: string, path: string): boolean {
-  if (statusIn(directory, path) !== undefined) return true
-  const [name, parent] = [basename(path), systemPath(join(bytePath(directory), dirname(path)))]
-  const names = unlessCode(() => readdirSync(parent, { encoding: 'latin1' }), [], 'ENOENT', 'ENOTDIR')
-  const series = names.filter((one) => one.length === name.length && seriesOf(one) === seriesOf(name))
-  return series.length > 0 && series.every((one) => one > name)
-}

@@ -162,6 +162,14 @@ export function commandLine(
   return { command: bwrap, args: [...outer, ...flags, '--chdir', workDirectory, '--', ...node] }
 }
 
+/** Returns the command line that runs a module of upstart-peer itself, with access to one directory. */
+export function confinedModule(bwrap: string | null, module: string, directory: string): CommandLine {
+  const args = [...NODE_FLAGS, module]
+  if (bwrap === null) return { command: process.execPath, args }
+  const flags = bubblewrapFlags({ readable: [], writable: [directory], network: false }, false)
+  return { command: bwrap, args: [...flags, '--', process.execPath, ...args] }
+}
+
 function bubblewrapFlags(reach: Reach, addsCapabilities: boolean, last: readonly string[] = []): string[] {
   const { network, readable } = reach
   const own = [process.execPath, realpathSync(process.execPath), ...programDirectories()]

@@ -11,6 +11,7 @@ import { writeAtomically } from '../files/whole-file.ts'
 import { obstacle } from '../os/system-errors.ts'
 import { BACKUP_CONTENTS, storeFile } from '../store/data-directory.ts'
 import type { OwnProblem } from './problems/kinds.ts'
+import { describeLastGood } from './problems/state-kinds.ts'
 
 const FILE = 'backups.json'
 /** Without a declared interval, backups count as regular once this many have been made at similar intervals. */
@@ -22,6 +23,7 @@ const OVERDUE_FACTOR = 1.5
 const MAX_REASON_LENGTH = 500
 
 const timeSchema = z.int().min(0).max(Date.UTC(9999, 0))
+const goodSchema = z.object({ at: timeSchema, path: z.string().optional() })
 /** All times are Unix times in milliseconds. */
 const recordSchema = z.object({
   /** When the last few good backups were completed, oldest first. */
@@ -31,10 +33,22 @@ const recordSchema = z.object({
   /** The last attempt, if it failed. */
   failure: z.object({ at: timeSchema, reason: z.string() }).optional(),
   /** The last backup that was written, if it lacks data that the last good one had. */
-  shortfall: z.object({ at: timeSchema, reason: z.string() }).optional()
+  shortfall: z.object({ at: timeSchema, reason: z.string() }).optional(),
+  /** The time that the last good backup has captured, and where it was last seen. Since 0.5.0. */
+  lastGood: goodSchema.optional(),
+  /** The last backup that was written, if it has damaged databases. Since 0.5.0. */
+  damage: z.object({ at: timeSchema, found: z.array(z.object({ object: z.string(), detail: z.string() })) }).optional()
 })
 
 export type BackupRecord = z.infer<typeof recordSchema>
+
+/** What the checks of a backup have found. A backup with neither a shortfall nor damage is good. */
+export interface BackupVerdict {
+  shortfall?: string | undefined
+  damage?: NonNullable<BackupRecord['damage']>['found']
+  /** The last good backup, which may be this one. */
+  lastGood?: BackupRecord['lastGood']
+}
 
 /** A record that is missing or unreadable counts as empty, so that it stops neither the peer nor the next backup, which rewrites it. */
 export function readBackupRecord(data: string): BackupRecord {
@@ -45,7 +59,8 @@ export function readBackupRecord(data: string): BackupRecord {
     const { shortfall, ...rest } = record
     // The operator accepts a smaller backup by deleting what it was compared with.
     const isAccepted = shortfall !== undefined && !existsSync(join(data, BACKUP_CONTENTS))
-    return isAccepted ? { ...rest, goodAt: [...rest.goodAt, shortfall.at] } : record
+    if (!isAccepted) return record
+    return rest.damage === undefined ? { ...rest, goodAt: [...rest.goodAt, shortfall.at] } : rest
   } catch (error) {
     if (error instanceof SyntaxError || errorCode(error) !== undefined) return { goodAt: [] }
     throw error
@@ -62,12 +77,17 @@ function writeRecord(data: string, record: BackupRecord, warn: (text: string) =>
 }
 
 /**
- * Records a backup that has just been restored as the last good one, unless the directory still knows of its backups.
+ * Records a backup that has just been restored as the last good one, unless the directory still knows of its backups. The damage
+ * of the data that it has replaced is over.
  * @param at when that backup was made, in ISO 8601 format
+ * @param service the only service that was restored, if there is one
  */
-export function recordRestoredBackup(data: string, at: string, warn: (text: string) => void): void {
-  const known = readBackupRecord(data)
-  if (known.goodAt.length === 0) writeRecord(data, { ...known, goodAt: [Date.parse(at)] }, warn)
+export function recordRestoredBackup(data: string, at: string, warn: (text: string) => void, service?: string): void {
+  const { damage, ...known } = readBackupRecord(data)
+  if (known.goodAt.length > 0 && damage === undefined) return
+  const goodAt = known.goodAt.length > 0 ? known.goodAt : [Date.parse(at)]
+  const found = damage?.found.filter(({ object }) => object !== (service ?? object)) ?? []
+  writeRecord(data, { ...known, goodAt, ...(found.length > 0 && { damage: { ...damage!, found } }) }, warn)
 }
 
 export interface RecordedBackupInit {
@@ -83,7 +103,7 @@ export interface RecordedBackupInit {
 export async function withBackupRecord<Made>(
   init: RecordedBackupInit,
   backUp: () => Promise<Made>,
-  shortfallOf?: (made: Made) => string | undefined
+  verdictOf?: (made: Made) => BackupVerdict
 ): Promise<Made> {
   const { data, everyMs, warn, now = Date.now } = init
   const record = (change: (known: BackupRecord) => BackupRecord): void => {
@@ -92,12 +112,15 @@ export async function withBackupRecord<Made>(
   }
   try {
     const made = await backUp()
-    const reason = shortfallOf?.(made)?.slice(0, MAX_REASON_LENGTH)
-    record(({ failure: _, shortfall: __, ...known }) =>
-      reason === undefined
-        ? { ...known, goodAt: [...known.goodAt, now()].slice(-REGULAR_COUNT) }
-        : { ...known, shortfall: { at: now(), reason } }
-    )
+    const { shortfall, damage = [], lastGood } = verdictOf?.(made) ?? {}
+    const isGood = shortfall === undefined && damage.length === 0
+    record((known) => ({
+      everyMs: known.everyMs,
+      goodAt: isGood ? [...known.goodAt, now()].slice(-REGULAR_COUNT) : known.goodAt,
+      lastGood: lastGood ?? known.lastGood,
+      shortfall: shortfall === undefined ? undefined : { at: now(), reason: shortfall.slice(0, MAX_REASON_LENGTH) },
+      damage: damage.length === 0 ? undefined : { at: now(), found: damage }
+    }))
     return made
   } catch (error) {
     const reason = (error instanceof Refusal ? error.problem : errorMessage(error)).slice(0, MAX_REASON_LENGTH)
@@ -116,9 +139,19 @@ export function intervalOf({ everyMs, goodAt }: BackupRecord): number | undefine
 }
 
 export function findBackupProblem(record: BackupRecord, now: number): OwnProblem[] {
-  const [detail, stopped] = [record.shortfall?.reason, findStoppedBackups(record, now)]
-  if (detail === undefined) return stopped
-  return [{ kind: 'backup-incomplete', subject: {}, severity: 'bad', facts: {}, detail }, ...stopped]
+  const { shortfall, damage, lastGood } = record
+  const problems = (damage?.found ?? []).map(
+    ({ object, detail }): OwnProblem => ({
+      kind: 'backup-damaged',
+      subject: { object },
+      severity: 'bad',
+      facts: describeLastGood(lastGood),
+      detail
+    })
+  )
+  if (shortfall !== undefined)
+    problems.push({ kind: 'backup-incomplete', subject: {}, severity: 'bad', facts: {}, detail: shortfall.reason })
+  return [...problems, ...findStoppedBackups(record, now)]
 }
 
 /** Returns a problem if backups are made regularly, and the last one has failed or the next one is overdue. */
@@ -126,7 +159,8 @@ function findStoppedBackups(record: BackupRecord, now: number): OwnProblem[] {
   const { goodAt, failure } = record
   const [intervalMs, lastAt] = [intervalOf(record), goodAt.at(-1)]
   if (intervalMs === undefined) return []
-  const overdueAt = (record.shortfall?.at ?? lastAt ?? Number.POSITIVE_INFINITY) + OVERDUE_FACTOR * intervalMs
+  const writtenAt = record.shortfall?.at ?? record.damage?.at ?? lastAt
+  const overdueAt = (writtenAt ?? Number.POSITIVE_INFINITY) + OVERDUE_FACTOR * intervalMs
   if (failure === undefined && now < overdueAt) return []
   return [
     {

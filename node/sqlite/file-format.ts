@@ -3,6 +3,7 @@
  * sqlite.org/walformat.html, and are the same in all releases since 3.7.0. Other users may control the files, so only integers
  * at fixed offsets are read.
  */
+import { fstatSync } from 'node:fs'
 import type { ByteRange } from '../files/file-calls.ts'
 import { readFully } from '../files/file-contents.ts'
 import { APPLICATION_ID } from './sqlite.ts'
@@ -18,15 +19,35 @@ export const INDEX_IN_USE_LOCK: ByteRange = { at: 128, length: 1 }
 export const readLock = (slot: number): ByteRange => ({ at: 123 + slot, length: 1 })
 
 const MAGIC = 'SQLite format 3\0'
+const WAL_MAGIC = 0x377f0683
+const JOURNAL_MAGIC = Buffer.from('d9d505f920a163d7', 'hex')
 const FORMAT_OF_WAL_INDEX = 3007000
 const [WAL_HEADER_BYTES, FRAME_HEADER_BYTES, INDEX_COPY_BYTES] = [32, 24, 48]
 
 const [header, index, frame] = [Buffer.alloc(100), Buffer.alloc(136), Buffer.alloc(FRAME_HEADER_BYTES)]
 
+/** An encrypted database is not recognized. */
+export const isDatabase = (file: number): boolean =>
+  readFully(file, header, 0) === header.length && header.toString('latin1', 0, MAGIC.length) === MAGIC
+
+/** The last bit of the magic number gives the byte order of the checksums. The WAL of an encrypted database has it too. */
+export const isWal = (file: number): boolean =>
+  readFully(file, header, 0) >= WAL_HEADER_BYTES && (header.readUInt32BE(0) | 1) === WAL_MAGIC
+
+/**
+ * Reads a rollback journal. It is `hot` if SQLite would roll it back, and `shared` if it also names the super-journal of a
+ * transaction over several databases.
+ */
+export function readJournalState(file: number): 'finished' | 'hot' | 'shared' {
+  if (readFully(file, header, 0) === 0 || header[0] === 0) return 'finished'
+  const end = Buffer.alloc(JOURNAL_MAGIC.length)
+  readFully(file, end, Math.max(0, fstatSync(file).size - end.length))
+  return end.equals(JOURNAL_MAGIC) ? 'shared' : 'hot'
+}
+
 /** Returns undefined for other files, for encrypted databases, and for the stores of upstart-peer, which track their own changes. */
 export function readJournalMode(file: number): 'wal' | 'rollback' | undefined {
-  if (readFully(file, header, 0) < header.length || header.toString('latin1', 0, MAGIC.length) !== MAGIC)
-    return undefined
+  if (!isDatabase(file)) return undefined
   if (header.readUInt32BE(68) === APPLICATION_ID || header[18] !== header[19]) return undefined
   return header[18] === 1 ? 'rollback' : header[18] === 2 ? 'wal' : undefined
 }
@@ -81,14 +102,13 @@ export function readFrame(wal: number, number: number, { salts, pageBytes }: Wal
 
 /** Returns the size of a database without its free pages, which VACUUM hardly changes, or undefined for any other file. */
 export function readUsedBytes(file: number, size: number): number | undefined {
-  if (readFully(file, header, 0) < header.length || header.toString('latin1', 0, MAGIC.length) !== MAGIC)
-    return undefined
+  if (!isDatabase(file)) return undefined
   const pageBytes = header.readUInt16BE(16) === 1 ? 65_536 : header.readUInt16BE(16)
   return Math.max(0, size - pageBytes * header.readUInt32BE(36))
 }
 
 /** Clears the counters that every write transaction increments in the header of a database. Any other file is returned unchanged. */
 export function withoutChangeCounters(contents: Buffer): Buffer {
-  const isDatabase = contents.length >= header.length && contents.toString('latin1', 0, MAGIC.length) === MAGIC
-  return isDatabase ? contents.fill(0, 24, 28).fill(0, 92, 100) : contents
+  const hasHeader = contents.length >= header.length && contents.toString('latin1', 0, MAGIC.length) === MAGIC
+  return hasHeader ? contents.fill(0, 24, 28).fill(0, 92, 100) : contents
 }

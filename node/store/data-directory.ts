@@ -204,6 +204,8 @@ interface RestoreNotice {
   restored: string
   /** Set if the peer has found out by itself that its data is an older copy. `at` is then in 1970 if the copy's age is unknown. */
   isDetected?: true | undefined
+  /** The services that were restored, unless the whole peer was. */
+  services?: string[] | undefined
 }
 
 export function readRestore(directory: string): RestoreNotice | undefined {
@@ -216,15 +218,29 @@ export function noteRestore(directory: string, at: string, isDetected?: true): v
   writeAtomically(join(directory, NOTICE), `${JSON.stringify(notice)}\n`, { mode: 0o600 })
 }
 
+/** Records the restore of one service, without hiding an earlier restore of which operators are still reminded. */
+export function noteServiceRestore(directory: string, at: string, service: string): void {
+  const earlier = describeRestore(directory) === undefined ? { at, services: [] } : readRestore(directory)!
+  const notice: RestoreNotice = {
+    ...earlier,
+    at: at < earlier.at ? at : earlier.at,
+    restored: new Date().toISOString(),
+    services: earlier.services && [...new Set([...earlier.services, service])]
+  }
+  writeAtomically(join(directory, NOTICE), `${JSON.stringify(notice)}\n`, { mode: 0o600, owner: statSync(directory) })
+}
+
 /** Returns a notice that tells operators how old the restored data is, or undefined if there was no restore in the last day. */
 export function describeRestore(directory: string): string | undefined {
   const notice = readRestore(directory)
   if (notice === undefined || Date.now() - Date.parse(notice.restored) > NOTICE_MS) return undefined
-  const { at, restored, isDetected } = notice
+  const { at, restored, isDetected, services } = notice
   const age = Date.parse(at) === 0 ? 'or none' : `from ${at.slice(0, 19)}Z or later`
   if (isDetected)
     return `this peer came back with an older copy of its data (${age}), as after a snapshot: the writes since that copy are lost, unless other members of the group have them`
-  return `this peer was restored from a backup taken at ${at.slice(0, 19)}Z: all writes to its objects between that time and ${restored.slice(0, 19)}Z are lost, unless other members of the group have a copy`
+  const [what, whose] =
+    services === undefined ? ['this peer', 'its objects'] : [`the data of ${services.join(', ')}`, 'it']
+  return `${what} was restored from a backup taken at ${at.slice(0, 19)}Z: all writes to ${whose} between that time and ${restored.slice(0, 19)}Z are lost, unless other members of the group have a copy`
 }
 
 /** Replaces the current data with the draft, which must be complete and durable. If this is interrupted, the next start finishes it. */

@@ -12,6 +12,8 @@ export interface PeerHints {
   files: Record<string, string>
   /** The peer's `--proxy` listeners, through which clients reach its programs. */
   proxy: readonly string[]
+  /** Whether the peer remembers where the open files of its objects belong, so that it has to be asked before a copy (SPEC D44). */
+  watchesFiles?: true
   /**
    * The bundles that this peer does not need and that another peer includes in its backups. The list is valid only for the
    * incarnation that wrote it, because the peer may later run an earlier release, which does not update the hints.

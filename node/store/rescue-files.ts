@@ -13,12 +13,17 @@ import { RESCUE_FILES } from './data-directory.ts'
 
 const MAX_NAMED = 3
 
-const pathsSchema = z.array(z.string().refine((path) => path.split('/').every((name) => !/^\.{0,2}$/.test(name))))
+const pathSchema = z.string().refine((path) => path.split('/').every((name) => !/^\.{0,2}$/.test(name)))
+const pathsSchema = z.array(pathSchema)
 
 const recordSchema = z.object({
   /** The attempt whose directory has lost the files, and their byte paths within it. */
   attempt: z.int().min(0),
   paths: pathsSchema,
+  /** The inode and the time of birth of each of these files, and of each WAL that its database has left behind. Since 0.5.0. */
+  identities: z.array(z.tuple([pathSchema, z.string()])).optional(),
+  /** The files that have disappeared from the same directories, and that were not open. Since 0.5.0. */
+  missing: pathsSchema.optional(),
   /** The last complete copy. It is in a directory that is named after `at`, the Unix time in milliseconds at which it began. */
   copy: z.object({ at: z.int().min(0), paths: pathsSchema }).optional(),
   /** What happens before the object starts again. It is set only while the object has no process. */
@@ -54,14 +59,37 @@ export const rescueRequestSchema = z.object({
 })
 export type RescueRequest = z.infer<typeof rescueRequestSchema>
 
-export interface RescueResponse {
+export const databaseCheckSchema = z.object({
+  path: z.string(),
+  /** A database is `unsupported` if only its service can check it. `failed` means that the check itself has failed. */
+  verdict: z.enum(['sound', 'damaged', 'unsupported', 'failed']),
+  reason: z.string().optional(),
+  rows: z.number().optional()
+})
+export type DatabaseCheck = z.infer<typeof databaseCheckSchema>
+
+/** What the peer has found after it has put files back. Release 0.4.0 reports only `displaced`. */
+export interface RescueFindings {
+  /** The new paths of the files that had taken the places of deleted files. */
+  displaced?: string[]
+  missing?: string[]
+  databases?: DatabaseCheck[]
+}
+
+/** Whether the rescued state is known to lack data. The store of a program is empty, so it counts only if it is all there is. */
+export function lacksData({ missing = [], databases = [] }: RescueFindings, paths: readonly string[]): boolean {
+  const hasOwnFiles = paths.some((path) => path.includes('/'))
+  const isEmpty = ({ path, rows }: DatabaseCheck): boolean => rows === 0 && (path.includes('/') || !hasOwnFiles)
+  return missing.length > 0 || databases.some((one) => one.verdict === 'damaged' || isEmpty(one))
+}
+
+export interface RescueResponse extends RescueFindings {
   /** `open` and `closed` say that files are deleted, and whether their contents still exist. */
   outcome: 'waiting' | 'intact' | 'open' | 'closed' | 'rescued' | 'discarded' | 'unknown' | 'failed' | 'time is over'
   reason: string
   paths: string[]
   /** When the last copy was made, as Unix time in milliseconds. */
   copiedAt?: number | undefined
-  displaced?: string[]
 }
 
 export const [REQUEST, RESPONSE] = ['.request', '.response']

@@ -91,6 +91,16 @@ export function readCopy(directory: string): Map<string, unknown> {
   }
 }
 
+/** Commits a change to a copy of a store. */
+export function changeCopy(directory: string, change: Persist): void {
+  const store = new SqliteStore(directory, new DiskReserve(directory), () => false)
+  try {
+    store.commit(change)
+  } finally {
+    store.close()
+  }
+}
+
 /** Runs an action. If the disk is full, releases the reserve and retries once. */
 function withReserve<T>(reserve: DiskReserve, action: () => T): T {
   try {

@@ -17,7 +17,7 @@ import { emptyDirectory } from '../files/removed-trees.ts'
 import { withTemporaryDirectory } from '../files/temporary-directories.ts'
 import { storeFile } from './data-directory.ts'
 import { HINTS_KEY, type PeerHints } from './peer-hints.ts'
-import { readCopy } from './store.ts'
+import { changeCopy, readCopy } from './store.ts'
 
 /** A copy taken during a commit is inconsistent and is retried. A commit takes only a few milliseconds. */
 const COPY_TRIES = 50
@@ -104,6 +104,10 @@ export class StoredPeer {
     return chain.reduce((schema, one) => schema.after(one), new Schema()).at(object, current.version)
   }
 }
+
+/** Replaces the record of one object in a copy that `readStoredPeer` has kept. */
+export const replaceObjectIn = (copy: string, state: ObjectState): void =>
+  changeCopy(copy, { put: [[`object/${state.object}`, state]], delete: [] })
 
 /**
  * Reads a peer's store through a copy, because opening the original would lock it and write to it. The peer may commit during

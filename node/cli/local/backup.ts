@@ -6,29 +6,38 @@
 import { existsSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
-import { shortPeer } from '../../../src/format.ts'
+import { formatCount, shortPeer } from '../../../src/format.ts'
 import { formatRemedy } from '../../../src/remedy.ts'
 import type { Owner } from '../../files/owner-rights.ts'
 import { describeUnignored } from '../../keys/work-tree.ts'
-import { intervalOf, readBackupRecord, recordRestoredBackup, withBackupRecord } from '../../operator/backup-record.ts'
-import { INCOMPLETE_BACKUP_REMEDY } from '../../operator/problems/state-kinds.ts'
+import {
+  type BackupRecord,
+  type BackupVerdict,
+  intervalOf,
+  readBackupRecord,
+  recordRestoredBackup,
+  withBackupRecord
+} from '../../operator/backup-record.ts'
+import { adviseOnDamage, describeLastGood, INCOMPLETE_BACKUP_REMEDY } from '../../operator/problems/state-kinds.ts'
 import { runProgram } from '../../os/processes.ts'
 import { sayBytes, sinceWhen } from '../../os/text-layout.ts'
 import { nameOfUser } from '../../os/user-names.ts'
 import { describeAmnesia } from '../../relocation/backup/amnesia.ts'
-import { backUp } from '../../relocation/backup/backup.ts'
-import { type About, readAbout } from '../../relocation/backup/contents.ts'
+import { type Backup, backUp } from '../../relocation/backup/backup.ts'
+import { type About, findBackup, readAbout } from '../../relocation/backup/contents.ts'
 import { type RestoredObject, restore } from '../../relocation/backup/restore.ts'
-import { findShortfall } from '../../relocation/backup/shortfall.ts'
+import { judgeBackup } from '../../relocation/backup/shortfall.ts'
 import { RELEASE } from '../../startup/package.ts'
 import { type Answer, noteLines, printMessage, type Terminal } from '../command-output.ts'
 import { type Connect, type ConnectionOptions, canConnect, fetchStatus, toUnreachable } from '../connection.ts'
+import { conflict } from '../options.ts'
 import { BackupTurn } from './backup-turn.ts'
 
 export interface BackupOptions {
   data: string
   atMost: number
   every?: number
+  acceptDamage?: boolean
 }
 
 /** The upper limit for `--at-most`. The peer restarts any object that is unresponsive for 30 seconds. */
@@ -38,26 +47,39 @@ export async function backupCommand(to: string, options: BackupOptions, terminal
   const data = resolve(options.data)
   const warn = (text: string): void => printMessage(terminal, `warning: ${text}`)
   const init = { data, everyMs: options.every, warn }
-  const { shortfall, ...answer } = await withBackupRecord(
+  const { verdict, ...answer } = await withBackupRecord(
     init,
     () => makeBackup(to, options, terminal),
-    (made) => made.shortfall
+    (made) => made.verdict
   )
-  if (shortfall === undefined) return answer
-  const problem = `${to} was written, but must not replace the last complete backup: ${shortfall}`
+  const { shortfall, damage = [], lastGood } = verdict
+  const flaws = [...damage.map(({ object, detail }) => `${object} has a damaged database: ${detail}`), shortfall ?? []]
+  const reason = flaws.flat().join(', and ')
+  if (reason === '') return answer
+  const problem = `${to} was written, but must not replace the last complete backup: ${reason}`
+  const remedy =
+    damage.length === 0 ? INCOMPLETE_BACKUP_REMEDY : adviseOnDamage(damage[0]!.object, describeLastGood(lastGood), data)
   // A regular job deletes an older backup when this command succeeds. Where a job passes --every, any other backup is manual.
   const record = readBackupRecord(data)
   if (options.every !== undefined || (record.everyMs === undefined && intervalOf(record) !== undefined))
-    throw new Refusal('DamagedStore', problem, { fix: INCOMPLETE_BACKUP_REMEDY })
-  warn(`${problem}; ${formatRemedy(INCOMPLETE_BACKUP_REMEDY)}`)
-  return { ...answer, json: { ...answer.json, shortfall, remedy: INCOMPLETE_BACKUP_REMEDY } }
+    throw new Refusal('DamagedStore', problem, { fix: remedy })
+  warn(`${problem}; ${formatRemedy(remedy)}`)
+  return { ...answer, json: { ...answer.json, shortfall: reason, remedy } }
+}
+
+/** Returns the last good backup, with its present path if that can be found. Release 0.4.0 has recorded only when it was completed. */
+function findLastGood(data: string, peer: string, next: string): BackupRecord['lastGood'] {
+  const { lastGood, goodAt } = readBackupRecord(data)
+  if (lastGood === undefined) return goodAt.length === 0 ? undefined : { at: goodAt.at(-1)! }
+  const { at, path = next } = lastGood
+  return { at, path: findBackup({ peer, at: new Date(at).toISOString() }, [path, next]) }
 }
 
 async function makeBackup(
   to: string,
-  { data, atMost }: BackupOptions,
+  { data, atMost, acceptDamage: acceptsDamage = false }: BackupOptions,
   terminal: Terminal
-): Promise<Answer & { shortfall: string | undefined }> {
+): Promise<Answer & { verdict: BackupVerdict }> {
   if (atMost > LONGEST_PAUSE_MS)
     throw new Refusal(
       'Usage',
@@ -70,13 +92,32 @@ async function makeBackup(
   const turn = new BackupTurn(resolve(data), say)
   const made = await backUp({ data: resolve(data), to: resolve(to), release: RELEASE, atMostMs: atMost, turn, say })
   if (turn.note !== undefined) made.notes.push(turn.note)
+  say('checking the databases')
+  const judgement = await judgeBackup({
+    data: resolve(data),
+    backup: resolve(to),
+    objects: made.objects,
+    acceptsDamage
+  })
+  made.notes.push(...judgement.notes)
+  const { damage, shortfall = made.unjudged[0] } = judgement
+  const lastGood =
+    shortfall === undefined && damage.length === 0
+      ? { at: Date.parse(made.at), path: resolve(to) }
+      : findLastGood(resolve(data), made.peer, resolve(to))
+  await warnIfUnignored(to, terminal)
+  return { ...describeBackup(to, made, judgement.sound), verdict: { shortfall, damage, lastGood } }
+}
+
+/** @param checked the number of databases that have passed the check */
+function describeBackup(to: string, made: Backup, checked: number): Answer {
   const { at, peer, fleet, objects, bytes, leftOut, unkept, notes, configuration = {}, spareBundles = [] } = made
-  const shortfall = findShortfall(resolve(data), resolve(to), objects, (text) => notes.push(text)) ?? made.unjudged[0]
   const pauseMs = Math.ceil(made.pauseMs)
   const versions = Object.entries(objects).map(([object, { version }]) => `${object} ${version}`)
   const lines = [
     `${to}: peer ${shortPeer(peer)} as it was at ${at.slice(0, 19)}Z, ${sayBytes(bytes)}; ${versions.join(', ') || 'no service yet'}`,
     ...(pauseMs === 0 ? [] : [`its services were stopped for ${pauseMs} ms`]),
+    ...(checked === 0 ? [] : [`SQLite's quick check has passed for ${formatCount(checked, 'database')} in the copy`]),
     ...(pauseMs === 0 ? [] : serversIn(made)).map(
       (name) =>
         `note: the server ${name} did not respond to clients or other members for those ${pauseMs} ms. The backup contains the state that a crash at that moment would have left`
@@ -92,7 +133,6 @@ async function makeBackup(
     ...noteLines([...unkept, ...notes]),
     "note: the backup contains the peer's private key, so store it securely"
   ]
-  await warnIfUnignored(to, terminal)
   const json = {
     path: to,
     at,
@@ -107,7 +147,7 @@ async function makeBackup(
     spareBundles,
     notes
   }
-  return { json, text: lines.join('\n'), shortfall }
+  return { json, text: lines.join('\n') }
 }
 
 async function warnIfUnignored(directory: string, terminal: Terminal): Promise<void> {
@@ -130,6 +170,7 @@ const serversIn = ({ objects }: Pick<About, 'objects'>): string[] =>
 export interface RestoreOptions extends Partial<ConnectionOptions> {
   data: string
   replace?: boolean
+  service?: string
   owner?: string
   configuration?: string
   wholeGroup?: string[]
@@ -141,28 +182,37 @@ export async function restoreCommand(
   options: RestoreOptions,
   terminal: Terminal
 ): Promise<Answer> {
+  const { service } = options
+  if (service !== undefined && options.configuration !== undefined)
+    throw conflict('--service restores one service, whereas --configuration belongs to the whole peer')
   const about = readAbout(backup)
+  const chosen = Object.fromEntries(Object.entries(about.objects).filter(([name]) => name === (service ?? name)))
   const notes = [
-    ...(await checkNotRunning(connect, about, options)),
-    ...serversIn(about).map((name) => describeAmnesia(name, 'the backup')),
-    ...describeUnits(about)
+    // The restore of one service makes no second copy of the peer, and the lock on its store shows whether it has stopped.
+    ...(service === undefined ? await checkNotRunning(connect, about, options) : []),
+    ...serversIn({ objects: chosen }).map((name) => describeAmnesia(name, 'the backup')),
+    ...describeUnits({ objects: chosen })
   ]
   const { objects, merged, owner, configuration } = await restore({
     backup: resolve(backup),
     data: resolve(options.data),
     replace: options.replace === true,
+    service,
     owner: options.owner === undefined ? undefined : await lookUpUser(options.owner),
     configuration: options.configuration && resolve(options.configuration),
     members: (options.wholeGroup ?? []).map((path) => resolve(path)),
     say: (text) => terminal.progress?.(text)
   })
-  recordRestoredBackup(resolve(options.data), about.at, (text) => notes.push(text))
-  notes.push(...adviseOnConfiguration(about, options, configuration))
+  recordRestoredBackup(resolve(options.data), about.at, (text) => notes.push(text), service)
+  if (service === undefined) notes.push(...adviseOnConfiguration(about, options, configuration))
   await warnIfUnignored(options.data, terminal)
   const { peer, at } = about
+  const age = sinceWhen(Date.parse(at), Date.now()).replace(' (since ', ' ago (')
   const lines = [
-    `${options.data}: peer ${shortPeer(peer)} as it was ${sinceWhen(Date.parse(at), Date.now()).replace(' (since ', ' ago (')}`,
-    `the data belongs to user ${nameOfUser(owner)}, so run the peer as that user`,
+    `${options.data}: ${service ?? `peer ${shortPeer(peer)}`} as it was ${age}`,
+    service === undefined
+      ? `the data belongs to user ${nameOfUser(owner)}, so run the peer as that user`
+      : 'no other service has changed, and the peer can be started again',
     ...objects.map((one) => objectText(one)),
     ...(configuration.length === 0 ? [] : [`written: ${configuration.join(', ')}`]),
     ...(merged === 0 ? [] : [`${merged} values came from other members' backups`]),

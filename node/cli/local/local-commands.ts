@@ -215,15 +215,19 @@ export const logsCommand = defineCommand<LogsOptions>({
 
 export const rescueCommand = defineCommand<RescueOptions>({
   name: 'rescue',
-  summary: 'put back deleted files that are still open',
+  summary: 'put back open files that were deleted or moved',
   description:
-    'put back the files that were deleted while a service on this host had them open, and restart the service in its turn',
+    'put back the files that were deleted, moved or replaced while a service on this host had them open, and restart the service in its turn. It exits with 1 if the service lacks data afterwards',
   examples: { 'rescue Cart --data /var/lib/upstart-peer/data': 'save a database that was deleted by mistake' },
   answer: {
-    outcome: '`rescued`, `discarded`, `intact` or `time is over`',
+    outcome: '`rescued`, `incomplete`, `discarded`, `intact` or `time is over`',
     object: '',
     files: 'the deleted files',
     reason: 'what the service was still waiting for',
+    'missing?': 'the files next to them that could not be brought back',
+    'databases?':
+      'for each SQLite database: `path`, `verdict` (`sound`, `damaged`, `unsupported` or `failed`), and `rows` or `reason`',
+    'remedy?': '',
     'notes?': ''
   },
   isLocal: true,
@@ -311,7 +315,7 @@ export const backupCommand = defineCommand<BackupOptions>({
     bytes: '',
     leftOut: 'sockets, FIFOs and devices',
     unkept: 'descriptions of anything that the target file system could not preserve',
-    'shortfall?': 'what the backup lacks, compared with the last complete one',
+    'shortfall?': 'what the backup lacks, compared with the last complete one, and which of its databases are damaged',
     'remedy?': ''
   },
   isLocal: true,
@@ -330,6 +334,10 @@ export const backupCommand = defineCommand<BackupOptions>({
         '--every <duration>',
         'how often a timer runs this command; the peer reports a problem if a backup fails or is overdue',
         milliseconds
+      )
+      .option(
+        '--accept-damage',
+        'let this backup and later ones count as complete despite the databases that are damaged now'
       ),
   run: async (options, [directory], { terminal }) =>
     (await import('./backup.ts')).backupCommand(directory!, options, terminal)
@@ -338,10 +346,12 @@ export const backupCommand = defineCommand<BackupOptions>({
 export const restoreCommand = defineCommand<RestoreOptions>({
   name: 'restore',
   summary: 'replace lost data with a backup',
-  description: "restore a stopped peer's data from a backup",
+  description: "restore a stopped peer's data, or that of one of its services, from a backup",
   examples: {
     'restore /backups/p1-monday --data /var/lib/upstart-peer/data':
       'restore on the same host or another host, and start the peer afterwards',
+    'restore /backups/p1-monday --data /var/lib/upstart-peer/data --service Cart --replace':
+      'take only Cart back to the backup',
     'restore p1-monday --data /var/lib/upstart-peer/data --whole-group p2-monday p3-monday':
       'run this on each host if every member of a group has lost its state'
   },
@@ -363,6 +373,7 @@ export const restoreCommand = defineCommand<RestoreOptions>({
         '--replace',
         'delete the current data of the peer; with --configuration, also overwrite configuration files that differ'
       )
+      .option('--service <name>', 'restore only this service, and keep all other data of the peer')
       .option('--configuration <dir>', 'also restore peer.yaml, root.json and peer.ticket to this directory')
       .option(
         '--owner <user>',

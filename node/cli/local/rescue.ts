@@ -1,12 +1,19 @@
 /** Implements `rescue`, which has the local peer put back the deleted files of an object, or give them up (SPEC D44). */
 import { resolve } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
+import { formatCount } from '../../../src/format.ts'
 import { nameSchema } from '../../../src/names.ts'
-import { advise, formatCommand, option, step, upstart } from '../../../src/remedy.ts'
-import { adviseOnClosedFiles } from '../../operator/problems/state-kinds.ts'
+import { advise, formatCommand, formatRemedy, option, step, upstart } from '../../../src/remedy.ts'
+import { adviseOnClosedFiles, returnToBackup } from '../../operator/problems/state-kinds.ts'
 import { askAboutFiles } from '../../relocation/backup/whole-state.ts'
 import { checkPeerExists } from '../../store/data-directory.ts'
-import { listStatePaths, type RescueResponse, showStatePath } from '../../store/rescue-files.ts'
+import {
+  type DatabaseCheck,
+  lacksData,
+  listStatePaths,
+  type RescueResponse,
+  showStatePath
+} from '../../store/rescue-files.ts'
 import { type Answer, EXIT_CODES, printMessage, type Terminal, withNotes } from '../command-output.ts'
 import { conflict } from '../options.ts'
 
@@ -82,9 +89,9 @@ async function ask(data: string, object: string, options: RescueOptions, termina
 }
 
 function describe(object: string, data: string, response: RescueResponse): Answer {
-  const { outcome, reason, paths, copiedAt, displaced = [] } = response
+  const { outcome, reason, paths } = response
   const json = { outcome, object, files: paths.map(showStatePath), reason }
-  if (outcome === 'intact') return { json, text: `the peer has found no deleted file that ${object} still uses` }
+  if (outcome === 'intact') return { json, text: `the peer has found every open file of ${object} in its place` }
   const code = EXIT_CODES['time is over']
   if (outcome === 'time is over')
     return {
@@ -92,20 +99,52 @@ function describe(object: string, data: string, response: RescueResponse): Answe
       code,
       text: `time is over: ${object} did not get its turn (${reason}). To restart it without a permit, add --force`
     }
-  const done = `${outcome === 'discarded' ? 'given up' : 'put back'}: ${listStatePaths(paths)}`
   const next = [formatCommand(upstart`logs ${object} --data ${data}`)]
-  const answer =
-    reason === ''
-      ? { json, text: `${done}\n${object} has restarted and is serving` }
-      : { json, code, next, text: `${done}\ntime is over: ${object} is not serving yet (${reason})` }
-  if (outcome === 'discarded') return answer
+  const late = `time is over: ${object} is not serving yet (${reason})`
+  if (outcome === 'rescued') return describeRescue(object, data, response, { json, code, next, text: late })
+  const done = `given up: ${listStatePaths(paths)}`
+  return reason === ''
+    ? { json, text: `${done}\n${object} has restarted and is serving` }
+    : { json, code, next, text: `${done}\n${late}` }
+}
+
+/** @param late the answer for a service that is not serving yet */
+function describeRescue(object: string, data: string, response: RescueResponse, late: Answer): Answer {
+  const { reason, paths, copiedAt, displaced = [], missing = [], databases = [] } = response
+  const unchecked = paths.filter((path) => !databases.some((one) => path === one.path || path === `${one.path}-wal`))
+  const lines = [
+    `put back: ${listStatePaths(paths)}`,
+    ...databases.map(describeCheck),
+    ...(unchecked.length === 0 ? [] : [`not checked: the contents of ${listStatePaths(unchecked)}`]),
+    ...(missing.length === 0 ? [] : [`could not bring back: ${listStatePaths(missing)}`])
+  ]
+  const json = {
+    ...late.json,
+    missing: missing.map(showStatePath),
+    databases: databases.map((one) => ({ ...one, path: showStatePath(one.path) }))
+  }
+  const ending = (last: string): string => [...lines, last].join('\n')
+  const isVerified = unchecked.length === 0 && databases.every(({ verdict }) => verdict === 'sound')
+  const restarted = `${object} has restarted${isVerified ? ' and is serving' : '; check that it has its data'}`
+  let answer: Answer = reason === '' ? { json, text: ending(restarted) } : { ...late, json, text: ending(late.text) }
+  if (lacksData(response, paths)) {
+    const remedy = [returnToBackup(object, data)]
+    const state = reason === '' ? 'has restarted, but may lack data' : `is not serving (${reason})`
+    const text = ending(`incomplete: ${object} ${state}; ${formatRemedy(remedy)}`)
+    answer = { json: { ...json, outcome: 'incomplete', remedy }, text, failed: true }
+  }
   return withNotes(answer, [
-    ...(copiedAt === undefined
-      ? []
-      : [
-          `writes since ${new Date(copiedAt).toISOString()} are lost. The copy was made while ${object} was running, so check its integrity`
-        ]),
-    ...(displaced.length === 0 ? [] : [`newer files had the same names, and are kept as ${listStatePaths(displaced)}`]),
-    `any deleted file that ${object} did not have open can come only from a backup`
+    ...(copiedAt === undefined ? [] : [`writes since ${new Date(copiedAt).toISOString()} may be lost`]),
+    ...(displaced.length === 0 ? [] : [`other files had the same names, and are kept as ${listStatePaths(displaced)}`]),
+    `any other deleted file that ${object} did not have open can come only from a backup`
   ])
+}
+
+function describeCheck({ path, verdict, reason, rows = 0 }: DatabaseCheck): string {
+  const name = showStatePath(path)
+  if (verdict === 'damaged') return `damaged: ${name} (${reason})`
+  if (verdict !== 'sound') return `not checked: ${name} (${reason})`
+  return rows === 0
+    ? `empty: ${name} has no rows`
+    : `verified: ${name} passes SQLite's quick check, and has ${formatCount(rows, 'row')}`
 }

@@ -9,6 +9,7 @@ import { removeFile } from '../../files/removed-trees.ts'
 import { readJson, writeJson } from '../../relocation/adoption/adoption-directory.ts'
 import { RESCUE_FILES } from '../../store/data-directory.ts'
 import {
+  lacksData,
   REQUEST,
   RESPONSE,
   type RescueRequest,
@@ -43,25 +44,28 @@ export class RescueRequests {
   }
 
   async poll(): Promise<void> {
-    for (const name of readdirSync(this.#directory).filter((one) => one.endsWith(REQUEST))) {
-      const id = name.slice(0, -REQUEST.length)
-      const response = this.#responses.get(id) ?? this.#begin(id)
+    const names = readdirSync(this.#directory).filter((one) => one.endsWith(REQUEST))
+    const ids = names.map((name) => name.slice(0, -REQUEST.length))
+    const begun = ids.filter((id) => !this.#responses.has(id)).map((id) => this.#begin(id))
+    // Every backup asks, and should not have to wait for the next poll.
+    if (begun.length > 0) await Promise.race([Promise.all(begun), delay(POLL_MS, undefined, { ref: false })])
+    for (const id of ids) {
+      const response = this.#responses.get(id)!
       // The time shows the command that the peer is still at work.
       writeJson(join(this.#directory, id + RESPONSE), { ...response, at: Date.now() }, false)
       if (response.outcome === 'waiting') continue
-      removeFile(join(this.#directory, name))
+      removeFile(join(this.#directory, id + REQUEST))
       this.#responses.delete(id)
     }
   }
 
-  #begin(id: string): RescueResponse {
+  async #begin(id: string): Promise<void> {
     const response: RescueResponse = { outcome: 'waiting', reason: '', paths: [] }
     this.#responses.set(id, response)
-    this.#perform(id, response).then(
+    await this.#perform(id, response).then(
       (outcome) => Object.assign(response, { outcome }),
       (error: unknown) => Object.assign(response, { outcome: 'failed', reason: errorMessage(error) })
     )
-    return response
   }
 
   async #perform(id: string, response: RescueResponse): Promise<Outcome> {
@@ -75,16 +79,18 @@ export class RescueRequests {
     if (loss?.record === undefined) return 'intact'
     response.paths = loss.record.paths
     response.copiedAt = loss.isClosed ? loss.record.copy?.at : undefined
-    const isPossible =
-      !loss.isClosed || action === 'discard' || (action === 'use copy' && response.copiedAt !== undefined)
+    const hasCopy = action === 'use copy' && response.copiedAt !== undefined
+    const isPossible = !loss.isClosed || loss.isBack || action === 'discard' || hasCopy
     if (action === 'look' || !isPossible) return loss.isClosed ? 'closed' : 'open'
     this.#newest.set(object, id)
     loss.choice = action === 'rescue' ? undefined : action
+    loss.isAwaited = true
     try {
       return await this.#restart(id, request, loss, response)
     } finally {
       if (this.#newest.get(object) === id) {
         loss.choice = undefined
+        loss.isAwaited = false
         this.#guard.wish(object, undefined)
       }
     }
@@ -103,10 +109,12 @@ export class RescueRequests {
       response.reason = (isInTurn ? core.turn?.held?.reason : core.turn?.reason) || hosted.reason
       if (loss.record === undefined) {
         if (loss.result === undefined) return 'intact'
-        if (!hosted.isUp && !isOver) continue
-        response.displaced = loss.result.displaced
+        const { verdict, ...findings } = loss.result
+        const isHopeless = hosted.service === 'failing' && lacksData(findings, response.paths)
+        if (!hosted.isUp && !isOver && !isHopeless) continue
+        Object.assign(response, findings)
         response.reason = hosted.isUp ? '' : response.reason || 'it is starting'
-        return loss.result.verdict === 'discard' ? 'discarded' : 'rescued'
+        return verdict === 'discard' ? 'discarded' : 'rescued'
       }
       if (this.#newest.get(object) !== id) throw new Error('a later command has taken its place')
       const failure =

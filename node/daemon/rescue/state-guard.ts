@@ -51,10 +51,13 @@ export class StateGuard {
     const requests = join(options.data, RESCUE_FILES.requests)
     const lookIfDue = async (object: string) => this.watchOf(object).isDue && (await this.look(object))
     const warn = (error: unknown): void => this.#warn(error)
+    const lookAt = (objects: string[]) => Promise.all(objects.map(lookIfDue)).catch(warn)
+    const isStarting = (object: string): boolean => this.watchOf(object).isStarting
     const ends = [
-      repeatWithoutOverlap(options.reportIntervalMs, () =>
-        Promise.all([...core.objects.keys()].map(lookIfDue)).catch(warn)
-      ),
+      repeatWithoutOverlap(options.reportIntervalMs, () => lookAt([...core.objects.keys()])),
+      repeatWithoutOverlap(REQUEST_POLL_MS, async () => {
+        if (options.reportIntervalMs > REQUEST_POLL_MS) await lookAt([...core.objects.keys()].filter(isStarting))
+      }),
       repeatWithoutOverlap(REQUEST_POLL_MS, async () => existsSync(requests) && (await this.#serve().catch(warn)))
     ]
     return () => {
@@ -80,7 +83,7 @@ export class StateGuard {
     if (known !== undefined) return known
     const { options, core, annex, objects } = this.#init
     const watch = new StateWatch({
-      ...{ object, data: options.data, log: options.log },
+      ...{ object, data: options.data, log: options.log, sandbox: options.sandbox },
       directoryOf: (attempt) => objects().directoryOf(object, attempt),
       serving: () => (objects().unitOf(object) === undefined ? objects().serving(object) : undefined),
       isUp: () => objects().serving(object) !== undefined && core.objects.get(object)?.isUp === true,

@@ -1,11 +1,13 @@
 /**
- * Keeps the deleted files of one object, and puts them back when its process has exited (SPEC D44). The invariants are:
+ * Keeps the deleted files of one object, and puts them back when its process has exited (SPEC D44). A file that was moved or
+ * replaced counts as deleted. The invariants are:
  *
  * 1. The peer has a lost file open until a final copy of it is durable, so no exit of the object destroys the data.
  * 2. The record names only a complete copy, and the verdict is durable before the state is touched.
  * 3. The object does not start while there is a record. Only the operator accepts a copy that is not final, or none.
+ * 4. A SQLite database and its WAL are kept, put back and given up together.
  */
-import { constants, existsSync, fstatSync, statSync } from 'node:fs'
+import { constants, existsSync, fstatSync, type Stats, statSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
 import type { Logger } from 'pino'
 import { errorMessage } from '../../../src/error-codes.ts'
@@ -13,25 +15,31 @@ import { makeDirectories } from '../../files/directories.ts'
 import { syncNow } from '../../files/file-sync.ts'
 import { HeldFile } from '../../files/held-directory.ts'
 import { emptyDirectory, removeFile, removeTree } from '../../files/removed-trees.ts'
-import { copyOpenFiles, moveCopiesBack } from '../../files/rescued-files.ts'
+import { copyOpenFiles, moveCopiesBack, removeFromState } from '../../files/rescued-files.ts'
 import { allocatedBytes, freeBytes, sizeOf } from '../../files/state-files.ts'
 import { writeAtomically } from '../../files/whole-file.ts'
-import { type DeletedFile, isSuperseded, statusIn } from '../../host/deleted-files.ts'
+import { type DeletedFile, type StateFile, statusIn } from '../../host/deleted-files.ts'
+import { hasDataName, isLog, isSuperseded } from '../../host/deliberate-changes.ts'
 import { HOST_DEFAULTS } from '../../host/options.ts'
 import type { OwnProblem } from '../../operator/problems/kinds.ts'
 import { unlessGone, unlessUnreadable } from '../../os/processes.ts'
 import { sayBytes } from '../../os/text-layout.ts'
-import { readUsedBytes } from '../../sqlite/file-format.ts'
 import { ObjectState, STATE_FILE } from '../../sqlite/object-state.ts'
-import { type LossRecord, listStatePaths, lossDirectory, lossFile, readLoss } from '../../store/rescue-files.ts'
+import {
+  type LossRecord,
+  listStatePaths,
+  lossDirectory,
+  lossFile,
+  type RescueFindings,
+  readLoss
+} from '../../store/rescue-files.ts'
 import type { Running } from '../calls/object-service.ts'
+import { checkRescued, findMissing, type Sandboxing } from './rescued-state.ts'
 
 /** A program that deletes a file on purpose closes it within this time. Redis, for example, does so in a background thread. */
 const GRACE_MS = 2_000
 /** A file that was younger than this when it was deleted, and that the program then closes, was a temporary file. */
 const TEMPORARY_MS = 60_000
-/** A file with such a name is not anonymous, even if it was deleted before the peer could see it. */
-const DATA_NAME = /\.(aof|wal|db|mdb|jsonl)$/
 /** After a copy, this many times its duration passes before the next periodic copy. */
 const REST_FACTOR = 20
 
@@ -39,6 +47,8 @@ export interface StateLossInit {
   data: string
   object: string
   log: Pick<Logger, 'warn' | 'error'>
+  /** @default 'auto' */
+  sandbox?: Sandboxing
   directoryOf(attempt: number): string
   serving(): Running | undefined
   /** Whether the object serves and, if it is a server, is ready. */
@@ -55,25 +65,38 @@ interface Held {
   readonly isDatabase: boolean
   readonly isWritable: boolean
   readonly isYoung: boolean
+  readonly siblings: readonly string[]
   readonly since: number
   isLost: boolean
   /** Since when the object has not had the file open. */
   closedAt?: number | undefined
 }
 
+type Deleted = ReadonlyMap<number, DeletedFile>
+
+/** The system reuses the numbers of inodes. */
+const identityOf = (status: Stats | undefined): string => `${status?.ino} ${status?.birthtimeMs}`
+
+const inodeOf = ({ file }: Held): number => fstatSync(file.descriptor).ino
+
+/** A deletion or a rename sets only the change time, and a later write sets both times. */
+const isUnwritten = ({ status }: StateFile): boolean => status.mtimeMs < status.ctimeMs
+
 export class StateLoss {
   /** This is undefined while nothing is lost. */
   record: LossRecord | undefined
   /** What the operator has chosen instead of a complete rescue. */
   choice: 'use copy' | 'discard' | undefined
+  /** Whether a command is waiting to hear what has come back. The check of the databases prolongs the downtime. */
+  isAwaited = false
   /** How the last loss has ended. */
-  result: { verdict: LossRecord['verdict']; displaced: string[] } | undefined
+  result: (RescueFindings & { verdict: LossRecord['verdict']; displaced: string[] }) | undefined
   /** Why the files could not be copied or put back at the last attempt. */
   failure: string | undefined
   readonly #init: StateLossInit
   readonly #held = new Map<number, Held>()
-  /** The deleted files that seem to be obsolete, by inode. A later write proves that one is not. */
-  #obsolete = new Map<number, DeletedFile>()
+  /** The deleted files that seem to be obsolete, and their WALs, by inode. A later write proves that one is not. */
+  #obsolete = new Map<number, StateFile>()
   #attempt = 0
   #copying: Promise<void> | undefined
   #copied = { stamp: '', notBefore: 0 }
@@ -88,13 +111,18 @@ export class StateLoss {
   }
   /** Whether a scan may find something new although no directory has changed. */
   get isWary(): boolean {
-    const hasChanged = ({ source, status }: DeletedFile): boolean =>
+    const hasChanged = ({ source, status }: StateFile): boolean =>
       unlessUnreadable(() => statSync(source))?.mtimeMs !== status.mtimeMs
     return this.holdsFiles || [...this.#obsolete.values()].some(hasChanged)
   }
   /** Whether the files went away with an earlier process of the peer. */
   get isClosed(): boolean {
     return this.record !== undefined && this.record.verdict === undefined && !this.holdsFiles
+  }
+  /** Whether somebody has moved the very same files back after they were closed. */
+  get isBack(): boolean {
+    const unmoved = this.isClosed ? this.#findInPlace(this.record!) : []
+    return unmoved.length > 0 && this.record!.paths.every((path) => unmoved.includes(path))
   }
   get bytes(): number {
     return [...this.#held.values()].reduce((sum, { file }) => sum + allocatedBytes(fstatSync(file.descriptor)), 0)
@@ -108,87 +136,141 @@ export class StateLoss {
 
   get problems(): OwnProblem[] {
     if (this.record === undefined) return []
-    const { paths, copy } = this.record
+    const { paths, copy, missing = [] } = this.record
     const facts = { isOpen: !this.isClosed, copiedAt: this.isClosed ? (copy?.at ?? 0) : 0 }
-    const detail = listStatePaths(paths) + (this.failure === undefined ? '' : ` (${this.failure})`)
+    const failure = this.failure === undefined ? '' : ` (${this.failure})`
+    const gone = missing.length === 0 ? '' : `; a rescue cannot bring back ${listStatePaths(missing)}`
+    const detail = listStatePaths(paths) + failure + gone
     return [{ kind: 'deleted', subject: { object: this.#init.object }, severity: 'bad', facts, detail }]
   }
 
   /** Takes the result of a scan. @param known the paths that are known to have been more than anonymous files */
-  review(attempt: number, deleted: ReadonlyMap<number, DeletedFile>, known: ReadonlySet<string>): void {
-    const [now, obsolete] = [performance.now(), new Map<number, DeletedFile>()]
+  review(attempt: number, deleted: Deleted, known: ReadonlySet<string>): void {
+    const [now, obsolete] = [performance.now(), new Map<number, StateFile>()]
     this.#attempt = attempt
     // A database precedes its WAL, and the files that are written precede those that are only read.
-    const rank = ({ isWritable, path }: DeletedFile): number => (isWritable ? Number(path.endsWith('-wal')) : 2)
-    for (const one of [...deleted.values()].sort((a, b) => rank(a) - rank(b)))
-      if (!this.#held.has(one.status.ino) && !this.#isHarmful(one.path, deleted))
-        this.#consider(one, known.has(one.path) || DATA_NAME.test(one.path), obsolete)
+    const rank = ({ isWritable, content }: DeletedFile): number => (isWritable ? Number(content === 'wal') : 2)
+    for (const one of [...deleted.values()].sort((a, b) => rank(a) - rank(b))) {
+      if (this.#held.has(one.status.ino) || !this.#mayHoldData(one, known)) continue
+      if (!this.#isHarmful(one, deleted) && !this.#isObsolete(one, deleted)) this.#keep(one)
+      else if (one.isWritable) for (const file of [one, one.wal ?? one]) obsolete.set(file.status.ino, file)
+    }
     this.#obsolete = obsolete
+    this.#releaseReturned()
     for (const [inode, held] of this.#held) {
+      const database = this.#findDatabase(held.path)
+      const isOpen = deleted.has(inode) || (database !== undefined && deleted.has(inodeOf(database)))
       // A process that is exiting closes its files too, but has not given them up.
-      held.closedAt = deleted.has(inode) || (held.isLost && !this.#init.isUp()) ? undefined : (held.closedAt ?? now)
-      if (held.closedAt === undefined) held.isLost ||= now - held.since >= GRACE_MS
+      held.closedAt = isOpen || (held.isLost && !this.#init.isUp()) ? undefined : (held.closedAt ?? now)
+      if (held.closedAt === undefined) held.isLost ||= database?.isLost === true || now - held.since >= GRACE_MS
       else if (!held.isLost || (now - held.closedAt >= GRACE_MS && this.#isGivenUp(held))) this.#release(inode)
     }
-    // A file that is only read is saved together with the others, but is no loss by itself.
-    if (![...this.#held.values()].some(({ isWritable }) => isWritable))
-      for (const inode of this.#held.keys()) this.#release(inode)
+    this.#releaseReturned()
     this.#updateRecord()
     if (this.record !== undefined && now >= this.#copied.notBefore) void this.copyEarly()
-  }
-
-  /** A rollback journal that came back after its commit would undo that commit, and the WAL of a replaced database would corrupt the new one. */
-  #isHarmful(path: string, deleted: ReadonlyMap<number, DeletedFile>): boolean {
-    const [, stem, ending] = /^(.+)-(journal|wal)$/s.exec(path) ?? []
-    if (stem === undefined) return false
-    const database = [...deleted.values()].find((one) => one.path === stem)
-    if (ending === 'wal') return database !== undefined && !this.#held.has(database.status.ino)
-    return (database ?? statusIn(this.#state, stem)) !== undefined
   }
 
   get #state(): string {
     return this.#init.directoryOf(this.#attempt)
   }
 
-  #consider(found: DeletedFile, isKnown: boolean, obsolete: Map<number, DeletedFile>): void {
-    const { path, source, status, isWritable } = found
-    if (!isWritable && !this.holdsFiles) return
-    using stack = new DisposableStack()
-    const file = stack.use(unlessGone(() => new HeldFile(source, constants.O_RDONLY | constants.O_NONBLOCK)))
-    if (file === null || fstatSync(file.descriptor).ino !== status.ino) return
-    const isDatabase = isWritable && readUsedBytes(file.descriptor, status.size) !== undefined
-    const isYoung = Date.now() - status.birthtimeMs < TEMPORARY_MS
-    const held = { path, file, isDatabase, isWritable, isYoung, since: performance.now(), isLost: false }
-    if (!isKnown && !this.#isOfDatabase(held)) return
-    if (this.#isObsolete(found, held)) return void obsolete.set(status.ino, found)
-    // Only one file can return to a path, and the first one has the older data.
-    if ([...this.#held.values()].some((one) => one.path === path)) return
-    this.#held.set(status.ino, held)
-    stack.move()
+  /** Returns the held database to which a WAL belongs. */
+  #findDatabase(path: string): Held | undefined {
+    return [...this.#held.values()].find((one) => one.isDatabase && `${one.path}-wal` === path)
   }
 
-  #isObsolete({ path, status }: DeletedFile, held: Held): boolean {
-    if (!held.isDatabase && this.#isOfDatabase(held)) return false
+  #mayHoldData({ path, content, isWritable }: DeletedFile, known: ReadonlySet<string>): boolean {
+    if (!isWritable && !this.holdsFiles) return false
+    const isOfSqlite = (isWritable && content !== 'other') || this.#findDatabase(path) !== undefined
+    return isOfSqlite || known.has(path) || hasDataName(path)
+  }
+
+  /** A rollback journal that came back after its commit would undo that commit, and the WAL of a replaced database would corrupt the new one. */
+  #isHarmful({ path, content }: DeletedFile, deleted: Deleted): boolean {
+    const [, stem, ending] = /^(.+)-(journal|wal)$/s.exec(path) ?? []
+    if (stem === undefined || content === 'database') return false
+    const database = [...deleted.values()].find((one) => one.path === stem)
+    if (ending === 'wal') return database !== undefined && !this.#held.has(database.status.ino)
+    return (database ?? statusIn(this.#state, stem)) !== undefined
+  }
+
+  #isWrittenSinceScan({ status }: StateFile): boolean {
+    return (this.#obsolete.get(status.ino)?.status ?? status).mtimeMs !== status.mtimeMs
+  }
+
+  #isObsolete(found: DeletedFile, deleted: Deleted): boolean {
+    const { path, status, content, isWritable, isRenamed, isSuccessorOpen } = found
+    // SQLite deletes a WAL only when no connection has it open, so a new file with its name proves nothing.
+    if (found.isConnected || this.#findDatabase(path) !== undefined) return false
     // PostgreSQL empties the file of a dropped table before it deletes the file.
     if (status.size === 0) return true
-    if ((this.#obsolete.get(status.ino)?.status ?? status).mtimeMs !== status.mtimeMs) return false
-    // A deletion sets only the change time, and a later write sets both times.
-    const [isUnwritten, successor] = [status.mtimeMs < status.ctimeMs, statusIn(this.#state, path)]
-    if (!held.isDatabase) return successor !== undefined || (isUnwritten && isSuperseded(this.#state, path))
-    // A replacement is older than the deletion, whereas SQLite creates an empty database after it.
-    return isUnwritten && successor !== undefined && successor.birthtimeMs > 0 && successor.birthtimeMs < status.ctimeMs
+    if (this.#isWrittenSinceScan(found)) return false
+    const successor = statusIn(this.#state, path)
+    if (content === 'database' && isWritable) {
+      if (successor === undefined || !isUnwritten(found) || this.#isWalInUse(found, deleted)) return false
+      // A replacement is older than the deletion, whereas SQLite creates an empty database after it.
+      return (successor.birthtimeMs > 0 && successor.birthtimeMs < status.ctimeMs) || (isRenamed && isSuccessorOpen)
+    }
+    if (successor !== undefined) return isSuccessorOpen || isLog(path) || status.mtimeMs <= successor.ctimeMs
+    return isUnwritten(found) && ((isRenamed && !hasDataName(path)) || isSuperseded(this.#state, path))
+  }
+
+  /** Writes go to the WAL, and not to the database. The next start would also apply a WAL that is in its place to the replacement. */
+  #isWalInUse({ path, wal }: DeletedFile, deleted: Deleted): boolean {
+    if (wal !== undefined) return wal.status.size > 0
+    const gone = [...deleted.values()].find((one) => one.path === `${path}-wal`)
+    if (gone === undefined || gone.status.size === 0) return false
+    return this.#held.has(gone.status.ino) || !isUnwritten(gone) || this.#isWrittenSinceScan(gone)
+  }
+
+  #keep(found: DeletedFile): void {
+    const { content, isWritable, siblings, wal } = found
+    const isDatabase = isWritable && content === 'database'
+    if (this.#hold(found, { isDatabase, isWritable, siblings }) && isDatabase && wal !== undefined)
+      this.#hold(wal, { isDatabase: false, isWritable, siblings })
+  }
+
+  /** Returns whether the peer now has the file open. */
+  #hold({ path, source, status }: StateFile, traits: Pick<Held, 'isDatabase' | 'isWritable' | 'siblings'>): boolean {
+    // Only one file can return to a path, and the first one has the older data.
+    if ([...this.#held.values()].some((one) => one.path === path)) return false
+    using stack = new DisposableStack()
+    const file = stack.use(unlessGone(() => new HeldFile(source, constants.O_RDONLY | constants.O_NONBLOCK)))
+    if (file === null || fstatSync(file.descriptor).ino !== status.ino) return false
+    const isYoung = Date.now() - status.birthtimeMs < TEMPORARY_MS
+    this.#held.set(status.ino, { ...traits, path, file, isYoung, since: performance.now(), isLost: false })
+    stack.move()
+    return true
   }
 
   /** Whether the object has no further use for a file that it has closed. A pool also closes files that are still wanted. */
-  #isGivenUp(held: Held): boolean {
-    if (this.#isOfDatabase(held)) return false
-    const { path, file, isYoung } = held
-    // SQLite moves the contents of a WAL into its database when it closes them.
-    return isYoung || path.endsWith('-wal') || fstatSync(file.descriptor).size === 0 || isSuperseded(this.#state, path)
+  #isGivenUp({ path, file, isYoung, isDatabase }: Held): boolean {
+    if (isDatabase || this.#findDatabase(path) !== undefined) return false
+    const { size, mtimeMs } = fstatSync(file.descriptor)
+    const database = path.endsWith('-wal') ? statusIn(this.#state, path.slice(0, -'-wal'.length)) : undefined
+    // Only the last connection moves the contents of a WAL into its database when it closes them.
+    if (database !== undefined) return size === 0 || database.mtimeMs >= mtimeMs
+    return isYoung || size === 0 || isSuperseded(this.#state, path)
   }
 
-  #isOfDatabase({ path, isDatabase }: Held): boolean {
-    return isDatabase || [...this.#held.values()].some((one) => one.isDatabase && `${one.path}-wal` === path)
+  #isInPlace(held: Held): boolean {
+    return statusIn(this.#state, held.path)?.ino === inodeOf(held)
+  }
+
+  /** Releases the files that have been moved back, and those that were held only for their sake. */
+  #releaseReturned(): void {
+    const isWal = ([, { path }]: [number, Held]): number => Number(path.endsWith('-wal'))
+    for (const [inode, held] of [...this.#held].sort((a, b) => isWal(a) - isWal(b)))
+      if (this.#isInPlace(held) && this.#findDatabase(held.path) === undefined) this.#release(inode)
+    // A file that is only read is saved together with the others, but is no loss by itself.
+    if (![...this.#held.values()].some(({ isWritable }) => isWritable))
+      for (const inode of this.#held.keys()) this.#release(inode)
+  }
+
+  /** Returns the recorded paths that name the recorded files. */
+  #findInPlace({ attempt, identities = [] }: LossRecord): string[] {
+    const state = this.#init.directoryOf(attempt)
+    return identities.flatMap(([path, identity]) => (identityOf(statusIn(state, path)) === identity ? [path] : []))
   }
 
   #release(inode: number): void {
@@ -203,12 +285,18 @@ export class StateLoss {
   }
 
   #updateRecord(): void {
-    const [{ object, log, changed }, paths] = [this.#init, this.#lost.map(({ path }) => path)]
+    const [{ object, log, changed }, lost] = [this.#init, this.#lost]
+    const paths = lost.filter((held) => !this.#isInPlace(held)).map(({ path }) => path)
     if (paths.join('\0') === (this.record?.paths ?? []).join('\0')) return
     if (paths.length === 0) return this.#forget()
-    log.error({ object, files: listStatePaths(paths) }, 'files of the state were deleted while they are in use')
+    log.error(
+      { object, files: listStatePaths(paths) },
+      'files of the state were deleted or moved while they are in use'
+    )
+    const identities = lost.map(({ path, file }): [string, string] => [path, identityOf(fstatSync(file.descriptor))])
+    const missing = findMissing(this.#state, [...this.#held.values()])
     // The problem is reported even if the disk has no room for the record.
-    this.record = { ...this.record, attempt: this.#attempt, paths }
+    this.record = { ...this.record, attempt: this.#attempt, paths, identities, missing }
     this.result = undefined
     try {
       this.#store(this.record)
@@ -299,11 +387,13 @@ export class StateLoss {
 
   /** Called while the object has no process. Returns whether the state has changed. @throws if the state still lacks files */
   async settle(): Promise<boolean> {
+    const hadRecord = this.record !== undefined
     if (this.holdsFiles) {
+      this.#releaseReturned()
       // There is no time left to see whether the object would have closed a file, and putting it back can be undone.
-      for (const held of this.#held.values()) held.isLost ||= statusIn(this.#state, held.path) === undefined
+      for (const held of this.#held.values()) held.isLost = true
       this.#updateRecord()
-    }
+    } else if (this.isBack) this.#forget()
     while (this.#copying !== undefined) await this.#copying
     const isLost = this.record !== undefined
     try {
@@ -317,7 +407,7 @@ export class StateLoss {
     }
     await this.#copying
     await removeTree(this.#directory)
-    return isLost
+    return isLost || hadRecord
   }
 
   async #decide(record: LossRecord): Promise<void> {
@@ -328,19 +418,28 @@ export class StateLoss {
     throw new Error(`its state lacks files that were deleted: ${listStatePaths(record.paths)}`)
   }
 
-  async #apply({ attempt, paths, copy, verdict }: LossRecord): Promise<void> {
-    const { object, directoryOf, log } = this.#init
+  async #apply(record: LossRecord): Promise<void> {
+    const { attempt, paths, copy, verdict } = record
+    const { object, directoryOf, log, sandbox = 'auto' } = this.#init
     const state = directoryOf(attempt)
-    const displaced =
-      verdict === 'put back' && copy !== undefined
-        ? await moveCopiesBack(join(this.#directory, String(copy.at)), copy.paths, state, `.displaced-${copy.at}`)
-        : []
+    const wals = this.#findInPlace(record).filter((path) => !paths.includes(path))
+    const isPutBack = verdict === 'put back' && copy !== undefined
+    const displaced = isPutBack
+      ? await moveCopiesBack(join(this.#directory, String(copy.at)), copy.paths, state, `.displaced-${copy.at}`, wals)
+      : []
+    // SQLite would apply such a WAL to the database that has taken the place of its own.
+    if (verdict === 'discard') for (const path of wals) removeFromState(state, path)
+    // An early copy lacks the files that were deleted after it.
+    const missing = [...(record.missing ?? []), ...paths].filter((path) => statusIn(state, path) === undefined)
+    const databases =
+      isPutBack && this.isAwaited ? await checkRescued(state, paths, join(this.#directory, 'check'), sandbox) : []
     // No object starts without a store. A server has an empty one, which it does not keep open.
     if (!existsSync(join(state, STATE_FILE))) new ObjectState(state).close()
     if (displaced.length > 0) this.#init.displaced(displaced)
     const what = verdict === 'discard' ? 'given up' : 'put back'
-    log.warn({ object, files: listStatePaths(paths) }, `the deleted files of the state were ${what}`)
-    this.result = { verdict, displaced }
+    const fields = { object, files: listStatePaths(paths), missing: listStatePaths(missing) || undefined }
+    log.warn(fields, `the deleted files of the state were ${what}`)
+    this.result = { verdict, displaced, ...(isPutBack && { missing, databases }) }
     this.#forget()
   }
 }

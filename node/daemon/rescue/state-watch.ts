@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs'
 import { uptime } from 'node:os'
 import { dirname, join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
-import { scanOpenState, statusIn } from '../../host/deleted-files.ts'
+import { type Sighting, scanOpenState, statusIn } from '../../host/deleted-files.ts'
 import { familyOf, statusOf } from '../../os/processes.ts'
 import { RESCUE_FILES } from '../../store/data-directory.ts'
 import type { Running } from '../calls/object-service.ts'
@@ -17,6 +17,8 @@ const REST_FACTOR = 20
 const SCANS_PER_SEARCH = 10
 const [MAX_DIRECTORIES, MAX_SAMPLED_FILES] = [64, 16]
 const TICK_MS = 10
+/** A process opens most of its files within this time. */
+const STARTING_MS = 10_000
 
 interface Watched {
   readonly running: Running
@@ -28,6 +30,7 @@ interface Watched {
   scans: number
   /** The open files that were seen under their names. A program deletes an anonymous file before anyone can see it. */
   known: Set<string>
+  sightings: ReadonlyMap<number, Sighting>
   /** A deletion changes its directory, so a scan is due when the stamp of these directories changes. */
   parents: string[]
   stamp: string
@@ -55,6 +58,12 @@ export class StateWatch {
     if (this.#watched === undefined) return ''
     const { directory, known, stamp } = this.#watched
     return stamp + stampOf(directory, [...known].slice(-MAX_SAMPLED_FILES))
+  }
+
+  /** Whether the process is new. A move is recognized only if the file was seen before, so the first scans must not wait. */
+  get isStarting(): boolean {
+    const watched = this.#watched
+    return watched?.running !== this.#init.serving() || performance.now() - (watched?.since ?? 0) < STARTING_MS
   }
 
   /** Whether `look` may find something new. */
@@ -109,14 +118,16 @@ export class StateWatch {
     if (this.#watched?.running !== running)
       this.#watched = {
         ...{ running, directory: this.#init.directoryOf(running.attempt), since: performance.now() },
-        ...{ roots: [], startedAt: 0, scans: 0, known: new Set(), parents: [], stamp: '', notBefore: 0, dueAt: 0 }
+        ...{ roots: [], startedAt: 0, scans: 0, known: new Set(), sightings: new Map() },
+        ...{ parents: [], stamp: '', notBefore: 0, dueAt: 0 }
       }
     const watched = this.#watched
     if (watched.scans % SCANS_PER_SEARCH === 0) await findRoots(watched)
     const [{ directory, known, startedAt }, begun] = [watched, performance.now()]
     // The stamp precedes the scan, so that a deletion during the scan causes another one.
     const stamp = stampOf(directory, watched.parents)
-    const { named, deleted } = await scanOpenState(directory, watched.roots.flatMap(familyOf))
+    const pids = watched.roots.flatMap(familyOf)
+    const { named, deleted, sightings } = await scanOpenState(directory, pids, watched.sightings)
     const now = performance.now()
     for (const { path, status } of deleted.values())
       if (known.has(path) || (status.birthtimeMs > 0 && status.birthtimeMs < startedAt)) named.add(path)
@@ -124,6 +135,7 @@ export class StateWatch {
     this.loss?.review(running.attempt, deleted, named)
     watched.scans += 1
     watched.known = named
+    watched.sightings = sightings
     watched.stamp = stamp
     watched.parents = [...new Set(['files/object', ...[...named].map(dirname)])].slice(0, MAX_DIRECTORIES)
     watched.notBefore = now + Math.min(LONGEST_GAP_MS, REST_FACTOR * (now - begun))

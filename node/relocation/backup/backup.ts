@@ -117,7 +117,7 @@ async function copyData(init: BackupInit, draft: string): Promise<Backup> {
     init.turn?.end()
   })
   await databases.close()
-  const unjudged = await checkNothingDeleted(data, store)
+  const doubts = await checkNothingDeleted(data, store)
   const { bytes, leftOut, unkept } = await copier.copy(COPIED.filter((name) => name !== 'objects'))
   const { paths, notes } = copyConfiguration(data, draft, store.hints)
   const about = {
@@ -134,8 +134,8 @@ async function copyData(init: BackupInit, draft: string): Promise<Backup> {
   await describe(draft, about)
   return {
     ...{ format: 1, ...about, pauseMs, bytes: bytes + objects.bytes },
-    unjudged,
-    notes: [...notes, ...(pauseMs === 0 ? [] : compared)],
+    unjudged: doubts.unjudged,
+    notes: [...notes, ...doubts.notes, ...(pauseMs === 0 ? [] : compared)],
     leftOut: [...leftOut, ...objects.leftOut],
     unkept: [...new Set([...unkept, ...objects.unkept])]
   }

@@ -4,12 +4,13 @@
  * in `DATASUMS` instead, with checksums that cover only their data. Paths are byte paths.
  */
 import { createHash } from 'node:crypto'
-import { existsSync, fstatSync, readFileSync, type Stats, writeFileSync } from 'node:fs'
-import { join, resolve } from 'node:path'
+import { existsSync, fstatSync, lstatSync, readdirSync, readFileSync, type Stats, writeFileSync } from 'node:fs'
+import { dirname, join, resolve } from 'node:path'
 import { z } from 'zod'
+import { unlessCode } from '../../../src/error-codes.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { tryParseJson } from '../../../src/text-decoding.ts'
-import { bytePath, shownPath } from '../../files/byte-paths.ts'
+import { bytePath, isWithin, shownPath } from '../../files/byte-paths.ts'
 import { BLOCK_BYTES, dataIn, isZero, partsOf, readPart } from '../../files/file-contents.ts'
 import { openReadable, walk, withPlace } from '../../files/held-directory.ts'
 import { allocatedBytes } from '../../files/state-files.ts'
@@ -27,6 +28,7 @@ const DATA_SUMS = 'DATASUMS'
 const FORMAT = 3
 /** If the holes in a file exceed this size, they are excluded from its checksum. */
 const LARGE_HOLES = 64 * 1024 * 1024
+const MAX_ABOUT_BYTES = 2 ** 20
 
 const aboutSchema = z.looseObject({
   format: z.int().min(1),
@@ -98,17 +100,38 @@ export function readAbout(backup: string): About {
 }
 
 /**
+ * Finds a backup by its time. A job may have renamed it, as the nightly one does.
+ * @param places the paths next to which to look
+ */
+export function findBackup({ peer, at }: Pick<About, 'peer' | 'at'>, places: readonly string[]): string | undefined {
+  const unlessUnreadable = <Value>(read: () => Value): Value | undefined =>
+    unlessCode(read, undefined, 'ENOENT', 'ENOTDIR', 'EACCES', 'ELOOP')
+  const isWanted = (backup: string): boolean => {
+    const status = unlessUnreadable(() => lstatSync(join(backup, ABOUT)))
+    const isPlausible = status?.isFile() === true && status.size <= MAX_ABOUT_BYTES
+    const text = isPlausible ? unlessUnreadable(() => readFileSync(join(backup, ABOUT), 'utf8')) : undefined
+    const about = aboutSchema.safeParse(tryParseJson(text ?? '')).data
+    return about?.peer === peer && about.at === at
+  }
+  return [...new Set(places.map((place) => dirname(place)))]
+    .flatMap((parent) => (unlessUnreadable(() => readdirSync(parent)) ?? []).map((name) => join(parent, name)))
+    .find(isWanted)
+}
+
+/**
  * Verifies a copy of a backup against the backup's checksums.
  * @param copy the directory to verify, which may be the backup itself
+ * @param parts the paths that the copy has, if it does not have all
  * @throws Refusal DamagedStore, naming the file
  */
-export async function verify(backup: string, copy: string): Promise<void> {
+export async function verify(backup: string, copy: string, parts?: readonly string[]): Promise<void> {
   const fix = 'copy the backup again, or use an earlier backup'
-  const { files, links } = entriesIn(copy)
+  const { files, links: copiedLinks } = entriesIn(copy)
   const found = new Set(files.map(({ path }) => path))
   const shown = (path: string): string => join(backup, shownPath(path))
+  const isCopied = ([path]: [string, string]): boolean => parts?.some((part) => isWithin(path, part)) ?? true
   for (const list of [SUMS, DATA_SUMS])
-    for (const [path, hash] of readSums(backup, list)) {
+    for (const [path, hash] of readSums(backup, list).filter(isCopied)) {
       if (!found.delete(path)) throw new Refusal('DamagedStore', `${shown(path)} is missing`, { fix })
       if ((await hashFile(copy, path, list === DATA_SUMS)) !== hash)
         throw new Refusal('DamagedStore', `${shown(path)} is damaged: it does not match its checksum`, { fix })
@@ -117,6 +140,7 @@ export async function verify(backup: string, copy: string): Promise<void> {
     throw new Refusal('DamagedStore', `${shown(stranger)} is not part of the backup`, {
       fix: `remove that file. Otherwise, ${fix}`
     })
+  const links = parts === undefined ? copiedLinks : entriesIn(backup).links
   const { links: wanted = links } = readAbout(backup)
   if (links !== wanted)
     throw new Refusal('DamagedStore', `${backup} should contain ${wanted} symbolic links but contains ${links}`, {

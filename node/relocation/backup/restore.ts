@@ -1,6 +1,6 @@
 /**
- * Replaces a peer's data with a backup (SPEC D35). The backup is copied next to the current data and verified, and then takes
- * effect atomically.
+ * Replaces a peer's data, or the state of one service, with a backup (SPEC D35). The backup is copied next to the current data
+ * and verified, and then takes effect atomically.
  */
 
 import { existsSync, lchownSync, lstatSync, mkdirSync, readdirSync, statSync } from 'node:fs'
@@ -24,6 +24,7 @@ import {
   enterRestored,
   lockRestore,
   noteRestore,
+  noteServiceRestore,
   ownDirectory,
   PEER_FILES,
   restoreDraft,
@@ -31,12 +32,16 @@ import {
 } from '../../store/data-directory.ts'
 import { CONFIGURATION, planConfiguration, restoreConfiguration } from './configuration-files.ts'
 import { type About, OWN_FILES, readAbout, verify } from './contents.ts'
+import { checkServiceIn, ServiceRestore } from './one-service.ts'
+import { forgetContentsOf } from './shortfall.ts'
 
 export interface RestoreInit {
   backup: string
   data: string
   /** Whether existing peer data in the directory may be deleted. */
   replace: boolean
+  /** The only service to restore. By default the whole peer is restored. */
+  service?: string | undefined
   /** Backups of the other group members, which are used if every member has lost its state. */
   members: readonly string[]
   /** The owner of the data directory if it has to be created. By default it gets the owner of its parent. */
@@ -64,12 +69,26 @@ export interface Restored {
   configuration: string[]
 }
 
+/** A restore that holds the lock, and whose draft is empty. */
+interface Task extends RestoreInit, Pick<Preparation, 'draft' | 'asOwner'> {
+  about: About
+  /** Copies into the draft. @param moves are applied to absolute symlinks before any other */
+  copy(pairs: Pair[], moves?: Move[]): Promise<unknown>
+  /** Gives the completed draft to the owner of the data. */
+  handOver(): void
+}
+
+type Prepared = Pick<Restored, 'objects' | 'merged'>
+
 /** @throws Refusal */
 export async function restore(init: RestoreInit): Promise<Restored> {
-  const { backup, data, replace, say } = init
+  const { backup, data, replace, service } = init
   const about = readAbout(backup)
-  const members = init.members.map((path) => ({ path, about: readAbout(path) }))
-  checkMembers(about, members)
+  checkMembers(
+    about,
+    init.members.map((path) => ({ path, about: readAbout(path) }))
+  )
+  if (service !== undefined) checkServiceIn(about, backup, service)
   const files = init.configuration === undefined ? undefined : planConfiguration(backup, init.configuration, replace)
   const owner = makeDataDirectory(data, init.owner)
   const isReached = canReach(owner, data)
@@ -78,37 +97,22 @@ export async function restore(init: RestoreInit): Promise<Restored> {
     return await use()
   }
   const unlock = await asOwner(() => {
-    checkReplaced(data, replace)
+    checkReplaced(data, replace, service)
     ownDirectory(data, owner.uid)
     return lockRestore(data)
   })
   const draft = restoreDraft(data)
+  const copy: Task['copy'] = (pairs, moves = []) =>
+    mirror(pairs, { owner: isReached ? owner : ROOT, bases: [data], moves: [...moves, ...planRedirects(about, data)] })
+  const handOver = (): void => (isReached ? undefined : giveTree(draft, owner))
   try {
     return await withUnfinishedFile(draft, async () => {
       await asOwner(() => removeTree(draft))
       // If the peer's user cannot reach the directory, root has to open the files by path. Keep the draft accessible only to
       // root until it is complete, so that nobody can plant a symlink in it.
-      if (!isReached) mkdirSync(draft, { mode: 0o700 })
-      const writer = isReached ? owner : ROOT
-      say('copying')
-      const copy = (pairs: Pair[]) => mirror(pairs, { owner: writer, bases: [data], moves: planRedirects(about, data) })
-      await copy(planCopy(backup, draft))
-      say('comparing checksums')
-      await verify(backup, draft)
-      // The configuration was copied only so that it could be verified.
-      await asOwner(() => removeTree(join(draft, CONFIGURATION)))
-      for (const { path } of members) await verify(path, path)
-      const prepared = await prepareObjects(about, {
-        draft,
-        members: members.map(({ path }) => path),
-        copy,
-        asOwner
-      })
-      await asOwner(() => {
-        noteRestore(draft, about.at)
-        if (!isReached) giveTree(draft, owner)
-        return enter(data, draft)
-      })
+      await asOwner(() => mkdirSync(draft, { mode: 0o700 }))
+      const task = { ...init, about, draft, asOwner, copy, handOver }
+      const prepared = await (service === undefined ? restorePeer(task) : restoreService(task, service))
       if (files !== undefined) await restoreConfiguration(init.configuration!, files)
       return { about, owner: owner.uid, ...prepared, configuration: [...(files?.keys() ?? [])] }
     })
@@ -122,9 +126,52 @@ export async function restore(init: RestoreInit): Promise<Restored> {
 
 const ROOT: Owner = { uid: 0, gid: 0 }
 
-/** Makes the completed draft the peer's data. */
-async function enter(data: string, draft: string): Promise<void> {
-  await syncTree(draft)
+async function restorePeer(task: Task): Promise<Prepared> {
+  const { backup, about, data, draft, say, asOwner } = task
+  say('copying')
+  await task.copy(planCopy(backup, draft))
+  say('comparing checksums')
+  await verify(backup, draft)
+  // The configuration was copied only so that it could be verified.
+  await asOwner(() => removeTree(join(draft, CONFIGURATION)))
+  const prepared = await prepareObjects(about.objects, task)
+  await asOwner(async () => {
+    noteRestore(draft, about.at)
+    task.handOver()
+    await syncTree(draft)
+    await whileStopped(data, () => enterRestored(data))
+  })
+  return prepared
+}
+
+async function restoreService(task: Task, service: string): Promise<Prepared> {
+  const { backup, about, data, say, asOwner } = task
+  const one = await asOwner(() => {
+    // A peer may have started before the draft was there to keep it out.
+    lockStore(data)()
+    return ServiceRestore.begin({ ...task, service })
+  })
+  say('copying')
+  await task.copy(one.pairs, [one.move])
+  say('comparing checksums')
+  await verify(backup, one.copy, one.parts)
+  const prepared = await prepareObjects({ [service]: about.objects[service]! }, { ...task, draft: one.copy })
+  await asOwner(async () => {
+    await one.prepareStore()
+    task.handOver()
+    await one.place()
+    await whileStopped(data, async () => {
+      // After a crash, a needless warning is better than a silent return to older data.
+      noteServiceRestore(data, about.at, service)
+      await one.commit()
+    })
+  })
+  forgetContentsOf(data, service)
+  return prepared
+}
+
+/** Makes a change while neither the peer nor any of its objects can run. */
+async function whileStopped(data: string, change: () => void | Promise<void>): Promise<void> {
   // Lock the store again, because the peer may have been started in the meantime.
   const release = lockStore(data)
   try {
@@ -132,7 +179,7 @@ async function enter(data: string, draft: string): Promise<void> {
     // restore deletes their records.
     const host = join(data, 'host')
     if (existsSync(host)) await endSurvivors(host, join(data, 'objects'))
-    enterRestored(data)
+    await change()
   } finally {
     release()
   }
@@ -192,10 +239,14 @@ function planCopy(backup: string, draft: string): Pair[] {
   return names.map((name) => ({ from: join(backup, name), to: join(draft, name) }))
 }
 
-function checkReplaced(data: string, replace: boolean): void {
+function checkReplaced(data: string, replace: boolean, service: string | undefined): void {
   lockStore(data)()
   const held = PEER_FILES.filter((name) => lstatSync(join(data, name), { throwIfNoEntry: false }) !== undefined)
   if (held.length === 0 || replace) return
+  if (service !== undefined)
+    throw new Refusal('Usage', `the restore would delete the current data of ${service}`, {
+      fix: 'add --replace to overwrite that data'
+    })
   throw new Refusal('Usage', `${data} already holds a peer's data, and the restore would delete that data`, {
     fix: 'add --replace to overwrite the data, or choose another directory with --data'
   })
@@ -255,9 +306,10 @@ interface Preparation {
 
 /** Prepares the restored state of replicated classes. They are recognized by their stored data, so none of their code has to run. */
 async function prepareObjects(
-  { objects }: About,
+  objects: About['objects'],
   { draft, members, copy, asOwner }: Preparation
-): Promise<Pick<Restored, 'objects' | 'merged'>> {
+): Promise<Prepared> {
+  for (const path of members) await verify(path, path)
   const prepared: RestoredObject[] = []
   let merged = 0
   for (const [object, { version, attempt }] of Object.entries(objects)) {

@@ -1,40 +1,63 @@
-/** Compares a backup with the last complete one, so that a backup of lost data does not replace the backups that have it. */
+/**
+ * Checks the SQLite databases in a backup, and compares the backup with the last complete one (SPEC D34), so that a backup of lost
+ * or damaged data does not replace the backups that have that data. It reads only the copy, so it does not prolong the pause.
+ */
+import { readFileSync } from 'node:fs'
 import { basename, join } from 'node:path'
 import { z } from 'zod'
-import { errorMessage } from '../../../src/error-codes.ts'
+import { errorMessage, unlessMissing } from '../../../src/error-codes.ts'
+import { tryParseJson } from '../../../src/text-decoding.ts'
 import { bytePath } from '../../files/byte-paths.ts'
 import { openReadable, walk } from '../../files/held-directory.ts'
 import { isScratchFile } from '../../files/state-files.ts'
+import { PARTIAL } from '../../files/whole-file.ts'
+import { checkDatabases } from '../../host/database-checks.ts'
 import { obstacle } from '../../os/system-errors.ts'
 import { sayBytes } from '../../os/text-layout.ts'
 import { readUsedBytes } from '../../sqlite/file-format.ts'
+import { STATE_FILE } from '../../sqlite/object-state.ts'
 import { BACKUP_CONTENTS } from '../../store/data-directory.ts'
-import { listStatePaths } from '../../store/rescue-files.ts'
+import { type DatabaseCheck, listStatePaths, showStatePath } from '../../store/rescue-files.ts'
 import { asPeer, readJson, writeJson } from '../adoption/adoption-directory.ts'
 import type { About } from './contents.ts'
 
 /** Logs and compactions make a healthy state halve, so only a state that has shrunk by this factor and this amount counts. */
 const [SHRINK_FACTOR, LEAST_LOST_BYTES] = [4, 256 * 1024]
 const MAX_DATABASES = 1_000
+const MAX_NOTES = 3
 /** The files of other databases than SQLite. A name with a number belongs to a series, whose files come and go. */
 const DATABASE_NAME = /^(db|PG_VERSION|CURRENT|\D+\.(db|rdb|mdb|duckdb|sqlite3?|aof|aof\.manifest))$/
 
-const contentsSchema = z.record(z.string(), z.object({ bytes: z.number(), databases: z.array(z.string()) }))
+/** A rescue or a rollback has put these files aside, or a package has brought them. */
+const UNUSED = /\.displaced-\d+$|\/(\.upstart-saved|node_modules)\//
+
+const contentsSchema = z.record(
+  z.string(),
+  z.object({
+    bytes: z.number(),
+    databases: z.array(z.string()),
+    /** The files that SQLite has recognized, and those among them whose damage the operator has accepted. Since 0.5.0. */
+    sqlite: z.array(z.string()).default([]),
+    damaged: z.array(z.string()).default([])
+  })
+)
 type Contents = z.infer<typeof contentsSchema>
 
-function measure(state: string): Contents[string] {
-  const [found, below] = [{ bytes: 0, databases: [] as string[] }, bytePath(state).length + 1]
+/** @param known the files that are SQLite databases even if their headers have been overwritten */
+function measure(state: string, known: ReadonlySet<string>): Contents[string] {
+  const found: Contents[string] = { bytes: 0, databases: [], sqlite: [], damaged: [] }
+  const below = bytePath(state).length + 1
   for (const { directory, name, path: absolute, status } of walk(state)) {
     const path = absolute.slice(below)
-    // A checkpoint empties a WAL, and the files of an adapter go away with its version.
-    const isPassing =
-      isScratchFile(path) || /-wal$|\.\w+-journal$|\/pg_wal\/|\.displaced-\d+$|^files\/(?!object\/)/.test(path)
-    if (!status.isFile() || status.size === 0 || isPassing) continue
+    if (!status.isFile() || status.size === 0 || isScratchFile(path)) continue
     using file = openReadable(directory.at(name))
     const usedBytes = readUsedBytes(file.descriptor, status.size)
+    if ((usedBytes !== undefined || known.has(path)) && !UNUSED.test(path)) found.sqlite.push(path)
+    // A checkpoint empties a WAL, and the files of an adapter go away with its version.
+    if (/-wal$|\.\w+-journal$|\/pg_wal\/|\.displaced-\d+$|^files\/(?!object\/)/.test(path)) continue
     // The size of a log says how long ago it was compacted.
     if (!/\.(aof|wal)$/.test(path)) found.bytes += usedBytes ?? status.size
-    if (usedBytes !== undefined || DATABASE_NAME.test(basename(path))) found.databases.push(path)
+    if (usedBytes !== undefined || known.has(path) || DATABASE_NAME.test(basename(path))) found.databases.push(path)
   }
   return found
 }
@@ -47,33 +70,87 @@ function compare(object: string, before: Contents[string], now: Contents[string]
   return hasShrunk ? [`${object} has shrunk from ${sayBytes(before.bytes)} to ${sayBytes(now.bytes)}`] : []
 }
 
-/** Returns what a backup lacks. If it lacks nothing, later backups are compared with it. */
-export function findShortfall(
-  data: string,
-  backup: string,
-  objects: About['objects'],
-  warn: (text: string) => void
-): string | undefined {
-  const measured = Object.entries(objects).map(
-    ([object, { attempt }]) => [object, measure(join(backup, 'objects', object, String(attempt)))] as const
-  )
-  let before: Contents
+export interface JudgementInit {
+  data: string
+  backup: string
+  objects: About['objects']
+  /** Whether the operator has declared the damaged databases unimportant. Later backups then tolerate them too. */
+  acceptsDamage: boolean
+}
+
+export interface Judgement {
+  /** What the backup lacks, or why that is unknown. */
+  shortfall: string | undefined
+  /** For each service with damaged databases, their names and what SQLite says about the first one. */
+  damage: { object: string; detail: string }[]
+  /** The number of databases that have passed the check. */
+  sound: number
+  notes: string[]
+}
+
+const readContents = (data: string): Contents =>
+  contentsSchema.parse(asPeer(data, (at) => readJson(join(at, BACKUP_CONTENTS))) ?? {})
+
+const describeChecks = (checks: readonly DatabaseCheck[]): string =>
+  `${listStatePaths(checks.map(({ path }) => path))} (${checks[0]!.reason})`
+
+/** If the backup is complete and sound, later backups are compared with it. */
+export async function judgeBackup({ data, backup, objects, acceptsDamage }: JudgementInit): Promise<Judgement> {
+  const found: Omit<Judgement, 'shortfall'> = { damage: [], sound: 0, notes: [] }
+  const lacking: string[] = []
+  const measured: [string, Contents[string]][] = []
+  let contents: Contents = {}
   try {
-    before = contentsSchema.parse(asPeer(data, (at) => readJson(join(at, BACKUP_CONTENTS))) ?? {})
+    contents = readContents(data)
   } catch (error) {
-    return `${BACKUP_CONTENTS} cannot be read for the comparison (${error instanceof z.ZodError ? 'it is damaged' : errorMessage(error)})`
+    const reason = error instanceof z.ZodError ? 'it is damaged' : errorMessage(error)
+    lacking.push(`${BACKUP_CONTENTS} cannot be read for the comparison (${reason})`)
   }
-  const found = measured.flatMap(([object, now]) =>
-    Object.hasOwn(before, object) ? compare(object, before[object]!, now) : []
-  )
-  if (found.length > 0) return found.join(', and ')
-  for (const [, { databases }] of measured) databases.splice(MAX_DATABASES)
+  for (const [object, { attempt }] of Object.entries(objects)) {
+    const state = join(backup, 'objects', object, String(attempt))
+    const before = Object.hasOwn(contents, object) ? contents[object] : undefined
+    const now = measure(state, new Set([STATE_FILE, ...(before?.sqlite ?? [])]))
+    const checks = await checkDatabases(now.sqlite, {
+      state,
+      scratch: backup + PARTIAL,
+      sandbox: 'auto',
+      countsRows: false
+    })
+    const { sound = [], damaged = [], unsupported = [], failed = [] } = Object.groupBy(checks, (one) => one.verdict)
+    const unaccepted = damaged.filter(({ path }) => !acceptsDamage && before?.damaged.includes(path) !== true)
+    found.sound += sound.length
+    if (unaccepted.length > 0) found.damage.push({ object, detail: describeChecks(unaccepted) })
+    else if (damaged.length > 0) found.notes.push(`${object} has accepted damage in ${describeChecks(damaged)}`)
+    for (const { path, reason } of unsupported.slice(0, MAX_NOTES))
+      found.notes.push(`the database ${showStatePath(path)} of ${object} was not checked (${reason})`)
+    if (failed.length > 0) lacking.push(`the check of ${object} has failed for ${describeChecks(failed)}`)
+    if (before !== undefined) lacking.push(...compare(object, before, now))
+    measured.push([object, { ...now, damaged: damaged.map(({ path }) => path) }])
+  }
+  if (lacking.length === 0 && found.damage.length === 0) found.notes.push(...writeContents(data, measured))
+  return { ...found, shortfall: lacking.join(', and ') || undefined }
+}
+
+/** Returns a note if that has failed. */
+function writeContents(data: string, measured: readonly [string, Contents[string]][]): string[] {
+  for (const [, { databases, sqlite, damaged }] of measured)
+    for (const paths of [databases, sqlite, damaged]) paths.splice(MAX_DATABASES)
   try {
     asPeer(data, (at) => writeJson(join(at, BACKUP_CONTENTS), Object.fromEntries(measured)))
+    return []
   } catch (error) {
-    warn(
+    return [
       `later backups will not be compared with this one, because ${BACKUP_CONTENTS} cannot be written: ${obstacle(error)}`
-    )
+    ]
   }
-  return undefined
+}
+
+/** A service that has returned to an older backup may rightly lack what a later backup had. */
+export function forgetContentsOf(data: string, object: string): void {
+  asPeer(data, (at) => {
+    const file = join(at, BACKUP_CONTENTS)
+    // The next backup reports a file that is damaged.
+    const contents = contentsSchema.safeParse(tryParseJson(unlessMissing(() => readFileSync(file, 'utf8'), ''))).data
+    if (contents !== undefined) writeJson(file, { ...contents, [object]: undefined })
+  })
 }

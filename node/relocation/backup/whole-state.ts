@@ -2,11 +2,13 @@
 import { randomUUID } from 'node:crypto'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
+import { isSystemError } from '../../../src/error-codes.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { advise, upstart } from '../../../src/remedy.ts'
 import { makeDirectories } from '../../files/directories.ts'
 import { removeFile } from '../../files/removed-trees.ts'
-import { isSuperseded, scanOpenState } from '../../host/deleted-files.ts'
+import { scanOpenState } from '../../host/deleted-files.ts'
+import { isSuperseded } from '../../host/deliberate-changes.ts'
 import { RESCUE_FILES } from '../../store/data-directory.ts'
 import {
   listStatePaths,
@@ -52,43 +54,62 @@ export async function askAboutFiles(
   }
 }
 
+export interface Doubts {
+  /** Describes the deleted files that the peer has not judged, as a peer of an earlier release cannot. They may hold data. */
+  unjudged: string[]
+  /** Says which objects the peer should have checked, but has not. */
+  notes: string[]
+}
+
 /**
- * Only the peer knows which files once had a name, so it is asked if an object has a deleted file open.
- * @returns notes on the files that the peer has not judged, as a peer of an earlier release cannot
+ * Only the peer knows where an open file once was, so it is asked to check now. A peer of an earlier release may never respond, and
+ * is asked only if an object has a deleted file open.
  * @throws Refusal DamagedStore
  */
 export async function checkNothingDeleted(
   data: string,
-  { installed }: Pick<StoredPeer, 'installed'>
-): Promise<string[]> {
+  { installed, hints }: Pick<StoredPeer, 'installed' | 'hints'>
+): Promise<Doubts> {
   const pids = process.platform === 'linux' ? await runningProcesses(data) : []
-  const notes: string[] = []
-  for (const { object, current } of installed) {
-    let lost = readLoss(data, object)?.paths ?? []
-    const state = join(data, 'objects', object, String(current.attempt))
-    const { deleted } = await scanOpenState(state, pids)
-    const doubtful = [...deleted.values()].flatMap((one) => (one.isWritable && one.status.size > 0 ? one.path : []))
-    if (lost.length === 0 && doubtful.length > 0) {
-      const response = await askAboutFiles(data, {
-        object,
-        action: 'look',
-        isForced: false,
-        until: Date.now() + SILENT_MS
-      })
-      lost = response?.paths ?? []
-      if (response?.outcome !== 'intact' && !doubtful.every((path) => isSuperseded(state, path)))
-        notes.push(
-          `${object} has deleted files open, which were not copied and may hold data: ${listStatePaths(doubtful)}`
-        )
-    }
+  const isWatched = pids.length > 0 && hints?.watchesFiles === true
+  const results = await Promise.all(
+    installed.map(async ({ object, current }) => {
+      const state = join(data, 'objects', object, String(current.attempt))
+      const doubtful = [...(await scanOpenState(state, pids)).deleted.values()].flatMap(
+        ({ path, isWritable, status }) => (isWritable && status.size > 0 && status.nlink === 0 ? path : [])
+      )
+      const response = isWatched || doubtful.length > 0 ? await askToLook(data, object) : undefined
+      const lost = response?.paths.length ? response.paths : (readLoss(data, object)?.paths ?? [])
+      const isIntact = response?.outcome === 'intact'
+      const isDoubtful = !isIntact && !doubtful.every((path) => isSuperseded(state, path))
+      return { object, lost, isIntact, doubtful: isDoubtful ? doubtful : [] }
+    })
+  )
+  for (const { object, lost } of results)
     if (lost.length > 0)
       throw new Refusal(
         'DamagedStore',
-        `the copy would lack files of ${object} that were deleted: ${listStatePaths(lost)}`,
-        {
-          fix: advise('repair', 'put them back first', upstart`rescue ${object} --data ${data}`)
-        }
+        `the copy would lack files of ${object} that were deleted, moved or replaced: ${listStatePaths(lost)}`,
+        { fix: advise('repair', 'put them back first', upstart`rescue ${object} --data ${data}`) }
       )
+  const unasked = results.filter(({ isIntact }) => isWatched && !isIntact).map(({ object }) => object)
+  return {
+    unjudged: results
+      .filter(({ doubtful }) => doubtful.length > 0)
+      .map(
+        ({ object, doubtful }) =>
+          `${object} has deleted files open, which were not copied and may hold data: ${listStatePaths(doubtful)}`
+      ),
+    notes: unasked.map((object) => `the peer could not be asked whether an open file of ${object} has been moved`)
   }
-  return notes
+}
+
+/** A backup is needed most when the peer's disk is full or read-only, so a request that cannot be written is no error. */
+async function askToLook(data: string, object: string): Promise<RescueResponse | undefined> {
+  try {
+    return await askAboutFiles(data, { object, action: 'look', isForced: false, until: Date.now() + SILENT_MS })
+  } catch (error) {
+    if (isSystemError(error) || isSystemError((error as Error).cause)) return undefined
+    throw error
+  }
 }

@@ -36,7 +36,7 @@ export type HeldData = Pick<StoredPeer, 'peer' | 'fleet' | 'group' | 'isAway' | 
 
 /** @throws Refusal if an export would lack files that were deleted */
 export async function checkExportable(data: string): Promise<void> {
-  const [doubt] = await checkNothingDeleted(data, await readStoredPeer(data))
+  const [doubt] = (await checkNothingDeleted(data, await readStoredPeer(data))).unjudged
   if (doubt !== undefined)
     throw new Refusal('DamagedStore', doubt, { fix: 'copy any that matter from /proc/PID/fd, and stop the peer first' })
 }

@@ -17,7 +17,7 @@ export class DeletedFiles {
   /** Returns why an object must not upgrade, or undefined if it may. */
   findObstacle(object: string): string | undefined {
     if (!this.#reports.has(object)) return undefined
-    return `files of ${object} were deleted; on its host, run "${formatCommand(upstart`rescue ${object}`)}"`
+    return `files of ${object} were deleted or moved; on its host, run "${formatCommand(upstart`rescue ${object}`)}"`
   }
 
   /** Returns why an object must not stop, or undefined if it may. @param object undefined for all objects */

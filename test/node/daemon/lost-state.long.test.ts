@@ -1,7 +1,7 @@
 /** Lost state on real peers. The tests continue each other. */
 
 import assert from 'node:assert/strict'
-import { cpSync, existsSync, globSync, renameSync, rmSync } from 'node:fs'
+import { copyFileSync, cpSync, existsSync, globSync, renameSync, rmSync, truncateSync } from 'node:fs'
 import { join } from 'node:path'
 import { openFilesBelow } from '../../../node/os/open-files.ts'
 import { readLoss } from '../../../node/store/rescue-files.ts'
@@ -30,9 +30,13 @@ describe('lost state (SPEC D44; real peers)', function () {
   async function deleteAndWrite(pattern = '*/files/object/app.db*'): Promise<void> {
     assert.notEqual(find(pattern).length, 0)
     for (const path of find(pattern)) rmSync(path, { recursive: true })
+    await write()
+  }
+  async function write(): Promise<void> {
     await peer.call('write')
     peer.written += 1
   }
+  const untilSeen = async () => assert.equal(await rescue(), 'intact')
   async function rescue(...flags: string[]): Promise<string> {
     const { code, out, error } = await upstart('rescue', 'Shop', '--json', '--for', '2m', ...flags)
     assert.equal(code, 0, out + error)
@@ -85,6 +89,30 @@ describe('lost state (SPEC D44; real peers)', function () {
     await untilShown()
   })
 
+  it('D44: a backup notices a database that has just been moved, and the rescue says what it has verified', async () => {
+    await untilSeen()
+    renameSync(find('*/files/object/app.db')[0]!, join(fleet.directory, 'moved.db'))
+    await write()
+    assert.match((await backUp()).error, /moved or replaced: app\.db.*upstart rescue Shop/)
+    await untilShown('deleted')
+    const { code, out } = await upstart('rescue', 'Shop', '--for', '2m')
+    assert.match(out, /^put back: app\.db\nverified: app\.db passes .* rows\nShop has restarted and is serving\n/)
+    assert.equal(code, 0)
+    await untilWhole()
+  })
+
+  it('D44: a rescue fails with the name of a file that was not open', async () => {
+    const index = `${find('*/files/object')}/index.manifest`
+    copyFileSync(import.meta.filename, index)
+    await untilSeen()
+    rmSync(index)
+    await deleteAndWrite()
+    const { code, out } = await upstart('rescue', 'Shop', '--for', '2m')
+    assert.match(out, /\ncould not bring back: index\.manifest\nincomplete: .*restore BACKUP --service Shop/)
+    assert.equal(code, 1)
+    await untilWhole()
+  })
+
   it('D44: the files survive a crash of the program, and a whole state survives a stop of the peer', async () => {
     const [program] = openFilesBelow(find('*/files/object/app.db'), true)
     await deleteAndWrite()
@@ -132,6 +160,30 @@ describe('lost state (SPEC D44; real peers)', function () {
     assert.match((await backUp()).error, /Shop lacks other/)
     renameSync(join(fleet.directory, 'other'), other)
     assert.equal((await backUp()).code, 0)
+    await untilShown()
+  })
+
+  it('D34, D35: the remedy for a damaged database restores the service, which then upgrades again', async () => {
+    const [good, saved] = [join(fleet.directory, `backup-${backups}`), peer.written]
+    const next = await peer.packNext()
+    await peer.upgrade(next)
+    await write()
+    await peer.call('run', 'PRAGMA wal_checkpoint(TRUNCATE)')
+    truncateSync(find('*/files/object/app.db')[0]!, 4096)
+    assert.match((await backUp()).error, /Shop has a damaged database: app\.db/)
+    await untilShown('backup-damaged')
+    const problem = fleet.peers[0]!.status().fleetProblems!.find(({ kind }) => kind === 'backup-damaged')
+    const [, name, ...flags] = problem!.remedy![0]!.steps[0]!.command!.argv
+    assert.deepEqual([name, ...flags], ['restore', good, '--service', 'Shop', '--replace'])
+    await fleet.processes.stop(peer.daemon, 'SIGTERM')
+    assert.equal((await upstart(name!, ...flags)).code, 0)
+    await fleet.processes.restart(peer.daemon)
+    peer.written = saved
+    await untilWhole()
+    await peer.upgrade(next)
+    await untilWhole()
+    await untilShown('restored')
+    rmSync(join(peer.data, 'restored.json'))
     await untilShown()
   })
 

@@ -50,6 +50,8 @@ for (const name of releasesSince('0.4.0-538c682e'))
     })
 
     it('D44: a backup is compared with the last complete backup of that release', async () => {
+      // A running peer would refuse the backup, because the program has the database open.
+      await fleet.processes.stop(fleet.daemons[0]!, 'SIGTERM')
       const [database] = findDatabase(file('peer')).sort()
       renameSync(database!, `${database}.moved`)
       assert.match((await run('backup later')).error, /Journal lacks journal\.db/)
