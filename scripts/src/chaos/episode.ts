@@ -59,9 +59,15 @@ export type Deed =
   | { what: 'kill-peer'; member: number; signal: 'SIGKILL' | 'SIGTERM'; downMs: number | null }
   | ({ what: 'break-hook' } & WrongHook)
 
+/** The ways in which an open file can leave its path. */
+export const REMOVALS = ['delete', 'move', 'replace'] as const
+export type Removal = (typeof REMOVALS)[number]
+
 /** `old-copy` replaces a data directory with its last copy, and makes one first if there is none. */
 type StateDeed =
-  | { what: 'delete-files'; member: number; service: 'Notes' | 'Toy' }
+  | { what: 'delete-files'; member: number; service: 'Notes' | 'Toy'; how?: Removal }
+  /** The store of `Notes` is damaged, and the operator restores that service alone. */
+  | { what: 'damage-files'; member: number }
   | { what: 'copy-data'; member: number }
   | { what: 'old-copy'; member: number }
 
@@ -103,6 +109,8 @@ export function drawEpisode(seed: number): Episode {
   if (exclusion >= 0 && random.chance(0.6)) insert(drawDeed(random, 'readmit', episode.quirks), exclusion + 1)
   for (let left = random.pick([0, 1, 1, 2]); left > 0; left--)
     episode.steps[insert(drawRelease(random, episode.quirks))]!.isAwaited = random.chance(0.5)
+  for (const step of episode.steps) if (step.what === 'delete-files') step.how = random.pick(REMOVALS)
+  if (random.chance(0.25)) insert({ what: 'damage-files', member: random.below(MEMBERS) })
   return episode
 }
 

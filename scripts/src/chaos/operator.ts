@@ -94,7 +94,9 @@ export class Operator {
       case 'restore':
         return await this.#restore(host)
       case 'delete-files':
-        return await this.#faults.deleteFiles(host, step.service)
+        return await this.#faults.deleteFiles(host, step.service, step.how ?? 'delete')
+      case 'damage-files':
+        return await this.#faults.damageFiles(host)
       case 'copy-data':
       case 'old-copy':
         // No command on a host outlives the return to a snapshot.

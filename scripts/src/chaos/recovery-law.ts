@@ -11,7 +11,7 @@ const [SETTLING_LOOKS, MOVING_LOOKS] = [3, 12]
 const STUCK_MS = 90_000
 const MAX_REMEDIES = 15
 /** These problems never end by themselves, so the operator does not wait for that. */
-const LASTING = new Set(['unreachable', 'pause', 'restored', 'deleted', 'no-majority'])
+const LASTING = new Set(['unreachable', 'pause', 'restored', 'deleted', 'displaced', 'no-majority'])
 
 export interface Look {
   /** Why the clients do not find the fleet healthy, or undefined if they do. */

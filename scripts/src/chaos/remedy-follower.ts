@@ -2,7 +2,7 @@
  * Follows the remedies in a status, as an operator would who knows what has happened to the hosts. It chooses an option by its
  * action and its commands, and never by its words. It tries each option before it repeats one, and forces something last.
  */
-import { rmSync } from 'node:fs'
+import { globSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import type { DescribedProblem } from '../../../node/operator/problems/problem.ts'
 import type { Status } from '../../../node/operator/status.ts'
@@ -63,6 +63,8 @@ export class RemedyFollower {
   }
 
   #applies({ kind, peers, subject, remedy = [] }: DescribedProblem, { action, steps }: RemedyOption): boolean {
+    // A moved file is thrown away, so nobody can move it back.
+    if (kind === 'deleted' && steps.every(({ command }) => command === null)) return false
     // Data is given up only if no other command can bring it back.
     const rescues = remedy.filter((one) => one.steps[0]?.command?.argv[1] === 'rescue')
     if (steps[0]?.command?.argv.includes('--discard') && rescues.length > 1) return false
@@ -134,6 +136,8 @@ export class RemedyFollower {
         .clientsOf(host)
         .find(({ service }) => service === 'Toy')!
         .call('undrain')
+    // The files that have replaced the open ones are older copies of them, and have no writes to recover.
+    if (kind === 'displaced') return globSync(`${host.name}/objects/**/*.displaced-*`).map((path) => rmSync(path))
     if (kind === 'restored') return rmSync(join(host.name, 'restored.json'), { force: true })
     if (kind === 'retired' || kind === 'listener')
       return await hosts.moveClients({ Notes: newestOf(status, 'Notes'), Files: newestOf(status, 'Files') })

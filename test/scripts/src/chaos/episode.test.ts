@@ -11,7 +11,7 @@ describe('the episodes of scripts/chaos', () => {
     const steps = Array.from({ length: 100 }, (_, seed) => drawEpisode(seed).steps).flat()
     assert.deepEqual(
       new Set(steps.map(({ what }) => what)),
-      new Set([...Object.keys(WEIGHTS), 'release', 'delete-files', 'copy-data', 'old-copy'])
+      new Set([...Object.keys(WEIGHTS), 'release', 'delete-files', 'damage-files', 'copy-data', 'old-copy'])
     )
   })
 
