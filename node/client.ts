@@ -227,6 +227,10 @@ class LightClient implements Client {
       calls: this.#calls,
       reachable: (peer) => wires.reachable(peer),
       candidates: (className, version, to) => this.#candidates(className, version, to),
+      peersNamed: (name) =>
+        (this.#status?.peers ?? [])
+          .filter((one) => one.name === name && !one.left && !one.excluded)
+          .map(({ peer }) => peer),
       roster: (group, number) => this.#roster(group, number),
       absence: (className, version) => this.#absence(className, version)
     })

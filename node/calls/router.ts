@@ -51,6 +51,8 @@ export interface RouterInit {
    * all peers that host the class, including this peer.
    */
   candidates(className: string, version: number, to: Target): Candidate[]
+  /** Returns the ids of the fleet's members that have this name. By default, no peer has a name. */
+  peersNamed?(name: string): string[]
   /** Replaces `candidates` for a call that a gateway has received without a target. */
   gatewayCandidates?(className: string, version: number): Candidate[]
   /** Returns a warning if it is risky to send a call without a target to this peer. */
@@ -82,6 +84,8 @@ export interface CallCount {
   count: number
 }
 
+/** No name of a peer begins like this (`peerNameSchema`). */
+const LIKE_AN_ID = /^[A-Za-z0-9]{40}/
 const DEFAULT_TIMEOUT_MS = 10_000
 const FIRST_BACKOFF_MS = 50
 const MAX_BACKOFF_MS = 1_000
@@ -299,7 +303,9 @@ export class Router {
     if (found.length === 1) return found
     if (found.length === 0) {
       const what = typeof to === 'string' ? 'peer' : 'group' in to ? `member of group ${to.group}` : `peer ${to.peer}`
-      attempts.refusal = new CallError('Unavailable', `${nameOf(call)}: no known ${what} hosts this service`)
+      const isUnknownName = typeof to === 'object' && 'peer' in to && !LIKE_AN_ID.test(to.peer)
+      const fix = isUnknownName ? '; use the full id of a peer, or a name that "upstart status" shows' : ''
+      attempts.refusal = new CallError('Unavailable', `${nameOf(call)}: no known ${what} hosts this service${fix}`)
     }
     const ranked = found.map((candidate, index) => {
       const { peer, serving } = candidate
@@ -313,9 +319,19 @@ export class Router {
     return ranked.map(({ candidate }) => candidate)
   }
 
-  /** Returns the target, resolving a key and a roster to a single member. Returns undefined if the roster is unknown or disputed. */
+  /** Returns the peer that has a name, or undefined if several peers have it. Names are not unique, so none of them is preferred. */
+  #findNamed(attempts: Attempts, name: string): Target | undefined {
+    const [peer = name, ...others] = this.#init.peersNamed?.(name) ?? []
+    if (others.length === 0) return { peer }
+    const problem = `several peers are named ${name}; use the id of one of them: ${[peer, ...others].join(', ')}`
+    attempts.refusal = new CallError('Unavailable', `${nameOf(attempts.call)}: ${problem}`)
+    return undefined
+  }
+
+  /** Returns the target, resolving a name, or a key and a roster, to a single peer. Returns undefined if that is not possible. */
   #destination(attempts: Attempts): Target | undefined {
     const { to, call } = attempts
+    if (typeof to === 'object' && 'peer' in to && !LIKE_AN_ID.test(to.peer)) return this.#findNamed(attempts, to.peer)
     if (!isPinned(to)) return to
     const { group, key, roster } = to
     const known = this.#init.roster(group, roster)

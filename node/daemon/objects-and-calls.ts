@@ -24,6 +24,7 @@ import {
   isRepeatable,
   isServedElsewhere,
   mayHostForCaller,
+  peersNamed,
   versionsOf
 } from './calls/service-directory.ts'
 import { readHttpStatus } from './calls/tunnelled-requests.ts'
@@ -266,6 +267,7 @@ function createRouter(
     },
     reachable: (peer) => network.reachable(peer),
     candidates: (className, version, to) => candidates(core, className, version, to),
+    peersNamed: (name) => peersNamed(core, name),
     gatewayCandidates: (className, version) => locality.gatewayCandidates(className, version),
     warnAbout: (call, peer) => locality.warnAbout(call, peer),
     roster: (group, number) => core.statements.roster(group, number),

@@ -38,19 +38,25 @@ export type SimulationClass = SimulationStatics & (new (context: any) => object)
 /** An upgrade as in `upgrade.ts`, but with the classes and functions themselves instead of module paths. */
 export interface TestUpgrade {
   object: ObjectClass
+  /** The version of `object`. The classes of a fleet share the numbers, so a class may skip some. @default the next number */
+  version?: number
   /** The name of the new class. @default the name of the old class */
   becomes?: string
   /** The migration. @default derived from the form. Without a form, the new object opens the old state unchanged. */
   transform?: TransformFunction
   /** The future adapter. @default derived from the form, if there is one */
   future?: SimulationClass
-  /** The past adapter. @default derived from the form, if there is one */
+  /**
+   * The past adapter. A test cannot see types, so write `'subtype'` if a version changes neither the data nor the signatures.
+   * Its old callers then run the new code, as they do in a fleet.
+   * @default derived from the form, if there is one
+   */
   past?: SimulationClass | 'subtype'
 }
 
 export interface TestClass {
   object: ObjectClass
-  /** The version of `object`. Each upgrade increments it by one. @default 1 */
+  /** The version of `object`. @default 1 */
   version?: number
   /** The initial entries of `context.state` on every peer. @default none */
   state?: Readonly<Record<string, Value>>
@@ -111,7 +117,8 @@ interface Lineage {
   codes: readonly CheckedCode[]
   /** The names that the class has had, oldest first. */
   names: readonly string[]
-  upgrades: number
+  /** The versions of the class, oldest first. */
+  versions: readonly number[]
   state: Readonly<Record<string, Value>>
 }
 
@@ -126,6 +133,7 @@ function withForm(given: TestUpgrade, before: ObjectClass): TestUpgrade {
 function buildLineage(name: string, { object, version = 1, state = {}, upgrades = [] }: TestClass): Lineage {
   for (const [key, value] of Object.entries(state)) checkStorable(key, value)
   const names = [name]
+  const versions = [version]
   const codeOf = (className: string, Class: ObjectClass | SimulationClass) => {
     const { interface: declared, ...others } = readStatics(Class.name || className, staticsOf(Class))
     return { ...others, className, interface: declared, construct: (context: unknown) => new Class(context) }
@@ -135,10 +143,14 @@ function buildLineage(name: string, { object, version = 1, state = {}, upgrades 
     const one = withForm(given, upgrades[at - 1]?.object ?? object)
     const className = one.becomes ?? names.at(-1)!
     names.push(className)
-    const { future, past = null, transform = null } = one
+    const from = versions.at(-1)!
+    const { future, past = null, transform = null, version: to = from + 1 } = one
+    if (!Number.isInteger(to) || to <= from)
+      throw new RangeError(`an upgrade of ${className} has "version: ${to}"; write a whole number above ${from}`)
+    versions.push(to)
     const code = {
-      from: version + at,
-      to: version + at + 1,
+      from,
+      to,
       old,
       new: codeOf(className, linkedClass(exact(one.object)) as ObjectClass),
       future: future === undefined ? null : codeOf(className, withContext(exact(future))),
@@ -150,7 +162,7 @@ function buildLineage(name: string, { object, version = 1, state = {}, upgrades 
   })
   // A node takes its initial class from an upgrade, so supply a placeholder upgrade that is never run.
   const none = { from: version, to: version + 1, old, new: old, future: null, past: null, transform: null }
-  return { codes: codes.length > 0 ? codes : [none], names, upgrades: upgrades.length, state }
+  return { codes: codes.length > 0 ? codes : [none], names, versions, state }
 }
 
 /** Copies a value as if it were sent to another process, and throws if it cannot be sent. */
@@ -188,6 +200,12 @@ class MemoryPeer implements TestPeer {
   /** Handles a call from the test or from another object. */
   async answer(className: string, call: ChainCall, observersOnly = false): Promise<Value> {
     const node = this.#node(className)
+    const { versions } = this.#group.lineage(className)
+    if (call.version > versions[0]! && !versions.includes(call.version))
+      throw new CallError(
+        'Unavailable',
+        `${className} has no version ${call.version} in the test group, but only ${versions.join(', ')}; write "version: ${call.version}" next to the "object" of that version`
+      )
     await this.simulate(className, call.version)
     if (observersOnly && node.kindOf(call.version, call.method) === 'mutator')
       throw new CallError(
@@ -215,8 +233,8 @@ class MemoryPeer implements TestPeer {
 
   async upgrade(className: string): Promise<void> {
     const node = this.#node(className)
-    const { upgrades, names, codes } = this.#group.lineage(className)
-    if (node.current >= codes[0]!.from + upgrades)
+    const { versions, names } = this.#group.lineage(className)
+    if (node.current === versions.at(-1))
       throw new Error(`${names.at(-1)} has no upgrade after version ${node.current}; add one to "upgrades"`)
     await node.upgrade()
   }

@@ -74,7 +74,7 @@ export interface GroupTarget {
 }
 
 export interface CallTarget {
-  /** The destination: a specific peer, a member of a group, or any peer that hosts the class. */
+  /** The destination: the peer with this id or name, a member of a group, or any peer that hosts the class. */
   to?: { peer: string } | GroupTarget | 'any'
   /** A stable id for the operation, by which the object can recognize a retry. */
   id?: string
@@ -123,6 +123,15 @@ export type Declared<Class> = 0 extends 1 & Class
       ? Called<Self>
       : Pick<Called<Self>, Named<Statics> & keyof Called<Self>>
     : Called<Class>
+
+/**
+ * The previous version of a class as the base class of the next one, as in `extends (Former as Extendable<typeof Former>)`. The
+ * subclass can then leave methods out of `static methods`, which TypeScript does not otherwise allow.
+ */
+export type Extendable<Class extends new (...args: any[]) => object> = Omit<Class, 'methods' | 'prototype'> & {
+  methods: object
+  new (...args: ConstructorParameters<Class>): InstanceType<Class>
+}
 
 /**
  * The context that is passed to a class's constructor. The optional `Entries` parameter types `state` by key prefix, for

@@ -8,6 +8,7 @@ import type { Interface } from '../upgrade/manifest.ts'
 import type { KeyValueStore, Value } from './author-api.ts'
 import { asCallError } from './execution.ts'
 import { Link, type LinkInit } from './link.ts'
+import { wouldBlock } from './method-errors.ts'
 import { CallContext, currentContext, newOperation, type Operation, runInContext } from './nested-calls.ts'
 import type { LinkPorts } from './object-context.ts'
 
@@ -87,11 +88,7 @@ export class CallerSideLinks {
   async call({ run: number, method, args, callId, held, leftMs }: CallerSideCall): Promise<Value> {
     const link = this.#top
     const { concurrent } = link.declared(method)
-    if (held && !concurrent)
-      throw new CallError(
-        'WouldBlock',
-        `${link.title}.${method} is not concurrent and the caller holds an object's lock`
-      )
+    if (held && !concurrent) throw wouldBlock(link.title, method)
     const run: Run = { number, sent: false, breach: undefined }
     const operation = newOperation(callId, leftMs)
     this.#runs.set(operation, run)

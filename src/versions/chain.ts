@@ -11,6 +11,7 @@ import type { ChainCall, ChainComponents } from './chain-interface.ts'
 import { type Caller, Execution } from './execution.ts'
 import { GroupCommit } from './group-commit.ts'
 import { Link, type LinkInit } from './link.ts'
+import { wouldBlock } from './method-errors.ts'
 import { CallContext, currentContext, newOperation, type Operation, runInContext } from './nested-calls.ts'
 import type { LinkPorts } from './object-context.ts'
 import { type Hold, ObjectLock } from './object-lock.ts'
@@ -418,12 +419,7 @@ export class Chain {
     // The serving link may have more methods than the called version, so check that the called version declares the method too.
     if (link !== called || version < called.version) called.declared(method, version)
     const { kind, concurrent } = link.declared(method)
-    if (!concurrent && caller.held) {
-      throw new CallError(
-        'WouldBlock',
-        `${link.title}.${method} is not concurrent and the caller holds an object's lock`
-      )
-    }
+    if (!concurrent && caller.held) throw wouldBlock(link.title, method)
     const hold = concurrent ? null : kind === 'mutator' ? 'exclusive' : 'shared'
     return this.#withLock(hold, caller, () => {
       if (link.fault !== null) throw unavailable(`${link.title} is not served here: ${link.fault}`)

@@ -16,6 +16,13 @@ export const hasFormMethods = (methods: Methods): boolean =>
 export const withoutFormMethods = (methods: Methods): Record<string, MethodDeclaration> =>
   Object.fromEntries(Object.entries(methods).filter(([name]) => !Object.hasOwn(FORM_METHODS, name)))
 
+/** Matches the methods that the members of a replica group call on each other. */
+export const AMONG_MEMBERS = /^replica(Vote|Look|Store|Round)$/
+
+/** Returns the names of the methods that the author has declared, without those of forms and of replication. */
+export const listOwnMethods = (methods: Methods): string[] =>
+  Object.keys(withoutFormMethods(methods)).filter((name) => !AMONG_MEMBERS.test(name))
+
 /**
  * Gives a subclass the name and the `constructor` property of its parent. Subclasses do not inherit private static members, and
  * the parent's methods may access them through `this.constructor`.

@@ -3,13 +3,12 @@
  * reach the chain only through that context.
  */
 
-import { didYouMean } from '../did-you-mean.ts'
-import { CallError } from '../errors.ts'
 import { HTTP_METHOD } from '../http-method.ts'
 import type { Interface, MethodDeclaration } from '../upgrade/manifest.ts'
 import type { Effect, HostedObject, HostedSimulation, KeyValueStore, SimulationContext, Value } from './author-api.ts'
 import type { Methods } from './called-object.ts'
-import { hasFormMethods, withoutFormMethods } from './form-methods.ts'
+import { hasFormMethods } from './form-methods.ts'
+import { noSuchMethod } from './method-errors.ts'
 import { contextOf, type LinkPorts } from './object-context.ts'
 import type { LinkRole } from './state-store.ts'
 
@@ -84,11 +83,7 @@ export class Link {
   /** Returns the declaration of a method. @throws CallError NoSuchMethod */
   declared(method: string, called = this.version): MethodDeclaration {
     if (Object.hasOwn(this.interface.methods, method)) return this.interface.methods[method]!
-    const known = Object.keys(withoutFormMethods(this.interface.methods))
-    throw new CallError(
-      'NoSuchMethod',
-      `${this.className}@${this.versionFor(called)} has no method ${method}; it has: ${known.join(', ')}${didYouMean(method, known)}`
-    )
+    throw noSuchMethod(`${this.className}@${this.versionFor(called)}`, method, this.interface)
   }
 
   /**

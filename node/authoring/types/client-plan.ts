@@ -5,7 +5,7 @@
 import { HTTP_METHOD } from '../../../src/http-method.ts'
 import type { Access } from '../../../src/upgrade/access-control.ts'
 import type { Interface } from '../../../src/upgrade/manifest.ts'
-import { withoutFormMethods } from '../../../src/versions/form-methods.ts'
+import { AMONG_MEMBERS, withoutFormMethods } from '../../../src/versions/form-methods.ts'
 
 export interface ClientMethod {
   name: string
@@ -26,9 +26,6 @@ export interface GeneratedClient {
   /** The methods that the client omits because their arguments or results cannot be transferred. */
   leftOut: { method: string; why: string }[]
 }
-
-/** Matches the methods that the members of a replica group call on each other. */
-export const AMONG_MEMBERS = /^replica(Vote|Look|Store|Round)$/
 
 /** Lists the methods that programs outside the fleet may call. */
 export function methodsForClients({ methods }: Interface, access: Access | null | undefined): ClientMethod[] {

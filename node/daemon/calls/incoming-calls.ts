@@ -2,7 +2,6 @@
  * Handles calls to this peer's objects. It resolves the caller's class and version to an object and checks
  * access. If the caller uses a newer version, it starts the future simulation object (SO) for that version.
  */
-import { didYouMean } from '../../../src/did-you-mean.ts'
 import { attempt, CallError, notExecuted, Refusal } from '../../../src/errors.ts'
 import type { Peer } from '../../../src/overlay/peer.ts'
 import type { Event } from '../../../src/overlay/protocol/events.ts'
@@ -10,6 +9,7 @@ import type { Resolved } from '../../../src/overlay/rollout/hosted-objects.ts'
 import { advise, formatRemedy, option, step, upstart } from '../../../src/remedy.ts'
 import { isLater, type Ticket } from '../../../src/trust/ticket.ts'
 import { type CallerIdentity, describeCallers, mayCall } from '../../../src/upgrade/access-control.ts'
+import { noSuchMethod } from '../../../src/versions/method-errors.ts'
 import { unknownClass } from '../../calls/router.ts'
 import { type CallSignal, nameOf, type ReceivedCall } from '../../encoding/call.ts'
 import type { Encoded } from '../../encoding/encoded-value.ts'
@@ -235,13 +235,8 @@ function checkMethod({ entry, upgrade }: Resolved, call: ReceivedCall): void {
     throw new CallError('Unavailable', `the caller's version ${version} belongs to another branch of the upgrade log`, {
       retryAfterMs: 5_000
     })
-  const { methods } = upgrade.interface
-  const declared = methods[method]
-  if (declared === undefined) {
-    const names = Object.keys(methods)
-    const text = `${call.class} ${version} has no method ${method}; it has ${names.join(', ')}`
-    throw new CallError('NoSuchMethod', `${text}${didYouMean(method, names)}`)
-  }
+  const declared = upgrade.interface.methods[method]
+  if (declared === undefined) throw noSuchMethod(`${call.class} ${version}`, method, upgrade.interface)
   if (call.observersOnly && declared.kind !== 'observer')
     throw new CallError(
       'NotCommitted',

@@ -40,6 +40,14 @@ export function candidates(
   return found
 }
 
+/** Returns the members that have a name. A reinstalled host keeps its name, so peers that are no longer members do not count. */
+export const peersNamed = (peer: Peer, name: string): string[] =>
+  peer.view
+    .all()
+    .filter(({ record }) => peer.annexOf(record.peer).name === name)
+    .filter(({ record }) => !hasLeft(record) && !peer.statements.excludedAnywhere(record.peer))
+    .map(({ record }) => record.peer)
+
 /**
  * Returns this peer as the only candidate in two cases: the peer is going to host the object but has no state for it yet, or
  * the state is being returned to a service. In both cases, calls wait on this peer. Each peer may have its own state, so writes

@@ -3,6 +3,7 @@ import type { FastifyInstance } from 'fastify'
 import type { CallError } from '../../../src/errors.ts'
 import type { Interface } from '../../../src/upgrade/manifest.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
+import { listOwnMethods } from '../../../src/versions/form-methods.ts'
 import type { RoutedRequest, Router } from '../../calls/router.ts'
 import type { FirstVersion, Pinned } from '../../config/http-address.ts'
 import { decodeForeign } from '../../encoding/cbor.ts'
@@ -111,9 +112,9 @@ function openApi(className: string, version: number, { methods }: Interface): Re
       default: { description: 'Error. "title" contains the name of the error.', content: problem }
     }
   })
-  const paths = Object.entries(methods).map(([name, method]) => [
+  const paths = listOwnMethods(methods).map((name) => [
     `/call/${className}/${name}`,
-    { post: operation(name, method) }
+    { post: operation(name, methods[name]!) }
   ])
   return {
     openapi: '3.1.0',

@@ -25,7 +25,7 @@ export const CALL_HEADERS = {
     "The same key as UTF-8''TEXT, percent-encoded (RFC 8187), for keys that a header cannot carry.",
   'upstart-roster':
     "The number of one of the group's rosters. The call goes only to the member that the key selects in that roster.",
-  'upstart-peer': 'The id of the peer to send the call to.',
+  'upstart-peer': 'The id or name of the peer to send the call to.',
   'upstart-deadline': 'The timeout for the call, including retries, in milliseconds. Default: 10000.',
   'upstart-call-id': 'The id of the call. Use the same id for a retry, so that the object can recognise it.'
 } as const

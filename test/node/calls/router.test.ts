@@ -68,6 +68,22 @@ describe('calls: router', () => {
     assert.deepEqual(nobody.router.counts()[0]!.outcome, 'Unavailable')
   })
 
+  it('a peer is selected by its name, unless several peers have that name', async () => {
+    const names: Record<string, string[]> = { 'web-1': ['b'], twin: ['a', 'b'] }
+    const { router, asked, candidates }: ReturnType<typeof scripted> = scripted(
+      { a: () => 'of a', b: () => 'of b' },
+      {
+        peersNamed: (name) => names[name] ?? [],
+        candidates: (_class, _version, to) => candidates.filter(({ peer }) => peer === (to as { peer: string }).peer)
+      }
+    )
+    const call = (peer: string): Promise<Value> => router.call({ ...REQUEST, to: { peer }, timeoutMs: 100 })
+    assert.equal(await router.call({ ...REQUEST, to: { peer: 'web-1' } }), 'of b')
+    await assert.rejects(call('twin'), { name: 'Unavailable', message: /several peers are named twin; .*: a, b/ })
+    await assert.rejects(call('web-9'), { name: 'Unavailable', message: /web-9 .*a name that "upstart status" shows/ })
+    assert.deepEqual(asked, ['b'])
+  })
+
   it('N13: a call to an unknown class fails immediately, and the error lists the known classes', async () => {
     const known = [
       { name: 'Kv', version: 1, object: 'Kv' },

@@ -58,6 +58,33 @@ describe('upstart-peer/testing', () => {
   let group: TestGroup | undefined
   afterEach(() => group?.close())
 
+  it('a class can skip version numbers, and a call of a missing version says what to write', async () => {
+    const classes = (more: object) => ({ IntSet: { object: IntSet, version: 4, upgrades: [{ ...COLORS, ...more }] } })
+    group = await createTestGroup({ classes: classes({ version: 6 }) })
+    const peer = group.peers[0]!
+    await peer.object('ColorSet', 6).insertColor(2, 'red')
+    await peer.upgrade('IntSet')
+    assert.deepEqual(
+      [await peer.object('ColorSet', 6).getColor(2), await peer.object('IntSet', 4).contains(2)],
+      ['red', true]
+    )
+    await assert.rejects(peer.upgrade('IntSet'), /no upgrade after version 6/)
+    await using unnumbered = await createTestGroup({ classes: classes({}) })
+    await assert.rejects(unnumbered.peers[0]!.object('ColorSet', 6).getColor(2), {
+      name: 'Unavailable',
+      message: /only 4, 5; write "version: 6"/
+    })
+    await assert.rejects(createTestGroup({ classes: classes({ version: 4 }) }), RangeError)
+  })
+
+  it('WouldBlock says how to avoid it', async () => {
+    group = await createTestGroup({ classes: { Notice: { object: Notice } } })
+    await assert.rejects(group.peers[0]!.object('Notice').spreadWhileHeld('a'), {
+      name: 'WouldBlock',
+      message: /declare the calling method with "concurrent: true"/
+    })
+  })
+
   it('callers of both versions are served before and after a peer upgrades', async () => {
     group = await createTestGroup({ classes: { IntSet: { object: IntSet, upgrades: [COLORS] } } })
     const [peer] = group.peers
