@@ -23,6 +23,8 @@ export interface Field {
 export interface Signature {
   readonly parameters: readonly Field[]
   readonly result: ValueType
+  /** Describes each argument of a rest parameter. The last two `parameters` then stand for that parameter. */
+  readonly rest?: Field
 }
 
 export const UNKNOWN: ValueType = { kind: 'unknown' }

@@ -45,7 +45,9 @@ export function signaturesIn(text: string, className: string): Record<string, Si
       if (one.type !== 'TSMethodSignature' || one.key.type !== 'Identifier') return []
       const { params, returnType } = one as unknown as { params: Node[]; returnType?: Node | null }
       const parameters = params.flatMap((parameter) => reader.parameter(parameter))
-      return [[one.key.name, { parameters, result: reader.type(returnType) }]]
+      const last = params.at(-1)
+      const rest = last === undefined ? undefined : reader.rest(last)
+      return [[one.key.name, { parameters, result: reader.type(returnType), ...(rest && { rest }) }]]
     })
   )
 }
@@ -68,8 +70,17 @@ export class TypeReader {
     const type = this.type((node as { typeAnnotation?: Node | null }).typeAnnotation)
     if (node.type === 'Identifier') return [{ name: node.name, type, isOptional: node.optional === true }]
     if (type.kind === 'tuple') return [...type.items]
-    const name = node.type === 'RestElement' && node.argument.type === 'Identifier' ? node.argument.name : ''
-    return [1, 2].map((at) => ({ name: name + at, type: type.kind === 'list' ? type.of : UNKNOWN, isOptional: true }))
+    const rest = this.rest(node) ?? { name: '', type: UNKNOWN, isOptional: true }
+    return [1, 2].map((at) => ({ ...rest, name: rest.name + at }))
+  }
+
+  /** Reads one argument of a rest parameter. Returns undefined unless the parameter takes any number of arguments. */
+  rest(node: Node): Field | undefined {
+    if (node.type !== 'RestElement') return undefined
+    const type = this.type(node.typeAnnotation)
+    if (type.kind === 'tuple') return undefined
+    const name = node.argument.type === 'Identifier' ? node.argument.name : ''
+    return { name, type: type.kind === 'list' ? type.of : UNKNOWN, isOptional: true }
   }
 
   /**

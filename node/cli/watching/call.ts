@@ -4,12 +4,14 @@ import { InvalidArgumentError } from 'commander'
 import { findPhrase } from '../../../src/earlier-releases.ts'
 import { CallError, Refusal } from '../../../src/errors.ts'
 import type { CallRequest, CallTarget, Value } from '../../../src/versions/author-api.ts'
-import { fromJson, readableJson, withAllDigits } from '../../library/program/json-values.ts'
+import { readableJson, withAllDigits } from '../../library/program/json-values.ts'
+import type { Status } from '../../operator/status.ts'
 import { defineCommand } from '../command.ts'
 import { type Answer, printMessage, type Terminal } from '../command-output.ts'
-import { type Connect, type ConnectionOptions, withConnection } from '../connection.ts'
+import { type Connect, type Connection, type ConnectionOptions, withConnection } from '../connection.ts'
 import { findPeer } from '../named-peer.ts'
 import { conflict, durationOption, wholeNumber, withFleet } from '../options.ts'
+import type { CallArguments } from './call-arguments.ts'
 
 interface CallOptions extends ConnectionOptions {
   at: number
@@ -19,36 +21,6 @@ interface CallOptions extends ConnectionOptions {
   roster?: number
   id?: string
   timeout: number
-}
-
-/** Matches commit hashes such as 25921e05, which JSON would parse as a number. A plain exponent such as 1e3 does not match. */
-const LIKE_A_HASH = /^(\d{2,}e\d+|\d+e0\d+)$/i
-
-/** Returns a warning for an argument such as 1.10. It is sent as the number 1.1, although the user may have meant a string. */
-export function changedNumeral(text: string): string | undefined {
-  if (!/^-?\d+\.\d*0$/.test(text)) return undefined
-  return `argument ${text} is sent as the number ${Number(text)}; to send a string, write '"${text}"'`
-}
-
-/** Parses an argument as JSON if possible, and otherwise treats it as a string: `call KV put name '{"a":1}'`. */
-export function argumentOf(text: string): Value {
-  if (LIKE_A_HASH.test(text)) {
-    const choice = `to send a string, write '"${text}"'; to send a number, write ${Number(text)}`
-    throw new Refusal('Usage', `argument ${text} could be a string or a number`, { fix: choice })
-  }
-  const looksLikeJson = /^([[{"]|-?\d|(true|false|null)$)/.test(text)
-  if (!looksLikeJson) return text
-  try {
-    return fromJson(text)
-  } catch (cause) {
-    if (cause instanceof Refusal) throw cause
-    if (/^["[{]/.test(text))
-      throw new Refusal('Usage', `argument ${text}: not valid JSON`, {
-        fix: 'put it in single quotes for the shell',
-        cause
-      })
-    return text
-  }
 }
 
 /** Converts a value to JSON. Bytes become `{ base64 }`, and bigints become strings. */
@@ -87,19 +59,31 @@ function missingVersion(error: unknown, { class: name, version }: CallRequest, n
   return new CallError('Unavailable', text, { cause: error })
 }
 
+/** Reads the arguments as the method declares them. The code for that includes a parser, so it is loaded only here. */
+async function buildArguments(
+  connection: Connection,
+  status: Status,
+  called: Pick<CallRequest, 'class' | 'version' | 'method'>,
+  words: readonly string[]
+): Promise<CallArguments> {
+  const { readArguments } = await import('./call-arguments.ts')
+  const declared = await (await import('./declared-method.ts')).findDeclaredMethod(connection, status, called)
+  if (!(declared instanceof Refusal)) return readArguments(words, declared)
+  const { args, notes } = readArguments(words, undefined)
+  return { args, notes: [`the arguments are not checked against their declared types: ${declared.problem}`, ...notes] }
+}
+
 async function call(
   connect: Connect,
   [className, method, ...args]: string[],
   options: CallOptions,
   terminal: Terminal
 ): Promise<Answer> {
-  for (const note of args.map(changedNumeral)) if (note !== undefined) terminal.error(`upstart: ${note}\n`)
   const to = chooseTarget(options)
-  const request: CallRequest = {
+  const called = {
     class: className!,
     version: options.at,
     method: method!,
-    args: args.map(argumentOf),
     timeoutMs: options.timeout,
     ...(options.id === undefined ? {} : { id: options.id })
   }
@@ -107,6 +91,9 @@ async function call(
     // Request the status first, because that fails immediately if the peer is down or belongs to another fleet. A call would
     // keep retrying until it timed out.
     const status = await connection.status()
+    const built = await buildArguments(connection, status, called, args)
+    for (const note of built.notes) printMessage(terminal, `upstart: ${note}`)
+    const request: CallRequest = { ...called, args: built.args }
     const named = options.to === undefined ? to : { peer: await findPeer(options.to, async () => status) }
     const { warnAboutUntargetedWrite } = await import('./untargeted-write.ts')
     const warning = to === 'any' ? await warnAboutUntargetedWrite(connection, status, request, args) : undefined
@@ -150,7 +137,7 @@ export const callCommand = defineCommand<CallOptions>({
     withFleet(command)
       .argument('<service>')
       .argument('<method>')
-      .argument('[args...]', 'JSON values or plain strings')
+      .argument('[args...]', 'one for each declared parameter: plain strings, or JSON for other types')
       .requiredOption('--at <version>', 'version of the service to call', version)
       .option(
         '--to <peer>',

@@ -1,0 +1,67 @@
+/** Reads the signature of a method from the fleet, for `upstart call`. Only the start of the class's bundle is downloaded. */
+import { Readable } from 'node:stream'
+import { text } from 'node:stream/consumers'
+import { extract } from 'tar-stream'
+import { type Refusal, toRefusal } from '../../../src/errors.ts'
+import { releaseOf } from '../../../src/upgrade/same-release.ts'
+import type { CallRequest } from '../../../src/versions/author-api.ts'
+import type { RemoteUpgrade } from '../../authoring/application/packed-release.ts'
+import { isProgram } from '../../authoring/pack/former-code.ts'
+import { typesFile } from '../../authoring/types/client-plan.ts'
+import { signaturesIn } from '../../authoring/types/method-types.ts'
+import type { Status } from '../../operator/status.ts'
+import type { Connection } from '../connection.ts'
+import type { DeclaredMethod } from './call-arguments.ts'
+
+type Called = Pick<CallRequest, 'class' | 'version' | 'method'>
+
+/** The files of a bundle are sorted by name, so the search stops at the first later name. */
+async function readBundledFile({ envelope, piece }: RemoteUpgrade, name: string): Promise<string | undefined> {
+  async function* download() {
+    for (const index of envelope.content.bundle.pieces.keys()) yield await piece(index)
+  }
+  const entries = extract()
+  const source = Readable.from(download(), { objectMode: false })
+  source.on('error', (error) => entries.destroy(error)).pipe(entries)
+  try {
+    for await (const entry of entries) {
+      if (entry.header.name === name) return await text(entry)
+      if (entry.header.name > name) break
+      entry.resume()
+    }
+    return undefined
+  } finally {
+    source.destroy()
+  }
+}
+
+async function readMethod(
+  source: Pick<Connection, 'upgrade'>,
+  { log }: Pick<Status, 'log'>,
+  called: Called
+): Promise<DeclaredMethod | undefined> {
+  const { class: className, version, method } = called
+  const logged = log.find((one) => one.version === version && one.classes.some(({ name }) => name === className))
+  if (logged === undefined) return undefined
+  const remote = await source.upgrade(logged.hash)
+  const upgrade = remote.envelope.content.classes.find(({ to }) => to === className)
+  if (upgrade === undefined || isProgram(upgrade) || !Object.hasOwn(upgrade.interface.methods, method)) return undefined
+  // A rollback has the types of the version that it restores.
+  const restored = releaseOf(upgrade.object) ?? version
+  if (restored < version) return await readMethod(source, { log }, { ...called, version: restored })
+  const types = await readBundledFile(remote, typesFile(className))
+  const signatures = types === undefined ? {} : signaturesIn(types, className)
+  if (!Object.hasOwn(signatures, method)) return undefined
+  const isObserver = upgrade.interface.methods[method]!.kind === 'observer'
+  return { ...signatures[method]!, title: `${className}.${method}`, isObserver }
+}
+
+/**
+ * Returns undefined if the method has no declared types, or does not exist, which the call itself reports.
+ * @returns A refusal if the peer cannot provide the bundle.
+ */
+export const findDeclaredMethod = (
+  source: Pick<Connection, 'upgrade'>,
+  status: Pick<Status, 'log'>,
+  called: Called
+): Promise<DeclaredMethod | Refusal | undefined> => readMethod(source, status, called).catch(toRefusal)
