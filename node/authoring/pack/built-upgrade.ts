@@ -2,10 +2,13 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { ClassDefinition, UpgradeDefinition } from '../../../src/upgrade/define.ts'
+import { listOwnMethods } from '../../../src/versions/form-methods.ts'
 import { type BundledTypes, bundledTypes } from '../types/bundled-types.ts'
+import { typesFile } from '../types/client-plan.ts'
 import { type Declared, modulesOf, PACKAGE_JSON, readDeclarations } from './author-modules.ts'
 import { type Built, buildFiles, bundledPath, describeOwnFile, largestFirst } from './build.ts'
 import {
+  copyModule,
   type Derived,
   derive,
   hasNewForm,
@@ -15,10 +18,21 @@ import {
   withExactValues
 } from './derived.ts'
 import { checkOlderVersions, findRelatedVersions, inspectClass, readLineage } from './earlier-versions.ts'
-import { type BundledFiles, type ClassInForce, formerCode } from './former-code.ts'
+import { type BundledFiles, type ClassInForce, collectModuleFiles, formerCode } from './former-code.ts'
+import {
+  type ClassChange,
+  describeOldClients,
+  FORWARDING_PAST,
+  findObstacle,
+  forwardingText,
+  listOlderVersions,
+  runsReplicatedClass,
+  type ServedVersion
+} from './old-clients.ts'
 import { addFormKeys } from './replicated-forms.ts'
 import { isService, releasesOf, sharedServiceText, sharedSimulationText } from './same-release.ts'
 import { checkKeys } from './secrets.ts'
+import { parseSignatures, readSignatures } from './signatures.ts'
 
 export interface BuiltUpgrade extends Built {
   /** The class definitions, updated to name the derived modules. */
@@ -41,6 +55,8 @@ export interface BuiltUpgrade extends Built {
   untried: ReadonlyMap<string, readonly string[]>
   /** The built transform function that the author wrote for the rollback, by the new name of the class. */
   undo: ReadonlyMap<string, BuiltTransform>
+  /** For each class that has them, a sentence on the versions whose clients do not reach the new code. @default none */
+  oldClients?: readonly string[]
 }
 
 export interface BuiltTransform {
@@ -79,19 +95,18 @@ export async function buildUpgrade(
   built.modules.set('package.json', PACKAGE_JSON)
   const declared = await readDeclarations(classes, built)
   const isProgram = (module: string): boolean => definition.programs[module] !== undefined
-  addTypes(
-    built,
-    bundledTypes(directory, classes, (module) => (isProgram(module) ? undefined : declared.get(module)?.interface))
-  )
+  const types = bundledTypes(directory, classes, (one) => (isProgram(one) ? undefined : declared.get(one)?.interface))
+  addTypes(built, types)
   const former = new Map<string, BundledFiles>()
   const derived: Derived[] = []
   const stranded = new Map<string, number[]>()
+  const obstacles = new Map<string, string | undefined>()
   for (const one of classes) {
     const { lineage, again } = earlier.get(one.to) ?? {}
     if (lineage === undefined) continue
-    const found = await derivedFor(one, declared, lineage[0]!, again!, files)
+    const found = await derivedFor(one, { built, declared, types }, { lineage, again: again! }, files)
     const [object, past] = [declared.get(one.object)!.statics, declared.get(one.past ?? '')?.statics]
-    const hasNewForm = found !== undefined
+    const hasNewForm = found.former !== undefined
     const older = await checkOlderVersions({
       definition: one,
       object,
@@ -103,9 +118,9 @@ export async function buildUpgrade(
     })
     stranded.set(one.to, older.stranded)
     built.warnings.push(...older.notes)
-    if (found === undefined) continue
-    former.set(one.from!, found.former)
-    derived.push(found.derived)
+    obstacles.set(one.to, found.obstacle)
+    if (found.former !== undefined) former.set(one.from!, found.former)
+    if (found.derived !== undefined) derived.push(found.derived)
   }
   const untried = new Map(derived.map((one) => [one.definition.to, one.untried]))
   const keys = new Map(built.keys)
@@ -127,14 +142,45 @@ export async function buildUpgrade(
     stranded,
     again: definition.again
   }
-  return derived.length === 0 ? found : await withDerived(directory, found, derived)
+  const whole = derived.length === 0 ? found : await withDerived(directory, found, derived)
+  return { ...whole, oldClients: await listOldClients(whole, earlier, obstacles, { files, retired }) }
+}
+
+/** @param obstacles for each class, why the clients of its previous version cannot run the new code */
+async function listOldClients(
+  { classes, declared }: BuiltUpgrade,
+  earlier: Earlier,
+  obstacles: ReadonlyMap<string, string | undefined>,
+  { files, retired }: { files: readonly string[]; retired: number }
+): Promise<string[]> {
+  const sentences: string[] = []
+  for (const { to, object, past } of classes) {
+    const lineage = earlier.get(to)?.lineage
+    if (lineage === undefined || past === null) continue
+    const adapter = declared.get(past)
+    const previous: ServedVersion = {
+      version: lineage[0]!.entry.content.version,
+      past: adapter === undefined ? 'subtype' : { module: past, interface: adapter.interface },
+      delegate: declared.get(object)!.interface,
+      readStatics: async () => adapter!.statics
+    }
+    const older = [previous, ...listOlderVersions(lineage, files)]
+    const sentence = await describeOldClients(to, older, { retired, obstacle: obstacles.get(to) })
+    if (sentence !== undefined) sentences.push(sentence)
+  }
+  return sentences
 }
 
 /**
  * The earlier versions of each class, newest first, and the versions that the class reintroduces with `again`. The key is the
  * new name of the class.
  */
-type Earlier = ReadonlyMap<string, { lineage: readonly ClassInForce[]; again: readonly number[] }>
+type Earlier = ReadonlyMap<string, EarlierVersions>
+
+interface EarlierVersions {
+  lineage: readonly ClassInForce[]
+  again: readonly number[]
+}
 
 async function earlierVersions(
   { classes, programs, again }: UpgradeDefinition,
@@ -225,28 +271,68 @@ function linkedTexts(
 /** Returns the source of an application's transform function. It takes the code and the archive from the object's module. */
 const installingText = (object: string): string => `import Program from '${object}'\nexport default Program.upgrade\n`
 
+interface Derivation {
+  derived?: Derived
+  /** The previous code of a class that has a new form. */
+  former?: BundledFiles
+  /** Why the clients of the previous version cannot run the new class. */
+  obstacle?: string | undefined
+}
+
+/** Derives the modules of a class that has a new form, and the forwarding adapter of a replicated class. */
 async function derivedFor(
   definition: ClassDefinition,
-  declared: Declared,
-  replaced: ClassInForce,
-  again: readonly number[],
+  { built, declared, types }: { built: Built; declared: Declared; types: BundledTypes },
+  { lineage, again }: EarlierVersions,
   paths: readonly string[]
-): Promise<{ derived: Derived; former: BundledFiles } | undefined> {
-  const { object, future } = definition
+): Promise<Derivation> {
+  const { to, object, future, past } = definition
+  const replaced = lineage[0]!
   const found = declared.get(object)!
-  if (found.statics.form === undefined) return undefined
+  const adapter = declared.get(past ?? '')?.statics
+  const isReplicated = found.statics.replicated !== undefined && adapter?.replicated !== undefined
+  if (found.statics.form === undefined && !isReplicated) return {}
   const files = await formerCode(replaced, paths)
-  const { form } = await inspectClass(replaced.upgrade.object, files)
-  if (!hasNewForm(found.statics.form, form)) return undefined
+  const statics = await inspectClass(replaced.upgrade.object, files)
+  if (!isReplicated && !hasNewForm(found.statics.form, statics.form)) return {}
+  const change: ClassChange = {
+    definition,
+    old: { interface: replaced.upgrade.interface, statics, signatures: await readSignatures(replaced, lineage, paths) },
+    next: { ...found, signatures: parseSignatures(types.files.get(typesFile(to)), to) },
+    untyped: types.untyped.get(to) ?? []
+  }
+  const obstacle = findObstacle(change)
+  const methods = listOwnMethods(replaced.upgrade.interface.methods)
+  if (isReplicated) {
+    const isForwarded = obstacle === undefined && runsReplicatedClass(adapter, change.old)
+    return isForwarded ? { derived: withForwarding(definition, methods, built) } : { obstacle }
+  }
+  const { through } = found.statics.form!
   const derived = derive({
     definition,
     object: found,
     future: future === null ? null : declared.get(future)!.statics,
     before: replaced,
-    former: { files, form },
-    again
+    former: { files, form: statics.form },
+    again,
+    forwarded: obstacle === undefined ? methods.filter((one) => !Object.hasOwn(through, one)) : undefined
   })
-  return { derived, former: files }
+  return { derived, former: files, obstacle }
+}
+
+/** Wraps the built past simulation object of a class, so that it passes some methods to the new class. */
+function withForwarding(definition: ClassDefinition, methods: readonly string[], { modules }: Built): Derived {
+  const files = new Map<string, Uint8Array>()
+  const written = bundledPath(definition.past!)
+  const copy = copyModule(`${definition.to}.written`, written, collectModuleFiles(written, modules), files)
+  const past = `./${definition.to}${FORWARDING_PAST}`
+  return {
+    definition: { ...definition, past },
+    texts: { [past]: forwardingText(copy, methods) },
+    files,
+    notes: [],
+    untried: []
+  }
 }
 
 /** Builds an upgrade whose modules are all generated. @param copied the already built files that the generated modules import */
@@ -285,7 +371,7 @@ async function withDerived(directory: string, first: BuiltUpgrade, derived: read
   // The derived modules already include the hand-written modules that they wrap, so drop the separate copies.
   const named = new Set(modulesOf(classes).map(bundledPath))
   for (const one of first.classes)
-    for (const module of [one.transform, one.future])
+    for (const module of [one.transform, one.future, one.past])
       if (module !== null && !named.has(bundledPath(module)))
         for (const path of [bundledPath(module), `${bundledPath(module)}.map`]) modules.delete(path)
   const kept = first.files.filter(({ path }) => modules.has(path))

@@ -10,12 +10,13 @@ import type { ClassUpgrade, Interface } from '../../../src/upgrade/manifest.ts'
 import type { Needs } from '../../../src/upgrade/permissions.ts'
 import { moduleOfRelease } from '../../../src/upgrade/same-release.ts'
 import { findServer, isOfRecipe } from '../../../src/upgrade/server.ts'
-import { hasFormMethods, withoutFormMethods } from '../../../src/versions/form-methods.ts'
+import { hasFormMethods, listOwnMethods, withoutFormMethods } from '../../../src/versions/form-methods.ts'
 import { withScratchDirectory } from '../../files/temporary-directories.ts'
 import { type BuiltTransform, type BuiltUpgrade, buildTexts } from './built-upgrade.ts'
 import { copyModule, linkedObjectText, linkedTransformText } from './derived.ts'
 import { PASSING_PAST } from './earlier-versions.ts'
 import { type ClassInForce, collectModuleFiles, formerCode, isProgram } from './former-code.ts'
+import { FORWARDING_PAST, forwardingText } from './old-clients.ts'
 import { isPlainService, type RollbackPlan } from './rollback-plan.ts'
 import { isService, releasesOf, sharedServiceText, sharedSimulationText } from './same-release.ts'
 
@@ -136,10 +137,9 @@ function rollBackServer({ upgrade, replaced, former, undo }: ChangedClass, parts
 }
 
 /** Defines the rollback of a class whose change is described by a form. */
-function rollBackWithForm(
-  { upgrade, replaced, former, built, undo }: ChangedClass,
-  { texts, copied }: Parts
-): ClassDefinition {
+function rollBackWithForm(changed: ChangedClass, parts: Parts): ClassDefinition {
+  const { upgrade, replaced, former, built, undo } = changed
+  const { texts, copied } = parts
   const { from, to, needs } = upgrade
   const since = replaced.entry.content.version
   const newer = copyModule(`${to}.newer`, upgrade.object, collectModuleFiles(upgrade.object, built.modules), copied)
@@ -181,10 +181,30 @@ export default ${text}
     transform,
     ways: [{ from: replaced.entry.hash, transform: skipped() }],
     future: module('future', `simulationOf({ Class: Former, form, as: 'older', role: 'future', sameAs: ${since} })`),
-    past: module('past', "simulationOf({ Class: Newer, form, as: 'newer', role: 'past' })"),
+    past: forwardBack(
+      module('past', "simulationOf({ Class: Newer, form, as: 'newer', role: 'past' })"),
+      changed,
+      parts
+    ),
     // The rollback runs code from both versions, so it needs the permissions of both.
     needs: bothNeeds(replaced.upgrade.needs, needs)
   }
+}
+
+/**
+ * Wraps a past simulation object that runs the undone class. If the callers of the restored version were passed to that class,
+ * they would otherwise keep running it after the rollback.
+ */
+function forwardBack(past: string, { upgrade, replaced, built }: ChangedClass, { texts }: Parts): string {
+  const { object } = built.classes.find(({ to }) => to === upgrade.to)!
+  const hasEmptyForm =
+    built.former.has(upgrade.from!) && built.declared.get(object)!.statics.form!.prefixes.length === 0
+  const runsClass = hasEmptyForm || 'replicaVote' in upgrade.interface.methods
+  const wasPassed = upgrade.past === 'subtype' || upgrade.past?.module.endsWith(FORWARDING_PAST) === true
+  if (!runsClass || !wasPassed || built.convertedByHand.has(upgrade.to)) return past
+  const name = `./${upgrade.from}${FORWARDING_PAST}`
+  texts[name] = forwardingText(past, listOwnMethods(replaced.upgrade.interface.methods))
+  return name
 }
 
 const commonFields = ({ from, to }: ClassUpgrade, { upgrade }: ClassInForce) => ({
@@ -211,7 +231,7 @@ function rollBackWithSwappedAdapters(changed: ChangedClass, parts: Parts): Class
     transform: undo === undefined ? null : writtenTransform(from!, isProgram(upgrade), undo, parts),
     ways: [{ from: replaced.entry.hash, transform: handOver(changed, parts) }],
     future: generateFuture(changed, parts),
-    past: passingForms(generatePast(changed, parts), changed, parts),
+    past: passingForms(forwardBack(generatePast(changed, parts), changed, parts), changed, parts),
     // The simulation object for the undone version already ran alongside the restored code, so the old permissions are enough.
     needs: old.needs ?? null
   }

@@ -17,6 +17,7 @@ import { hasFormMethods } from '../../../src/versions/form-methods.ts'
 import { acceptsRequests, carriersOf } from '../../library/forms/requests.ts'
 import { type BundledFiles, type ClassInForce, ownText, usesFiles } from './former-code.ts'
 import type { Statics } from './module-exports.ts'
+import { FORWARDING_PAST } from './old-clients.ts'
 
 /** A class upgrade together with the class that it replaces. */
 export interface Succession {
@@ -29,6 +30,8 @@ export interface Succession {
   former: { files: BundledFiles; form: Statics['form'] }
   /** The rolled-back versions that this version reintroduces. @default none */
   again?: readonly number[]
+  /** The methods that the derived past simulation object passes to the new class. @default none */
+  forwarded?: readonly string[] | undefined
 }
 
 export interface Derived {
@@ -60,7 +63,7 @@ export function copyModule(name: string, module: string, files: BundledFiles, in
 
 /** Generates the modules that can be derived from the form of a class. Hand-written modules take precedence. */
 export function derive(succession: Succession): Derived {
-  const { definition, before, former, again = [] } = succession
+  const { definition, before, former, again = [], forwarded } = succession
   const { to, object, future, past, transform } = definition
   const notes: string[] = []
   const texts: Record<string, string> = {}
@@ -74,14 +77,13 @@ export function derive(succession: Succession): Derived {
     )
   if (past === null || past === 'form') {
     if (lacking.past === undefined) {
-      next.past = `./${to}.past.js`
-      if (usesFiles(ownText(codeOf(before, former.files))))
+      next.past = `./${to}${forwarded === undefined ? '.past.js' : FORWARDING_PAST}`
+      if (forwarded === undefined && usesFiles(ownText(codeOf(before, former.files))))
         notes.push(
           `${to}: the class of version ${before.entry.content.version} seems to use context.directory. The directory is not available when that class serves old callers after the upgrade, so their calls will fail. Write "past" by hand, with a class that extends pastOf(${to})`
         )
       const code = copyModule(`${to}.former`, before.upgrade.object, former.files, files)
-      texts[next.past] =
-        `${own}import Former from '${code}'\nimport { pastOf } from 'upstart-peer/forms'\nexport default pastOf(Class, Former)\n`
+      texts[next.past] = `${own}import Former from '${code}'\n${pastText(forwarded)}`
     } else {
       next.past = null
       notes.push(`${to}: cannot derive a past adapter from the form: ${lacking.past}`)
@@ -116,6 +118,12 @@ export function derive(succession: Succession): Derived {
  */
 const classText = (object: string, again: readonly number[]): string =>
   `import Class from '${object}'\n${again.length === 0 ? '' : `import { sameRelease } from 'upstart-peer/forms/linked'\nsameRelease(Class, [${again.join(', ')}])\n`}`
+
+function pastText(forwarded: readonly string[] | undefined): string {
+  const imports = "import { pastOf } from 'upstart-peer/forms'\n"
+  if (forwarded === undefined) return `${imports}export default pastOf(Class, Former)\n`
+  return `${imports}import { forwarding } from 'upstart-peer/forms/linked'\nexport default forwarding(pastOf(Class, Former), ${JSON.stringify(forwarded)})\n`
+}
 
 const codeOf = ({ upgrade }: ClassInForce, files: BundledFiles): string =>
   Buffer.from(files.get(upgrade.object)!).toString()

@@ -31,7 +31,7 @@ export async function inspectClass(module: string, files: BundledFiles): Promise
   return found as Statics
 }
 
-const packedStatics = async (module: string, { upgrade, entry }: ClassInForce, paths: readonly string[]) =>
+export const packedStatics = async (module: string, { upgrade, entry }: ClassInForce, paths: readonly string[]) =>
   await inspectClass(module, await formerCode({ upgrade: { ...upgrade, object: module }, entry }, paths))
 
 /**
@@ -57,7 +57,7 @@ export async function findRelatedVersions(
 }
 
 /** A version whose past simulation object is derived from a form. */
-interface DerivedVersion {
+export interface DerivedVersion {
   version: number
   /** The upgrade that introduced the simulation object. */
   next: ClassInForce
@@ -66,7 +66,7 @@ interface DerivedVersion {
 }
 
 /** Lists the versions whose derived simulation objects run on the entries of the newest version, newest first. */
-function derivedVersions(lineage: readonly ClassInForce[]): DerivedVersion[] {
+export function derivedVersions(lineage: readonly ClassInForce[]): DerivedVersion[] {
   const found: DerivedVersion[] = []
   for (const [at, next] of lineage.entries()) {
     const { past } = next.upgrade

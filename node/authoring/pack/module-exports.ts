@@ -3,6 +3,7 @@
  * parent calls `inspect`, which starts this same file as the child.
  */
 import { type ChildProcess, fork } from 'node:child_process'
+import { hash } from 'node:crypto'
 import { serialize } from 'node:v8'
 import { errorCode } from '../../../src/error-codes.ts'
 import { Refusal, receivedRefusal } from '../../../src/errors.ts'
@@ -32,6 +33,8 @@ export interface Statics {
   metricsFault?: string | undefined
   /** The methods that the class implements or inherits. */
   implemented: string[]
+  /** A hash of the source of each of those methods. */
+  code?: Record<string, string>
   /** The methods that the class forwards to its delegate unchanged (see `adapterOf`). */
   forwarded?: string[]
   /** The forms of a replicated class. */
@@ -201,6 +204,13 @@ async function inspectModule({ role, path, name }: Inspection): Promise<unknown>
   return role === 'class' ? staticsOf(exported) : null
 }
 
+/** A subclass may have replaced the method with a getter, which must not run. */
+function hashMethod(prototype: object, name: string): string {
+  const property = Object.getOwnPropertyDescriptor(prototype, name)
+  if (property === undefined) return hashMethod(Object.getPrototypeOf(prototype), name)
+  return hash('sha256', String(property.value))
+}
+
 /** Collects the static fields of a class, and other facts about it that `pack` needs. */
 export function staticsOf(exported: any): Statics {
   const { methods, calls, intercepts, metrics, interchangeable = false } = exported
@@ -213,6 +223,7 @@ export function staticsOf(exported: any): Statics {
     interchangeable: typeof interchangeable === 'boolean' ? interchangeable : 'invalid',
     metricsFault: metricsFault(metrics),
     implemented,
+    code: Object.fromEntries(implemented.map((name) => [name, hashMethod(exported.prototype, name)])),
     forwarded: forwardedBy(exported),
     replicated: replicatedFactsOf(exported),
     writesState: writesState(exported),

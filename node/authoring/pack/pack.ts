@@ -108,6 +108,8 @@ export interface Packed {
   manifest: Manifest
   /** Descriptions of likely mistakes. */
   warnings: string[]
+  /** For each class that has them, a sentence on the versions whose clients do not reach the new code. */
+  oldClients: readonly string[]
   /** The files in the bundle, largest first. */
   contents: BuiltFile[]
   /** Why the upgrade was packed without a rollback. It is set only if the author can fix the cause. */
@@ -441,5 +443,6 @@ export async function packBuilt(
   const untried = [...built.untried].flatMap(([name, notes]) =>
     options.checked?.classes.includes(name) === true ? [] : notes
   )
-  return { path: out, hash, manifest, warnings: [...warnings, ...detours, ...built.warnings, ...untried], contents }
+  const all = [...warnings, ...detours, ...built.warnings, ...untried]
+  return { path: out, hash, manifest, warnings: all, oldClients: built.oldClients ?? [], contents }
 }

@@ -9,6 +9,8 @@ import { extractDeclarations } from './declarations.ts'
 export interface BundledTypes {
   /** The contents of each declaration file, by its path in the bundle. */
   files: Map<string, Uint8Array>
+  /** The methods whose types are not fully declared, by class. */
+  untyped: Map<string, string[]>
   notes: string[]
 }
 
@@ -23,6 +25,7 @@ export function bundledTypes(
   interfaceOf: (module: string) => Interface | undefined
 ): BundledTypes {
   const files = new Map<string, Uint8Array>()
+  const untyped = new Map<string, string[]>()
   const notes: string[] = []
   for (const { to, object, access } of classes) {
     const declared = interfaceOf(object)
@@ -32,6 +35,10 @@ export function bundledTypes(
     const methods = methodsForClients(declared, access).map(({ name }) => name)
     const { text, unknown } = extractDeclarations(path, to, methods)
     files.set(typesFile(to), new TextEncoder().encode(text))
+    untyped.set(
+      to,
+      unknown.map(({ method }) => method)
+    )
     if (unknown.length === 0 || !/\.[cm]?ts$/.test(path)) continue
     const causes = [...Map.groupBy(unknown, ({ why }) => why)].map(
       ([why, some]) => `${some.map(({ method }) => method).join(', ')} (${why})`
@@ -40,5 +47,5 @@ export function bundledTypes(
       `${to}: clients get "unknown" for types that pack cannot determine: ${causes.join(', ')}. Declare these types in ${object}`
     )
   }
-  return { files, notes }
+  return { files, untyped, notes }
 }

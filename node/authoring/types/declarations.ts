@@ -293,7 +293,8 @@ function findMethod(found: Found | Missing, method: string): { module: SourceMod
   // If the method is overloaded, use the first overload. Callers do not see the signature of the implementation.
   const own = members.find((one) => one.type === 'TSDeclareMethod') ?? members[0]
   if (own !== undefined) return { module, node: own }
-  return node.superClass?.type === 'Identifier' ? findMethod(module.find(node.superClass.name), method) : undefined
+  const base = node.superClass?.type === 'TSAsExpression' ? node.superClass.expression : node.superClass
+  return base?.type === 'Identifier' ? findMethod(module.find(base.name), method) : undefined
 }
 
 type Name = Extract<Node, { type: 'Identifier' }>

@@ -67,6 +67,11 @@ async function checkBeforePacking(
     throw new Refusal('CheckFailed', `${what} violates its specification: ${historyText(wrong)}`, {
       fix: [
         option('inspect', null, step('see the details', again)),
+        option(
+          'repair',
+          'if the behaviour changes on purpose',
+          step('remove "spec" from upgrade.ts, or update its models')
+        ),
         option('force', 'to pack the upgrade anyway', step('pass --no-check'))
       ]
     })
@@ -256,7 +261,7 @@ export function describePacked(packed: CheckedUpgrade): Answer {
       `checked: ${checked.classes.join(', ')}, ${checked.histories} histories, ${checked.calls} calls, nothing wrong`,
       ...hints
     )
-  lines.push(...chains.flatMap(chainLines), contentsText(contents), ...noteLines(warnings))
+  lines.push(...chains.flatMap(chainLines), contentsText(contents), ...noteLines([...warnings, ...packed.oldClients]))
   const { errors: typeErrors, unchecked } = types
   for (const text of typeErrors.slice(0, SHOWN_TYPE_ERRORS)) lines.push(`type error: ${text}`)
   if (typeErrors.length > SHOWN_TYPE_ERRORS) lines.push(`and ${typeErrors.length - SHOWN_TYPE_ERRORS} more type errors`)

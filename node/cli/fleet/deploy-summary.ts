@@ -8,6 +8,7 @@ import { peerArgument } from '../../operator/peer-remedies.ts'
 import { listRehearsals, type PeerRehearsal } from '../../operator/rehearsal-status.ts'
 import type { Forecast, Status } from '../../operator/status.ts'
 import type { CheckedUpgrade } from '../authoring/pack.ts'
+import { noteLines } from '../command-output.ts'
 import { listFindings, listGaps } from './rehearsal-verdict.ts'
 
 /** What was observed about a version, and what was not. Each list has its most important item first. */
@@ -46,7 +47,7 @@ export function formatEvidence(all: readonly Evidence[], room: number): string[]
 }
 
 /** Summarizes the checks on this machine. They do not run programs and servers, which is not worth a remark. */
-export function summarizeChecks({ manifest, chains, types, hints }: CheckedUpgrade): Evidence {
+export function summarizeChecks({ manifest, chains, types, hints, oldClients }: CheckedUpgrade): Evidence {
   const evidence: Required<Evidence> = { checked: [], unchecked: [], urgent: [], notes: [] }
   for (const { className, compared, methods, gaps, findings } of chains) {
     if (manifest.classes.some((one) => one.to === className && isProgram(one))) continue
@@ -60,6 +61,7 @@ export function summarizeChecks({ manifest, chains, types, hints }: CheckedUpgra
   if (types.unchecked !== undefined && types.isOptional !== true)
     evidence.unchecked.push(`the types, because ${types.unchecked}`)
   evidence.notes.push(...types.errors.map((one) => `type error in ${one}`), ...hints)
+  evidence.urgent.push(...noteLines(oldClients))
   return evidence
 }
 
