@@ -1,6 +1,6 @@
 /** Runs the commands of the pages on roll-outs and incidents on real peers, and checks the effects that the pages describe. */
 import assert from 'node:assert/strict'
-import { mkdir, readFile, rename, rm, symlink, writeFile } from 'node:fs/promises'
+import { mkdir, readFile, rm, symlink, writeFile } from 'node:fs/promises'
 import { resolve } from 'node:path'
 import { commandsUnder } from '../../scripts/src/hosts/site.ts'
 import { until } from '../harness/fleet.ts'
@@ -126,9 +126,6 @@ describe('the pages on roll-outs and incidents', function () {
   it('a second class is added, and a class continues without its old sources', async () => {
     await begin('shop-1')
     await run('upstart init mail --class Outbox')
-    await rename(fleet.path('mail/v1'), fleet.path('mail/v2'))
-    await edit('mail/v2/upgrade.ts', 'version: 1', 'version: 2')
-    await edit('mail/v2/upgrade.ts', 'Outbox: { ', 'Outbox: { new: true, ')
     await run('upstart deploy mail')
     for (const path of ['shop/v1', 'shop/v1.upgrade']) await rm(fleet.path(path), { recursive: true })
     await run('upstart init shop --running --class Cart')

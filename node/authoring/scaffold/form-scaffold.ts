@@ -5,9 +5,13 @@ import type { Interface } from '../../../src/upgrade/manifest.ts'
 import { acceptsRequests } from '../../library/forms/requests.ts'
 import { ownText, usesFiles } from '../pack/former-code.ts'
 import {
+  CHANGES_FIELD,
+  FORMER_BASE,
   type FormBase,
   fileNameOf,
+  formerImports,
   type GeneratedClasses,
+  INHERITS,
   modelSources,
   permissionFields,
   type Running,
@@ -47,18 +51,19 @@ function formatFormedUpgrade({ name, models, ways, ...permissions }: Running): s
   const file = fileNameOf(name)
   return `    ${name}: {
       object: './${file}.ts',${waysField(file, ways, true)}
+${CHANGES_FIELD}
 ${models === null ? '' : `      spec: './${file}-spec.ts',\n`}${permissionFields(permissions)}${scheduleField(permissions)}
     }`
 }
 
 const classWithForm = ({ name, code, form }: Running): string => `import { nextForm } from 'upstart-peer/forms'
-import Former from '${code}'
+${formerImports(code)}
 
-/** Inherits every method of the previous version. Override the methods that change, and add new methods to \`static methods\`. */
-export default class ${name} extends Former {
+/** ${INHERITS} */
+export default class ${name} extends ${FORMER_BASE} {
   /**
    * Describes how the entries of \`context.state\` differ from the previous version's. The adapters, the migration and the rollback
-   * are derived from it. See docs/tasks/migrations.md.
+   * are derived from it. While it is empty and no signature changes, existing clients run this class. See docs/tasks/migrations.md.
    */
   static ${form?.hasForm === true ? 'override ' : ''}form = nextForm(Former, {})
   static override methods = { ...Former.methods } as const

@@ -2,28 +2,30 @@
 import type { Interface } from '../../../src/upgrade/manifest.ts'
 import { Replicated } from '../../library/replicated/replicated.ts'
 import {
+  CHANGES_FIELD,
+  FORMER_BASE,
   fileNameOf,
+  firstUpgradeFile,
+  formerImports,
   type GeneratedClasses,
+  INHERITS,
   literal,
   permissionFields,
   type Running,
   type Sources,
   scheduleField,
   specification,
-  upgradeFile,
   waySources,
   waysField
 } from './scaffold.ts'
 
 export const isReplicated = ({ methods }: Interface): boolean => Object.hasOwn(methods, 'replicaVote')
 
-/** Generates version 1, whose classes store named strings on a majority of their replica group. */
-export function firstReplicated(classes: readonly string[]): Sources {
-  const named = classes.map(
-    (name) => `    ${name}: { object: './${fileNameOf(name)}.ts', access: amongMembers('${name}') }`
-  )
-  const sources: Sources = { 'upgrade.ts': upgradeFile(1, 'the first version', named) }
-  for (const name of classes) sources[`${fileNameOf(name)}.ts`] = firstClass(name)
+/** Generates the first version of classes that store named strings on a majority of their replica group. */
+export function firstReplicated(classes: readonly string[], version = 1): Sources {
+  const accessOf = (name: string): string => `, access: amongMembers('${name}')`
+  const sources: Sources = { 'upgrade.ts': firstUpgradeFile(classes, version, accessOf) }
+  for (const name of classes) sources[`${fileNameOf(name)}.ts`] = firstClass(name, version)
   sources['models.ts'] =
     `/** The models of the classes, as plain values. "upstart check" tests the code of the next version against them. */
 import { alike, defineType, oneOf } from 'upstart-peer/spec'
@@ -36,13 +38,16 @@ ${classes.map(formatModel).join('')}`
   return sources
 }
 
-const firstClass = (name: string): string => `import { mutator, observer, Replicated } from 'upstart-peer/replicated'
+const firstClass = (
+  name: string,
+  version: number
+): string => `import { mutator, observer, Replicated } from 'upstart-peer/replicated'
 
 /** The stored values survive the loss of any one member of the replica group. See docs/tasks/replication.md. */
 export default class ${name} extends Replicated<string> {
   static override methods = { ...Replicated.methods, put: mutator, remove: mutator, get: observer }
   /** The version at which the members call each other. It must be the oldest version that any member may run. */
-  static override calls = { ${name}: 1 }
+  static override calls = { ${name}: ${version} }
 
   async put(name: string, text: string): Promise<void> {
     await this.change(name, () => [text, null])
@@ -89,16 +94,13 @@ import Answering from '${module}'
 export default simulationOf(Answering)
 `
 
-const nextClass = (
-  { name, code, interface: { calls } }: Running,
-  version: number
-): string => `import Former from '${code}'
+const nextClass = ({ name, code, interface: { calls } }: Running, version: number): string => `${formerImports(code)}
 
 /**
- * Inherits every method of the previous version. Override the methods that change, and add new methods to \`static methods\`.
+ * ${INHERITS}
  * Members of both versions share the same values. If this version stores them in a different format, it needs a \`static form\` (docs/tasks/replication.md).
  */
-export default class ${name} extends Former {
+export default class ${name} extends ${FORMER_BASE} {
   static override methods = { ...Former.methods }
   /** Keep this at the oldest version that any member may run. A later version can raise it once all members run version ${version}. */
   static override calls = ${literal(calls)}
@@ -114,6 +116,7 @@ function formatReplicatedUpgrade({ name, models, ways, access, ...permissions }:
       object: './${file}.ts',${waysField(file, ways)}
       future: './future-${file}.ts',
       past: './past-${file}.ts',
+${CHANGES_FIELD}
 ${models === null ? '' : `      spec: './${file}-spec.ts',\n`}      access: ${allowed},
 ${permissionFields({ needs: permissions.needs })}${scheduleField(permissions)}
     }`

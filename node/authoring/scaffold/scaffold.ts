@@ -4,11 +4,12 @@
  * R2).
  */
 
+import { formatSome } from '../../../src/format.ts'
 import { HTTP_METHOD } from '../../../src/http-method.ts'
 import type { ClassUpgrade, Interface, MethodDeclaration } from '../../../src/upgrade/manifest.ts'
 import type { ObjectProgram, TransformProgram } from '../../../src/upgrade/program.ts'
+import { AMONG_MEMBERS } from '../../../src/versions/form-methods.ts'
 import type { MigrationStep } from '../../library/forms/in-steps.ts'
-import { AMONG_MEMBERS } from '../types/client-plan.ts'
 
 /** The facts about a class that determine how the form of its next version is generated (see `form-scaffold.ts`). */
 export interface FormBase {
@@ -59,10 +60,20 @@ ${classes.join(',\n')}
 `
 }
 
-/** Generates version 1, whose classes store named strings. */
-export function firstVersion(classes: readonly string[]): Sources {
-  const named = classes.map((name) => `    ${name}: { object: './${fileNameOf(name)}.ts' }`)
-  const sources: Sources = { 'upgrade.ts': upgradeFile(1, 'the first version', named) }
+/** Returns the upgrade.ts that introduces classes. @param fieldsOf returns further fields of a class, each after a comma */
+export function firstUpgradeFile(
+  classes: readonly string[],
+  version: number,
+  fieldsOf = (_name: string) => ''
+): string {
+  const isNew = version === 1 ? '' : 'new: true, '
+  const named = classes.map((name) => `    ${name}: { ${isNew}object: './${fileNameOf(name)}.ts'${fieldsOf(name)} }`)
+  return upgradeFile(version, version === 1 ? 'the first version' : `add ${formatSome(classes)}`, named)
+}
+
+/** Generates the first version of classes that store named strings. */
+export function firstVersion(classes: readonly string[], version = 1): Sources {
+  const sources: Sources = { 'upgrade.ts': firstUpgradeFile(classes, version) }
   for (const name of classes) sources[`${fileNameOf(name)}.ts`] = firstClass(name)
   sources['models.ts'] =
     `/** The models of the classes, as plain values. "upstart check" tests the code of the next version against them. */
@@ -265,10 +276,20 @@ ${permissionFields(permissions)}${scheduleField(permissions)}
     }`
 }
 
-const nextClass = ({ name, code }: Running): string => `import Former from '${code}'
+/** Returns the imports with which a class extends its previous version. */
+export const formerImports = (code: string): string =>
+  `import type { Extendable } from 'upstart-peer'\nimport Former from '${code}'`
+export const FORMER_BASE = '(Former as Extendable<typeof Former>)'
+export const INHERITS =
+  'Inherits every method of the previous version. Override the methods that change, and add, rename or remove methods in `static methods`.'
+/** The clients of earlier versions run the new code, so the check refuses a change of behaviour that is not declared. */
+export const CHANGES_FIELD = `      // List the methods whose behaviour changes on purpose, as in a bug fix:
+      // changes: ['METHOD'],`
 
-/** Inherits every method of the previous version. Override the methods that change, and add new methods to \`static methods\`. */
-export default class ${name} extends Former {
+export const nextClass = ({ name, code }: Pick<Running, 'name' | 'code'>): string => `${formerImports(code)}
+
+/** ${INHERITS} */
+export default class ${name} extends ${FORMER_BASE} {
   static override methods = { ...Former.methods } as const
 }
 `

@@ -102,7 +102,7 @@ export const initCommand = defineCommand<InitOptions>({
   examples: {
     'init --app --one': 'write the service file of the application in this directory, for a single instance',
     'init shop': 'create version 1 of a service in shop/v1',
-    'init shop --class Cart': 'create version 1 with a class named Cart',
+    'init shop --class Cart': "create a class named Cart, as version 1 or as the fleet's next version",
     'init shop --parent v1.upgrade': 'create version 2 from the interface and code of version 1',
     'init shop --again 2': 'after "upstart undo", copy version 2 into a new version so that you can fix the code',
     'init --service /srv/notes': 'create version 1 from an existing service',
@@ -152,6 +152,10 @@ export const initCommand = defineCommand<InitOptions>({
           collect
         )
         .option('--running', "download the fleet's upgrade files, and generate the next version")
+        .option(
+          '--migration',
+          'with --parent or --running: generate a migration, its reverse and both adapters, for a change that no form can describe'
+        )
         .option('--latest', "with --running: use the newest versions of the recipe's packages that the hosts offer")
         .option(
           '--undo',

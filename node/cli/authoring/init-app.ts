@@ -15,7 +15,7 @@ import { checkClassName, type ServiceOptions } from './init-service.ts'
 /** The options that describe numbered directories, or a service that is already running. */
 const FOREIGN = [
   ...['replicated', 'server', 'manage', 'parent', 'running', 'latest', 'undo', 'again', 'repack', 'client'],
-  ...['service', 'port', 'network', 'pid', 'unit', 'env', 'include']
+  ...['migration', 'service', 'port', 'network', 'pid', 'unit', 'env', 'include']
 ]
 
 async function chooseHosts({ one, eachHost }: ServiceOptions, terminal: Terminal): Promise<string | undefined> {

@@ -109,13 +109,18 @@ function addModules(plan: ClientPlan, texts: Map<string, string>, directory: str
   ]
 }
 
-/** Returns the classes that `--class` selects, or all known classes without that option. */
-export function selectClasses(wanted: readonly string[] | undefined, known: readonly string[]): readonly string[] {
+/** Returns the classes that `--class` selects, or all known classes without that option. @param fix the advice for a name that is not a typo */
+export function selectClasses(
+  wanted: readonly string[] | undefined,
+  known: readonly string[],
+  fix?: string
+): readonly string[] {
   const unknown = wanted?.find((name) => !known.includes(name))
   if (unknown === undefined) return wanted ?? known
   throw new Refusal(
     'UnknownClass',
-    `--class ${unknown}: there is no such service; the known services are ${known.join(', ')}${didYouMean(unknown, known)}`
+    `--class ${unknown}: there is no such service; the known services are ${known.join(', ')}${didYouMean(unknown, known)}`,
+    { fix: didYouMean(unknown, known) === '' ? fix : undefined }
   )
 }
 

@@ -1,5 +1,5 @@
 /**
- * Inspects the fleet before `upstart init` adds an existing service to it. This covers the fleet's existing versions
+ * Inspects the fleet before `upstart init` adds a service to it. This covers the fleet's existing versions
  * and the peer installed on this host.
  */
 
@@ -11,7 +11,7 @@ import type { HostSetup } from '../../authoring/scaffold/running-service.ts'
 import { type InstalledPeer, readInstalledPeer } from '../../fleet/installed-peer.ts'
 import { canConnect, fetchStatus } from '../connection.ts'
 import { findConfigurationFile } from '../host-defaults.ts'
-import { type History, historyOfFiles, historyOfFleet, type InitRun } from './init-history.ts'
+import { type History, type HistoryOptions, historyOfFiles, historyOfFleet, type InitRun } from './init-history.ts'
 
 /** Returns the peer that `scripts/deploy/install` has set up on this host, or undefined if there is none or it has no root yet. */
 export function findInstalledPeer(): InstalledPeer | undefined {
@@ -20,15 +20,21 @@ export function findInstalledPeer(): InstalledPeer | undefined {
   return installed === undefined || installed instanceof Refusal || !existsSync(installed.root) ? undefined : installed
 }
 
-/** Finds the existing versions of the fleet. The result has no paths if the service becomes version 1. */
-export async function findHistory(run: InitRun, upgrades: string): Promise<History> {
+/**
+ * Finds the existing versions of the fleet. The result has no paths if the service becomes version 1, or if `deploy` will fetch them.
+ * @param again how to repeat the command if the fleet cannot be queried now
+ */
+export async function findHistory(
+  run: InitRun<HistoryOptions & { contextFile?: string }>,
+  upgrades: string,
+  again = 'with --running or --parent'
+): Promise<History> {
   const { connect, options } = run
-  const { root, parent, running } = options
+  const { root, parent, running, contextFile } = options
   if (running === true) return await historyOfFleet(run, upgrades)
   if (parent !== undefined) return await historyOfFiles(run, parent)
   const none: History = { paths: [], rivals: [], status: undefined, notes: [] }
-  const advice =
-    'If the fleet already has a version, delete the generated files and run this command again with --running or --parent'
+  const advice = `If the fleet already has a version, delete the generated files and run this command again ${again}`
   const unknown = (why: string): History => ({ ...none, notes: [`${why}. ${advice}`] })
   if (!canConnect(options))
     return root === undefined && findInstalledPeer() === undefined
@@ -36,6 +42,7 @@ export async function findHistory(run: InitRun, upgrades: string): Promise<Histo
       : unknown('the fleet was not queried, because no peer was specified')
   const status = await fetchStatus(connect, options).catch(toRefusal)
   if (status instanceof Refusal) return unknown(`the fleet could not be queried (${status.problem})`)
+  if (contextFile !== undefined) return { ...none, status }
   return status.log.length === 0 ? none : await historyOfFleet(run, upgrades)
 }
 

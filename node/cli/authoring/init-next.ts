@@ -10,6 +10,12 @@ import { findServer } from '../../../src/upgrade/server.ts'
 import { isProgram } from '../../authoring/pack/former-code.ts'
 import { type Parent, readParents } from '../../authoring/pack/parent-files.ts'
 import { canHaveForms, formedClasses, repackedVersion } from '../../authoring/scaffold/form-scaffold.ts'
+import {
+  listOlderAdapters,
+  type MigratedClass,
+  migratedClasses,
+  olderFile
+} from '../../authoring/scaffold/migration-scaffold.ts'
 import { isReplicated, replicatedClasses } from '../../authoring/scaffold/replicated-scaffold.ts'
 import {
   fileNameOf,
@@ -43,6 +49,7 @@ import { chooseService, type ServiceDirectories } from './service-directories.ts
 export interface NextOptions {
   class?: string[]
   repack?: boolean
+  migration?: boolean
   undo?: boolean
   again?: number
   latest?: boolean
@@ -56,11 +63,15 @@ export interface Groundwork extends History {
   directories: ServiceDirectories
 }
 
-function repeatIn(service: string, { again, undo, repack, latest, class: names = [] }: NextOptions): RemedyCommand {
+function repeatIn(
+  service: string,
+  { again, undo, repack, migration, latest, class: names = [] }: NextOptions
+): RemedyCommand {
   if (again !== undefined) return upstart`init ${service} --again ${again}`
   const flags = [
     ...(undo ? ['--undo'] : []),
     ...(repack ? ['--repack'] : []),
+    ...(migration ? ['--migration'] : []),
     ...(latest ? ['--latest'] : []),
     ...names.flatMap((name) => ['--class', name])
   ]
@@ -248,17 +259,55 @@ function listUnwrittenWays(directory: string, { running, programs, servers }: Ne
   ]
 }
 
+/** Generates the sources for `--migration`. @throws Refusal unless all services are classes that keep their own data */
+async function planMigration(
+  { paths, status }: Groundwork,
+  { running, programs, servers }: NextClasses,
+  classes: ReadonlyMap<string, RunningClass>,
+  { version, directory }: { version: number; directory: string }
+): Promise<{ sources: Sources; notes: string[] }> {
+  const replicated = running.find((one) => isReplicated(one.interface))
+  if (replicated !== undefined)
+    throw new Refusal('Usage', `${replicated.name} is replicated, so it cannot have a migration`, {
+      fix: 'omit --migration, and give the class a form (docs/tasks/replication.md)'
+    })
+  const other = programs[0]?.name ?? servers[0]?.upgrade.to
+  if (other !== undefined)
+    throw new Refusal('Usage', `--migration generates the modules of a class, but ${other} is a program or a server`, {
+      fix: 'omit --migration, and name the migration in the generated upgrade.ts; or choose a class with --class'
+    })
+  const retired = status?.log.findLast((one) => one.retired)?.version ?? 0
+  const migrated: MigratedClass[] = []
+  for (const one of running)
+    migrated.push({
+      ...one,
+      older: await listOlderAdapters(classes.get(one.name)!.versions.toReversed(), paths, retired)
+    })
+  const generated = migratedClasses(version, migrated)
+  const notes = migrated.flatMap(({ name, older }) =>
+    older
+      .filter(({ untranslated }) => untranslated.length > 0)
+      .map(
+        (one) =>
+          `the clients of version ${one.version} need a translation of ${one.untranslated.join(', ')}: write it in ${join(directory, olderFile(name))}`
+      )
+  )
+  const upgrade = upgradeFile(version, `what is new in version ${version}`, generated.classes)
+  return { sources: { 'upgrade.ts': upgrade, ...generated.sources }, notes }
+}
+
 export async function planNextVersion(groundwork: Groundwork, options: NextOptions) {
   const { service, directories, status } = groundwork
   const known = { chain: await readParents(groundwork.paths), rivals: await readParents(groundwork.rivals) }
   const version = known.chain.at(-1)!.content.version + 1
   const classes = classesAfter(known.chain)
-  const wanted = selectClasses(options.class ?? (await listOwnClasses(groundwork, classes)), [...classes.keys()])
+  const named = options.class ?? (await listOwnClasses(groundwork, classes))
+  const wanted = selectClasses(named, [...classes.keys()], 'to add a new class, omit --running and --parent')
   const replacement = replacementFor(status, wanted)
   const replaced = replacement === undefined ? [] : listReplaced(known, status!, replacement)
   const notes = [...groundwork.notes, ...(status === undefined ? [] : failureNotes(status, wanted))]
   if (replaced.length > 0) {
-    if (options.repack === true) refuseUnreplaced(status, replacement)
+    if (options.repack === true || options.migration === true) refuseUnreplaced(status, replacement)
     const faulty = [...classes].filter(([, { versions }]) => versions.some(({ entry }) => entry === replaced[0]))
     checkFaultyClasses(
       faulty.map(([name]) => name),
@@ -289,20 +338,20 @@ export async function planNextVersion(groundwork: Groundwork, options: NextOptio
   }
   const isRepacked = options.repack === true && next.running.length > 0
   const unlinked = next.running.find(({ form }) => form?.acceptsRequests === false)?.name
-  if (!isRepacked && unlinked !== undefined && next.programs.length === 0 && canHaveForms(next.running))
+  const place = { version, directory: previous.directory }
+  const migration = options.migration === true ? await planMigration(groundwork, next, classes, place) : undefined
+  if (migration !== undefined) notes.push(...migration.notes)
+  else if (!isRepacked && unlinked !== undefined && next.programs.length === 0 && canHaveForms(next.running))
     notes.push(
       `version ${classes.get(unlinked)!.entry.content.version} of ${unlinked} was packed by an earlier release, so callers of version ${version} wait until a peer has upgraded; to serve them earlier, run this command with --repack and deploy that version first`
     )
+  const names = replaced.map(({ hash }) => nameEntry(hash, known))
   return {
     version,
     previous,
-    sources: isRepacked
-      ? repackedVersion(version, next.running)
-      : generateSources(
-          version,
-          next,
-          replaced.map(({ hash }) => nameEntry(hash, known))
-        ),
+    sources:
+      migration?.sources ??
+      (isRepacked ? repackedVersion(version, next.running) : generateSources(version, next, names)),
     classes: [...wanted, ...added],
     replaces: [...new Set(replaced.map(({ content }) => content.version))],
     notes: [...notes, ...listUnwrittenWays(previous.directory, next)],

@@ -22,6 +22,7 @@ import { removeTree } from '../../files/removed-trees.ts'
 import { hasFailed } from '../../operator/version-remedies.ts'
 import { unwritable } from '../../os/system-errors.ts'
 import { type Answer, noteLines, type Terminal } from '../command-output.ts'
+import { canConnect } from '../connection.ts'
 import { findUpwards } from '../fleet-selection.ts'
 import { conflict } from '../options.ts'
 import { beginAgain } from './init-again.ts'
@@ -41,7 +42,7 @@ import { type DescribedServer, describeServer } from './init-server.ts'
 import { checkClassName, isOfService, readService, type ServiceOptions } from './init-service.ts'
 import { undoSources } from './init-undo.ts'
 import { classesAfter, PreviousSources } from './previous-sources.ts'
-import { listServices, ServiceDirectories } from './service-directories.ts'
+import { findNewestVersion, listServices, ServiceDirectories } from './service-directories.ts'
 
 export interface InitOptions extends HistoryOptions, NextOptions, ServiceOptions {
   app?: boolean
@@ -54,12 +55,16 @@ export interface InitOptions extends HistoryOptions, NextOptions, ServiceOptions
 const FIRST_CLASS = 'Notes'
 const NO_SERVICE = 'none'
 
+function refuseExisting(directory: string): void {
+  if (!existsSync(directory)) return
+  throw new Refusal('Usage', `${directory} exists`, {
+    fix: 'to write the next version, pass the newest upgrade file with --parent, or use --running'
+  })
+}
+
 /** Writes the sources to a new directory, and refuses if the directory exists. */
 async function writeSources(directory: string, sources: Sources): Promise<string[]> {
-  if (existsSync(directory))
-    throw new Refusal('Usage', `${directory} exists`, {
-      fix: 'to write the next version, pass the newest upgrade file with --parent, or use --running'
-    })
+  refuseExisting(directory)
   for (const [name, text] of Object.entries(sources)) {
     const path = join(directory, name)
     await mkdir(dirname(path), { recursive: true }).catch(unwritable(path))
@@ -217,26 +222,35 @@ function buildAnswer(written: Written, steps = written.next): Answer {
 async function writeFirst(run: InitRun<InitOptions>, service: string): Promise<Answer> {
   const { options, terminal } = run
   if (options.class === undefined) {
+    // Without the name of a new class, the author has probably forgotten --running.
+    const newest = findNewestVersion(service)
+    if (newest > 0) refuseExisting(join(service, `v${newest}`))
     const running = await terminal.ask?.('directory of an existing service to start from', NO_SERVICE)
     if (running !== undefined && running !== NO_SERVICE)
       return await writeRunning({ ...run, options: { ...options, service: running } }, service)
   }
-  const directory = join(service, 'v1')
   const names = options.class ?? [(await terminal.ask?.('name of the first class', FIRST_CLASS)) ?? FIRST_CLASS]
   for (const name of names) checkClassName(name)
-  const files = await writeSources(
-    directory,
-    options.replicated === true ? firstReplicated(names) : firstVersion(names)
-  )
+  const { place, commands, notes, checkName } = await placeNewClass(run, service, 'when a peer responds')
+  for (const name of names) checkName(name)
+  const generate = options.replicated === true ? firstReplicated : firstVersion
+  const files = await writeSources(place.directory, generate(names, place.version))
   await ensurePackage(service)
-  const written = { directory, version: 1, classes: names, files, replaces: [], notes: [] }
+  const own = `the services of a fleet share one sequence of versions, so clients call ${names.join(', ')} at version ${place.version}`
+  const written = {
+    ...place,
+    classes: names,
+    files,
+    replaces: [],
+    notes: [...(canConnect(options) ? notes : []), ...(place.version > 1 ? [own] : [])]
+  }
   const hasFleet = options.root !== undefined || findInstalledPeer() !== undefined
   const steps = hasFleet ? undefined : [formatCommand(upstart`fleet new NAME --local 3`)]
-  return buildAnswer({ ...written, next: firstCommands(directory, options) }, steps)
+  return buildAnswer({ ...written, next: commands }, steps)
 }
 
 /** Returns the commands that pack and inject a version. If no fleet is known, they also create a root. */
-function firstCommands(directory: string, options: InitOptions, version = 1, parents: readonly string[] = []) {
+function firstCommands(directory: string, options: InitOptions, version: number, parents: readonly string[]) {
   const { root } = options
   const installed = root === undefined ? findInstalledPeer()?.root : undefined
   const hasFleet = root !== undefined || installed !== undefined || parents.length > 0
@@ -270,13 +284,17 @@ async function writeRunning(run: InitRun<InitOptions>, upgrades: string): Promis
 }
 
 /** Finds the version that can add a class to the fleet, and the commands that ship it. */
-async function placeNewClass(run: InitRun<InitOptions>, upgrades: string) {
-  const { paths, status, notes } = await findHistory(run, upgrades)
+async function placeNewClass(run: InitRun<InitOptions>, upgrades: string, again?: string) {
+  const { paths, status, notes } = await findHistory(run, upgrades, again)
   const files = await readParents(paths)
   refuseUnreplaced(status, replacementFor(status))
-  const version = (files.at(-1)?.content.version ?? 0) + 1
+  const version = (files.at(-1)?.content.version ?? status?.head.version ?? 0) + 1
+  const taken = [
+    ...files.flatMap(({ content }) => content.classes.map(({ to }) => to)),
+    ...(files.length > 0 ? [] : (status?.log ?? [])).flatMap(({ classes }) => classes.map(({ name }) => name))
+  ]
   const checkName = (name: string): void => {
-    if (!files.some(({ content }) => content.classes.some(({ to }) => to === name))) return
+    if (!taken.includes(name)) return
     throw new Refusal('Usage', `the fleet already has a service ${name}`, {
       fix: [
         option('repair', null, step('give the service another name with --class')),
@@ -383,7 +401,7 @@ async function writeVariables(upgrades: string, { file, text }: HostVariables, d
 
 /** @throws Refusal if the options conflict. Without this check, some of them would be silently ignored. */
 function checkOneTask(options: InitOptions): void {
-  const tasks = (['server', 'manage', 'client', 'again', 'undo', 'repack', 'latest'] as const).filter(
+  const tasks = (['server', 'manage', 'client', 'again', 'undo', 'repack', 'migration', 'latest'] as const).filter(
     (name) => options[name] !== undefined
   )
   const other = (['replicated', 'one'] as const).find((name) => options[name] !== undefined)
@@ -396,6 +414,10 @@ function checkOneTask(options: InitOptions): void {
   if (tasks.length > 1) throw conflict(`--${tasks[0]} and --${tasks[1]} cannot be used together`)
   if (options.latest === true && options.running !== true)
     throw new Refusal('Usage', '--latest updates the recipe that the fleet runs', { fix: 'add --running' })
+  if (options.migration === true && options.running !== true && options.parent === undefined)
+    throw new Refusal('Usage', '--migration generates the version that follows an existing one', {
+      fix: 'add --running'
+    })
   if (options.class !== undefined && options.again !== undefined)
     throw new Refusal('Usage', '--again always copies every service in the version', { fix: 'omit --class' })
 }

@@ -145,6 +145,12 @@ function adviseDeployFlags(error: unknown, { undoOnFailure }: DeployOptions): ne
     const fix = error.remedy!.map((one) => (one === waiver ? { ...one, steps } : one))
     throw new Refusal('CheckFailed', error.problem, { fix, cause: error })
   }
+  // The only other remedy is that of a violated specification, which no flag of `deploy` waives.
+  if (error.remedy !== undefined)
+    throw new Refusal('CheckFailed', error.problem, {
+      fix: error.remedy.filter(({ action }) => action !== 'force'),
+      cause: error
+    })
   const fix =
     'with "upstart deploy", use --no-strict to allow a change that callers notice, or --no-undo to deploy without a rollback'
   throw new Refusal('CheckFailed', error.message.replace(/\.$/, ''), { fix, cause: error })
@@ -261,6 +267,7 @@ class Deployment {
   #checkOrder(): void {
     const { service, directory, version } = this.#sources
     const head = this.#fork.branch.at(-1) ?? this.#status.head
+    this.#refuseTakenNumber(head.version + 1)
     if (version > head.version + 1)
       throw new Refusal(
         'StaleParent',
@@ -271,6 +278,18 @@ class Deployment {
             advise('repair', 'deploy that version first', upstart`deploy ${join(service, `v${head.version + 1}`)}`)
         }
       )
+  }
+
+  /** A new service has an outdated number if another service was deployed after `init` had generated it. */
+  #refuseTakenNumber(next: number): void {
+    const { service, directory, version, definition } = this.#sources
+    const known = this.#status.log.flatMap(({ classes }) => classes.map(({ name }) => name))
+    if (version >= next || definition.classes.some(({ from, to }) => from !== null || known.includes(to))) return
+    const names = definition.classes.map(({ to }) => to).join(', ')
+    const flag = version === 1 ? `, and add "new: true" to ${names} there` : ''
+    throw new Refusal('StaleParent', `${names} is new, but another service has taken version ${version}`, {
+      fix: `rename ${directory} to ${join(service, `v${next}`)}, write "version: ${next}" in its definition${flag}`
+    })
   }
 
   /** If the directory is named after the version that the fleet needs next, only the number in its definition is wrong. */

@@ -28,6 +28,15 @@ describe('upstart init', function () {
     return JSON.parse(out)
   }
 
+  /** Generates version 1, as in a fleet that has no version yet. */
+  const initFirst = async (line: string): Promise<any> => {
+    const { status } = fleet
+    fleet.status = { ...status, head: { ...status.head, version: 0 }, log: [] }
+    return await json(line).finally(() => {
+      fleet.status = status
+    })
+  }
+
   before(async () => {
     directory = await mkdtemp(join(tmpdir(), 'upstart-init-'))
     fleet = new FakeFleet()
@@ -42,7 +51,7 @@ describe('upstart init', function () {
   })
 
   it('generates a first and a second version, with a specification that is checked @long', async () => {
-    const first = await json('init shop --class Cart --class PriceList')
+    const first = await initFirst('init shop --class Cart --class PriceList')
     assert.deepEqual([first.version, first.classes], [1, ['Cart', 'PriceList']])
     const cart = join(directory, 'shop/v1/cart.ts')
     // A class that keeps files cannot use forms.
@@ -58,7 +67,7 @@ describe('upstart init', function () {
   })
 
   it('generates forms for classes that keep all their data in `context.state` @long', async () => {
-    await json('init plain --class Cart')
+    await initFirst('init plain --class Cart')
     await json('pack plain/v1 --sign me -o plain1.upgrade')
     const next = await json('init plain --parent plain1.upgrade')
     assert.deepEqual(next.files, ['cart-spec.ts', 'cart.ts', 'models.ts', 'upgrade.ts'])
@@ -114,7 +123,7 @@ describe('upstart init', function () {
   })
 
   it('keeps the access lists, and pack reports what a version allows in addition', async () => {
-    await json('init bank --class Vault')
+    await initFirst('init bank --class Vault')
     const upgrade = async (version: number, edit: (text: string) => string) => {
       const path = join(directory, `bank/v${version}/upgrade.ts`)
       await writeFile(path, edit(await readFile(path, 'utf8')))
@@ -307,7 +316,7 @@ export default ({ to, future, new: next }: TransformContext): void => {
   it('overwrites nothing, and suggests corrections @long', async () => {
     const before = await readdir(join(directory, 'shop/v1'))
     const again = await upstart('init shop')
-    assert.match(again.error, /^upstart: Usage: shop\/v1 exists; .*--parent/)
+    assert.match(again.error, /^upstart: Usage: shop\/v2 exists; .*--parent/)
     assert.deepEqual(await readdir(join(directory, 'shop/v1')), before)
     assert.match((await upstart('init shop/v1')).error, /Usage: shop\/v1 .*: shop$/m)
     assert.match((await upstart('init shop --class cart')).error, /Usage: --class cart: /)
