@@ -120,6 +120,12 @@ export class FleetContext {
     return this.#fields.hosts.filter(({ removed }) => removed !== true)
   }
 
+  /** Whether the hosts are the peers that `fleet new --local` has started on this machine. */
+  get isPractice(): boolean {
+    const { hosts } = this
+    return hosts.length > 0 && hosts.every(({ name, ssh }) => ssh === undefined && existsSync(this.pathOf(name)))
+  }
+
   get removedHosts(): FleetHost[] {
     return this.#fields.hosts.filter(({ removed }) => removed === true)
   }

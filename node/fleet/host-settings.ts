@@ -84,6 +84,11 @@ export class RequestedSettings {
     return new RequestedSettings(Object.fromEntries(given), new Set(additions))
   }
 
+  /** Returns the same request with other values. */
+  withValues(given: Changes): RequestedSettings {
+    return new RequestedSettings(given, this.#additions)
+  }
+
   has(name: FieldName): boolean {
     return name in this.given
   }

@@ -7,6 +7,8 @@ import { closeSync, existsSync, openSync, readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal } from '../../src/errors.ts'
+import { readConfiguration } from '../config/configuration-loader.ts'
+import type { Configuration } from '../config/settings.ts'
 import { SPEED_VARIABLE } from '../config/test-speed.ts'
 import { removeFile } from '../files/removed-trees.ts'
 import { writeWhole } from '../files/whole-file.ts'
@@ -18,9 +20,13 @@ const START_MS = 120_000
 /** How long to wait for a peer to exit. A peer waits for its servers to stop, and their recipes may allow several minutes for that. */
 const STOP_MS = 330_000
 
+const NEW_FILE = '# The settings of a practice peer. Change them with "upstart host add --set".\nlogLevel: info\n'
+
 interface RecordedProcess {
   pid: number
   started: string | null
+  /** The settings with which it started. Releases up to 0.4.0 gave their peers no configuration file. */
+  settings?: Configuration
 }
 
 async function identify(pid: number): Promise<string | null> {
@@ -32,6 +38,8 @@ export class LocalPeer {
   readonly data: string
   readonly log: string
   readonly ticket: string
+  /** The peer's configuration file, which has the settings from `--set`. */
+  readonly file: string
   /** The file that receives the peer's stdout. Its first line contains the peer's addresses. */
   readonly #output: string
   readonly #record: string
@@ -41,6 +49,7 @@ export class LocalPeer {
     this.data = data
     this.log = `${data}.log`
     this.ticket = `${data}.ticket`
+    this.file = `${data}.yaml`
     this.#output = `${data}.out`
     this.#record = `${data}.process`
   }
@@ -49,9 +58,27 @@ export class LocalPeer {
     return (await this.#findProcess()) !== undefined
   }
 
+  readFile(): Buffer {
+    return existsSync(this.file) ? readFileSync(this.file) : Buffer.from(NEW_FILE)
+  }
+
+  /** Returns the settings in the configuration file, with the defaults of the others. @throws Refusal if the file is invalid */
+  async readSettings(): Promise<Configuration> {
+    const args = ['--data=data', '--root=root', ...(existsSync(this.file) ? ['--config', this.file] : [])]
+    return ((await readConfiguration(args)) as { configuration: Configuration }).configuration
+  }
+
+  /** Returns the settings with which the peer was last started, or undefined if it does not read its configuration file. */
+  readStartSettings(): Configuration | undefined {
+    return this.#readRecord()?.settings
+  }
+
   /** Starts the peer on a free port of the loopback interface. */
   async start(root: string, flags: readonly string[]): Promise<void> {
-    const files = ['--data', resolve(this.data), '--root', resolve(root), '--ticket', resolve(this.ticket)]
+    if (!existsSync(this.file)) await writeWhole(this.file, this.readFile())
+    const settings = await this.readSettings()
+    const paths = { data: this.data, root, ticket: this.ticket, config: this.file }
+    const files = Object.entries(paths).flatMap(([flag, path]) => [`--${flag}`, resolve(path)])
     const program = join(PACKAGE_DIRECTORY, 'node/bin/upstart-peer.js')
     // The user's `UPSTART_` variables are removed, because they may be meant for a different peer.
     const env = Object.fromEntries(
@@ -62,7 +89,7 @@ export class LocalPeer {
     const child = spawn(process.execPath, args, { env, detached: true, stdio: ['ignore', ...outputs] })
     child.unref()
     for (const descriptor of outputs) closeSync(descriptor)
-    const record: RecordedProcess = { pid: child.pid!, started: await identify(child.pid!) }
+    const record: RecordedProcess = { pid: child.pid!, started: await identify(child.pid!), settings }
     await writeWhole(this.#record, Buffer.from(JSON.stringify(record)))
   }
 
@@ -90,9 +117,12 @@ export class LocalPeer {
     return pid !== undefined
   }
 
+  #readRecord(): RecordedProcess | undefined {
+    return existsSync(this.#record) ? (JSON.parse(readFileSync(this.#record, 'utf8')) as RecordedProcess) : undefined
+  }
+
   async #findProcess(): Promise<number | undefined> {
-    if (!existsSync(this.#record)) return undefined
-    const { pid, started } = JSON.parse(readFileSync(this.#record, 'utf8')) as RecordedProcess
-    return started !== null && started === (await identify(pid)) ? pid : undefined
+    const record = this.#readRecord()
+    return record?.started != null && record.started === (await identify(record.pid)) ? record.pid : undefined
   }
 }

@@ -2,9 +2,6 @@
  * Follows a page that was written for real hosts on a practice fleet. Only `fleet new`, `host add`, `ssh` and the names of the
  * hosts are translated, and every other command runs as the page shows it.
  */
-import { join } from 'node:path'
-import { FleetContext } from '../../node/fleet/context-file.ts'
-import { LocalPeer } from '../../node/fleet/local-peer.ts'
 import { freePort } from '../harness/free-port.ts'
 import { type Block, commandsOf } from './pages.ts'
 import type { Reader } from './reader.ts'
@@ -12,8 +9,8 @@ import type { Reader } from './reader.ts'
 export class PracticeHosts {
   readonly #reader: Reader
   readonly #hosts: readonly string[]
-  /** The `--set` options of all `host add` commands so far. */
-  readonly #settings: { flag: string; value: string }[] = []
+  /** The name of the fleet, after which its peers are named. */
+  #fleet = ''
   /** Maps each `HOST:PORT` of the page to a free port of the loopback interface. */
   readonly #ports = new Map<string, number>()
 
@@ -44,34 +41,24 @@ export class PracticeHosts {
   }
 
   #translate(command: string, onHost: (command: string) => string): string {
-    if (command.startsWith('upstart fleet new ')) return `${command} --local ${this.#hosts.length}`
+    const [, fleet] = /^upstart fleet new (\S+)$/.exec(command) ?? []
+    if (fleet !== undefined) {
+      this.#fleet = fleet
+      return `${command} --local ${this.#hosts.length}`
+    }
     const [, remote] = /^ssh \S+ sudo (.+)$/.exec(command) ?? []
     if (remote !== undefined) return onHost(remote)
     return [...this.#ports].reduce((text, [address, port]) => text.replaceAll(address, `127.0.0.1:${port}`), command)
   }
 
-  /** Restarts the peers with the settings of a `host add` command, which a practice fleet does not accept. */
+  /** Gives the settings of a `host add` command to each peer separately, because the test needs ports that are free. */
   async #configure(command: string): Promise<void> {
-    for (const [, flag, value] of command.matchAll(/--set ([\w-]+)\+?=(\S+)/g))
-      this.#settings.push({ flag: flag!, value: value! })
-    const context = await FleetContext.read(join(this.#reader.directory, 'upstart-fleet.yaml'))
-    const group = context.name
-    const peers = this.#hosts.map((_, index) => new LocalPeer(context.pathOf(`${group}-${index + 1}`)))
-    await Promise.all(peers.map((peer) => peer.stop()))
-    const bootstrap: string[] = []
-    for (const [index, peer] of peers.entries()) {
-      const name = `${group}-${index + 1}`
-      const flags = ['--name', name, '--group', group, ...bootstrap]
-      for (const { flag, value } of this.#settings) {
-        const [, service, port] = /^(.+)=0\.0\.0\.0:(\d+)$/.exec(value) ?? []
-        const local = port && `${service}=127.0.0.1:${await this.portOf(this.#hosts[index]!, port)}`
-        flags.push(`--${flag}`, local ?? value)
-      }
-      await peer.start(context.root, flags)
-      const address = await peer.readAddress()
-      bootstrap.push('--bootstrap', address)
-      await context.saveHosts({ name, address, group })
+    for (const [index, host] of this.#hosts.entries()) {
+      let settings = command.slice(command.indexOf('--set '))
+      for (const [address, port] of settings.matchAll(/0\.0\.0\.0:(\d+)/g))
+        settings = settings.replace(address, `0.0.0.0:${await this.portOf(host, port!)}`)
+      const text = `$ upstart host add ${this.#fleet}-${index + 1} ${settings}\n…`
+      await this.#reader.run({ language: 'sh', info: '', line: 0, text })
     }
-    await this.#reader.run({ language: 'sh', info: '', line: 0, text: `$ upstart wait --peers ${peers.length}\n…` })
   }
 }

@@ -21,7 +21,12 @@ const NEEDED_RELEASE = [0, 5] as const
 
 const namesOf = (peers: readonly PeerStatus[]): string => formatSome(peers.map(nameOf).sort())
 
-function chooseOne({ settings, placeOf }: ServiceFile, known: readonly PeerStatus[], object: string): PeerStatus {
+function chooseOne(
+  { settings, placeOf }: ServiceFile,
+  known: readonly PeerStatus[],
+  object: string,
+  defaultPeer?: string
+): PeerStatus {
   const label = fileNameOf(settings.name)
   const hasData = ({ objects }: PeerStatus): boolean => (objects[object]?.version ?? 0) > 0
   const peers = known.filter((peer) => !isGone(peer))
@@ -53,7 +58,7 @@ function chooseOne({ settings, placeOf }: ServiceFile, known: readonly PeerStatu
       `the data of ${settings.name} is on ${nameOf(former)}, which is no longer in the fleet, so the service would start empty`,
       { fix: advise('repair', 'to start it empty, choose a host', upstart`host add HOST --set label+=${label}=here`) }
     )
-  const [only, ...others] = holders.length === 1 ? holders : peers
+  const [only, ...others] = holders.length === 1 ? holders : peers.filter(({ peer }) => peer === (defaultPeer ?? peer))
   if (only === undefined || others.length > 0)
     throw new Refusal(
       'Usage',
@@ -69,9 +74,14 @@ function chooseOne({ settings, placeOf }: ServiceFile, known: readonly PeerStatu
  * @param object the name that the service has across all of its versions
  * @throws Refusal if the service is for one host, and it is not clear for which
  */
-export function chooseHosts(service: ServiceFile, known: readonly PeerStatus[], object: string): ReleaseHosts {
+export function chooseHosts(
+  service: ServiceFile,
+  known: readonly PeerStatus[],
+  object: string,
+  defaultPeer?: string
+): ReleaseHosts {
   if (service.settings.hosts === 'one') {
-    const only = chooseOne(service, known, object)
+    const only = chooseOne(service, known, object, defaultPeer)
     // The schedule names the peer, because any host can get the label later, and would then start a second instance with no data.
     return { peers: [only], labels: { [PEER_LABEL]: only.peer } }
   }

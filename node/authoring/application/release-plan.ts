@@ -35,6 +35,8 @@ export interface ReleaseOptions {
   force?: boolean | undefined
   /** False turns off `strict` of the service file. */
   strict?: boolean
+  /** The peer that runs a service for one host if no label chooses one. @default the only peer */
+  defaultPeer?: string | undefined
 }
 
 export interface Release {
@@ -171,7 +173,7 @@ export async function planRelease(
 ): Promise<Release> {
   const { settings } = service
   const history = new ReleaseHistory(fleet, settings.name)
-  const hosts = chooseHosts(service, fleet.status.peers, history.object)
+  const hosts = chooseHosts(service, fleet.status.peers, history.object, options.defaultPeer)
   checkPeerReleases(hosts)
   const { past, future } = await readAdapters(service, options, history)
   const contents = await buildContents(service, output)

@@ -13,6 +13,7 @@ import { unpackUpgrade } from '../../authoring/pack/parent-files.ts'
 import { openUpgradeFile, readEntry, writeUpgradeFile } from '../../bundles/upgrade-file.ts'
 import { removeFile } from '../../files/removed-trees.ts'
 import { withScratchDirectory } from '../../files/temporary-directories.ts'
+import { peerOfHost } from '../../fleet/context-file.ts'
 import { unwritable } from '../../os/system-errors.ts'
 import { keptUpgradePath } from '../authoring/kept-upgrades.ts'
 import type { CheckedUpgrade } from '../authoring/pack.ts'
@@ -21,7 +22,7 @@ import { expiry, readSigners, UPGRADE_LIFETIME } from '../options.ts'
 import { Delivery, type DeployOptions, holdsUpgrade } from './deploy-delivery.ts'
 import { DeployReport } from './deploy-report.ts'
 import { FleetReader } from './fleet-reader.ts'
-import { adviseOnNewClients, hasHosts } from './missing-listeners.ts'
+import { adviseOnNewClients, hostKindOf } from './missing-listeners.ts'
 import type { Steps } from './steps.ts'
 
 type Fleet = FleetUpgrades & { trust: Trust }
@@ -68,7 +69,7 @@ class ReleaseDeployment {
     )
     const { dryRun, past } = this.#steps.options
     if (past !== undefined)
-      this.#report.closeWith(adviseOnNewClients(content, this.#fleet.status, hasHosts(this.#steps)))
+      this.#report.closeWith(adviseOnNewClients(content, this.#fleet.status, hostKindOf(this.#steps)))
     const answer = dryRun === true ? delivery.answerDryRun({ lines: [] }) : await delivery.awaitOutcome(content)
     return { ...answer, json: { ...answer.json, unchanged: true } }
   }
@@ -81,7 +82,7 @@ class ReleaseDeployment {
     if (this.#steps.options.dryRun === true) return await this.#plan(packed, scratch)
     await this.#refuseOvertaken()
     const file = await this.#chooseFile(packed)
-    this.#report.closeWith(adviseOnNewClients(packed.manifest, this.#fleet.status, hasHosts(this.#steps)))
+    this.#report.closeWith(adviseOnNewClients(packed.manifest, this.#fleet.status, hostKindOf(this.#steps)))
     const answer = await this.#deliver(file).send(packed.manifest)
     if (answer.json['outcome'] === 'needs signatures') return answer
     removeFile(file)
@@ -145,13 +146,20 @@ export async function deployRelease(steps: Steps<DeployOptions>, service: Servic
   await using reader = new FleetReader(steps)
   const fleet = await reader.read(service.settings.name)
   if (service.settings.build !== undefined) steps.begin(`building: ${service.settings.build}`)
-  const release = await planRelease(service, fleet, options, {
-    progress: (line) =>
-      options.verbose === true ? steps.detail(line) : steps.terminal.progress?.(`building: ${line}`),
-    failure: (lines) => {
-      if (options.verbose !== true) for (const line of lines) steps.say(`  ${line}`)
+  // The peers of a practice fleet are alike, so the user need not choose one.
+  const defaultPeer = steps.context?.isPractice === true ? peerOfHost(steps.context.hosts[0]!) : undefined
+  const release = await planRelease(
+    service,
+    fleet,
+    { ...options, defaultPeer },
+    {
+      progress: (line) =>
+        options.verbose === true ? steps.detail(line) : steps.terminal.progress?.(`building: ${line}`),
+      failure: (lines) => {
+        if (options.verbose !== true) for (const line of lines) steps.say(`  ${line}`)
+      }
     }
-  })
+  )
   const deployment = new ReleaseDeployment(steps, fleet, release)
   if (release.isUnchanged) return await deployment.awaitUnchanged()
   return await withScratchDirectory('release', (scratch) => deployment.deploy(scratch))

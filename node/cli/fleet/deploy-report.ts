@@ -33,7 +33,8 @@ import {
   summarizeForecast,
   summarizeRollout
 } from './deploy-summary.ts'
-import { adviseOnListeners, hasHosts, type ListenerAdvice } from './missing-listeners.ts'
+import { adviseOnListeners, hostKindOf, type ListenerAdvice } from './missing-listeners.ts'
+import type { OpenListener } from './practice-fleet.ts'
 import { describeRehearsals, warnOfMissingGuards, warnOfMissingSpace } from './rehearsal-verdict.ts'
 import type { Steps } from './steps.ts'
 
@@ -174,18 +175,32 @@ export class DeployReport {
       .map(({ text }) => text)
     this.#warn(warnings)
     const answer = { ...outcome, json: { ...outcome.json, rehearsals, ...(warnings.length > 0 && { warnings }) } }
-    if (waited.outcome === 'done') return this.#succeed(answer, waited, manifest, status)
+    if (waited.outcome === 'done') return await this.#succeed(answer, waited, manifest, status)
     this.endStep()
     if (waited.outcome === 'time is over')
       return { ...answer, text: `${steps.fit(answer.text)}\n${describeAccepted(version)}` }
     return { ...answer, text: await describeHalt(steps, status, waited) }
   }
 
-  #succeed(answer: Answer, waited: WaitResult, manifest: Manifest, status: Status): Answer {
+  /** A practice fleet gets the listeners that it lacks. Any other fleet gets the advice on how to open them. */
+  async #provideListeners(manifest: Manifest, status: Status): Promise<{ listeners: OpenListener[]; lines: string[] }> {
+    const hosts = hostKindOf(this.#steps)
+    if (hosts !== 'practice') {
+      this.closeWith(adviseOnListeners(manifest, status, hosts, this.#earlier))
+      return { listeners: [], lines: [] }
+    }
+    const { reachServices } = await import('./practice-listeners.ts')
+    const { listeners, lines, notes } = await reachServices(this.#steps, manifest, status, this.#earlier)
+    this.note(...notes)
+    return { listeners, lines: foldLines(lines, 1) }
+  }
+
+  async #succeed(answer: Answer, waited: WaitResult, manifest: Manifest, status: Status): Promise<Answer> {
     const steps = this.#steps
-    this.closeWith(adviseOnListeners(manifest, status, hasHosts(steps), this.#earlier))
+    const { listeners, lines: urls } = await this.#provideListeners(manifest, status)
     const { notes, next } = this.#closing
-    const aboutListeners = (status.fleetProblems ?? []).filter(({ kind }) => kind === 'no-listener' && notes.length > 0)
+    const isCovered = notes.length + urls.length > 0
+    const aboutListeners = (status.fleetProblems ?? []).filter(({ kind }) => kind === 'no-listener' && isCovered)
     const others = waited.otherConcerns.filter(({ keys }) => !aboutListeners.some(({ key }) => keys?.includes(key)))
     const remarks = [
       ...(others.length === 0 ? [] : [`"upstart status" lists ${formatCount(others.length, 'other problem')}`]),
@@ -194,10 +209,11 @@ export class DeployReport {
     ]
     const urgent = [...this.#remarks.splice(0), ...noteLines(remarks)]
     const evidence = [...this.#evidence, summarizeRollout(status, this.#definition), { urgent }]
-    const room = MAX_LINES - FIXED_LINES - this.#remarkLines - notes.length - next.length
+    const room = MAX_LINES - FIXED_LINES - this.#remarkLines - urls.length - notes.length - next.length
     const lines = formatEvidence(evidence, steps.options.verbose === true ? Number.POSITIVE_INFINITY : room)
-    const text = [...lines, waited.forecast.text].join('\n')
-    const noted = withNotes({ ...answer, json: { ...answer.json, next }, text, next }, notes)
+    const text = [...lines, ...urls, waited.forecast.text].join('\n')
+    const json = { ...answer.json, next, ...(listeners.length > 0 && { listeners }) }
+    const noted = withNotes({ ...answer, json, text, next }, notes)
     return { ...noted, text: steps.fit(noted.text) }
   }
 

@@ -27,25 +27,40 @@ import type { ReplaceOptions } from './host-replace.ts'
 import type { HostOptions } from './host-setup.ts'
 import type { RenewOptions } from './renew.ts'
 
+const LISTENERS = 'on a practice fleet, the `host`, `service` and `url` of each listener'
+
 export const fleetNewCommand = defineCommand<NewFleetOptions>({
   name: 'fleet new',
   summary: 'create a fleet in this directory',
   description: `create a private fleet in this directory: its keys, its root, your ticket, and the context file ${CONTEXT_FILE}`,
   examples: {
     'fleet new shop': 'create the keys, the root, your ticket and the context file',
-    'fleet new shop --local 3': 'also start three peers on this machine for practice'
+    'fleet new shop --local 3': 'also start three peers on this machine for practice',
+    'fleet new --local --set allow=network': 'start one practice peer, whose services may use the network'
   },
-  answer: { name: '', fleet: '', path: 'the context file', peers: 'their addresses', notes: '' },
+  answer: {
+    name: '',
+    fleet: '',
+    path: 'the context file',
+    peers: 'their addresses',
+    notes: '',
+    'listeners?': LISTENERS
+  },
   options: (command) =>
     command
-      .argument('<name>', 'name of the fleet, and of its first group')
+      .argument('[name]', 'name of the fleet, and of its first group (default with --local: practice)')
       .option(
-        '--local <n>',
-        'also start this many peers on this machine, for practice; run the command again to restart them',
+        '--local [n]',
+        'also start this many peers (default: 1) on this machine, for practice; run the command again to restart them',
         wholeNumber
       )
+      .option(
+        '--set <flag=value>',
+        'with --local: change a setting of the peers, as in "upstart host add" (repeatable)',
+        collect
+      )
       .option('-v, --verbose', 'also print each step'),
-  run: async (options, [name], invocation) => (await import('./fleet-new.ts')).createFleet(invocation, name!, options)
+  run: async (options, [name], invocation) => (await import('./fleet-new.ts')).createFleet(invocation, name, options)
 })
 
 export const fleetStopCommand = defineCommand({
@@ -118,6 +133,7 @@ export const deployCommand = defineCommand<DeployOptions>({
     'unchanged?': 'true if the fleet already had the contents of the service file',
     'remedy?': 'the advice in the text, as a list of options',
     'obstacles?': 'as for `upstart inject`',
+    'listeners?': LISTENERS,
     'rehearsals?': 'for each peer and service, what was `compared`, the `findings`, and what was `skipped`',
     'services?':
       'with --dry-run, the plan for each `class`: its `kind`, `members` (with `peers`, `changes`, `restarts` and `triedHooks`), `order`, `rehearsal`, `rollback`, `noRollbackOn`, and what is `unknown`',
@@ -197,6 +213,7 @@ export const hostAddCommand = defineCommand<AddOptions>({
     waiting:
       'hosts that are not in the roster yet, because a replicated class cannot take them now; the exit code is then 5',
     restarted: 'names of the hosts whose peers were restarted for new settings',
+    'listeners?': LISTENERS,
     notes: ''
   },
   changesFleet: true,
@@ -204,7 +221,7 @@ export const hostAddCommand = defineCommand<AddOptions>({
     withManagedUnits(withPlacement(withSigning(withHosts(command, '2m'))))
       .argument(
         '[destination...]',
-        'ssh destinations; a user other than root needs passwordless sudo (default with --set: all hosts)'
+        'ssh destinations, or the names of practice peers; a user other than root needs passwordless sudo (default with --set: all hosts)'
       )
       .option('--group <group>', 'group of the new peers (default: the name of the fleet)'),
   run: async (options, destinations, invocation) =>

@@ -12,12 +12,12 @@ import { peerNameSchema, shortHash } from '../../../src/names.ts'
 import { advise, formatCommand, type RemedyCommand, system, upstart } from '../../../src/remedy.ts'
 import { SERVICE_FILE } from '../../authoring/application/service-file.ts'
 import { writeWhole } from '../../files/whole-file.ts'
-import { FLEET_DIRECTORY, FleetContext, peerOfHost } from '../../fleet/context-file.ts'
+import { FLEET_DIRECTORY, FleetContext } from '../../fleet/context-file.ts'
+import { RequestedSettings } from '../../fleet/host-settings.ts'
 import { LocalPeer } from '../../fleet/local-peer.ts'
+import { refuseManaged } from '../../fleet/practice-settings.ts'
 import { generateKeyFiles } from '../../keys/operator-keys.ts'
-import { loadPeerKey } from '../../keys/peer-key.ts'
 import { unwritable } from '../../os/system-errors.ts'
-import { ownDirectory } from '../../store/data-directory.ts'
 import { findNewestVersion, listServices } from '../authoring/service-directories.ts'
 import type { Invocation } from '../command.ts'
 import { type Answer, noteLines } from '../command-output.ts'
@@ -25,48 +25,69 @@ import { CONTEXT_FILE } from '../fleet-selection.ts'
 import { newRoot } from '../keys/root.ts'
 import { admit, signRoster } from '../members/membership.ts'
 import { readTrust } from '../options.ts'
+import { describeListeners, type OpenListener, PracticeFleet } from './practice-fleet.ts'
 import { Steps } from './steps.ts'
 
 export interface NewFleetOptions {
-  local?: number
+  /** True if the number is left out. */
+  local?: number | true
+  set?: string[]
   context?: string
   verbose?: boolean
 }
 
 const MAX_LOCAL_PEERS = 16
-const JOIN_MS = 120_000
+const PRACTICE_NAME = 'practice'
 const IGNORED =
   '# Private keys, tickets and the data of peers stay on this machine.\n*\n!.gitignore\n!root.json\n!*.pub\n'
 
-export async function createFleet(invocation: Invocation, name: string, options: NewFleetOptions): Promise<Answer> {
-  const { local, verbose } = options
+/** @throws Refusal `Usage` unless a practice fleet can have these settings */
+async function parseSettings({ local, set }: NewFleetOptions): Promise<RequestedSettings | undefined> {
+  if (set === undefined) return undefined
+  if (local === undefined)
+    throw new Refusal('Usage', '--set configures the peers of a practice fleet', {
+      fix: 'add --local, or pass --set to "upstart host add" when you add real hosts'
+    })
+  const settings = await RequestedSettings.parse(set)
+  refuseManaged(settings)
+  return settings
+}
+
+/** A practice fleet needs neither a name nor a size, and starts again with those that it had. */
+export async function createFleet(
+  invocation: Invocation,
+  named: string | undefined,
+  options: NewFleetOptions
+): Promise<Answer> {
+  const { verbose } = options
+  const file = options.context && options.context !== 'none' ? options.context : CONTEXT_FILE
+  const existing = existsSync(file) ? await FleetContext.read(file) : undefined
+  const local = options.local === true ? Math.max(1, existing?.hosts.length ?? 0) : options.local
+  if (named === undefined && local === undefined)
+    throw new Refusal('Usage', 'the fleet needs a name', { fix: 'pass one, or --local for a practice fleet' })
+  const name = named ?? existing?.name ?? PRACTICE_NAME
   if (!peerNameSchema.safeParse(`${name}-${MAX_LOCAL_PEERS}`).success)
     throw new Refusal('Usage', `${name} is not a valid fleet name`, { fix: 'use letters, digits and dashes' })
   if (local !== undefined && local > MAX_LOCAL_PEERS)
     throw new Refusal('Usage', `--local ${local}: a practice fleet has at most ${MAX_LOCAL_PEERS} peers`, {
       fix: advise('repair', 'simulate a larger fleet', upstart`sim lan-30 --peers ${local}`)
     })
-  const file = options.context && options.context !== 'none' ? options.context : CONTEXT_FILE
-  const context = existsSync(file) ? await FleetContext.read(file) : await writeFleet(invocation, name, file, verbose)
+  const settings = await parseSettings(options)
+  const context = existing ?? (await writeFleet(invocation, name, file, verbose))
   if (context.name !== name)
     throw new Refusal('Usage', `${file} already belongs to the fleet ${context.name}`, {
       fix: 'create the new fleet in another directory'
     })
   const { fleet } = await readTrust(context.root)
-  if (local !== undefined)
-    await startPracticeFleet(
-      new Steps({ ...invocation, context }, { root: context.root, ...context.credentials, verbose }),
-      context,
-      local
-    )
+  const steps = new Steps({ ...invocation, context }, { root: context.root, ...context.credentials, verbose })
+  const practice = local === undefined ? undefined : await startPracticeFleet(steps, context, local, settings)
+  const listeners = practice?.listeners ?? []
   const peers = context.addresses
   const overriding = ['ROOT', 'PEER', 'TICKET', 'IDENTITY']
     .map((one) => `UPSTART_${one}`)
     .filter((one) => process.env[one])
   const notes = [
-    ...(local === undefined
-      ? [`keep a copy of ${dirname(context.root)} in a safe place: lost keys cannot be recovered`]
-      : []),
+    ...(practice?.notes ?? [`keep a copy of ${dirname(context.root)} in a safe place: lost keys cannot be recovered`]),
     ...(overriding.length === 0
       ? []
       : [`environment variables override ${file}; to use this fleet, run: unset ${overriding.join(' ')}`])
@@ -79,8 +100,8 @@ export async function createFleet(invocation: Invocation, name: string, options:
       : [`next: ${formatCommand(chooseFirstStep(file))}`, `to stop the peers: ${formatCommand(upstart`fleet stop`)}`]
   const headline = `fleet ${name} (${shortHash(fleet)}) is described in ${file}`
   return {
-    json: { name, fleet, path: file, peers, notes },
-    text: [headline, ...state, ...noteLines(notes), ...next].join('\n')
+    json: { name, fleet, path: file, peers, notes, ...(listeners.length > 0 && { listeners }) },
+    text: [headline, ...state, ...describeListeners(listeners), ...noteLines(notes), ...next].join('\n')
   }
 }
 
@@ -133,8 +154,13 @@ async function writePublicKey(key: string): Promise<void> {
   await writeWhole(`${key}.pub`, Buffer.from(text))
 }
 
-async function startPracticeFleet(steps: Steps, context: FleetContext, count: number): Promise<void> {
-  const { name: group, root } = context
+async function startPracticeFleet(
+  steps: Steps,
+  context: FleetContext,
+  count: number,
+  settings: RequestedSettings | undefined
+): Promise<{ listeners: OpenListener[]; notes: string[] }> {
+  const { name: group } = context
   if (context.hosts.some(({ ssh }) => ssh !== undefined))
     throw new Refusal('Usage', `the fleet ${group} has real hosts`, {
       fix: 'create a practice fleet in another directory'
@@ -144,32 +170,12 @@ async function startPracticeFleet(steps: Steps, context: FleetContext, count: nu
       fix: `start them with --local ${context.hosts.length}`
     })
   const names = Array.from({ length: count }, (_, index) => `${group}-${index + 1}`)
-  const peers = new Map(names.map((name) => [name, new LocalPeer(context.pathOf(name))]))
-  // Ports change on every start, so a peer can join only through peers that are currently running.
-  const addresses = new Map<string, string>()
-  for (const [name, peer] of peers) if (await peer.isRunning()) addresses.set(name, await peer.readAddress())
-  for (const [name, peer] of peers) {
-    if (!addresses.has(name)) {
-      ownDirectory(peer.data)
-      const { peer: id } = await loadPeerKey(join(peer.data, 'peer.key'))
-      if (!existsSync(peer.ticket))
-        await admit(steps.connect, id, { ...steps.signingFor('admission'), root, out: peer.ticket })
-      steps.begin(`starting ${name}, with its log in ${peer.log}`)
-      const bootstrap = [...addresses.values()].flatMap((address) => ['--bootstrap', address])
-      await peer.start(root, ['--name', name, '--group', group, ...bootstrap])
-      addresses.set(name, await peer.readAddress())
-    }
-    await context.saveHosts({ name, address: addresses.get(name)!, group })
-  }
-  const ids = context.hosts.map(peerOfHost)
-  const obstacle = await steps.waitUntilClear(JOIN_MS, async () => {
-    const status = await steps.statusAt(context.addresses)
-    if (status instanceof Refusal) return status.problem
-    const joined = status.peers.filter(({ peer, missed }) => ids.includes(peer) && !missed).length
-    return joined === count ? undefined : `${joined} of ${count} peers have joined`
-  })
-  if (obstacle !== undefined) throw new Refusal('NotJoined', obstacle, { fix: `see the logs in ${context.pathOf('')}` })
+  const fleet = new PracticeFleet(steps, context)
+  const planned = settings === undefined ? [] : await fleet.plan(names, settings)
+  await fleet.apply(planned)
+  await fleet.start(names)
   steps.detail((await signRoster(steps.connect, { ...steps.statementFor('operator', context.addresses), group })).text)
+  return { listeners: await fleet.awaitPlanned(planned), notes: fleet.notes }
 }
 
 export async function stopPracticeFleet(context: FleetContext): Promise<Answer> {

@@ -13,6 +13,7 @@ import { HostAdmission } from './host-admission.ts'
 import { applySettings, awaitListeners, setOnAllHosts } from './host-set.ts'
 import { type HostOptions, HostSetup, isElsewhere, remoteOf, type SshHost } from './host-setup.ts'
 import { onAllHosts } from './host-turns.ts'
+import { setOnPracticePeers } from './practice-set.ts'
 
 export interface AddOptions extends HostOptions, ManageOptions {
   group?: string
@@ -31,6 +32,7 @@ export async function addHosts(
 ): Promise<Answer> {
   const setup = await HostSetup.create(invocation, options)
   const { context, steps, settings } = setup
+  if (context.isPractice) return await setOnPracticePeers(setup, destinations, options)
   const units = parseManaged(options)
   if (destinations.length === 0 && units.length > 0)
     throw new Refusal('Usage', '--manage gives a peer control over a unit, so it needs the hosts', {

@@ -7,6 +7,7 @@ import { addressOf } from '../../daemon/reports/listener-use.ts'
 import { type FleetHost, peerOfHost } from '../../fleet/context-file.ts'
 import { listenersOf } from '../../fleet/host-settings.ts'
 import type { HostState } from '../../fleet/remote-host.ts'
+import type { Status } from '../../operator/status.ts'
 import { type Answer, withNotes } from '../command-output.ts'
 import { type HostSetup, remoteOf } from './host-setup.ts'
 import { restartPeer, visitInOrder } from './host-turns.ts'
@@ -79,25 +80,36 @@ export async function applySettings(setup: HostSetup, states: ReadonlyMap<FleetH
 export async function awaitListeners(setup: HostSetup, host: FleetHost): Promise<void> {
   const wanted = listenersOf(setup.settings.given)
   if (wanted.length === 0) return
-  const status = await setup.pollStatus(host, ({ peers }) => {
-    const { listeners, reportsAll } = peers.find(({ self }) => self)!
-    // Earlier releases do not report their listeners.
-    if (listeners === undefined || reportsAll !== true) return undefined
-    const isReported = (text: string): boolean => {
-      const { class: name, version } = pinnedOf(text)!
-      return listeners.some(
-        (one) => one.class === name && one.version === (version ?? one.version) && one.address === addressOf(text)
-      )
-    }
-    return wanted.every(isReported) ? undefined : `${host.name} has not opened its listeners yet`
-  })
-  if (typeof status === 'string')
-    throw new Refusal('HostFailed', status, {
-      fix: advise('inspect', 'find the cause', upstart`explain ${host.name}`)
-    })
-  for (const { value, grade, cause, fix } of status.problems ?? []) {
-    if (!wanted.includes(value)) continue
-    if (grade === 'bad') throw new Refusal('HostFailed', `${host.name}: the listener ${value}: ${cause}`, { fix })
-    setup.notes.push(`${host.name}: the listener ${value}: ${cause}`)
+  const status = await setup.pollStatus(host, (one) => findUnopened(host.name, one, wanted))
+  setup.notes.push(...judgeListeners(host.name, status, wanted))
+}
+
+/** Returns an obstacle unless the peer that has sent the status reports all of these listeners. */
+export function findUnopened(host: string, { peers }: Status, wanted: readonly string[]): string | undefined {
+  const { listeners, reportsAll } = peers.find(({ self }) => self)!
+  // Earlier releases do not report their listeners.
+  if (listeners === undefined || reportsAll !== true) return undefined
+  const isReported = (text: string): boolean => {
+    const { class: name, version } = pinnedOf(text)!
+    return listeners.some(
+      (one) => one.class === name && one.version === (version ?? one.version) && one.address === addressOf(text)
+    )
   }
+  return wanted.every(isReported) ? undefined : `${host} has not opened its listeners yet`
+}
+
+/**
+ * Returns the notes about a peer's listeners.
+ * @param status the peer's status, or the obstacle at the end of the wait for it
+ * @throws Refusal if one of the listeners does not work
+ */
+export function judgeListeners(host: string, status: Status | string, wanted: readonly string[]): string[] {
+  if (typeof status === 'string')
+    throw new Refusal('HostFailed', status, { fix: advise('inspect', 'find the cause', upstart`explain ${host}`) })
+  return (status.problems ?? [])
+    .filter(({ value }) => wanted.includes(value))
+    .map(({ value, grade, cause, fix }) => {
+      if (grade === 'bad') throw new Refusal('HostFailed', `${host}: the listener ${value}: ${cause}`, { fix })
+      return `${host}: the listener ${value}: ${cause}`
+    })
 }

@@ -81,10 +81,12 @@ export const OPERATION_KINDS = {
     text: ({ subject }) => `${subject.object} is an HTTP service without a listener, so no client can reach it there`,
     remedy: ({ facts: { class: name, running } }, status) => {
       const isRelease = status.log.some(({ version, fromServiceFile }) => version === running && fromServiceFile)
-      const listener = isRelease
-        ? `${name}=HOST:PORT (${name}@${running} after a breaking change)`
-        : `${name}@${running}=HOST:PORT`
-      return onItsHost(`add ${listener} to "proxy" in the configuration file, or restart the peer with that --proxy`)
+      const pinned = isRelease ? name : `${name}@${running}`
+      const caveat = isRelease ? ` (for ${name}@${running} after a breaking change)` : ''
+      return [
+        ...advise('repair', `open one${caveat}`, upstart`host add --set proxy+=${pinned}=HOST:PORT`),
+        ...onItsHost(`add ${pinned}=HOST:PORT to "proxy" in the configuration file, if "host add" does not manage it`)
+      ]
     },
     publishAfterMs: LEARNING_MS,
     example: { subject: { object: 'Cart' }, severity: 'bad', facts: { class: 'Cart', running: 2 } }

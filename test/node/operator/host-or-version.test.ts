@@ -152,9 +152,12 @@ describe('a problem of one host, or of the version', () => {
 
   it('an HTTP service without a listener is a problem', () => {
     status.objects = { IntSet: { className: 'IntSet', version: 2, entrance: 'none' } as never }
-    assert.match(fixes(), /^on the host of \S+, add IntSet@2=HOST:PORT/)
+    assert.match(
+      fixes(),
+      /^open one: upstart host add --set proxy\+=IntSet@2=HOST:PORT.*on the host of \S+, add IntSet@2=/s
+    )
     status.log.find(({ version }) => version === 2)!.fromServiceFile = true
-    assert.match(fixes(), /^on the host of \S+, add IntSet=HOST:PORT/)
+    assert.match(fixes(), /proxy\+=IntSet=HOST:PORT.*on the host of \S+, add IntSet=HOST:PORT/s)
   })
 
   it('doctor reports an object that does not serve', () => {
