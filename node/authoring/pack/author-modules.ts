@@ -85,7 +85,8 @@ export function modulesOf(classes: readonly ClassDefinition[]): string[] {
   return [...new Set(named)].filter(isModule)
 }
 
-const isModule = (named: string | null): named is string => named !== null && named !== 'subtype' && named !== 'form'
+export const isModule = (named: string | null): named is string =>
+  named !== null && named !== 'subtype' && named !== 'form'
 
 /** Lists the modules of the custom conditions in a class's schedules. */
 function schedulesIn({ schedule, simulate }: Pick<ClassDefinition, 'schedule' | 'simulate'>): string[] {

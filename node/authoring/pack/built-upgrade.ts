@@ -5,7 +5,7 @@ import type { ClassDefinition, UpgradeDefinition } from '../../../src/upgrade/de
 import { listOwnMethods } from '../../../src/versions/form-methods.ts'
 import { type BundledTypes, bundledTypes } from '../types/bundled-types.ts'
 import { typesFile } from '../types/client-plan.ts'
-import { type Declared, modulesOf, PACKAGE_JSON, readDeclarations } from './author-modules.ts'
+import { type Declared, isModule, modulesOf, PACKAGE_JSON, readDeclarations } from './author-modules.ts'
 import { type Built, buildFiles, bundledPath, describeOwnFile, largestFirst } from './build.ts'
 import {
   copyModule,
@@ -372,7 +372,7 @@ async function withDerived(directory: string, first: BuiltUpgrade, derived: read
   const named = new Set(modulesOf(classes).map(bundledPath))
   for (const one of first.classes)
     for (const module of [one.transform, one.future, one.past])
-      if (module !== null && !named.has(bundledPath(module)))
+      if (isModule(module) && !named.has(bundledPath(module)))
         for (const path of [bundledPath(module), `${bundledPath(module)}.map`]) modules.delete(path)
   const kept = first.files.filter(({ path }) => modules.has(path))
   const files = [...kept, ...more.files, ...[...copied].map(describeOwnFile)].sort(largestFirst)
