@@ -3,12 +3,13 @@
  * reach the chain only through that context.
  */
 
+import { didYouMean } from '../did-you-mean.ts'
+import { CallError } from '../errors.ts'
 import { HTTP_METHOD } from '../http-method.ts'
 import type { Interface, MethodDeclaration } from '../upgrade/manifest.ts'
 import type { Effect, HostedObject, HostedSimulation, KeyValueStore, SimulationContext, Value } from './author-api.ts'
 import type { Methods } from './called-object.ts'
-import { hasFormMethods } from './form-methods.ts'
-import { noSuchMethod } from './method-errors.ts'
+import { hasFormMethods, listOwnMethods } from './form-methods.ts'
 import { contextOf, type LinkPorts } from './object-context.ts'
 import type { LinkRole } from './state-store.ts'
 
@@ -165,3 +166,17 @@ function passThrough(link: Link, context: SimulationContext<Methods>): HostedSim
     link.interface.methods[method]?.kind === 'mutator' ? [[method, ...args]] : []
   return { ...methods, effects } as unknown as HostedSimulation
 }
+
+/** @param title the class and its version */
+export function noSuchMethod(title: string, method: string, { methods }: Interface): CallError {
+  const known = listOwnMethods(methods)
+  const text = `${title} has no method ${method}; it has: ${known.join(', ')}${didYouMean(method, known)}`
+  return new CallError('NoSuchMethod', text)
+}
+
+/** @param title the called class and its version */
+export const wouldBlock = (title: string, method: string): CallError =>
+  new CallError(
+    'WouldBlock',
+    `${title}.${method} is not concurrent and the caller holds an object's lock; declare the calling method with "concurrent: true" in "static methods", so that it takes no lock`
+  )

@@ -3,8 +3,7 @@ import { didYouMean } from '../../../src/did-you-mean.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { refuseManaged } from '../../fleet/practice-settings.ts'
 import { type Answer, withNotes } from '../command-output.ts'
-import type { AddOptions } from './host-add.ts'
-import type { HostSetup } from './host-setup.ts'
+import type { HostOptions, HostSetup } from './host-setup.ts'
 import { describeListeners, PracticeFleet } from './practice-fleet.ts'
 
 /** The options that concern the installation on a host. */
@@ -14,7 +13,7 @@ const OF_HOSTS = ['address', 'archive', 'group', 'manage'] as const
 export async function setOnPracticePeers(
   { steps, context, settings }: HostSetup,
   destinations: readonly string[],
-  options: AddOptions
+  options: HostOptions & { group?: string; manage?: unknown }
 ): Promise<Answer> {
   const all = context.hosts.map(({ name }) => name)
   const names = destinations.length === 0 ? all : [...new Set(destinations.map((one) => one.replace(/^.*@/, '')))]

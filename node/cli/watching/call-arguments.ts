@@ -88,7 +88,7 @@ function revive(value: Value, type: ValueType): Value {
   }
 }
 
-/** Node.js skips characters that are not base64, so the result is encoded again and compared. */
+/** The decoder skips characters that are not base64, so the result is encoded again and compared. */
 function reviveBytes(base64: string): Uint8Array | undefined {
   const bytes = Buffer.from(base64, 'base64')
   return bytes.toString('base64') === base64 ? new Uint8Array(bytes) : undefined

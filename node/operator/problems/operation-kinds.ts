@@ -82,9 +82,18 @@ export const OPERATION_KINDS = {
     remedy: ({ facts: { class: name, running } }, status) => {
       const isRelease = status.log.some(({ version, fromServiceFile }) => version === running && fromServiceFile)
       const pinned = isRelease ? name : `${name}@${running}`
-      const caveat = isRelease ? ` (for ${name}@${running} after a breaking change)` : ''
+      const caveat = isRelease ? ` (write ${name}@${running} after a breaking change)` : ''
+      const ports = status.peers.flatMap(({ listeners = [] }) =>
+        listeners.map(({ address }) => address.split(':').at(-1))
+      )
+      let port = 8080
+      while (ports.includes(String(port))) port += 1
       return [
-        ...advise('repair', `open one${caveat}`, upstart`host add --set proxy+=${pinned}=HOST:PORT`),
+        ...advise(
+          'repair',
+          `open a port to everyone who can reach the hosts${caveat}`,
+          upstart`host add --set proxy+=${pinned}=0.0.0.0:${port}`
+        ),
         ...onItsHost(`add ${pinned}=HOST:PORT to "proxy" in the configuration file, if "host add" does not manage it`)
       ]
     },

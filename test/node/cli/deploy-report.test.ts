@@ -42,7 +42,7 @@ describe('the output of deploy', () => {
       const report = new DeployReport(steps as never, manifest, before)
       report.begin('here', some('release'))
       const checks = { chains: [], types: { errors: [] }, hints: some('hint'), warnings: some('packing') }
-      report.packed({ manifest, rollback: false, ...checks } as never)
+      report.packed({ manifest, rollback: false, oldClients: some('old client'), ...checks } as never)
       report.injected(
         { json: {}, text: '' },
         some('obstacle').map((text) => ({ kind: 'held', text, peers: [], remedy: [] }))
@@ -53,7 +53,10 @@ describe('the output of deploy', () => {
       const printed = [...lines, text, ...next].join('\n')
       assert.ok(printed.split('\n').length <= 10, printed)
       const needed = ['no rollback', 'no guard', 'no listener', 'host add', '1 other problem', 'checked: a rehearsal']
-      for (const one of [...needed, ...['trial', 'change', 'release', 'packing', 'obstacle'].flatMap(some)])
+      for (const one of [
+        ...needed,
+        ...['trial', 'change', 'release', 'packing', 'obstacle', 'old client'].flatMap(some)
+      ])
         assert.ok(printed.includes(one), `${one} is missing from:\n${printed}`)
     }
   })

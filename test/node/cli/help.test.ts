@@ -177,7 +177,11 @@ describe('the help of upstart', function () {
     assert.deepEqual([...Object.keys(RUNS), ...ELSEWHERE].sort(), Object.keys(ENTRIES).sort())
     for (const [name, rest] of Object.entries(RUNS)) {
       if (name === 'admit') await answer('root new --root me.pub --sign me -o private.json')
+      const { status } = fleet
+      // The later commands need version 1, which `init` writes only for a fleet without versions.
+      if (name === 'init') fleet.status = { ...status, log: [] }
       const found = Object.keys(await answer(`${name} ${rest}`))
+      if (name === 'init') fleet.status = status
       const root = { 'root new': 'root.json', admit: 'private.json' }[name]
       if (root !== undefined) fleet.trust = openTrust(new Uint8Array(await readFile(join(directory, root))))
       if (name === 'inject') {

@@ -40,7 +40,7 @@ describe('upstart init, replicated classes', function () {
       'past-cart.ts',
       'upgrade.ts'
     ])
-    assert.match(await text('shop/v2/cart.ts'), /^import Former from '..\/v1\/cart.ts'/)
+    assert.match(await text('shop/v2/cart.ts'), /^import Former from '..\/v1\/cart.ts'/m)
     assert.match(await text('shop/v2/past-cart.ts'), /^import Answering from '..\/v1\/cart.ts'$/m)
     assert.match(await text('shop/v2/future-cart.ts'), /^import Answering from '.\/cart.ts'$/m)
     assert.match(await text('shop/v2/upgrade.ts'), /access: amongMembers\('Cart'\)/)

@@ -152,12 +152,9 @@ describe('a problem of one host, or of the version', () => {
 
   it('an HTTP service without a listener is a problem', () => {
     status.objects = { IntSet: { className: 'IntSet', version: 2, entrance: 'none' } as never }
-    assert.match(
-      fixes(),
-      /^open one: upstart host add --set proxy\+=IntSet@2=HOST:PORT.*on the host of \S+, add IntSet@2=/s
-    )
+    assert.match(fixes(), /upstart host add --set proxy\+=IntSet@2=0\.0\.0\.0:8080.*on the host of \S+, add IntSet@2=/s)
     status.log.find(({ version }) => version === 2)!.fromServiceFile = true
-    assert.match(fixes(), /proxy\+=IntSet=HOST:PORT.*on the host of \S+, add IntSet=HOST:PORT/s)
+    assert.match(fixes(), /proxy\+=IntSet=0\.0\.0\.0:8080.*on the host of \S+, add IntSet=HOST:PORT/s)
   })
 
   it('doctor reports an object that does not serve', () => {

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { noSuchMethod } from '../../../src/versions/method-errors.ts'
+import { noSuchMethod } from '../../../src/versions/link.ts'
 
 describe('the error for an unknown method', () => {
   it('neither lists nor suggests the methods of forms and of replication', () => {
