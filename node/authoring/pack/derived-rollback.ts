@@ -3,8 +3,9 @@
  * version's code exactly as peers have it, and swaps the roles of the upgrade's future and past simulation objects. For a class
  * with a form, callers of the rollback and callers of the restored version share the same state.
  */
+import { isDeepStrictEqual } from 'node:util'
 import { defaultSchedule } from '../../../src/schedule/dsl.ts'
-import { restoringModule } from '../../../src/upgrade/application.ts'
+import { isRelease, restoringModule } from '../../../src/upgrade/application.ts'
 import type { ClassDefinition, UpgradeDefinition } from '../../../src/upgrade/define.ts'
 import type { ClassUpgrade, Interface } from '../../../src/upgrade/manifest.ts'
 import type { Needs } from '../../../src/upgrade/permissions.ts'
@@ -231,11 +232,20 @@ function rollBackWithSwappedAdapters(changed: ChangedClass, parts: Parts): Class
     transform: undo === undefined ? null : writtenTransform(from!, isProgram(upgrade), undo, parts),
     ways: [{ from: replaced.entry.hash, transform: handOver(changed, parts) }],
     future: generateFuture(changed, parts),
-    past: passingForms(forwardBack(generatePast(changed, parts), changed, parts), changed, parts),
+    past: needsNoAdapter(upgrade, old)
+      ? 'subtype'
+      : passingForms(forwardBack(generatePast(changed, parts), changed, parts), changed, parts),
     // The simulation object for the undone version already ran alongside the restored code, so the old permissions are enough.
     needs: old.needs ?? null
   }
 }
+
+/** Whether the restored code can serve the clients of a release directly. Peers would need an adapter's bundle for ever (SPEC B1). */
+const needsNoAdapter = (release: ClassUpgrade, restored: ClassUpgrade): boolean =>
+  isRelease(release) &&
+  release.past === 'subtype' &&
+  release.future === null &&
+  isDeepStrictEqual(release.interface.methods, restored.interface.methods)
 
 /** Copies the author's reverse transform function and its files, keeping their relative paths. */
 const copyUndo = (from: string, { module, files }: BuiltTransform, copied: Parts['copied']): string =>
