@@ -3,7 +3,7 @@
  * individually. Piece boundaries are content-defined, so content that two versions have in common mostly yields the same
  * pieces, even if it has moved within the bundle.
  */
-import { createHash } from 'node:crypto'
+import { createHash, hash } from 'node:crypto'
 import { Refusal } from '../errors.ts'
 import { type BundleTable, MAX_BUNDLE_BYTES, MAX_PIECE_BYTES, MAX_PIECES, MIN_PIECE_BYTES } from './manifest.ts'
 
@@ -37,28 +37,72 @@ export const leastOf = ({ length, pieceLength, lengths }: BundleTable): number =
     ? leastFor(length)
     : Math.max(LEAST_BYTES, Math.ceil(pieceLength / 4))
 
+interface Piece {
+  bytes: Uint8Array
+  sha256: string
+}
+
+/** Pieces by their first bytes. */
+type KnownPieces = ReadonlyMap<string, Piece>
+
+const keyAt = (bytes: Uint8Array, at: number): string => bytes.subarray(at, at + WINDOW).join()
+const hashOf = (bytes: Uint8Array): string => hash('sha256', bytes)
+
+interface Cut {
+  lengths: number[]
+  most: number
+  /** The hashes of the pieces that were known already, by index. */
+  hashes: Map<number, string>
+}
+
 /**
  * Splits a bundle wherever the rolling hash of the last 32 bytes is below a threshold. Pieces average twice the minimum length
  * and never exceed four times that minimum. An edit moves only the boundaries near it.
  * @param least the minimum length of a piece
+ * @param known pieces that were cut with the same minimum. They only save time, because a piece's own bytes determine its end.
  */
-export function cutByContent(bundle: Uint8Array, least = leastFor(bundle.length)): { lengths: number[]; most: number } {
-  const most = Math.min(4 * least, MAX_PIECE_BYTES)
-  const low = 2 ** 32 / least
-  const lengths: number[] = []
-  for (let start = 0; start < bundle.length; ) {
-    const last = Math.min(start + most, bundle.length)
-    let end = Math.min(start + least, last)
-    let hash = 0
-    for (let at = end - WINDOW; at < end; at++) hash = ((hash << 1) + GEAR[bundle[at]!]!) >>> 0
-    while (end < last && hash >= low) {
-      hash = ((hash << 1) + GEAR[bundle[end]!]!) >>> 0
-      end += 1
-    }
-    lengths.push(end - start)
-    start = end
+export function cutByContent(bundle: Uint8Array, least = leastFor(bundle.length), known?: KnownPieces): Cut {
+  const cut: Cut = { lengths: [], most: Math.min(4 * least, MAX_PIECE_BYTES), hashes: new Map() }
+  for (let start = 0; start < bundle.length; start += cut.lengths.at(-1)!) {
+    const piece = known?.get(keyAt(bundle, start))
+    if (piece !== undefined && Buffer.compare(piece.bytes, bundle.subarray(start, start + piece.bytes.length)) === 0) {
+      cut.hashes.set(cut.lengths.length, piece.sha256)
+      cut.lengths.push(piece.bytes.length)
+    } else cut.lengths.push(findEnd(bundle, start, least, cut.most) - start)
   }
-  return { lengths, most }
+  return cut
+}
+
+function findEnd(bundle: Uint8Array, start: number, least: number, most: number): number {
+  const low = 2 ** 32 / least
+  const last = Math.min(start + most, bundle.length)
+  let end = Math.min(start + least, last)
+  let rolling = 0
+  for (let at = end - WINDOW; at < end; at++) rolling = ((rolling << 1) + GEAR[bundle[at]!]!) >>> 0
+  while (end < last && rolling >= low) {
+    rolling = ((rolling << 1) + GEAR[bundle[end]!]!) >>> 0
+    end += 1
+  }
+  return end
+}
+
+const remembered = new WeakMap<BundleTable, KnownPieces>()
+
+/**
+ * Splits bytes as an earlier bundle was split. A release and its rollback consist mostly of the same pieces, so `pieceTable` will
+ * not cut and hash them again for the successors of that bundle.
+ * @param bytes they must not be modified afterwards
+ */
+export function cutAndRemember(bytes: Uint8Array, earlier: BundleTable): Piece[] {
+  let offset = 0
+  const pieces = cutByContent(bytes, leastOf(earlier)).lengths.map((length) => {
+    const part = bytes.subarray(offset, offset + length)
+    offset += length
+    return { bytes: part, sha256: hashOf(part) }
+  })
+  // The last piece ends with the bytes, and not at a boundary.
+  remembered.set(earlier, new Map(pieces.slice(0, -1).map((piece) => [keyAt(piece.bytes, 0), piece])))
+  return pieces
 }
 
 /**
@@ -128,10 +172,11 @@ export class PieceHasher {
  * Splits a bundle with the minimum length of its predecessor, unless the size has changed too much for that. A minimum that
  * differs by only half a percent moves the boundaries of a fifth of the pieces.
  */
-function cutLike(bundle: Uint8Array, earlier: BundleTable | undefined): ReturnType<typeof cutByContent> {
+function cutLike(bundle: Uint8Array, earlier: BundleTable | undefined): Cut {
   const own = leastFor(bundle.length)
   const inherited = earlier === undefined ? own : leastOf(earlier)
-  const cut = inherited > own / 2 && inherited < 2 * own ? cutByContent(bundle, inherited) : undefined
+  const known = earlier && remembered.get(earlier)
+  const cut = inherited > own / 2 && inherited < 2 * own ? cutByContent(bundle, inherited, known) : undefined
   return cut !== undefined && cut.lengths.length <= MAX_PIECES ? cut : cutByContent(bundle, own)
 }
 
@@ -140,7 +185,13 @@ function cutLike(bundle: Uint8Array, earlier: BundleTable | undefined): ReturnTy
  * @param earlier the table of the previous version, whose pieces the peers already have
  */
 export function pieceTable(bundle: Uint8Array, earlier?: BundleTable): BundleTable {
-  const hasher = new PieceHasher(bundle.length, bundle.length > MIN_PIECE_BYTES ? cutLike(bundle, earlier) : undefined)
-  hasher.update(bundle)
-  return hasher.finish()
+  const [{ length }, sha256] = [bundle, hashOf(bundle)]
+  if (length <= MIN_PIECE_BYTES) return { length, sha256, pieceLength: pieceLengthFor(length), pieces: [sha256] }
+  const { lengths, most, hashes } = cutLike(bundle, earlier)
+  let offset = 0
+  const pieces = lengths.map((bytes, index) => {
+    offset += bytes
+    return hashes.get(index) ?? hashOf(bundle.subarray(offset - bytes, offset))
+  })
+  return { length, sha256, pieceLength: most, pieces, lengths }
 }

@@ -2,7 +2,6 @@
  * Reads what `deploy` needs from the bundles of earlier releases. It keeps no files between runs, so it downloads as little as
  * possible: the record of a release is at the start of its bundle, and most of its code is in the new release too.
  */
-import { hash } from 'node:crypto'
 import { Readable } from 'node:stream'
 import { text } from 'node:stream/consumers'
 import { extract as tarExtract } from 'tar-stream'
@@ -12,7 +11,7 @@ import { hashSchema } from '../../../src/names.ts'
 import { tryParseJson } from '../../../src/text-decoding.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
-import { cutByContent, leastOf } from '../../../src/upgrade/piece-table.ts'
+import { cutAndRemember } from '../../../src/upgrade/piece-table.ts'
 import { RECORD_FILE } from '../../bundles/release-record.ts'
 
 /** Later releases of upstart-peer may add fields. */
@@ -57,15 +56,9 @@ const DOWNLOADS_IN_FLIGHT = 4
 
 /** Returns the pieces of a bundle. @param similar bytes that probably contain most of them, which are then not downloaded */
 export async function gatherPieces({ envelope, piece }: RemoteUpgrade, similar: Uint8Array): Promise<Uint8Array[]> {
-  const { pieces: hashes, lengths = [] } = envelope.content.bundle
-  const wanted = new Set(lengths)
-  const known = new Map<string, Uint8Array>()
-  let offset = 0
-  for (const bytes of cutByContent(similar, leastOf(envelope.content.bundle)).lengths) {
-    const part = similar.subarray(offset, offset + bytes)
-    if (wanted.has(bytes)) known.set(hash('sha256', part), part)
-    offset += bytes
-  }
+  const { bundle } = envelope.content
+  const { pieces: hashes } = bundle
+  const known = new Map(cutAndRemember(similar, bundle).map(({ sha256, bytes }) => [sha256, bytes]))
   const left = hashes.entries()
   const download = async (): Promise<void> => {
     for (const [index, one] of left) if (!known.has(one)) known.set(one, await piece(index))

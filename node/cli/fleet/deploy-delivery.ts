@@ -88,7 +88,7 @@ export class Delivery {
     if (incomplete !== undefined) return incomplete
     this.#steps.begin(`sending version ${this.#init.version}`)
     const { connect, options, terminal } = this.#steps
-    const { sent, obstacles } = await injectUpgrade(connect, this.#file, options, terminal)
+    const { sent, obstacles } = await injectUpgrade(connect, this.#file, options, terminal, this.#init.isTemporary)
     this.#init.report.injected(sent, obstacles)
     const answer = await this.awaitOutcome(manifest)
     return { ...answer, json: { obstacles: withObstacles(sent, obstacles).json['obstacles'], ...answer.json } }

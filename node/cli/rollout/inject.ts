@@ -76,18 +76,23 @@ function describeFinality({ envelope: { hash, content } }: UpgradeFile, status: 
   return isFinal ? [`version ${logged.version} has no rollback, so "upstart undo" will be refused`] : []
 }
 
-/** Sends an upgrade file. @returns The result of `inject` without the obstacles, and the obstacles. */
+/**
+ * Sends an upgrade file.
+ * @param isFresh whether this command has just written the file. Only the peer then verifies its bundle.
+ * @returns The result of `inject` without the obstacles, and the obstacles.
+ */
 export async function injectUpgrade(
   connect: Connect,
   path: string,
   options: ConnectionOptions,
-  terminal: Terminal
+  terminal: Terminal,
+  isFresh = false
 ): Promise<{ sent: Answer; obstacles: Obstacle[] }> {
   const { findUpgradeObstacles } = await import('./obstacles.ts')
   const rootBytes = await readRoot(options.root)
   await using file = await openUpgradeFile(path)
   const fetchTrust = checkOffline(() => openEntry(openTrust(rootBytes), path, file))
-  await file.verify()
+  if (!isFresh) await file.verify()
   return await connected(connect, rootBytes, options.peer, async (connection) => {
     const { version, hash } = await openForFleet(connection, await fetchTrust(connection), path, file)
     const answer = await connection.injectUpgrade(file, (done, of) =>

@@ -3,11 +3,27 @@ import { createHash, randomBytes } from 'node:crypto'
 import fc from 'fast-check'
 import { bundleSchema, MAX_BUNDLE_BYTES, MAX_PIECES, MIN_PIECE_BYTES } from '../../../src/upgrade/manifest.ts'
 import { pieceRange } from '../../../src/upgrade/piece-lookup.ts'
-import { cutByContent, PieceHasher, pieceLengthFor, pieceTable } from '../../../src/upgrade/piece-table.ts'
+import {
+  cutAndRemember,
+  cutByContent,
+  PieceHasher,
+  pieceLengthFor,
+  pieceTable
+} from '../../../src/upgrade/piece-table.ts'
 
 const sha256 = (bytes: Uint8Array): string => createHash('sha256').update(bytes).digest('hex')
 
 describe('piece tables', () => {
+  it('remembered pieces do not change the table', () => {
+    const archive = randomBytes(12 * MIN_PIECE_BYTES)
+    const bundle = Buffer.concat([randomBytes(700), archive, archive])
+    bundle[6 * MIN_PIECE_BYTES]! ^= 1
+    const earlier = pieceTable(archive)
+    const expected = pieceTable(bundle, earlier)
+    cutAndRemember(archive, earlier)
+    assert.deepEqual(pieceTable(bundle, earlier), expected)
+  })
+
   it('U3: the piece length is the smallest power of two that gives at most 512 pieces', () => {
     fc.assert(
       fc.property(fc.integer({ min: 1, max: MAX_BUNDLE_BYTES }), (length) => {
