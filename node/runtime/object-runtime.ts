@@ -25,8 +25,7 @@ import { Chain } from '../../src/versions/chain.ts'
 import type { CallTicket, ChainCall, OutwardCall } from '../../src/versions/chain-interface.ts'
 import type { Count } from '../../src/versions/class-metrics.ts'
 import { versionsLike } from '../../src/versions/form-methods.ts'
-import type { LinkInit } from '../../src/versions/link.ts'
-import { mergeLinks } from '../../src/versions/merged-links.ts'
+import { type LinkInit, mergeLinks } from '../../src/versions/link.ts'
 import {
   CHAIN_SPACE,
   MAX_VALUE_BYTES,

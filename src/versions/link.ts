@@ -23,7 +23,7 @@ export interface LinkInit {
   directory: string
   /** The earlier versions that have the same code. @default none */
   sameAs?: readonly number[]
-  /** The older versions that this link serves too, in ascending order (`merged-links.ts`). @default none */
+  /** The older versions that this link serves too, in ascending order (see `mergeLinks`). @default none */
   earlier?: readonly number[]
   /** Returns whether the link's directory contains any files. @default the directory is assumed to be empty */
   hasFiles?: () => boolean
@@ -180,3 +180,35 @@ export const wouldBlock = (title: string, method: string): CallError =>
     'WouldBlock',
     `${title}.${method} is not concurrent and the caller holds an object's lock; declare the calling method with "concurrent: true" in "static methods", so that it takes no lock`
   )
+
+type Planned = Pick<LinkInit, 'version' | 'className' | 'role' | 'interface'> & { module: string | null }
+
+const isAlike = (older: Planned, newer: Planned): boolean =>
+  newer.role === 'past' &&
+  older.module === null &&
+  newer.module === null &&
+  older.className === newer.className &&
+  JSON.stringify(older.interface) === JSON.stringify(newer.interface)
+
+/**
+ * Replaces each run of equal `subtype` links with its newest link, which lists the versions of the others. Otherwise a call
+ * and the start of an object would take longer with each release.
+ * @param links all links in ascending order
+ * @param restored the versions whose code a later link restores. Such a version ends a run, because its callers take a shortcut.
+ */
+export function mergeLinks<One extends Planned>(
+  links: readonly One[],
+  restored: ReadonlySet<number>
+): { link: One; earlier: number[] }[] {
+  const merged: { link: One; earlier: number[] }[] = []
+  let earlier: number[] = []
+  for (const [at, link] of links.entries()) {
+    const next = links[at + 1]
+    if (next !== undefined && isAlike(link, next) && !restored.has(link.version)) earlier.push(link.version)
+    else {
+      merged.push({ link, earlier })
+      earlier = []
+    }
+  }
+  return merged
+}

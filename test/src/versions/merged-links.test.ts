@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { mergeLinks } from '../../../src/versions/merged-links.ts'
+import { mergeLinks } from '../../../src/versions/link.ts'
 import ColorSet from '../../fixtures/sets/color-set.ts'
 import IntSet from '../../fixtures/sets/int-set.ts'
 import PastIntSet from '../../fixtures/sets/past-int-set.ts'
