@@ -15,6 +15,7 @@ const COMMANDS: readonly { name: string; command: string }[] = [
   { name: 'http', command: 'scripts/bench http --minutes 2' },
   { name: 'bundles', command: 'scripts/bench bundles --rounds 2' },
   { name: 'deploy', command: 'scripts/bench deploy' },
+  { name: 'releases', command: 'scripts/bench releases' },
   { name: 'lines', command: 'scripts/bench lines --only simulated --peers 100 --mib 16' },
   { name: 'real-lines', command: 'scripts/bench lines --only real --speeds 1000,10000' },
   { name: 'sim', command: 'scripts/bench sim 1000 10000 100000' },

@@ -1,0 +1,130 @@
+/** A fleet of `upstart-peer` processes, and an HTTP application that is released to it again and again from a service file. */
+import assert from 'node:assert/strict'
+import { existsSync, mkdtempSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import type { Status } from '../../node/index.ts'
+import { inProcess } from '../node/cli/in-process.ts'
+import { type Daemon, LiveFleet, until } from './fleet.ts'
+import { freePort } from './free-port.ts'
+import { removeDirectory } from './removal.ts'
+import { Repository } from './repository.ts'
+
+export const SERVICE = 'Shop'
+const SETTINGS = `name: ${SERVICE}
+command: node server.cjs
+data: [migrations.txt]
+hosts: each
+rehearse: none
+schedule: { when: immediately, constraints: [] }
+`
+
+/** The service responds with its release, followed by the releases whose migration has run on its data. */
+export const serverText = (release: number): string => `const fs = require('node:fs')
+const migrated = fs.existsSync('migrations.txt') ? fs.readFileSync('migrations.txt', 'utf8').trim().split('\\n') : []
+require('node:http').createServer((_, response) => response.end('${release}:' + migrated)).listen(process.env.PORT)
+`
+
+export interface Host extends Daemon {
+  /** The listener for clients of version 1. */
+  port: number
+}
+
+export class ReleaseFleet {
+  readonly directory = mkdtempSync(join(tmpdir(), 'upstart-releases-'))
+  readonly live = LiveFleet.in(this.directory)
+  readonly app = new Repository(this.path('app'))
+  readonly #ports = new Map<string, { port: number; listen: number }>()
+  /** The peer to which the commands connect. */
+  first!: Host
+
+  /** @param flags further options of the first peer */
+  static async start(flags: readonly string[] = []): Promise<ReleaseFleet> {
+    const fleet = new ReleaseFleet()
+    for (const line of ['keygen me', 'root new --open --root me.pub --sign me'])
+      assert.equal((await inProcess(fleet.directory, line.split(' '), 'upstart')).code, 0)
+    fleet.first = await fleet.startHost('first', { flags })
+    return fleet
+  }
+
+  path(name: string): string {
+    return join(this.directory, name)
+  }
+
+  /** Starts a peer, or starts it again, possibly with the program of another release. */
+  async startHost(name: string, { flags = [], program }: { flags?: readonly string[]; program?: string } = {}) {
+    const { port, listen } = this.#ports.get(name) ?? { port: await freePort(), listen: await freePort() }
+    this.#ports.set(name, { port, listen })
+    const own = [
+      '--keep',
+      '1s',
+      '--listen',
+      `/ip4/127.0.0.1/tcp/${listen}`,
+      '--proxy',
+      `${SERVICE}@1=127.0.0.1:${port}`
+    ]
+    const bootstrap = name === 'first' ? [] : this.first.addresses
+    const daemon = await this.live.spawn(name, name, bootstrap, {
+      flags: [...own, ...flags],
+      ...(program && { program })
+    })
+    return Object.assign(daemon, { port })
+  }
+
+  stop(host: Host): Promise<void> {
+    return this.live.processes.stop(host, 'SIGTERM')
+  }
+
+  /** The options with which a command reaches the fleet. */
+  get access(): string[] {
+    return ['--root', this.path('root.json'), '--peer', this.first.addresses[0]!]
+  }
+
+  /** Runs a command in this process, and returns its JSON output. */
+  async upstart(args: readonly string[], directory = this.directory, codes = [0]): Promise<any> {
+    const { code, out, error } = await inProcess(directory, [...args, ...this.access, '--json'], 'upstart')
+    assert.ok(codes.includes(code), `upstart ${args.join(' ')}: exit code ${code}: ${error}${out}`)
+    return JSON.parse(out)
+  }
+
+  status(): Promise<Status> {
+    return this.upstart(['status'], this.directory, [0, 1, 3, 4, 5])
+  }
+
+  commit(release: number, hasMigration = false): void {
+    const migrate = hasMigration ? `migrate: echo ${release} >> migrations.txt\n` : ''
+    this.app.commit(`Release ${release}`, {
+      'upstart-service.yaml': SETTINGS + migrate,
+      'server.cjs': serverText(release)
+    })
+  }
+
+  async ask({ port }: Host): Promise<string> {
+    const response = await fetch(`http://127.0.0.1:${port}/`, { signal: AbortSignal.timeout(30_000) })
+    return await response.text()
+  }
+
+  async untilServes(host: Host, release: number): Promise<void> {
+    const isServed = async () => (await this.ask(host).catch(() => '')).startsWith(`${release}:`)
+    await until(`${host.name} serves release ${release}`, isServed, 180_000, () => host.stderr.slice(-10))
+  }
+
+  /** Returns the versions whose code a peer has on its disk. */
+  async listStored({ name }: Host): Promise<number[]> {
+    const { log } = await this.status()
+    const client = await this.live.client(this.first.addresses)
+    const stored: number[] = []
+    for (const { hash, version } of log) {
+      const { sha256 } = (await client.upgrade(hash)).envelope.content.bundle
+      if (existsSync(this.path(`${name}/bundles/${sha256}`))) stored.push(version)
+    }
+    await client.close()
+    return stored
+  }
+
+  async close(): Promise<void> {
+    await this.live.processes.end('SIGTERM')
+    await this.live.close()
+    removeDirectory(this.directory)
+  }
+}
