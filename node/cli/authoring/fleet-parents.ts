@@ -26,6 +26,8 @@ export async function fetchEntries(
 ): Promise<Envelope<Manifest>[]> {
   const entries: Envelope<Manifest>[] = []
   const left = heads.entries()
+  // A connection opens its stream with its first request, and simultaneous first requests would each open one.
+  if (left.next().done !== true) entries.push((await connection.upgrade(heads[0]!.hash)).envelope)
   const download = async (): Promise<void> => {
     for (const [at, { hash }] of left) entries[at] = (await connection.upgrade(hash)).envelope
   }
