@@ -81,6 +81,8 @@ export interface Client {
   injectStatement(bytes: Uint8Array): Promise<string>
   /** Sends a document that `upstart accept --only` has signed. Peers of release 0.3.0 or older refuse it. */
   injectAcceptance(bytes: Uint8Array): Promise<string>
+  /** Sends a signed directive, such as the removal of a service. Peers of release 0.4.0 or older refuse it. */
+  injectDirective(bytes: Uint8Array): Promise<string>
   injectRoot(bytes: Uint8Array): Promise<string>
   /** Returns the keys that the fleet currently trusts. It starts from the given root and applies any newer roots that a peer has. */
   trust(): Promise<Trust>
@@ -232,7 +234,8 @@ class LightClient implements Client {
           .filter((one) => one.name === name && !one.left && !one.excluded)
           .map(({ peer }) => peer),
       roster: (group, number) => this.#roster(group, number),
-      absence: (className, version) => this.#absence(className, version)
+      absence: (className, version) => this.#absence(className, version),
+      isRemoved: (className, version) => this.#isRemoved(className, version)
     })
   }
 
@@ -341,6 +344,10 @@ class LightClient implements Client {
 
   async injectAcceptance(bytes: Uint8Array): Promise<string> {
     return await this.#ask((control) => control.injectAcceptance(bytes))
+  }
+
+  async injectDirective(bytes: Uint8Array): Promise<string> {
+    return await this.#ask((control) => control.injectDirective(bytes))
   }
 
   async injectRoot(bytes: Uint8Array): Promise<string> {
@@ -472,6 +479,12 @@ class LightClient implements Client {
     }
     const worst = failures.find(({ code }) => code === 'WrongFleet' || code === 'NotAdmitted') ?? failures[0]!
     throw new Refusal(worst.code, failures.map(({ message }) => message).join('; '), { cause: worst })
+  }
+
+  #isRemoved(className: string, version: number): boolean {
+    if (this.#status?.directives === undefined) return false
+    const { classes = [] } = this.#status.log.find((one) => one.version === version) ?? {}
+    return classes.some(({ name, removed }) => name === className && removed === true)
   }
 
   /** Explains why a class or version does not exist, based on the upgrade log in the cached status. */

@@ -8,6 +8,17 @@ import { canonicalize } from '@tufjs/canonical-json'
 import type { z } from 'zod'
 import { Refusal } from './errors.ts'
 
+/** A verified document that travels in annexes. */
+export interface AnnexDocument<Body> {
+  readonly hash: string
+  readonly keys: readonly string[]
+  readonly body: Body
+  /** The signed document. */
+  readonly text: string
+  /** Whether only an earlier root accepts its signatures, and no root vouches for it. */
+  readonly isLapsed: boolean
+}
+
 /** Returns the SHA-256 hash as a hex string. */
 export function sha256(bytes: Uint8Array | string): string {
   return hash('sha256', bytes, 'hex')

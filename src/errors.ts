@@ -39,7 +39,8 @@ export const CALL_ERRORS: Readonly<Record<CallErrorName, ErrorMeaning>> = {
     fix: 'Call the version that the service runs, or wait until the peer has upgraded.'
   },
   Retired: {
-    meaning: 'The version is retired, so no peer serves it. The call was not executed.',
+    meaning:
+      'The version is retired, or its service has been removed, so no peer serves it. The call was not executed.',
     retry: 'no',
     fix: 'Change the caller to a version that is served; the message gives the oldest such version.'
   },
@@ -289,7 +290,8 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
     fix: 'Rename the file, and pack again.'
   },
   UnknownClass: {
-    meaning: 'The upgrade names a service that the previous version lacks, or more services than a fleet can have.',
+    meaning:
+      'The upgrade names a service that the previous version lacks or that has been removed, or more services than a fleet can have.',
     retry: 'no',
     fix: 'Correct the name in `upgrade.ts`; the message lists the services.'
   },
@@ -356,7 +358,7 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
     fix: 'Run the command given in the message to see the shortest history that fails.'
   },
   StillNeeded: {
-    meaning: 'A peer or a service in the fleet still needs the version.',
+    meaning: 'A peer or a service in the fleet still needs the version, or a client still uses the service.',
     retry: 'yes, when `upstart status` shows that the version is unused',
     fix: 'Wait, or pass `--force`.'
   },

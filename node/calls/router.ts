@@ -68,6 +68,8 @@ export interface RouterInit {
    * might exist.
    */
   absence?(className: string, version: number): string | undefined
+  /** Whether the service of the class has been removed. By default, none has. */
+  isRemoved?(className: string, version: number): boolean
 }
 
 export interface RoutedRequest extends CallRequest {
@@ -202,6 +204,8 @@ export class Router {
     try {
       const attempts = this.#prepare(call, to, hasOwnId)
       for (let backoffMs = FIRST_BACKOFF_MS; ; backoffMs = Math.min(2 * backoffMs, MAX_BACKOFF_MS)) {
+        if (this.#init.isRemoved?.(call.class, call.version) === true)
+          throw finalError(attempts, removedError(call.class))
         const candidates = this.#ordered(attempts)
         for (let index = 0; index < candidates.length; ) {
           const timeoutMs = Math.ceil(attempts.deadline - performance.now())
@@ -516,3 +520,6 @@ export function absence(className: string, version: number, known: readonly Know
   if (known.some((one) => one.name === className && one.version === version)) return undefined
   return unknownClass(className, version, known)
 }
+
+export const removedError = (className: string): CallError =>
+  new CallError('Retired', `the service ${className} has been removed; not executed`)

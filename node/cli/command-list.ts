@@ -63,6 +63,7 @@ export const CHAPTERS: Readonly<Record<string, readonly CommandDefinition[]>> = 
     upgrade.abortCommand,
     upgrade.retryCommand,
     upgrade.retireCommand,
+    upgrade.removeCommand,
     upgrade.forgetCommand
   ],
   'Look at a fleet': [

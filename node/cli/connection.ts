@@ -1,6 +1,7 @@
 /** Helpers that connect commands to a fleet. The real connections come from `node/client.ts`, and tests supply their own. */
 
 import { Refusal, toRefusal } from '../../src/errors.ts'
+import type { CommandKind } from '../../src/trust/signed-metadata.ts'
 import { refusalByNewestRoot, type Trust } from '../../src/trust/trust.ts'
 import type { Client, Credentials } from '../client.ts'
 import { within } from '../host-protocol/deadlines.ts'
@@ -15,6 +16,7 @@ export type Connection = Pick<
   | 'injectUpgrade'
   | 'injectStatement'
   | 'injectAcceptance'
+  | 'injectDirective'
   | 'upgrade'
   | 'injectRoot'
   | 'trust'
@@ -130,15 +132,23 @@ export async function askDirectly<Result>(
 export const dialAddresses = ({ peer, addresses }: Contact): string[] =>
   addresses.map((address) => (address.includes('/p2p/') ? address : `${address}/p2p/${peer}`))
 
+export const openAnnexDocument = (trust: Trust, kind: 'acceptance' | 'directive', bytes: Uint8Array) =>
+  trust[kind === 'acceptance' ? 'openAcceptance' : 'openDirective'](new TextDecoder().decode(bytes))
+
+/** The method of a connection that sends each kind of command. */
+export const INJECTORS = {
+  statement: 'injectStatement',
+  acceptance: 'injectAcceptance',
+  directive: 'injectDirective'
+} as const satisfies Record<CommandKind, keyof Connection>
+
 /**
  * Refuses a document that is valid only under an earlier root (SPEC T14). Every peer would reject it, so it is not sent at all.
  * @throws Refusal UnderThreshold if its keys still have their role and only further signatures are missing, and otherwise Lapsed
  */
-export function refuseLapsed(trust: Trust, kind: 'entry' | 'statement' | 'acceptance', bytes: Uint8Array): void {
-  if (
-    kind === 'acceptance' ? !trust.openAcceptance(new TextDecoder().decode(bytes)).isLapsed : trust.covers(kind, bytes)
-  )
-    return
+export function refuseLapsed(trust: Trust, kind: 'entry' | CommandKind, bytes: Uint8Array): void {
+  const isBroadcast = kind === 'entry' || kind === 'statement'
+  if (isBroadcast ? trust.covers(kind, bytes) : !openAnnexDocument(trust, kind, bytes).isLapsed) return
   const refusal = refusalByNewestRoot(trust, kind, bytes)
   if (refusal?.code === 'UnderThreshold') throw refusal
   throw new Refusal(
@@ -151,7 +161,7 @@ export function refuseLapsed(trust: Trust, kind: 'entry' | 'statement' | 'accept
 }
 
 /** @throws Refusal if peers with these roots would refuse the document */
-export function checkDocument(trust: Trust, kind: 'statement' | 'acceptance', bytes: Uint8Array): void {
+export function checkDocument(trust: Trust, kind: CommandKind, bytes: Uint8Array): void {
   if (kind === 'statement') trust.openStatement(bytes)
   refuseLapsed(trust, kind, bytes)
 }

@@ -12,7 +12,7 @@ import { type Action, type Batch, batchOf } from '../../src/overlay/batch.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
 import type { AlarmName, AlarmSubject } from '../../src/overlay/protocol/alarms.ts'
 import { type AnnexFields, type Fault, MAX_FAULTS } from '../../src/overlay/protocol/annex.ts'
-import type { AdoptionOrder, Effect, Event, HostCommand, Topic } from '../../src/overlay/protocol/events.ts'
+import type { AdoptionOrder, Effect, Event, HostCommand, Submitted } from '../../src/overlay/protocol/events.ts'
 import type { Message } from '../../src/overlay/protocol/messages.ts'
 import { isExpendable } from '../../src/overlay/protocol/snapshot.ts'
 import type { ScheduleFacts } from '../../src/schedule/custom-api.ts'
@@ -158,8 +158,8 @@ export class EventLoop {
     })
   }
 
-  /** Passes an operator's log entry, statement, acceptance or root to the core, and resolves when it is durable. @throws Refusal */
-  inject(topic: Topic | 'root' | 'acceptance', bytes: Uint8Array): Promise<string> {
+  /** Passes an operator's signed document to the core, and resolves when it is durable. @throws Refusal */
+  inject(topic: Submitted, bytes: Uint8Array): Promise<string> {
     return this.#ask((request) => ({ type: 'inject', request, topic, bytes }))
   }
 

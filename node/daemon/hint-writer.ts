@@ -30,9 +30,9 @@ type HintWriterInit = Pick<Resources, 'options' | 'store'> &
  * Returns the log entries whose bundles this peer holds in full but does not need. It returns no entries during a fork, because
  * a version number then does not identify a bundle.
  */
-function findKept({ log, objects, pieces }: Peer): Entry[] {
+function findKept({ log, removed, objects, pieces }: Peer): Entry[] {
   if (log.fork.length > 0) return []
-  const needed = neededBundles(log, objects.values())
+  const needed = neededBundles({ log, removed }, objects.values())
   return log.chain.filter(({ manifest: { bundle } }) => {
     const [held, all] = pieces.pieceCounts(bundle.sha256)
     return !needed.has(bundle.sha256) && held > 0 && held === all

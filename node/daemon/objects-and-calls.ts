@@ -21,6 +21,7 @@ import {
   absenceOf,
   candidates,
   entryOf,
+  isRemoved,
   isRepeatable,
   isServedElsewhere,
   mayHostForCaller,
@@ -273,6 +274,7 @@ function createRouter(
     roster: (group, number) => core.statements.roster(group, number),
     entry: (className, version) => entryOf(core, className, version),
     absence: (className, version) => absenceOf(core, className, version),
+    isRemoved: (className, version) => isRemoved(core, className, version),
     idempotent: (className, version, method) => isRepeatable(core, className, version, method)
   })
 }

@@ -4,7 +4,7 @@ import { dirname } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { hasCode, isSystemError } from '../../src/error-codes.ts'
 import { attempt, Refusal } from '../../src/errors.ts'
-import { keptBytes, keptObjects } from '../../src/overlay/protocol/snapshot.ts'
+import { endedObjects, keptBytes, keptObjects } from '../../src/overlay/protocol/snapshot.ts'
 import { isAwayIn } from '../../src/overlay/rollout/departure.ts'
 import { parseStatement } from '../../src/trust/signed-metadata.ts'
 import { type Place, pinnedOf, placeOf } from '../config/http-address.ts'
@@ -19,7 +19,9 @@ const WAIT_MS = 400
 const QUEUED_CALLS_MS = 50
 
 const installedIn = ({ snapshot }: Pick<Resources, 'snapshot'>): string[] =>
-  [...keptObjects(snapshot).values()].flatMap(({ object, current }) => (current === null ? [] : [object]))
+  [...keptObjects(snapshot).values()].flatMap(({ object, current }) =>
+    current === null || endedObjects(snapshot).includes(object) ? [] : [object]
+  )
 
 /**
  * Returns true if the peer has objects, and nothing that it opens later is expected to fail. A peer that cannot open one of its

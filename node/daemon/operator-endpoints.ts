@@ -133,7 +133,9 @@ export class OperatorEndpoints {
       unavailable: (object) => objects.unavailable(object),
       progress: (object) => progress.get(object) ?? 0
     })
-    const separateData = [...core.log.schema.lineages.keys()].filter((object) => locality.hasSeparateData(object))
+    const separateData = [...core.log.schema.lineages.keys()].filter(
+      (object) => !core.removed.has(object) && locality.hasSeparateData(object)
+    )
     return { ...status, separateData }
   }
 
@@ -167,6 +169,7 @@ export class OperatorEndpoints {
       injectPiece: (bundle, index, bytes, client) => submissions.piece(bundle, index, bytes, client),
       injectStatement: (bytes) => submissions.statement(bytes),
       injectAcceptance: (bytes) => loop.inject('acceptance', bytes),
+      injectDirective: (bytes) => loop.inject('directive', bytes),
       injectRoot: (bytes) => loop.inject('root', bytes),
       signed: (from) => signedIn(core).slice(from),
       entry: (hash) => heldEntry(core, hash),

@@ -10,6 +10,7 @@ import { Peer } from '../../src/overlay/peer.ts'
 import type { Event } from '../../src/overlay/protocol/events.ts'
 import type { PeerInit } from '../../src/overlay/protocol/peer-defaults.ts'
 import { authority } from '../../src/overlay/protocol/record-signing.ts'
+import { DIRECTIVE_KINDS } from '../../src/statements/statement.ts'
 import { type Logs, levelsOf, logsOf } from '../config/log-levels.ts'
 import { uploadHoursOf } from '../config/settings.ts'
 import type { NetworkHandlers } from '../network/network.ts'
@@ -70,7 +71,8 @@ function peerInit({ options, snapshot, network, key, entitlement, sandbox }: Res
       repairsInTurn: true,
       publishesWaits: true,
       takesAcceptances: true,
-      dropsOldCode: true
+      dropsOldCode: true,
+      obeys: Object.keys(DIRECTIVE_KINDS)
     },
     addresses: network.addresses(),
     ...entitlement,

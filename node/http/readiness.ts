@@ -37,7 +37,7 @@ export function unreadiness(peer: Pick<ObservedPeer, 'core' | 'outside'>): strin
   const down = [...peer.core.objects].flatMap(([name, object]) => {
     const record = object.record()
     // During a turn, the record may show an object as not serving although it serves.
-    return object.isUp ? [] : [describeDown(name, record)]
+    return object.isUp || peer.core.removed.has(name) ? [] : [describeDown(name, record)]
   })
   return describeAbsence(peer) ?? (down.length === 0 ? undefined : down.join('; '))
 }
@@ -88,6 +88,7 @@ export function serviceReadiness(peer: Judged, className: string): Readiness {
     const detail = `this peer knows no service ${name}${didYouMean(name, known)}`
     throw new HttpError({ status: 404, title: 'Usage', detail })
   }
+  if (core.removed.has(object)) return { isReady: false, reason: `${object} has been removed` }
   const others = core.view
     .all()
     .map(({ record }) => record)

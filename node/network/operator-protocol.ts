@@ -10,11 +10,11 @@ import { hashSchema } from '../../src/names.ts'
 import { MAX_ROOTS_TOLD, pieceIndex } from '../../src/overlay/protocol/messages.ts'
 import { MAX_LOCK_MS, MAX_LOCK_NAME, MAX_LOCK_REASON } from '../../src/overlay/rollout/upgrade-locks.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
-import type { StatementBody } from '../../src/statements/statement.ts'
 import { MAX_STATEMENT_BYTES } from '../../src/statements/statement.ts'
 import { MAX_ROOT_BYTES } from '../../src/trust/root.ts'
 import { MAX_SIGNATURES } from '../../src/trust/signed-metadata.ts'
 import { MAX_TICKET_BYTES } from '../../src/trust/ticket.ts'
+import type { SignedKind } from '../../src/trust/trust.ts'
 import { MAX_ENTRY_BYTES, MAX_PIECE_BYTES, MAX_PIECES } from '../../src/upgrade/manifest.ts'
 import { bytesSchema, validated } from '../../src/validation.ts'
 import { decode } from '../encoding/cbor.ts'
@@ -48,6 +48,7 @@ export interface ControlHandlers {
   injectPiece(bundle: string, index: number, bytes: Uint8Array, client: ControlClient): Promise<void>
   injectStatement(bytes: Uint8Array): Promise<string>
   injectAcceptance(bytes: Uint8Array): Promise<string>
+  injectDirective(bytes: Uint8Array): Promise<string>
   injectRoot(bytes: Uint8Array): Promise<string>
   /** Returns the trust roots newer than version `after`, in ascending order. */
   roots(after: number): readonly Uint8Array[]
@@ -69,9 +70,9 @@ export interface ControlHandlers {
 }
 export type EntryAnswer = { accepted: string } | { need: number[] }
 
-/** An upgrade, statement or acceptance, and the ids of the keys that signed it. */
+/** An upgrade, statement, acceptance or directive, and the ids of the keys that signed it. */
 export interface SignedItem {
-  what: StatementBody['what'] | 'upgrade' | 'accept'
+  what: SignedKind
   hash: string
   keys: string[]
 }
@@ -119,6 +120,7 @@ const requestSchema = z.discriminatedUnion('op', [
   }),
   z.strictObject({ op: z.literal('inject-statement'), bytes: bytesSchema(MAX_STATEMENT_BYTES) }),
   z.strictObject({ op: z.literal('inject-acceptance'), bytes: bytesSchema(MAX_STATEMENT_BYTES) }),
+  z.strictObject({ op: z.literal('inject-directive'), bytes: bytesSchema(MAX_STATEMENT_BYTES) }),
   z.strictObject({ op: z.literal('inject-root'), bytes: bytesSchema(MAX_ROOT_BYTES) }),
   z.strictObject({ op: z.literal('roots'), after: z.int().min(1) }),
   z.strictObject({ op: z.literal('signed'), from: z.int().min(0) }),
@@ -282,6 +284,8 @@ async function answerTo(request: ControlRequest, handlers: ControlHandlers, clie
       return { answer: 'accepted', text: await handlers.injectStatement(request.bytes) }
     case 'inject-acceptance':
       return { answer: 'accepted', text: await handlers.injectAcceptance(request.bytes) }
+    case 'inject-directive':
+      return { answer: 'accepted', text: await handlers.injectDirective(request.bytes) }
     case 'inject-root':
       return { answer: 'accepted', text: await handlers.injectRoot(request.bytes) }
     // No ticket is required. The roots are public, and clients need them to verify everything else.
@@ -355,6 +359,10 @@ export class Control extends RequestWire<Reply> {
 
   async injectStatement(statement: Uint8Array): Promise<string> {
     return expected(await this.#request({ op: 'inject-statement', bytes: statement }), 'accepted').text
+  }
+
+  async injectDirective(bytes: Uint8Array): Promise<string> {
+    return expected(await this.#request({ op: 'inject-directive', bytes }), 'accepted').text
   }
 
   async injectAcceptance(bytes: Uint8Array): Promise<string> {

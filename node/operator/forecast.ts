@@ -11,6 +11,7 @@ import { seeExplanation } from './peer-remedies.ts'
 import { isStayingReady, isSwitching, nameIn, waitOf } from './peer-status.ts'
 import type { Forecast, LoggedUpgrade, PeerStatus, Status } from './status.ts'
 import { findReturnDeadline, isAwayAsPlanned } from './turns.ts'
+import { isRemoved } from './upgrade-end.ts'
 import { findEnd, findVersionObstacles, listHosted, listInstallations } from './version-obstacles.ts'
 import { findNewestOf } from './version-remedies.ts'
 import { type Blocker, WaitGraph } from './wait-graph.ts'
@@ -41,7 +42,7 @@ const HOST_FAULTS = new Set([
 const WORKING = new Set(['rehearsal', 'check', 'turn', 'permit', 'beforeStop', 'ready', 'minReady'])
 /** The kinds under which the status lists those obstacles that have another name there. */
 const PROBLEM_KINDS: Readonly<Record<string, string>> = { hold: 'pause', label: 'held', roster: 'held', group: 'held' }
-const URGENCY: readonly Forecast['state'][] = ['needs-operator', 'moving', 'waiting', 'done', 'replaced']
+const URGENCY: readonly Forecast['state'][] = ['needs-operator', 'moving', 'waiting', 'done', 'replaced', 'removed']
 
 type Hosted = { peer: PeerStatus; object: string }
 type Verdict = Pick<Forecast, 'state' | 'text'> & Partial<Forecast>
@@ -62,14 +63,16 @@ export function forecast(status: Status, name: string): Forecast {
   const isPassed = end?.kind === 'aborted' && progress?.state === 'done' && !upgrade!.aborted
   if (end === undefined || isPassed) return complete(progress!)
   const outcome = end.kind === 'fork' ? 'waits for you' : 'aborted'
-  return complete({ ...describe(status, end), outcome, ...(end.kind === 'replaced' && { state: 'replaced' }) })
+  const state = end.kind === 'replaced' || end.kind === 'removed' ? end.kind : 'needs-operator'
+  return complete({ ...describe(status, end), outcome, state })
 }
 
-/** Forecasts the newest version of each service, and returns the most urgent result. It is null for a fleet without upgrades. */
+/** Forecasts the newest version of each service, and returns the most urgent result. It is null for a fleet without services. */
 export function forecastFleet(status: Status): Forecast | null {
   const newest = status.tally.objects.flatMap(({ object, peers }) => (peers > 0 && findNewestOf(status, object)) || [])
   const goals = [...status.fork.slice(0, 1), ...status.log.filter((one) => newest.includes(one)).toReversed()]
-  const all = (goals.length > 0 ? goals : status.log.slice(-1)).map(({ hash }) => forecast(status, hash))
+  const inUse = status.log.filter((one) => !isRemoved(one))
+  const all = (goals.length > 0 ? goals : inUse.slice(-1)).map(({ hash }) => forecast(status, hash))
   return all.sort((a, b) => URGENCY.indexOf(a.state) - URGENCY.indexOf(b.state))[0] ?? null
 }
 

@@ -9,6 +9,7 @@ import { byUrgency } from './service-summary.ts'
 import type { Forecast, Headline, Status } from './status.ts'
 import { unobservedIn } from './unobserved.ts'
 import { describeUnreadyGroup, describeUnservedClients, findUnreadyGroups } from './unready-groups.ts'
+import { isRemoved } from './upgrade-end.ts'
 
 /** Returns the forecast if it needs the operator for something that is not among the problems, such as a later approval. */
 export const findUnlisted = ({ forecast }: Status): Forecast | undefined =>
@@ -69,7 +70,10 @@ export function describeProgress(status: Status): Headline {
   const [behind] = byUrgency(hosted)
   const newest = behind?.versions[0]
   if (behind === undefined || newest === undefined) {
-    const text = status.log.length === 0 ? 'no upgrade yet' : 'no known peer hosts any of the services in the upgrades'
+    const idle = status.log.every(isRemoved)
+      ? 'all services have been removed'
+      : 'no known peer hosts any of the services in the upgrades'
+    const text = status.log.length === 0 ? 'no upgrade yet' : idle
     return { ...calm, state: 'done', text }
   }
   const name = tally.objects.length > 1 ? `${behind.className} ${newest.version}` : `version ${newest.version}`

@@ -1,7 +1,8 @@
 /** Builds the history that a peer reports as JSON: log entries, statements, trust roots and its own upgrades. */
 import type { UpgradeNote } from '../../src/overlay/gossip/peer-history.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
-import type { Statement, StatementBody } from '../../src/statements/statement.ts'
+import type { DirectiveBody, Statement, StatementBody } from '../../src/statements/statement.ts'
+import { signedKindOf } from '../../src/trust/trust.ts'
 import { finishTarget } from '../../src/upgrade/server.ts'
 import type { SignedItem } from '../network/operator-protocol.ts'
 
@@ -81,6 +82,16 @@ export interface AcceptedFindings {
   note: string
 }
 
+/** A directive, such as the removal of a service. Its kind may be one that only a later release knows. */
+export interface ReceivedDirective {
+  kind: 'directive'
+  /** When this peer received the directive, or null if it no longer remembers. */
+  at: string | null
+  hash: string
+  keys: string[]
+  directive: DirectiveBody
+}
+
 export interface History {
   peer: string
   /** The items, oldest first. */
@@ -92,9 +103,11 @@ export interface History {
   events?: FleetEvent[]
   /** The acceptances of single findings, oldest first. The field is omitted if there are none. */
   acceptances?: AcceptedFindings[]
+  /** The directives, oldest first. The field is omitted if there are none. */
+  directives?: ReceivedDirective[]
 }
 
-export function historyOf({ id, log, statements, acceptances, roots, history }: Peer): History {
+export function historyOf({ id, log, statements, acceptances, directives, roots, history }: Peer): History {
   const receivedAt = (hash: string): string | null => timeOf(history.receivedAt(hash))
   const entries = [...log.entries()].map(
     ({ version, hash, manifest, bytes }): HistoryItem => ({
@@ -141,7 +154,21 @@ export function historyOf({ id, log, statements, acceptances, roots, history }: 
       note
     })
   )
-  return { peer: id, items, ...(accepted.length > 0 && { acceptances: accepted }) }
+  const directed = directives.map(
+    ({ hash, keys, body }): ReceivedDirective => ({
+      kind: 'directive',
+      at: receivedAt(hash),
+      hash,
+      keys: [...keys],
+      directive: body
+    })
+  )
+  return {
+    peer: id,
+    items,
+    ...(accepted.length > 0 && { acceptances: accepted }),
+    ...(directed.length > 0 && { directives: directed })
+  }
 }
 
 /** Selects the statements to report. @param sorted all statements, oldest first */
@@ -156,17 +183,17 @@ function reported(sorted: readonly Statement[]): Statement[] {
   return [...older.slice(first), ...sorted.slice(-MAX_STATEMENTS)]
 }
 
-/** Returns all stored entries, and then the statements and acceptances by sequence. The order is stable, for pagination. */
-export function signedIn({ log, statements, acceptances }: Peer): SignedItem[] {
+/** Returns all stored entries, and then the operators' commands by sequence. The order is stable, for pagination. */
+export function signedIn({ log, statements, acceptances, directives }: Peer): SignedItem[] {
   const entries = [...log.entries()].map(({ hash, bytes }) => ({
     what: 'upgrade' as const,
     hash,
     keys: signersOf(bytes)
   }))
-  const stated = [...statements.all(), ...acceptances].sort(
+  const stated = [...statements.all(), ...acceptances, ...directives].sort(
     (a, b) => a.body.sequence - b.body.sequence || (a.hash < b.hash ? -1 : 1)
   )
-  return [...entries, ...stated.map(({ hash, keys, body }) => ({ what: body.what, hash, keys: [...keys] }))]
+  return [...entries, ...stated.map(({ hash, keys, body }) => ({ what: signedKindOf(body), hash, keys: [...keys] }))]
 }
 
 const timeOf = (ms: number | undefined): string | null => (ms === undefined ? null : new Date(ms).toISOString())

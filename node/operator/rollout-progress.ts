@@ -75,7 +75,8 @@ export class RolloutProgress {
 
   of(peer: Peer): Tally {
     const records = peer.records().filter((record) => !peer.isGone(record))
-    const objects = [...peer.log.schema.lineages.keys()].map((object) => this.#object(peer, object, records))
+    const names = [...peer.log.schema.lineages.keys()].filter((object) => !peer.removed.has(object))
+    const objects = names.map((object) => this.#object(peer, object, records))
     const newest = peer.log.chain.at(-1)
     const [object] = objects
     const reading = peer.view.isFull ? readingOf(peer, object?.object ?? '', newest?.version ?? 0) : undefined

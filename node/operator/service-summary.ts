@@ -57,5 +57,5 @@ export function describeDue({ dueAt }: RolloutStep, now: number): string | undef
 export function lacksRollback({ log }: Pick<Status, 'log'>): boolean {
   const newest = log.at(-1)
   const earlier = new Set(log.slice(0, -1).flatMap(({ classes }) => classes.map(({ object }) => object)))
-  return newest?.rollback === false && newest.classes.some(({ object }) => earlier.has(object))
+  return newest?.rollback === false && newest.classes.some(({ object, removed }) => earlier.has(object) && !removed)
 }

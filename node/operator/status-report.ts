@@ -2,6 +2,7 @@
 
 import { memoize } from '../../src/caches.ts'
 import { attempt, Refusal } from '../../src/errors.ts'
+import { isAllRemoved } from '../../src/overlay/bundles/needed-bundles.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
 import type { TrustedRoot } from '../../src/overlay/protocol/events.ts'
 import { targetOf } from '../../src/overlay/protocol/lifecycle.ts'
@@ -11,7 +12,7 @@ import { parseRoot } from '../../src/trust/root.ts'
 import { isLeftOut, replacedHolders } from '../../src/trust/rotation.ts'
 import { isRelease } from '../../src/upgrade/application.ts'
 import type { Entry, Manifest } from '../../src/upgrade/manifest.ts'
-import { findDowngrade, findServer, finishTarget } from '../../src/upgrade/server.ts'
+import { findDowngrade, findServer, findUnit, finishTarget } from '../../src/upgrade/server.ts'
 import { canRollBack } from '../bundles/rollback.ts'
 import type { Sandbox } from '../host/sandbox.ts'
 import { type FailedAddress, mostTelling } from '../network/dial-failure.ts'
@@ -26,6 +27,7 @@ import { assess, withFaultFixes } from './problems/assessment.ts'
 import type { Onsets, Problem } from './problems/problem.ts'
 import { toSettings } from './problems/setting-problems.ts'
 import { readRehearsals } from './rehearsal-status.ts'
+import { listDirectives, withoutRemoved } from './removed-services.ts'
 import { readConditions } from './repairs.ts'
 import { rolloutSteps } from './rollout-steps.ts'
 import { listRosters } from './roster-status.ts'
@@ -88,7 +90,7 @@ export interface StatusInit
 }
 
 export function statusOf(init: StatusInit): Status {
-  const status = withFaultFixes(withReadableReasons(applyUndoRules(plainStatus(init))))
+  const status = withFaultFixes(withReadableReasons(applyUndoRules(withoutRemoved(plainStatus(init), init.peer))))
   const assessed = { ...status, ...assess(status, init.problems, init.onsets) }
   const complete = { ...assessed, ...forecastFields(assessed) }
   const rollouts = rolloutSteps(init.peer, status)
@@ -172,6 +174,7 @@ function plainStatus(init: StatusInit): Status {
     })),
     fork: log.fork.map(({ version, hash }) => ({ version, hash })),
     pauses: listPauses(peer),
+    ...listDirectives(peer),
     tally: init.tally,
     ...trafficStatusOf(peer),
     locks: peer.locks.map(({ name, reason, until }) => ({ name, reason, until: new Date(until).toISOString() })),
@@ -216,7 +219,7 @@ function rootStatus(peer: Peer): RootStatus {
   // Before the first rotation of the root, no entry or statement can have become invalid, and no key can have been replaced.
   if (version === 1) return { ...status, lapsed: [], replaced: [] }
   const chain = trust.roots.map(parsed)
-  const lapsed = new Set(roots.lapsed())
+  const lapsed = new Set([...roots.lapsed(), ...peer.directives.flatMap((one) => (one.isLapsed ? one.hash : []))])
   const forgotten = signedIn(peer).filter((item) => lapsed.has(item.hash) && !isLeftOut(chain, item))
   const replaced = trust.isPrivate ? replacedHolders(chain) : []
   return {
@@ -245,7 +248,7 @@ function loggedUpgrade(peer: Peer, entry: Entry): LoggedUpgrade {
     hash,
     description: manifest.description,
     replaces: manifest.replaces ?? [],
-    aborted: log.schema.replaced.has(hash) || statements.abort(hash) !== undefined,
+    aborted: log.schema.replaced.has(hash) || (statements.abort(hash) !== undefined && !isAllRemoved(peer, entry)),
     retired: statements.retired(hash) !== undefined,
     ordered: listCommandsInEffect(statements, entry),
     servers: listServers(peer, entry),
@@ -256,7 +259,8 @@ function loggedUpgrade(peer: Peer, entry: Entry): LoggedUpgrade {
     classes: manifest.classes.map(({ to, interface: { calls } }) => ({
       name: to,
       object: objectOf(to),
-      calls
+      calls,
+      ...(peer.removed.has(objectOf(to)) && { removed: true as const })
     }))
   }
 }
@@ -267,7 +271,8 @@ function listServers({ log }: Peer, { version, manifest }: Entry): NonNullable<L
     if (server === undefined) return []
     const { ports = [], finish = false, undo = null } = server
     const object = log.schema.find(one.to, version)?.object ?? one.to
-    return [{ object, ports, finish, undo, downgradeTo: findDowngrade(one) ?? null }]
+    const unit = findUnit(one)?.name
+    return [{ object, ports, finish, undo, downgradeTo: findDowngrade(one) ?? null, ...(unit && { unit }) }]
   })
 }
 
@@ -297,8 +302,10 @@ function listCommandsInEffect(
 function listPauses(peer: Peer): PauseStatus[] {
   const { log, statements } = peer
   const time = peer.timeAt(peer.now)
-  // Ignore pauses of replaced or aborted upgrades, because no peer starts those upgrades anyway.
-  const open = log.chain.filter((entry) => !log.schema.replaced.has(entry.hash) && abortOf(peer, entry) === undefined)
+  // Ignore pauses of replaced, aborted or removed upgrades, because no peer starts those upgrades anyway.
+  const open = log.chain.filter(
+    (entry) => !log.schema.replaced.has(entry.hash) && abortOf(peer, entry) === undefined && !isAllRemoved(peer, entry)
+  )
   const pauses = [...open, ...log.fork, null].flatMap((entry) => statements.pauses(entry?.hash ?? null, time))
   const waits = presentRecords(peer).flatMap(({ objects }) => Object.values(objects).map((one) => one.why?.statement))
   return [...new Set(pauses)].map(({ hash, keys, body, expires }) => ({
@@ -365,6 +372,7 @@ function peerStatus(
     ...(takesTurns === undefined ? {} : { takesTurns }),
     ...(repairsInTurn && { repairsInTurn }),
     ...(takesAcceptances && { takesAcceptances }),
+    ...(annex.obeys && { obeys: annex.obeys }),
     ...readConditions(annex),
     ...(record.permit?.holding === true && { holdsPermit: true }),
     ...(voting && { voting }),
@@ -434,7 +442,7 @@ function behind(peer: Peer, objects: readonly string[], version: number): Versio
   const found = presentRecords(peer).flatMap((record) =>
     objects.flatMap((object) => {
       const runs = record.objects[object]?.version ?? 0
-      if (runs === 0 || runs > version) return []
+      if (runs === 0 || runs > version || peer.removed.has(object)) return []
       const heardAt = new Date(view.lastSeenAt(record.peer)).toISOString()
       return [{ peer: record.peer, object, version: runs, heardAt }]
     })
@@ -448,6 +456,7 @@ function callers(peer: Peer, objects: readonly string[], version: number): Versi
   const records = presentRecords(peer)
   const found: VersionUsage['callers'] = []
   for (const [object, versions] of log.schema.lineages) {
+    if (peer.removed.has(object)) continue
     const runs = (record: PeerRecord) => record.objects[object]?.version ?? 0
     const oldest = Math.min(...records.map(runs).filter((one) => one > 0))
     for (const one of versions.filter((known) => known.version >= oldest)) {

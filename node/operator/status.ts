@@ -148,6 +148,8 @@ export interface PeerStatus {
   repairsInTurn?: boolean
   /** Whether the peer supports `accept --only`. Omitted if that peer or the reporting peer runs release 0.3.0 or older. */
   takesAcceptances?: boolean
+  /** The kinds of directive that the peer obeys. Omitted if that peer or the reporting peer runs release 0.4.0 or older. */
+  obeys?: readonly string[]
   /** The servers that have no process, that run without being ready, or whose planned stop will not end without an operator. */
   conditions?: Readonly<Record<string, 'stopped' | 'unready' | 'stalled'>>
   /**
@@ -219,6 +221,8 @@ export interface LoggedServer {
   undo: 'never' | 'while-mixed' | null
   /** If the upgrade is a rollback, the version whose code it restores, and otherwise null. */
   downgradeTo: number | null
+  /** The server's own systemd unit, if that unit runs it. Releases up to 0.4.0 omit this field. */
+  unit?: string
 }
 
 export interface LoggedUpgrade {
@@ -254,9 +258,25 @@ export interface LoggedUpgrade {
   evidence: VersionUsage | null
   /**
    * The classes in the upgrade. `object` is the name that stays the same across versions. `calls` maps each called class to the
-   * version called.
+   * version called. `removed` is present if the service has been removed.
    */
-  classes: { name: string; object: string; calls: Record<string, number> }[]
+  classes: { name: string; object: string; calls: Record<string, number>; removed?: true }[]
+}
+
+/** A signed command that applies for ever, such as the removal of a service. */
+export interface DirectiveStatus {
+  hash: string
+  /** Its kind, which may be one that only a later release knows. */
+  what: string
+  /** The service that it removes, if its kind is `remove`. */
+  object?: string
+  note: string
+  /** Whether the newest root no longer accepts its signatures. It then still applies, but does not reach peers that lack it. */
+  isLapsed: boolean
+  /** The known peers that will obey it, but have not done so yet. */
+  pending: string[]
+  /** The known peers whose release cannot obey it. */
+  cannotObey: string[]
 }
 
 type PausedOf = NonNullable<Extract<StatementBody, { what: 'pause' }>['of']>
@@ -514,8 +534,9 @@ export interface Forecast {
    * - `waiting`: the same, except that all remaining peers wait for a time or a condition of the schedule.
    * - `needs-operator`: the roll-out will not end unless an operator acts.
    * - `replaced`: a later version has taken its place.
+   * - `removed`: its services have been removed.
    */
-  state: 'done' | 'moving' | 'waiting' | 'needs-operator' | 'replaced'
+  state: 'done' | 'moving' | 'waiting' | 'needs-operator' | 'replaced' | 'removed'
   /** The outcome of `upstart wait`, or null while it is worth waiting, because some peers still go on. */
   outcome: 'done' | 'rolled back' | 'aborted' | 'waits for you' | null
   version: number | null
@@ -593,6 +614,8 @@ export interface Status {
   log: LoggedUpgrade[]
   fork: { version: number; hash: string }[]
   pauses: PauseStatus[]
+  /** The directives, oldest first. Only they and `log` mention a removed service. The field is omitted if there are none. */
+  directives?: DirectiveStatus[]
   /** Progress of the roll-out in the fleet. */
   tally: Tally
   /** The locks that local programs hold. Upgrades wait for them if their schedule respects locks. */

@@ -97,6 +97,7 @@ export function trafficStatusOf(peer: Peer): TrafficStatus {
   const { lineages, replaced } = peer.log.schema
   const status: TrafficStatus = { traffic: [], canaries: [], halts: [] }
   for (const [object, versions] of lineages) {
+    if (peer.removed.has(object)) continue
     const running = Map.groupBy(present, ({ objects }) => objects[object]?.version ?? -1)
     const oldest = Math.min(...[...running.keys()].filter((version) => version >= 0))
     for (const one of versions.toReversed()) {

@@ -50,7 +50,8 @@ const peersOf = (some: readonly Installation[]): string[] => [...new Set(some.ma
 
 /** Returns the peers that host an object, or may turn out to. A peer that knows a class and has no record of it does not host it. */
 export function listHosted({ log, peers }: Status, object: string): PeerStatus[] {
-  const first = log.find((one) => classIn(one, object) !== undefined)!.version
+  const { version: first, classes } = log.find((one) => classIn(one, object) !== undefined)!
+  if (classes.some((one) => one.object === object && one.removed)) return []
   return peers.filter((peer) => {
     const record = peer.objects[object]
     return !isGone(peer) && (record === undefined ? peer.head.version < first : !isPlacedElsewhere(record))
@@ -91,6 +92,11 @@ export function findEnd(status: Status, hash: string): Obstacle | undefined {
   }
   const end = endOf(status, upgrade)
   if (end === undefined) return undefined
+  if (end.by === 'removal') {
+    const names = upgrade.classes.map(({ name }) => name).join(' and ')
+    const text = `version ${upgrade.version} belongs to ${names}, which the fleet has removed`
+    return { kind: 'removed', text, peers: [], remedy: [] }
+  }
   if (end.by === 'replacement') {
     const text = `version ${upgrade.version} has been replaced by version ${end.version}, so no peer will install it`
     return { kind: 'replaced', text, peers: [], remedy: leaveVersion(status, upgrade.version, null) }

@@ -5,10 +5,11 @@ import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal } from '../../src/errors.ts'
 import type { ObjectState } from '../../src/overlay/protocol/lifecycle.ts'
-import { entryKey, keptBytes, keptObjects } from '../../src/overlay/protocol/snapshot.ts'
+import { endedObjects, entriesUnder, entryKey, keptBytes, keptObjects } from '../../src/overlay/protocol/snapshot.ts'
 import type { Adoption } from '../../src/overlay/rollout/adoptions.ts'
 import { isAwayIn } from '../../src/overlay/rollout/departure.ts'
-import { parseEntry, parseStatement } from '../../src/trust/signed-metadata.ts'
+import { removedBy } from '../../src/statements/statement.ts'
+import { parseDirective, parseEntry, parseStatement } from '../../src/trust/signed-metadata.ts'
 import type { Entry } from '../../src/upgrade/manifest.ts'
 import { type LineageVersion, Schema } from '../../src/upgrade/version-schema.ts'
 import { move } from '../files/directories.ts'
@@ -50,8 +51,21 @@ export class StoredPeer {
     this.adoptions = new Map(snapshot.get('adoptions') as [string, Adoption][] | undefined)
   }
 
+  /** The objects that the peer runs. The data of a removed service stays on disk, but no longer belongs to any of them. */
   get installed(): InstalledObject[] {
-    return this.objects.filter((one): one is InstalledObject => one.current !== null)
+    const { ended } = this
+    return this.objects.filter((one): one is InstalledObject => one.current !== null && !ended.includes(one.object))
+  }
+
+  /** The objects whose removal the peer has received. */
+  get removed(): string[] {
+    const texts = entriesUnder(this.#snapshot, 'directive/').map(([, text]) => text as string)
+    return texts.flatMap((text) => removedBy(parseDirective(new TextEncoder().encode(text)).content) ?? [])
+  }
+
+  /** The removed objects whose processes have ended. */
+  get ended(): readonly string[] {
+    return endedObjects(this.#snapshot)
   }
 
   /** The peer's hints, or undefined if it has never run release 0.2.0 or later. */

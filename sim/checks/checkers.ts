@@ -54,6 +54,9 @@ const [AFTER, AFTER_EMPTY] = [false, true].map(
 export const mayLead = (from: PhaseName, to: PhaseName, isEmpty = false): boolean =>
   from === to || (isEmpty ? AFTER_EMPTY : AFTER).get(from)!.has(to)
 
+const hasDirective = ({ durable }: ObservedMachine): boolean =>
+  [...durable.keys()].some((key) => key.startsWith('directive/'))
+
 const stepOf = ({ index }: ObservedMachine, { object, phase, attempts }: ObjectState): string =>
   `${index} ${object} ${phase.name} ${attempts}`
 
@@ -207,7 +210,8 @@ export class Checkers implements MachineObserver {
   #onObject(machine: ObservedMachine, after: ObjectState, before: ObjectState | undefined): void {
     const from = before?.phase.name ?? 'idle'
     const to = after.phase.name
-    if (!mayLead(from, to, after.current === null))
+    // The removal of a service ends its upgrade in any phase.
+    if (!mayLead(from, to, after.current === null) && !(to === 'idle' && hasDirective(machine)))
       this.#illegal(machine, after, `its phase changes from ${from} to ${to}`)
     if (before !== undefined && after.attempts < before.attempts)
       this.#illegal(machine, after, `its attempt counter fell from ${before.attempts} to ${after.attempts}`)

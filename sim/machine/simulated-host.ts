@@ -78,8 +78,11 @@ const KILLABLE: ReadonlySet<HostCommandName> = new Set(['start', 'copy', 'warm',
  */
 const WRITES_IN_WINDOW = 128
 
-/** The hooks of a turn have no durations of their own. */
-const timedAs = (name: HostCommandName) => (name === 'check' || name === 'reload' || name === 'probe' ? 'leader' : name)
+/** The hooks of a turn and the end of a removed service have no durations of their own. */
+function timedAs(name: HostCommandName) {
+  if (name === 'end') return 'drain'
+  return name === 'check' || name === 'reload' || name === 'probe' ? 'leader' : name
+}
 
 const isInPlace = (command: HostCommand): boolean => 'inPlace' in command
 const attemptOf = (command: HostCommand): number => ('attempt' in command ? command.attempt : 0)
@@ -309,6 +312,8 @@ export class SimulatedHost {
       case 'clean':
         this.#checkSeen(hosted, command, (attempt) => attempt !== command.keep)
         return this.#clean(hosted, command.keep)
+      case 'end':
+        return this.#endService(hosted, command)
       case 'leader':
       case 'hand-over':
       case 'finish':
@@ -496,6 +501,15 @@ export class SimulatedHost {
       : `the attempt belongs to the current object, which is ${open.state}`
   }
 
+  /** A real host would first complete the commands in flight. Their results no longer matter to the peer. */
+  #endService(hosted: SimulatedObject, command: Extract<HostCommand, { command: 'end' }>): string | undefined {
+    for (const one of hosted.inFlight) one.cancelled = true
+    hosted.open = null
+    hosted.copied = 0
+    this.#checkSeen(hosted, command, (attempt) => attempt !== command.keep)
+    return this.#clean(hosted, command.keep)
+  }
+
   #clean(hosted: SimulatedObject, keep: number): string | undefined {
     const kept = hosted.attempts.get(keep)
     for (const attempt of hosted.attempts.keys()) if (attempt !== keep) hosted.attempts.delete(attempt)
@@ -552,6 +566,7 @@ export class SimulatedHost {
       case 'probe':
       case 'abandon':
       case 'clean':
+      case 'end':
         return ''
     }
   }

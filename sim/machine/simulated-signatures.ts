@@ -4,6 +4,7 @@
  * types.
  */
 
+import type { AnnexDocument } from '../../src/canonical-json.ts'
 import { Refusal } from '../../src/errors.ts'
 import { type Annex, type SignedAnnex, signedAnnex } from '../../src/overlay/protocol/annex.ts'
 import type { Authority, Effect, Event, Trusted } from '../../src/overlay/protocol/events.ts'
@@ -11,7 +12,7 @@ import type { PeerInit } from '../../src/overlay/protocol/peer-defaults.ts'
 import type { PeerRecord, SignedRecord } from '../../src/overlay/protocol/record.ts'
 import { contextOf } from '../../src/schedule/custom-api.ts'
 import type { Constraint, Schedule } from '../../src/schedule/schedule.ts'
-import type { Statement, StatementBody } from '../../src/statements/statement.ts'
+import type { Directive, DirectiveBody, Statement, StatementBody } from '../../src/statements/statement.ts'
 import { StatementIndex } from '../../src/statements/statement-index.ts'
 import type { Ticket } from '../../src/trust/ticket.ts'
 import { SharedLogs } from '../../src/upgrade/log.ts'
@@ -99,9 +100,16 @@ class SimulatedTrust implements Trusted {
     return this.#open('statement', bytes) as Statement
   }
   openAcceptance(text: string): Acceptance {
-    const made = this.#world.acceptances.get(text)
+    return this.#openDocument(text) as Acceptance
+  }
+  openDirective(text: string): Directive {
+    return this.#openDocument(text) as Directive
+  }
+
+  #openDocument(text: string): AnnexDocument<AcceptanceBody | DirectiveBody> {
+    const made = this.#world.documents.get(text)
     if (made === undefined || made.under > this.root.version)
-      throw new Refusal('UnknownKey', `the acceptance is not signed by keys that root ${this.root.version} lists`)
+      throw new Refusal('UnknownKey', `the document is not signed by keys that root ${this.root.version} lists`)
     return {
       hash: hash64(text),
       keys: [hash64('operator')],
@@ -147,8 +155,8 @@ export class SigningWorld {
   /** Whether peers need tickets (A1). This must be set before the first peer is created. */
   isPrivate = false
   readonly #tickets = new Map<string, Ticket>()
-  /** The acceptances by their text, each with the version of the root whose keys signed it. No simulated root vouches for one. */
-  readonly acceptances = new Map<string, { body: AcceptanceBody; under: number }>()
+  /** The acceptances and directives by their text, each with the version of the root whose keys signed it. No simulated root vouches for one. */
+  readonly documents = new Map<string, { body: AcceptanceBody | DirectiveBody; under: number }>()
   readonly bundles = new Map<string, SimulatedBundle>()
   /** The code of custom schedules, by bundle hash. */
   readonly schedules = new Map<string, ScheduleCode>()
@@ -274,9 +282,9 @@ export class SigningWorld {
     return statement
   }
 
-  makeAcceptance(body: AcceptanceBody): Uint8Array {
+  makeDocument(body: AcceptanceBody | DirectiveBody): Uint8Array {
     const text = JSON.stringify(body)
-    this.acceptances.set(text, { body, under: this.roots.length })
+    this.documents.set(text, { body, under: this.roots.length })
     return new TextEncoder().encode(text)
   }
 

@@ -83,6 +83,11 @@ export interface Episode {
   assessing?: number[]
   first: Code
   steps: Step[]
+  /**
+   * The operator removes the service instead of healing it: this long after the last step or, if `opening` is present, after the
+   * planned stop that this step leads to has begun.
+   */
+  removal?: { afterMs: number; opening?: Deed; killsPeerAfterMs?: number }
 }
 
 type Setting = Pick<Episode, 'members' | 'service' | 'quirks'>
@@ -206,7 +211,17 @@ export function drawEpisode(seed: number): Episode {
   const share = service === 'class' ? 0 : random.pick([1, 1, 1, 0.5, 0])
   const assessing = Array.from({ length: countHosts(setting) }, (_, node) => node).filter(() => random.chance(share))
   for (const step of steps) if (step.what === 'deploy' && random.chance(share / 2)) step.code.changesOnlyHooks = true
-  return { seed, ...setting, assessing, first, steps }
+  return { seed, ...setting, assessing, first, steps, ...drawRemoval(random, setting) }
+}
+
+function drawRemoval(random: Generator, setting: Setting): Pick<Episode, 'removal'> {
+  if (!random.chance(0.1)) return {}
+  const removal = {
+    afterMs: random.pick([0, 100, 2 * TICK_MS, 10 * TICK_MS]),
+    ...(random.chance(0.7) && { opening: drawOneOf(random, STOPS, setting) }),
+    ...(random.chance(0.4) && { killsPeerAfterMs: random.below(random.pick([20, 3 * TICK_MS])) })
+  }
+  return { removal }
 }
 
 function drawCode(random: Generator, { service, quirks, members }: Setting): Code {

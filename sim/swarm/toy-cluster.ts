@@ -52,6 +52,8 @@ export class ToyCluster {
   progressMs = 0
   /** Whether the primary is down for a planned stop that began in a healthy cluster, and nothing else has gone wrong since. */
   isPrimaryAway = false
+  /** Whether the operator has removed the service. Nobody has to keep it available from then on. */
+  isRemoved = false
   /** Whether the operator's last roster lists a single member, which cannot even be upgraded without stopping the last process. */
   isGroupOfOne = false
   /** The last planned stop that took a serving member. */
@@ -207,7 +209,7 @@ export class ToyCluster {
     if (what === 'stop' && this.quirks.readiness === 'primary')
       this.isPrimaryAway = node === this.listed[0]!.node && !isExempt && this.listed.every((one) => this.#isSound(one))
     if (this.members[node]!.isServing) this.lastTaking = { node, atMs: this.#now() }
-    this.#observe(this.members[node]!, what, purpose, isExempt)
+    this.#observe(this.members[node]!, what, purpose, isExempt || this.isRemoved)
   }
 
   endWork(node: number): void {

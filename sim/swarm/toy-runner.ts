@@ -129,6 +129,7 @@ export class ToyRunner implements HostClusters {
     const host = this.#hosts[node]!
     if (isHook(command)) return this.#beginHook(node, command)
     if (command.command === 'drain') return this.#stop(node, command.restarts ? 'restart' : 'upgrade')
+    if (command.command === 'end') return this.#endService(node)
     if (command.command !== 'copy' && command.command !== 'warm' && command.command !== 'prove') return undefined
     if (this.isUnitStopped(node)) return LEFT_STOPPED
     if (command.command === 'prove' && command.inPlace !== undefined) {
@@ -139,6 +140,21 @@ export class ToyRunner implements HostClusters {
     const outcome = this.#cluster.run(node, 'check', command.version)
     if (outcome === 'succeeds') return command.command === 'prove' ? undefined : this.#assess(node, command.version)
     return { reason: `the "check" hook ${outcome}`, ...(outcome === 'hangs' && { durationMs: HOOK_LIMIT_MS }) }
+  }
+
+  /** A removed service stops on all members at once, unless it runs under its own unit. */
+  #endService(node: number): Course | undefined {
+    this.#hosts[node]!.watch = undefined
+    if (this.#isUnit || this.#cluster.members[node]!.process === undefined) return undefined
+    this.#cluster.signal(node, 'removal', true)
+    this.#cluster.exit(node, 'as planned')
+    return undefined
+  }
+
+  /** Whether the peer has stopped the unit, and has not started it again. */
+  isLeftStopped(node: number): boolean {
+    const { process, version } = this.#cluster.members[node]!
+    return this.#isUnit && version > 0 && process === undefined && this.#hosts[node]!.isStoppedByPeer
   }
 
   /** Tries the new hooks, and finds out whether the version can keep the process. */

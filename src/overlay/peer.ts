@@ -11,6 +11,7 @@ import { Refusal } from '../errors.ts'
 import { formatCommand, upstart } from '../remedy.ts'
 import type { Halt } from '../schedule/guard.ts'
 import type { SmallMap } from '../small-map.ts'
+import type { Directive } from '../statements/statement.ts'
 import type { StatementSet } from '../statements/statement-set.ts'
 import type { UpgradeLog } from '../upgrade/log.ts'
 import type { Entry } from '../upgrade/manifest.ts'
@@ -96,6 +97,13 @@ export class Peer {
   }
   get acceptances(): readonly Acceptance[] {
     return this.#host.acceptances?.all ?? []
+  }
+  get directives(): readonly Directive[] {
+    return this.#host.directives?.all ?? []
+  }
+  /** The objects that an operator has removed. Each change creates a new set. */
+  get removed(): ReadonlySet<string> {
+    return this.#context.removed
   }
   get view(): View {
     return this.#gossip.view
@@ -363,6 +371,7 @@ export class Peer {
       case 'wanted':
         return object?.futureSos.want(event.version)
       case 'done':
+        if (event.command === 'end') return this.#components.objects.removals?.onDone(event, this.now)
         if (event.command === 'check') return this.#components.objects.turns?.onChecked(event, this.now)
         return object?.onDone(event, this.now)
       case 'measured':
@@ -388,7 +397,7 @@ export class Peer {
     const turns = this.#components.objects.openTurns()
     if (event.type === 'turn') turns.onLocalRequest(event.request)
     else if (event.type === 'forced-restart') turns.onForcedOrder(event, this.now)
-    else {
+    else if (this.#components.objects.removals?.isOver(event.object) !== true) {
       this.#host.deletedFiles ??= new DeletedFiles()
       this.#host.deletedFiles.onReport(event)
     }
@@ -401,7 +410,7 @@ export class Peer {
 
   #onAdopt(event: EventOf<'adopt'>): void {
     this.#context.report('objectEvent')
-    this.#host.adopted.on(event, this.objects.get(event.name))
+    this.#host.adopted.on(event, this.objects.get(event.name), this.removed.has(event.name))
   }
 
   #onBundleEvent(
@@ -484,6 +493,7 @@ export class Peer {
     this.#components.retention.tick(this.now)
     const { outage, permit } = this.#host
     outage.restore(this.now)
+    this.#components.objects.removals?.boot(this.now)
     permit.start(outage.keepsPermit, this.now)
     for (const object of this.objects.values()) object.boot()
   }
@@ -692,7 +702,7 @@ export class Peer {
   #onLogChange(): void {
     this.#knownLog = this.log.size
     for (const state of hostedStates(this.#states, this.log, this.#context.init.classes)) {
-      if (!this.objects.has(state.object)) this.#components.objects.add(state)
+      this.#components.objects.add(state)
       this.#states.delete(state.object)
     }
     this.#components.retention.register()
@@ -705,6 +715,7 @@ export class Peer {
     this.#gossip.roots.restore(keptBytes(snapshot, 'root/'))
     this.#gossip.ingest.restore(keptBytes(snapshot, 'entry/'), entriesUnder(snapshot, 'statement/'))
     this.#host.acceptances?.restore(snapshot)
+    this.#host.directives?.restore(snapshot)
     // Discard the resulting writes, because the restored data is already durable.
     this.#context.outbox.drain()
   }

@@ -25,6 +25,7 @@ interface Component {
 
 const readsOthers = ({ context, host }: Components): boolean => context.group !== null || host.observesPeers
 const takesAcceptances = ({ host }: Components): boolean => host.acceptances !== undefined
+const takesDirectives = ({ host }: Components): boolean => host.directives !== undefined
 
 /**
  * The components, and the changes that wake each of them. `protocol/changes.ts` describes the changes. A component mostly
@@ -44,6 +45,11 @@ const BY_NAME = {
     wokenIf: { view: takesAcceptances },
     tick: ({ host }, now) => host.acceptances?.tick(now)
   },
+  directives: {
+    wokenBy: ['signed', 'root'],
+    wokenIf: { view: takesDirectives },
+    tick: ({ host }, now) => host.directives?.tick(now)
+  },
   leavers: {
     wokenBy: ['signed'],
     tick: ({ retention }) => void retention.pieces.announceToLeavers()
@@ -53,6 +59,8 @@ const BY_NAME = {
     wokenIf: {
       view: readsOthers,
       contacts: readsOthers,
+      // The list of ended objects is stored again for each incarnation.
+      identity: ({ context }) => context.removed.size > 0,
       counts: ({ context, objects }) => objects.readsCensus && context.fleet.estimatesByCensus
     },
     // Locks and requests to watch a load threshold expire. The schedules run first, so that they can repeat a request that they still need.

@@ -1,6 +1,6 @@
 /**
- * Handles the entries, statements, acceptances and roots that an operator submits to this peer (SPEC T5, O12). Each submission is
- * validated, gets a response, and is sent to the fleet at once if it is accepted.
+ * Handles the signed documents that an operator submits to this peer (SPEC T5, O12). Each submission is validated, gets
+ * a response, and is sent to the fleet at once if it is accepted.
  */
 
 import { PHRASES } from '../earlier-releases.ts'
@@ -40,7 +40,8 @@ function inject(peer: Components, { topic, bytes }: Injection, onLogChange: () =
     case 'statement':
       return injectStatement(peer, bytes)
     case 'acceptance':
-      return injectAcceptance(peer, bytes)
+    case 'directive':
+      return injectDocument(peer, topic, bytes)
     case 'root':
       return peer.gossip.roots.inject(bytes)
   }
@@ -66,13 +67,14 @@ function injectStatement({ context, gossip }: Components, bytes: Uint8Array): st
   return `${result.body.what} ${result.hash.slice(0, 12)} ${becomes(context.statements.size > known)}`
 }
 
-function injectAcceptance({ host: { acceptances } }: Components, bytes: Uint8Array): string | Refusal {
-  if (acceptances === undefined)
-    return new Refusal('Usage', 'this peer takes no acceptances', { fix: 'send the request to another peer' })
-  const { revision } = acceptances
-  const result = acceptances.receive(new TextDecoder().decode(bytes))
+function injectDocument({ host }: Components, kind: 'acceptance' | 'directive', bytes: Uint8Array): string | Refusal {
+  const documents = host[`${kind}s`]
+  if (documents === undefined)
+    return new Refusal('Usage', `this peer takes no ${kind}s`, { fix: 'send the request to another peer' })
+  const { revision } = documents
+  const result = documents.receive(new TextDecoder().decode(bytes))
   if (result instanceof Refusal) return result
-  return `acceptance ${result.hash.slice(0, 12)} ${becomes(acceptances.revision > revision)}`
+  return `${kind} ${result.hash.slice(0, 12)} ${becomes(documents.revision > revision)}`
 }
 
 /** A repeated submission changes nothing, and the response says so. */

@@ -50,6 +50,8 @@ export interface Facts extends PublishedCalls {
   random(): number
   /** Returns all names that the object's class has had. */
   classes(): readonly string[]
+  /** Whether the service of a class has been removed. By default, none has. */
+  isRemoved?(className: string): boolean
   /** Returns why the wall clock cannot be trusted, or undefined if it can (S27). */
   clockError(): string | undefined
   /** Whether this node serves fewer than `loadBelow` calls per second, or undefined if that has not been measured yet. */
@@ -96,6 +98,7 @@ function evaluateOne(condition: Condition, evaluation: Evaluation, facts: Facts)
     case 'domains':
       return unlessBlocking(evaluateDomains(condition, evaluation, facts.labels, facts.others, facts), facts)
     case 'afterClass':
+      if (facts.isRemoved?.(condition.class) === true) return { go: true, progress: evaluation.progress }
       return evaluateAfterClass(condition, evaluation, facts.others())
     case 'signalled':
       return evaluateSignalled(condition, evaluation, facts.others())

@@ -87,3 +87,7 @@ export function describePauseScope(of: Extract<StatementBody, { what: 'pause' }>
   ]
   return parts.length === 0 ? '' : ` ${parts.join(' ')}`
 }
+
+/** A directive of an unknown kind is described by its kind alone. */
+export const describeDirective = ({ what, object }: { what: string; object?: unknown }): string =>
+  what === 'remove' ? `the removal of ${object}` : `the directive "${what}"`

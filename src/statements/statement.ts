@@ -1,8 +1,13 @@
 /**
  * The schema of statements, which are signed operator commands such as pause, approve, abort and the roster of a group (SPEC T7
  * to T9). Statements form a set rather than a chain, so operators on two sides of a network partition cannot create a fork.
+ *
+ * No kind of statement can be added, because earlier releases treat an unknown kind as a forgery. A new command is a *directive*,
+ * which a peer verifies, stores and relays even if it does not know the kind (SPEC T18).
  */
 import { z } from 'zod'
+import type { AnnexDocument } from '../canonical-json.ts'
+import { Refusal } from '../errors.ts'
 import { groupSchema, hashSchema, labelsSchema, MAX_GROUP_MEMBERS, nameSchema, peerIdSchema } from '../names.ts'
 
 export const MAX_STATEMENT_BYTES = 16 * 1024
@@ -126,3 +131,49 @@ export const appliesTo = (scope: PauseScope, subject: PauseSubject): boolean =>
   (scope.peer === undefined || scope.peer === subject.peer) &&
   (scope.class === undefined || subject.classes.includes(scope.class)) &&
   Object.entries(scope.labels ?? {}).every(([label, value]) => subject.labels[label] === value)
+
+// ---- directives
+
+/** These limits must never change, because every release has to store and offer the directives of every other release. */
+export const MAX_DIRECTIVE_BYTES = 3 * 1024
+export const MAX_DIRECTIVES = 64
+
+/** Canonical JSON has no fractions. */
+const scalarSchema = z.union([z.string(), z.int(), z.boolean(), z.null()])
+const nestedIn = (inner: z.ZodType): z.ZodType => z.union([scalarSchema, z.array(inner), z.record(z.string(), inner)])
+
+export const directiveKindSchema = z.string().regex(/^[a-z][a-z-]{0,19}$/)
+
+/** What all kinds have in common. The other fields of a kind may be nested up to three levels deep. */
+export const directiveBodySchema = z
+  .object({
+    ...common,
+    what: directiveKindSchema,
+    /** The role whose keys must sign the directive. */
+    role: z.enum(['root', 'targets', 'operator', 'control', 'admission'])
+  })
+  .catchall(nestedIn(nestedIn(nestedIn(scalarSchema))))
+
+export type DirectiveBody = z.infer<typeof directiveBodySchema>
+
+/** The kinds that this release obeys, each with the role that must sign it and with its own fields. */
+export const DIRECTIVE_KINDS = {
+  /** Permanently ends a service on all peers. `object` is the name of its first class (SPEC L30). */
+  remove: { role: 'operator', fields: z.strictObject({ object: nameSchema }) }
+} as const
+
+export type DirectiveKind = keyof typeof DIRECTIVE_KINDS
+
+export const isKnownKind = (what: string): what is DirectiveKind => Object.hasOwn(DIRECTIVE_KINDS, what)
+
+/** Returns the object that a verified directive removes, or undefined if the directive is of another kind. */
+export const removedBy = (body: DirectiveBody): string | undefined =>
+  body.what === 'remove' ? (body.object as string) : undefined
+
+/** The refusal of a new version of a removed service. */
+export const refuseRemovedName = (name: string): Refusal =>
+  new Refusal('UnknownClass', `the service ${name} has been removed, and its name stays taken`, {
+    fix: 'deploy the service under another name'
+  })
+
+export type Directive = AnnexDocument<DirectiveBody>

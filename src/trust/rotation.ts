@@ -5,14 +5,13 @@
  * A root has no field for deliberate invalidation, and peers of earlier releases would reject a new field. Instead, the root
  * has special marks in its list of vouched hashes. Earlier releases ignore the marks, because they match no document.
  */
-import type { StatementBody } from '../statements/statement.ts'
 import { keyIdOf, peerIdOf, publicKeyFromRaw } from './keys.ts'
 import { type Holders, holdersByRole, type ParsedRoot } from './root.ts'
-import { rolesFor } from './trust.ts'
+import { rolesFor, type SignedKind } from './trust.ts'
 
 /** An entry or a statement, with the ids of the keys that signed it. */
 export interface SignedBy {
-  readonly what: StatementBody['what'] | 'upgrade' | 'accept'
+  readonly what: SignedKind
   readonly hash: string
   readonly keys: readonly string[]
 }

@@ -1,16 +1,26 @@
 /**
- * Parses, encodes and signs entries, statements, acceptances and tickets (SPEC U4 to U6, A2). Whether the signatures are sufficient is
- * decided in `trust.ts`.
+ * Parses, encodes and signs entries, statements, acceptances, directives and tickets (SPEC U4 to U6, A2). Whether the signatures are
+ * sufficient is decided in `trust.ts`.
  *
  * Each document is TUF `targets` metadata with an empty target list and one custom field, so any TUF tool can display and
- * verify it. Unknown fields are rejected, so that a peer understands everything that it accepts as signed.
+ * verify it. Unknown fields are rejected, so that a peer understands everything that it accepts as signed. The exception is a
+ * directive of a kind that only a later release knows, which a peer passes on without obeying it.
  */
 import { Metadata, MetadataKind, type Root, type Targets } from '@tufjs/models'
 import { z } from 'zod'
-import { decode, encode, hashedText, parseAs, sha256, signedText } from '../canonical-json.ts'
+import { checkSize, decode, encode, hashedText, parseAs, sha256, signedText } from '../canonical-json.ts'
 import { Refusal } from '../errors.ts'
 import { hashSchema } from '../names.ts'
-import { MAX_STATEMENT_BYTES, type StatementBody, statementBodySchema } from '../statements/statement.ts'
+import {
+  DIRECTIVE_KINDS,
+  type DirectiveBody,
+  directiveBodySchema,
+  isKnownKind,
+  MAX_DIRECTIVE_BYTES,
+  MAX_STATEMENT_BYTES,
+  type StatementBody,
+  statementBodySchema
+} from '../statements/statement.ts'
 import { MAX_ENTRY_BYTES, type Manifest, manifestSchema } from '../upgrade/manifest.ts'
 import { type AcceptanceBody, acceptanceBodySchema, MAX_ACCEPTANCE_BYTES } from '../upgrade/peer-rehearsal.ts'
 import { checkKnownKinds } from '../upgrade/schedule-checks.ts'
@@ -25,6 +35,7 @@ export const UPGRADE_FIELD = 'x-upstart-upgrade'
 export const STATEMENT_FIELD = 'x-upstart-statement'
 export const TICKET_FIELD = 'x-upstart-ticket'
 const ACCEPTANCE_FIELD = 'x-upstart-acceptance'
+const DIRECTIVE_FIELD = 'x-upstart-directive'
 
 export const expiresSchema = z
   .string()
@@ -84,6 +95,11 @@ const ticketSchema = z.strictObject({
 const acceptanceSchema = z.strictObject({
   signatures: signaturesSchema,
   signed: z.strictObject({ ...targetsFields, [ACCEPTANCE_FIELD]: acceptanceBodySchema })
+})
+
+const directiveSchema = z.strictObject({
+  signatures: signaturesSchema,
+  signed: z.strictObject({ ...targetsFields, [DIRECTIVE_FIELD]: directiveBodySchema })
 })
 
 /** Signed metadata that matches its schema. Its signatures have not been verified. */
@@ -156,6 +172,25 @@ export function parseAcceptance(bytes: Uint8Array): Envelope<AcceptanceBody> {
   return envelope(document, document.signed[ACCEPTANCE_FIELD], MAX_ACCEPTANCE_BYTES, 'acceptance')
 }
 
+/** Validates the structure and encoding of a directive, but not its signatures. A known kind must name the role that it needs. */
+export function parseDirective(bytes: Uint8Array): Envelope<DirectiveBody> {
+  const document = parseAs(directiveSchema, decode(bytes, MAX_STATEMENT_BYTES, 'directive'), 'directive')
+  const body = document.signed[DIRECTIVE_FIELD]
+  const { format, fleet, sequence, note, what, role, ...fields } = body
+  if (isKnownKind(what)) {
+    const kind = DIRECTIVE_KINDS[what]
+    parseAs(kind.fields, fields, 'directive')
+    if (role !== kind.role)
+      throw new Refusal('WrongSignature', `directive: "${what}" needs the role "${kind.role}", and not "${role}"`, {
+        fix: 'create it again, and sign it with keys of that role'
+      })
+  }
+  const found = envelope(document, body, MAX_DIRECTIVE_BYTES, 'directive')
+  // An annex holds the document as a JSON string, in which every quote and backslash takes two bytes.
+  checkSize(encode(new TextDecoder().decode(found.bytes)), MAX_DIRECTIVE_BYTES, 'directive, with its quotes escaped')
+  return found
+}
+
 /** Validates the structure and encoding of a request that an operator signs for a single peer, but not its signatures. */
 export function parseRequest<Body>(
   bytes: Uint8Array,
@@ -220,12 +255,24 @@ export function signAcceptance(body: AcceptanceBody, expiresMs: number, signers:
   return signedWith(parseAcceptance(unsigned(1, ACCEPTANCE_FIELD, body, expiresMs)), signers)
 }
 
-export type DocumentKind = 'entry' | 'statement' | 'acceptance' | 'ticket'
+export function signDirective(body: DirectiveBody, expiresMs: number, signers: readonly Signer[]): Uint8Array {
+  return signedWith(parseDirective(unsigned(1, DIRECTIVE_FIELD, body, expiresMs)), signers)
+}
+
+/** The documents in which an operator gives a command to the fleet. */
+export type CommandKind = 'statement' | 'acceptance' | 'directive'
+export type CommandBody = StatementBody | AcceptanceBody | DirectiveBody
+export type DocumentKind = 'entry' | CommandKind | 'ticket'
+
+export const COMMAND_PARSERS: Record<CommandKind, (bytes: Uint8Array) => Envelope<CommandBody>> = {
+  statement: parseStatement,
+  acceptance: parseAcceptance,
+  directive: parseDirective
+}
 
 const PARSERS: Record<DocumentKind, (bytes: Uint8Array) => Envelope<unknown>> = {
   entry: parseToSign,
-  statement: parseStatement,
-  acceptance: parseAcceptance,
+  ...COMMAND_PARSERS,
   ticket: parseTicket
 }
 
@@ -235,6 +282,7 @@ export function documentKind(bytes: Uint8Array): DocumentKind {
   if (value?.signed?.[UPGRADE_FIELD] !== undefined) return 'entry'
   if (value?.signed?.[STATEMENT_FIELD] !== undefined) return 'statement'
   if (value?.signed?.[ACCEPTANCE_FIELD] !== undefined) return 'acceptance'
+  if (value?.signed?.[DIRECTIVE_FIELD] !== undefined) return 'directive'
   if (value?.signed?.[TICKET_FIELD] !== undefined) return 'ticket'
   throw new Refusal('Malformed', 'this file is not an upgrade entry, a statement or a ticket', {
     fix: 'create such a file with "upstart pack", "upstart roster" or "upstart admit"'

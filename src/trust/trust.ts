@@ -8,9 +8,10 @@
  */
 
 import { setBounded } from '../caches.ts'
+import type { AnnexDocument } from '../canonical-json.ts'
 import { decode, encode, sha256 } from '../canonical-json.ts'
 import { attempt, Refusal } from '../errors.ts'
-import type { Statement, StatementBody } from '../statements/statement.ts'
+import type { Directive, Statement, StatementBody } from '../statements/statement.ts'
 import type { Entry } from '../upgrade/manifest.ts'
 import type { Acceptance } from '../upgrade/peer-rehearsal.ts'
 import {
@@ -25,7 +26,17 @@ import {
   parseRoot,
   type RoleName
 } from './root.ts'
-import { type Envelope, parseAcceptance, parseEntry, parseStatement, parseTicket } from './signed-metadata.ts'
+import {
+  COMMAND_PARSERS,
+  type CommandBody,
+  type CommandKind,
+  type Envelope,
+  parseAcceptance,
+  parseDirective,
+  parseEntry,
+  parseStatement,
+  parseTicket
+} from './signed-metadata.ts'
 import type { Ticket } from './ticket.ts'
 
 /** The size of the cache of verified entries, and of the cache of verified statements. */
@@ -38,13 +49,23 @@ export const MAX_ROOTS_BYTES = 256 * MAX_ROOT_BYTES
 /** The kinds of statement that the `control` role may sign. */
 const CONTROLS: ReadonlySet<StatementBody['what']> = new Set(['pause', 'resume', 'approve'])
 
-/** Returns the roles that may sign a statement or release an upgrade. Any one of these roles is sufficient. */
-export function rolesFor(what: StatementBody['what'] | 'upgrade' | 'accept'): RoleName[] {
+/** What decides who may sign a document. A directive names its role, because a peer may not know its kind. */
+export type SignedKind = StatementBody['what'] | 'upgrade' | 'accept' | `directive:${RoleName}`
+
+export const signedKindOf = (body: CommandBody): SignedKind => ('role' in body ? `directive:${body.role}` : body.what)
+
+const isDirective = (what: SignedKind): what is `directive:${RoleName}` => what.startsWith('directive:')
+
+/** Returns the roles that may sign a command or release an upgrade. Any one of these roles is sufficient. */
+export function rolesFor(what: SignedKind): RoleName[] {
+  if (isDirective(what)) return [what.slice(what.indexOf(':') + 1) as RoleName]
   if (what === 'accept') return rolesFor('approve')
   if (what === 'upgrade') return ['targets']
   if (what === 'revoke') return ['admission']
   return CONTROLS.has(what) ? ['operator', 'control'] : ['operator']
 }
+
+export const rolesOf = (body: CommandBody): RoleName[] => rolesFor(signedKindOf(body))
 
 /**
  * Verifies documents against a chain of roots. It is immutable, so the peers of one process can share it. Every method throws a
@@ -62,6 +83,7 @@ export interface Trust {
   openEntry(bytes: Uint8Array): Entry
   openStatement(bytes: Uint8Array): Statement
   openAcceptance(text: string): Acceptance
+  openDirective(text: string): Directive
   /**
    * Whether a document may be accepted and forwarded. That is the case if the newest root accepts its signatures, or if a root
    * vouches for it.
@@ -179,10 +201,17 @@ class RootChain implements Trust {
   }
 
   openAcceptance(text: string): Acceptance {
-    const found = parseAcceptance(new TextEncoder().encode(text))
+    return this.#annexDocument(parseAcceptance(new TextEncoder().encode(text)), 'acceptance')
+  }
+
+  openDirective(text: string): Directive {
+    return this.#annexDocument(parseDirective(new TextEncoder().encode(text)), 'directive')
+  }
+
+  #annexDocument<Body extends CommandBody>(found: Envelope<Body>, kind: CommandKind): AnnexDocument<Body> {
     const { hash, keys, content: body, bytes } = found
-    this.#checkFleet(body.fleet, 'acceptance')
-    const isLapsed = !this.#isCovered(rolesFor(body.what), found, 'acceptance')
+    this.#checkFleet(body.fleet, kind)
+    const isLapsed = !this.#isCovered(rolesOf(body), found, kind)
     return { hash, keys, body, text: new TextDecoder().decode(bytes), isLapsed }
   }
 
@@ -252,12 +281,12 @@ class RootChain implements Trust {
 /** Returns the reason why the newest root does not accept the signatures of a document, or undefined if it accepts them. */
 export function refusalByNewestRoot(
   { root }: Trust,
-  topic: 'entry' | 'statement' | 'acceptance',
+  topic: 'entry' | CommandKind,
   bytes: Uint8Array
 ): Refusal | undefined {
   if (topic === 'entry') return refusalBy(root, rolesFor('upgrade'), parseEntry(bytes).metadata, topic)
-  const { content, metadata } = topic === 'statement' ? parseStatement(bytes) : parseAcceptance(bytes)
-  return refusalBy(root, rolesFor(content.what), metadata, topic)
+  const { content, metadata } = COMMAND_PARSERS[topic](bytes)
+  return refusalBy(root, rolesOf(content), metadata, topic)
 }
 
 /** Returns the reason why the signatures satisfy none of the roles, or undefined if they satisfy one. */

@@ -3,6 +3,7 @@
  * is gossiped, so it contains only counts and names, and never a request, a value or the output of a service.
  */
 import { z } from 'zod'
+import type { AnnexDocument } from '../canonical-json.ts'
 import { sha256 } from '../canonical-json.ts'
 import { shortenAtWord } from '../format.ts'
 import { countSchema, hashSchema, versionSchema } from '../names.ts'
@@ -150,15 +151,7 @@ export const acceptanceBodySchema = z.strictObject({
 export type AcceptanceBody = z.infer<typeof acceptanceBodySchema>
 
 /** A verified acceptance of single findings. */
-export interface Acceptance {
-  readonly hash: string
-  readonly keys: readonly string[]
-  readonly body: AcceptanceBody
-  /** The signed document. */
-  readonly text: string
-  /** Whether only an earlier root accepts its signatures, and no root vouches for it. */
-  readonly isLapsed: boolean
-}
+export type Acceptance = AnnexDocument<AcceptanceBody>
 
 /** What operators have accepted, as a whole or one finding at a time. */
 export interface Accepted {

@@ -60,16 +60,21 @@ export interface ParentRequest {
   firstRevised: number
   /** The classes that the new version changes. @default any class may be changed */
   changed?: readonly string[]
+  /** The removed services, whose bundles no peer keeps. @default none */
+  removed?: readonly string[]
   /** Provides an upgrade file, if possible at its usual path, and returns its path. */
   provide(hash: string, usual: string): Promise<string | Refusal>
   note(text: string): void
 }
 
 /** Returns the hashes of the entries whose bundles are needed. */
-export function listNeededParents(request: Pick<ParentRequest, 'chain' | 'firstRevised' | 'changed'>): Set<string> {
-  const { chain, firstRevised, changed } = request
+export function listNeededParents(
+  request: Pick<ParentRequest, 'chain' | 'firstRevised' | 'changed' | 'removed'>
+): Set<string> {
+  const { chain, firstRevised, changed, removed = [] } = request
   const { schema } = buildLog(chain[0]?.content.fleet ?? '', chain)
-  const needed = [...schema.lineages.values()].flatMap((versions) => {
+  const needed = [...schema.lineages].flatMap(([object, versions]) => {
+    if (removed.includes(object)) return []
     const { className, upgrade, version } = versions.at(-1)!
     const isOther = changed?.includes(className) === false && version < firstRevised
     return isOther && (isProgram(upgrade) || findServer(upgrade) !== undefined)

@@ -1,10 +1,12 @@
 /** Finds the versions that precede a new version, either by asking the fleet or from the given upgrade files. */
+
 import { mkdir } from 'node:fs/promises'
 import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { formatOption } from '../../../src/remedy.ts'
 import { waitOf } from '../../operator/peer-status.ts'
 import { listRehearsals } from '../../operator/rehearsal-status.ts'
 import type { LoggedUpgrade, Status } from '../../operator/status.ts'
+import { listRemoved } from '../../operator/upgrade-end.ts'
 import { findOpenAbort, needsReplacement, replaceVersion } from '../../operator/version-remedies.ts'
 import { unwritable } from '../../os/system-errors.ts'
 import type { Terminal } from '../command-output.ts'
@@ -184,7 +186,14 @@ export async function historyOfFleet(
     // The new version may roll back the newest one.
     const firstRevised = Math.min(chain.length, replacementFor(status)?.version ?? chain.length, again ?? chain.length)
     const places = { service, entryDirectory: service }
-    history.paths = await provideParents({ chain, firstRevised, provide, note: downloads.note, ...places })
+    history.paths = await provideParents({
+      chain,
+      firstRevised,
+      removed: listRemoved(status),
+      provide,
+      note: downloads.note,
+      ...places
+    })
     for (const { hash } of rivals) {
       const path = await provide(hash, rivalPath(service, hash))
       if (path instanceof Refusal) throw path

@@ -23,6 +23,7 @@ import { nameOf } from '../../operator/peer-status.ts'
 import { withProblems } from '../../operator/problems/earlier-releases.ts'
 import { findIrreversible, findMembers, forbidRollback, listRefusingGroups } from '../../operator/server-rollback.ts'
 import type { LoggedUpgrade, Status } from '../../operator/status.ts'
+import { findRemovedName, isRemoved } from '../../operator/upgrade-end.ts'
 import {
   appendRollback,
   findNewestOf,
@@ -91,6 +92,10 @@ export function findVersionToUndo(status: Status, name: string | undefined): Log
   if (status.log.length === 0) throw new Refusal('Usage', 'the fleet has no upgrade yet, so there is nothing to undo')
   const undone = name === undefined ? status.log.at(-1)! : findVersionOf(status, name)
   const { version } = undone
+  if (isRemoved(undone) || findRemovedName(status, name === undefined ? [] : [name]))
+    throw new Refusal('UnknownClass', `${name ?? namesOf(undone)} has been removed, so there is nothing to roll back`, {
+      fix: advise('roll-back', 'to roll back another service, name it', upstart`undo SERVICE`)
+    })
   if (version === 1)
     throw new Refusal('Usage', 'version 1 cannot be rolled back, because there is no earlier version', {
       fix: [replaceVersion(status, 1, 'if it is faulty')]

@@ -1,9 +1,11 @@
 /** Implements `deploy` for a service file (SPEC C61). It writes nothing into the application's directory, except through `build`. */
+
 import { existsSync } from 'node:fs'
 import { mkdir } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { advise, option, step, upstart } from '../../../src/remedy.ts'
+import { refuseRemovedName } from '../../../src/statements/statement.ts'
 import type { Trust } from '../../../src/trust/trust.ts'
 import { packRelease } from '../../authoring/application/pack-release.ts'
 import type { FleetUpgrades } from '../../authoring/application/release-history.ts'
@@ -14,6 +16,7 @@ import { openUpgradeFile, readEntry, writeUpgradeFile } from '../../bundles/upgr
 import { removeFile } from '../../files/removed-trees.ts'
 import { withScratchDirectory } from '../../files/temporary-directories.ts'
 import { peerOfHost } from '../../fleet/context-file.ts'
+import { findRemovedName } from '../../operator/upgrade-end.ts'
 import { unwritable } from '../../os/system-errors.ts'
 import { keptUpgradePath } from '../authoring/kept-upgrades.ts'
 import type { CheckedUpgrade } from '../authoring/pack.ts'
@@ -145,6 +148,7 @@ export async function deployRelease(steps: Steps<DeployOptions>, service: Servic
   const { options } = steps
   await using reader = new FleetReader(steps)
   const fleet = await reader.read(service.settings.name)
+  if (findRemovedName(fleet.status, [service.settings.name])) throw refuseRemovedName(service.settings.name)
   if (service.settings.build !== undefined) steps.begin(`building: ${service.settings.build}`)
   // The peers of a practice fleet are alike, so the user need not choose one.
   const defaultPeer = steps.context?.isPractice === true ? peerOfHost(steps.context.hosts[0]!) : undefined

@@ -10,6 +10,7 @@ import { readdir } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { advise, formatCommand, formatRemedy, option, step, upstart } from '../../../src/remedy.ts'
+import { refuseRemovedName } from '../../../src/statements/statement.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { Trust } from '../../../src/trust/trust.ts'
 import type { UpgradeDefinition } from '../../../src/upgrade/define.ts'
@@ -24,6 +25,7 @@ import { moveDurably } from '../../files/directories.ts'
 import { removeFile } from '../../files/removed-trees.ts'
 import { withScratchDirectory } from '../../files/temporary-directories.ts'
 import type { LoggedUpgrade, Status } from '../../operator/status.ts'
+import { findRemovedName, listRemoved } from '../../operator/upgrade-end.ts'
 import { replaceVersion } from '../../operator/version-remedies.ts'
 import { unreadable } from '../../os/system-errors.ts'
 import { fetchEntries, provideParents } from '../authoring/fleet-parents.ts'
@@ -221,6 +223,7 @@ class Deployment {
   async #deploy(): Promise<Answer> {
     const { version, directory, service } = this.#sources
     const { head, log } = this.#status
+    this.#checkRemoved()
     this.#checkOrder()
     const injected = log.find((one) => one.version === version)
     if (injected !== undefined) {
@@ -262,6 +265,14 @@ class Deployment {
 
   async #readFromFleet(hash: string): Promise<Envelope<Manifest>> {
     return (await this.#steps.connected(this.#steps.options.peer, (connection) => connection.upgrade(hash))).envelope
+  }
+
+  /** A replacement may have to list a removed service next to others, so the peer judges it. */
+  #checkRemoved(): void {
+    const { classes, replaces, version } = this.#sources.definition
+    const removed = classes.flatMap(({ from, to }) => findRemovedName(this.#status, [from ?? to]) ?? [])
+    const isSent = version <= this.#status.head.version && removed.length < classes.length
+    if (removed.length > 0 && replaces.length === 0 && !isSent) throw refuseRemovedName(removed[0]!)
   }
 
   #checkOrder(): void {
@@ -314,6 +325,7 @@ class Deployment {
       entryDirectory: this.#work,
       firstRevised: Math.min(heads.find(isReplaced)?.version ?? version, definition.again ?? version),
       changed: definition.classes.flatMap(({ from }) => from ?? []),
+      removed: listRemoved(this.#status),
       provide: (hash, usual) => this.#fetch(hash, usual),
       note: (text) => this.#report.note(text)
     })

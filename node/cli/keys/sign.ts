@@ -6,15 +6,14 @@ import type { Signer } from '../../../src/trust/keys.ts'
 import { addRootSignatures, isRoot, parseRoot, type RoleName } from '../../../src/trust/root.ts'
 import {
   addSignature,
+  COMMAND_PARSERS,
   type DocumentKind,
   documentKind,
   type Envelope,
-  parseAcceptance,
   parseEntry,
-  parseStatement,
   parseTicket
 } from '../../../src/trust/signed-metadata.ts'
-import { rolesFor, type Trust } from '../../../src/trust/trust.ts'
+import { rolesOf, type Trust } from '../../../src/trust/trust.ts'
 import { MAX_ENTRY_BYTES } from '../../../src/upgrade/manifest.ts'
 import { openUpgradeFile, writeUpgradeFile } from '../../bundles/upgrade-file.ts'
 import { generateKeyFiles } from '../../keys/operator-keys.ts'
@@ -68,8 +67,8 @@ function openDocument(
 ): { envelope: Envelope<{ fleet: string }>; roles: RoleName[] } {
   if (kind === 'entry') return { envelope: parseEntry(bytes), roles: ['targets'] }
   if (kind === 'ticket') return { envelope: parseTicket(bytes), roles: ['admission'] }
-  const envelope = kind === 'acceptance' ? parseAcceptance(bytes) : parseStatement(bytes)
-  return { envelope, roles: rolesFor(envelope.content.what) }
+  const envelope = COMMAND_PARSERS[kind](bytes)
+  return { envelope, roles: rolesOf(envelope.content) }
 }
 
 /**

@@ -269,16 +269,17 @@ export const findingsCommand = defineCommand<FindingsOptions>({
 
 export const discardCommand = defineCommand<{ data: string }>({
   name: 'discard',
-  summary: 'delete the state that a peer kept after a migration',
-  description: 'delete the earlier states that the local peer keeps for a day after hand-written migrations',
+  summary: 'delete old states, or the data of a removed service',
+  description:
+    'delete the earlier states that the local peer keeps for a day after hand-written migrations, and all its data of a removed service',
   examples: { 'discard Cart --data /var/lib/upstart-peer/data': 'free the space before the day is over' },
-  answer: { deleted: 'the `object`, `version` and `path` of each deleted state' },
+  answer: { deleted: 'the `object`, `version` and `path` of each deleted state', 'notes?': '' },
   isLocal: true,
   options: (command) =>
     command
       .argument('<service>', 'name of the service, as "upstart status" shows it')
       .addOption(dataOption().makeOptionMandatory()),
-  run: async ({ data }, [object]) => (await import('./rehearsal-commands.ts')).discardStates(data, object!)
+  run: async ({ data }, [object]) => (await import('./discard.ts')).discard(data, object!)
 })
 
 export const readyCommand = defineCommand<ReadyOptions>({

@@ -1,15 +1,12 @@
 /**
- * Implements `findings`, which shows the examples behind the findings of a rehearsal, and `discard`, which deletes the states that
- * a peer keeps after a migration. Both concern users' data, so they need access to the peer's data directory. `findings`
- * accepts the operator key instead.
+ * Implements `findings`, which shows the examples behind the findings of a rehearsal. They are users' data, so the command needs
+ * access to the peer's data directory, or the operator key.
  */
 
 import { access } from 'node:fs/promises'
-import { resolve } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { formatCommand, formatOption, type Remedy, upstart } from '../../../src/remedy.ts'
 import { rankedFindingSchema } from '../../../src/upgrade/peer-rehearsal.ts'
-import { discardPreviousState, listPreviousStates } from '../../daemon/objects/previous-states.ts'
 import { readFindings } from '../../daemon/rehearsal/findings-socket.ts'
 import type { RehearsalDetails } from '../../daemon/rehearsal/results.ts'
 import { summarizeCounts } from '../../operator/rehearsal-status.ts'
@@ -27,7 +24,8 @@ export interface FindingsOptions extends Partial<ConnectionOptions>, SigningOpti
 const FIX = "specify a peer's data directory, and run the command as root or as the account that the peer runs as"
 const NONE = `the peer is not running, or has not rehearsed since it started; "${formatCommand(upstart`retry VERSION`)}" repeats a rehearsal that has halted a version`
 
-const checkDirectory = (data: string): Promise<void> => access(storeFile(data)).catch(unreadable(storeFile(data), FIX))
+export const checkDirectory = (data: string): Promise<void> =>
+  access(storeFile(data)).catch(unreadable(storeFile(data), FIX))
 
 async function readLocalFindings(data: string | undefined): Promise<RehearsalDetails[]> {
   if (data === undefined)
@@ -75,13 +73,4 @@ function describeDetails(details: RehearsalDetails): string[] {
     ...(ignored.length === 0 ? [] : [`  ignored, because they differ between two runs: ${ignored.join(', ')}`]),
     ...remedyFor(details).map((one) => `  ${formatOption(one)}`)
   ]
-}
-
-export async function discardStates(data: string, object: string): Promise<Answer> {
-  await checkDirectory(data)
-  const states = listPreviousStates(resolve(data)).filter((one) => one.object === object)
-  for (const state of states) await discardPreviousState(state)
-  const deleted = states.map(({ version, path }) => ({ object, version, path }))
-  const lines = deleted.map(({ version, path }) => `deleted the state of ${object} at version ${version}: ${path}`)
-  return { json: { deleted }, text: lines.join('\n') || `this peer keeps no earlier state of ${object}` }
 }

@@ -21,7 +21,7 @@ import { describeHalts } from '../fleet/rehearsal-verdict.ts'
 import { conflict } from '../options.ts'
 import { remedyLines } from '../remedy-text.ts'
 import { type WaitOptions, wait } from '../watching/wait.ts'
-import { checkTakesAcceptances, settledAnswer } from './command-effect.ts'
+import { checkTakes, settledAnswer } from './command-effect.ts'
 import {
   type Content,
   findEntryHash,
@@ -86,7 +86,7 @@ export function narrowIds(status: Pick<Status, 'peers'>, version: number, ids: r
 
 /** An acceptance cannot be withdrawn, so nothing is sent if an id is certainly mistyped. */
 function acceptSome({ status, hash, version }: Subject, ids: string[], making: Making): Content | Settled {
-  checkTakesAcceptances(status)
+  checkTakes('acceptance', status)
   const rehearsals = listRehearsals(status, version)
   const known = rehearsals.flatMap(({ result }) => result.ranked ?? [])
   const unknown = ids.filter((id) => !known.some((one) => one.id === id))

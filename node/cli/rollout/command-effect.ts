@@ -18,8 +18,10 @@ import { findEnd } from '../../operator/version-obstacles.ts'
 import { replaceVersion } from '../../operator/version-remedies.ts'
 import type { Answer } from '../command-output.ts'
 
-/** A statement without the fields that all statements share. If `note` is omitted, the value of `--note` is used. */
-export type Content = z.input<typeof statementBodySchema> | AcceptanceBody extends infer Body
+type Removal = { what: 'remove'; role: 'operator'; object: string }
+
+/** A command without the fields that all commands share. If `note` is omitted, the value of `--note` is used. */
+export type Content = z.input<typeof statementBodySchema> | AcceptanceBody | Removal extends infer Body
   ? Body extends unknown
     ? Omit<Body, 'format' | 'fleet' | 'sequence' | 'note'> & { note?: string }
     : never
@@ -54,6 +56,8 @@ export function predictEffect(command: Content, status: Status): CommandEffect {
       return departureEffect(command, status)
     case 'revoke':
       return ACTS
+    case 'remove':
+      return removalEffect(command, status)
     default:
       return upgradeEffect(command, status)
   }
@@ -171,6 +175,12 @@ function resumeEffect({ lifts }: Command<'resume'>, { pauses }: Status): Command
   }
 }
 
+/** A lapsed removal no longer reaches the peers that lack it, so it is signed again. */
+function removalEffect({ object }: Command<'remove'>, { directives = [] }: Status): CommandEffect {
+  const isDone = directives.some((one) => one.object === object && !one.isLapsed)
+  return isDone ? { already: `${object} has already been removed` } : ACTS
+}
+
 function rosterEffect({ group, number, members }: Command<'roster'>, { rosters }: Status): CommandEffect {
   const newest = rosters.find((one) => one.group === group)
   // Even with the same members, a new roster resolves a conflict between rosters and readmits excluded members.
@@ -203,10 +213,12 @@ export function settledAnswer(command: Content, { already, none, remedy }: Comma
   return { json: { ...json, injected: false }, text: `no effect: ${text}`, code: NO_EFFECT }
 }
 
-/** @throws Refusal if the contacted peer runs a release that knows neither the ids of findings nor their acceptance */
-export function checkTakesAcceptances(status: Status): void {
-  if (status.peers.some(({ peer, takesAcceptances }) => peer === status.peer && takesAcceptances)) return
-  const problem = `${nameIn(status, status.peer)} runs an earlier release, which cannot accept single findings`
+/** @throws Refusal if the contacted peer runs a release that does not know this kind of document */
+export function checkTakes(kind: 'acceptance' | 'directive', status: Status): void {
+  const { takesAcceptances, obeys } = status.peers.find(({ peer }) => peer === status.peer) ?? {}
+  if (kind === 'acceptance' ? takesAcceptances : obeys) return
+  const lack = kind === 'acceptance' ? 'accept single findings' : 'take directives'
+  const problem = `${nameIn(status, status.peer)} runs an earlier release, which cannot ${lack}`
   throw new Refusal('Usage', problem, {
     fix: [
       option('proceed', 'if another peer is updated', step('pass its address with --peer')),

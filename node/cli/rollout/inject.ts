@@ -7,8 +7,9 @@ import { findPhrase } from '../../../src/earlier-releases.ts'
 import { attempt, Refusal, toRefusal } from '../../../src/errors.ts'
 import { renewRoot } from '../../../src/overlay/protocol/alarms.ts'
 import { advise, upstart } from '../../../src/remedy.ts'
+import { isKnownKind } from '../../../src/statements/statement.ts'
 import { isRoot, parseRoot } from '../../../src/trust/root.ts'
-import { documentKind, type Envelope, parseAcceptance, parseStatement } from '../../../src/trust/signed-metadata.ts'
+import { COMMAND_PARSERS, documentKind, type Envelope } from '../../../src/trust/signed-metadata.ts'
 import { openTrust, type Trust } from '../../../src/trust/trust.ts'
 import { type Entry, MAX_ENTRY_BYTES, type Manifest } from '../../../src/upgrade/manifest.ts'
 import { checkKnownKinds } from '../../../src/upgrade/schedule-checks.ts'
@@ -24,11 +25,13 @@ import {
   type ConnectionOptions,
   checkDocument,
   connected,
+  INJECTORS,
+  openAnnexDocument,
   refuseLapsed,
   withConnection
 } from '../connection.ts'
 import { isDocument, outOption, readBounded, readRoot, withFleet } from '../options.ts'
-import { checkTakesAcceptances, findFinished, predictEffect, settledAnswer } from './command-effect.ts'
+import { type Content, checkTakes, findFinished, predictEffect, settledAnswer } from './command-effect.ts'
 import { describeServers } from './server-summary.ts'
 import { findEntryHash } from './statement.ts'
 
@@ -133,16 +136,24 @@ async function injectDocument(connect: Connect, path: string, options: InjectOpt
     throw new Refusal('Usage', `${path}: this is a log entry without its bundle`, {
       fix: 'specify the upgrade file instead'
     })
-  const kind = documentKind(bytes) === 'acceptance' ? 'acceptance' : 'statement'
+  const found = documentKind(bytes)
+  const kind = found === 'acceptance' || found === 'directive' ? found : 'statement'
   const open = (trust: Trust) =>
-    kind === 'acceptance' ? trust.openAcceptance(new TextDecoder().decode(bytes)) : trust.openStatement(bytes)
+    kind === 'statement' ? trust.openStatement(bytes) : openAnnexDocument(trust, kind, bytes)
   const fetchTrust = checkOffline(() => ofFile(path, () => open(openTrust(rootBytes))))
-  const { hash, content } = kind === 'acceptance' ? parseAcceptance(bytes) : parseStatement(bytes)
+  const { hash, content: body } = COMMAND_PARSERS[kind](bytes)
+  // Nothing can be predicted about a directive that only a later release knows.
+  const content = kind !== 'directive' || isKnownKind(body.what) ? (body as Content) : undefined
   return await connected(connect, rootBytes, options.peer, async (connection) => {
     const trust = await fetchTrust(connection)
     ofFile(path, () => checkDocument(trust, kind, bytes))
     const status = await connection.status().catch(toRefusal)
-    if (kind === 'acceptance' && !(status instanceof Refusal)) checkTakesAcceptances(status)
+    if (kind !== 'statement' && !(status instanceof Refusal)) checkTakes(kind, status)
+    if (content === undefined) {
+      const answer = await connection.injectDirective(bytes)
+      const json = { kind, what: body.what, hash, answer }
+      return withNotes({ json, text: answer }, [`this release does not know the kind "${body.what}"`])
+    }
     const settled = status instanceof Refusal ? undefined : settledAnswer(content, predictEffect(content, status))
     if (settled !== undefined) {
       const { statement: _, ...json } = settled.json
@@ -151,7 +162,12 @@ async function injectDocument(connect: Connect, path: string, options: InjectOpt
     }
     if (content.what === 'roster' && options.force !== true && !(status instanceof Refusal))
       await (await import('../members/roster-change.ts')).checkRoster(connection, status, content)
-    const answer = await connection[kind === 'acceptance' ? 'injectAcceptance' : 'injectStatement'](bytes)
+    if (content.what === 'remove') {
+      if (status instanceof Refusal) throw status
+      const { checkRemoval } = await import('./remove.ts')
+      checkRemoval(status, content.object, options.force === true)
+    }
+    const answer = await connection[INJECTORS[kind]](bytes)
     const already = findPhrase(answer, 'alreadyKnown') ? { already: true } : {}
     const finished = status instanceof Refusal ? undefined : findFinished(content, status)
     const sent = {
@@ -247,7 +263,10 @@ export const injectCommand = defineCommand<InjectOptions>({
   options: (command) =>
     withFleet(command)
       .argument('<file>')
-      .option('--force', 'send a roster even if a replicated class may then stop serving or lose writes'),
+      .option(
+        '--force',
+        'send a roster even if a replicated class may then stop serving or lose writes, or a removal even if the service is in use'
+      ),
   run: async (options, [file], { connect, terminal }) => {
     if (await isDocument(file!)) return await injectDocument(connect, file!, options)
     const { sent, obstacles } = await injectUpgrade(connect, file!, options, terminal)

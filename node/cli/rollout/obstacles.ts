@@ -15,6 +15,7 @@ import { withProblems } from '../../operator/problems/earlier-releases.ts'
 import { findRepairObstacle, forceRestart, skipsPermit } from '../../operator/repairs.ts'
 import { findMembers } from '../../operator/server-rollback.ts'
 import type { Forecast, LoggedUpgrade, Status } from '../../operator/status.ts'
+import { findNewestInUse } from '../../operator/upgrade-end.ts'
 import {
   findEnd,
   findVersionObstacles,
@@ -88,7 +89,7 @@ function findAgainstRepair(status: Status, object: string): Obstacle[] {
 /** @param hash the entry that peers should reach, or null for every version */
 async function findOnTheWay(source: Source, told: Status, hash: string | null, known?: Signed): Promise<Obstacle[]> {
   const { status, failures } = await withSchedules(source, told, hash, known)
-  const end = findEnd(status, hash ?? status.fork[0]?.hash ?? status.head.hash)
+  const end = findEnd(status, hash ?? status.fork[0]?.hash ?? (findNewestInUse(status) ?? status.head).hash)
   const found = findVersionObstacles(status, listInstallations(status, selectUpgrades(status, hash)))
   return [
     ...(end === undefined ? [] : [end]),
@@ -177,6 +178,9 @@ export async function findObstacles(
       const others = status.peers.filter(({ peer }) => peer !== command.peer)
       return findUnreachable(status, others, NOT_RECEIVED)
     }
+    // A peer that is unreachable obeys when it returns, and `remove` says so itself.
+    case 'remove':
+      return []
     case 'abort':
     case 'retire':
     case 'forget':

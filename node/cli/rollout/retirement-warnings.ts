@@ -7,6 +7,7 @@ import { formatDuration } from '../../../src/schedule/duration.ts'
 import { isGone, nameIn, namesIn } from '../../operator/peer-status.ts'
 import type { LoggedUpgrade, Status } from '../../operator/status.ts'
 import { unobservedIn } from '../../operator/unobserved.ts'
+import { findNewestInUse, isRemoved } from '../../operator/upgrade-end.ts'
 
 /** Retirement is not recommended for a version that was called within this time. */
 const UNUSED_MS = 24 * 3_600_000
@@ -53,7 +54,9 @@ export function retirementText(status: Status): string | undefined {
   const { log, at, upMs, concerns = [] } = status
   // Retirement is not suggested while the current version has problems.
   if (concerns.some(({ kind }) => kind === 'version' || kind === 'failed' || kind === 'halt')) return undefined
-  const candidate = log.findLast((one) => one.evidence !== null && !one.aborted)
+  const candidate = log.findLast(
+    (one) => one.evidence !== null && !one.aborted && one !== findNewestInUse(status) && !isRemoved(one)
+  )
   if (candidate === undefined || candidate.retired) return undefined
   const { version } = candidate
   const needs = listNeeds(candidate, status).map(({ text }) => text)

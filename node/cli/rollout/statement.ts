@@ -1,7 +1,7 @@
 /**
  * The shared implementation of commands that produce a statement, which is a signed operator command. The statement
  * is signed with the keys of `--sign`. It is then sent to a peer (`--peer`), or written to a file (`--out`) so that others can
- * add signatures. The acceptance of single findings is a document of another type, which is made in the same way.
+ * add signatures. Acceptances and directives are documents of other types, which are made in the same way.
  */
 
 import { randomInt } from 'node:crypto'
@@ -12,16 +12,30 @@ import { formatCount } from '../../../src/format.ts'
 import { shortHash } from '../../../src/names.ts'
 import { advise, formatRemedy, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
-import { describeStatement } from '../../../src/statements/describe.ts'
-import { type StatementBody, statementBodySchema } from '../../../src/statements/statement.ts'
-import { parseAcceptance, parseStatement, signAcceptance, signStatement } from '../../../src/trust/signed-metadata.ts'
+import { describeDirective, describeStatement } from '../../../src/statements/describe.ts'
+import { directiveBodySchema, statementBodySchema } from '../../../src/statements/statement.ts'
+import {
+  COMMAND_PARSERS,
+  type CommandBody,
+  type CommandKind,
+  signAcceptance,
+  signDirective,
+  signStatement
+} from '../../../src/trust/signed-metadata.ts'
 import { openTrust, type Trust } from '../../../src/trust/trust.ts'
-import { type AcceptanceBody, acceptanceBodySchema } from '../../../src/upgrade/peer-rehearsal.ts'
+import { acceptanceBodySchema } from '../../../src/upgrade/peer-rehearsal.ts'
 import { type KeyNames, keyNamesFor } from '../../keys/key-names.ts'
 import type { Status } from '../../operator/status.ts'
 import { type CommandDefinition, defineCommand } from '../command.ts'
 import { type Answer, withNotes } from '../command-output.ts'
-import { type Connect, type Connection, type ConnectionOptions, checkDocument, connected } from '../connection.ts'
+import {
+  type Connect,
+  type Connection,
+  type ConnectionOptions,
+  checkDocument,
+  connected,
+  INJECTORS
+} from '../connection.ts'
 import {
   expiry,
   outOption,
@@ -160,9 +174,17 @@ export function chooseSigningTime({ at }: Status, notes: string[]): number {
 }
 
 interface Signed {
-  body: StatementBody | AcceptanceBody
+  kind: CommandKind
+  body: CommandBody
   bytes: Uint8Array
   hash: string
+}
+
+const SCHEMAS = { statement: statementBodySchema, acceptance: acceptanceBodySchema, directive: directiveBodySchema }
+
+function signBody(body: CommandBody, expires: number, signers: Parameters<typeof signStatement>[2]): Uint8Array {
+  if ('role' in body) return signDirective(body, expires, signers)
+  return body.what === 'accept' ? signAcceptance(body, expires, signers) : signStatement(body, expires, signers)
 }
 
 /** @throws Refusal */
@@ -172,21 +194,28 @@ function sign(
   now: number,
   signers: Parameters<typeof signStatement>[2]
 ): Signed {
-  const body = (fields.what === 'accept' ? acceptanceBodySchema : statementBodySchema).safeParse(fields)
+  const kind = 'role' in fields ? 'directive' : fields.what === 'accept' ? 'acceptance' : 'statement'
+  const body = SCHEMAS[kind].safeParse(fields)
   if (!body.success) throw new Refusal('Usage', `the statement is not valid: ${explain(body.error)}`)
   const expires = expiry(time, now)
   if (body.data.what === 'pause' && expires <= now)
     throw new Refusal('Usage', `--expires ${time}: this time is in the past, so nothing would be paused`, {
       fix: 'specify a later time'
     })
-  const { data } = body
-  const bytes = data.what === 'accept' ? signAcceptance(data, expires, signers) : signStatement(data, expires, signers)
-  return { body: data, bytes, hash: (data.what === 'accept' ? parseAcceptance : parseStatement)(bytes).hash }
+  const bytes = signBody(body.data, expires, signers)
+  return { kind, body: body.data, bytes, hash: COMMAND_PARSERS[kind](bytes).hash }
+}
+
+function describeBody(body: CommandBody, said: Content, { log }: Status): string {
+  if ('role' in body) return describeDirective(body)
+  if (body.what === 'accept') return `accept ${body.ids.join(', ')}`
+  const versionOf = (target: string) => log.find((one) => one.hash === target)?.version
+  return describeStatement(body, versionOf, findFinished(said, { log })?.version)
 }
 
 /** If only other people's signatures are missing, writes the document to a file, so that they can add them. @throws Refusal */
-async function checkSignatures(trust: Trust, { body, bytes, hash }: Signed): Promise<void> {
-  const refusal = attempt(() => checkDocument(trust, body.what === 'accept' ? 'acceptance' : 'statement', bytes))
+async function checkSignatures(trust: Trust, { kind, body, bytes, hash }: Signed): Promise<void> {
+  const refusal = attempt(() => checkDocument(trust, kind, bytes))
   if (!(refusal instanceof Refusal)) return
   if (refusal.code !== 'UnderThreshold') throw refusal
   const path = `${body.what}-${shortHash(hash)}.json`
@@ -275,18 +304,13 @@ export async function makeStatement(
     }
     // These checks mirror the peer's checks, so that an invalid statement is never sent.
     const trust = await connection!.trust()
-    if (body.what === 'revoke' && !trust.isPrivate)
+    if (said.what === 'revoke' && !trust.isPrivate)
       throw new Refusal('Usage', 'the fleet is open, so there is no ticket to revoke', {
-        fix: advise('remove-peer', 'take the peer out instead', upstart`leave ${body.peer}`)
+        fix: advise('remove-peer', 'take the peer out instead', upstart`leave ${said.peer}`)
       })
     await checkSignatures(trust, signed)
-    const answer = await connection![body.what === 'accept' ? 'injectAcceptance' : 'injectStatement'](bytes)
-    const { log } = await ask()
-    const versionOf = (target: string) => log.find((one) => one.hash === target)?.version
-    const what =
-      body.what === 'accept'
-        ? `accept ${body.ids.join(', ')}`
-        : describeStatement(body, versionOf, findFinished(said, { log })?.version)
+    const answer = await connection![INJECTORS[signed.kind]](bytes)
+    const what = describeBody(body, said, await ask())
     const parts = [withoutHash(answer), ...remarks.consequences, `statement ${shortHash(hash)}`]
     const text = remarks.description ?? `${what}: ${parts.join('; ')}`
     return await warn(remarks.addTo({ json: { ...json, injected: true, answer }, text }))

@@ -1,6 +1,7 @@
 /**
  * Defines the operator commands that apply to a single upgrade (SPEC C12): `approve`, `hasten`, `abort`, `retry`, `accept`,
- * `retire`, `forget` and `finish`. The implementations of `accept` and `finish` are loaded only when those commands run.
+ * `retire`, `forget` and `finish`. It also defines `remove`, which applies to all upgrades of a service. The implementations of
+ * `accept`, `finish` and `remove` are loaded only when those commands run.
  */
 
 import { Refusal } from '../../../src/errors.ts'
@@ -11,6 +12,7 @@ import { findPeer } from '../named-peer.ts'
 import { intervalOption, settleOption, waitOption } from '../options.ts'
 import type { AcceptOptions } from './accept.ts'
 import type { FinishOptions } from './finish.ts'
+import type { RemoveOptions } from './remove.ts'
 import { neededBy, retirementNotes } from './retirement-warnings.ts'
 import {
   type AskStatus,
@@ -223,6 +225,29 @@ export const forgetCommand = defineStatement<StatementOptions & { force?: boolea
       .argument('<upgrade>', 'version or entry hash')
       .option('--force', 'delete the bundle even if a known peer has yet to install the upgrade'),
   run: sendStatement(({ force }, [upgrade], status) => buildDeletion(upgrade!, force, status))
+})
+
+export const removeCommand = defineStatement<RemoveOptions>({
+  name: 'remove',
+  summary: 'end a service on all peers',
+  description: 'end a service permanently on all peers; its data and its name stay. Exit codes: 0 done, 6 time is over',
+  examples: { 'remove Cart --sign operator': 'end Cart; this is refused while another service or a client uses it' },
+  answer: {
+    object: 'the service',
+    'outcome?': '`done` or `time is over`',
+    'pending?': 'the peers that have yet to end the service'
+  },
+  options: (command) =>
+    command
+      .argument('<service>', 'name of the service')
+      .option(
+        '--force',
+        'remove the service even if another service calls it, or a listener has had a client within a day'
+      )
+      .addOption(waitOption('10m'))
+      .addOption(intervalOption()),
+  run: async (options, [service], { connect, terminal }) =>
+    (await import('./remove.ts')).remove(connect, service!, options, terminal)
 })
 
 export const finishCommand = defineStatement<FinishOptions>({

@@ -9,13 +9,14 @@ import { formatDuration } from '../../../src/schedule/duration.ts'
 import { type KeyNames, NO_NAMES } from '../../keys/key-names.ts'
 import { remedyOf } from '../../operator/earlier-releases.ts'
 import { describeProgress, findUnlisted, verdictOf } from '../../operator/headline.ts'
-import { isGone, nameOf } from '../../operator/peer-status.ts'
+import { isGone, nameOf, namesIn } from '../../operator/peer-status.ts'
 import { remedyForPause } from '../../operator/remedies.ts'
 import { Activities, compareNames, figureOf } from '../../operator/rollout-activity.ts'
 import { lacksRollback } from '../../operator/service-summary.ts'
 import type { Concern, PeerStatus, Status } from '../../operator/status.ts'
 import { describeRebootNeeds, describeTurns } from '../../operator/turns.ts'
 import { unobservedIn } from '../../operator/unobserved.ts'
+import { findNewestInUse } from '../../operator/upgrade-end.ts'
 import { inOneLine, wrapped, wrappedTable } from '../../os/text-layout.ts'
 import { remedyLines } from '../remedy-text.ts'
 import { stepSections } from './rollout-text.ts'
@@ -44,12 +45,25 @@ function verdictLine(status: Status): string {
 }
 
 function newestLines(status: Status): string[] {
-  const newest = status.log.at(-1)
-  if (newest === undefined) return []
-  const classes = newest.classes.map(({ name }) => name).join(', ')
+  const newest = findNewestInUse(status)
+  if (newest === undefined) return removedLines(status)
+  const classes = newest.classes
+    .filter(({ removed }) => !removed)
+    .map(({ name }) => name)
+    .join(', ')
   return [
-    `version ${newest.version}: ${newest.description} (${classes})${lacksRollback(status) ? '; it has no rollback' : ''}`
+    `version ${newest.version}: ${newest.description} (${classes})${lacksRollback(status) ? '; it has no rollback' : ''}`,
+    ...removedLines(status)
   ]
+}
+
+function removedLines(status: Status): string[] {
+  const removals = (status.directives ?? []).filter(({ object }) => object !== undefined)
+  const names = [...Map.groupBy(removals, ({ object }) => object!)].map(([object, some]) => {
+    const { pending } = some.at(-1)!
+    return pending.length === 0 ? object : `${object} (not yet on ${namesIn(status, pending)})`
+  })
+  return names.length === 0 ? [] : [`removed: ${names.join(', ')}`]
 }
 
 function problemLines(status: Status, columns: number, { verbose, names = NO_NAMES }: StatusLayout): string[] {

@@ -4,11 +4,11 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal } from '../../../src/errors.ts'
 import { shortHash } from '../../../src/names.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
-import { describeStatement } from '../../../src/statements/describe.ts'
+import { describeDirective, describeStatement } from '../../../src/statements/describe.ts'
 import type { StatementBody } from '../../../src/statements/statement.ts'
 import { isAcceptance } from '../../../src/upgrade/peer-rehearsal.ts'
 import { type KeyNames, keyNamesFor, signersText } from '../../keys/key-names.ts'
-import type { AcceptedFindings, HistoryItem } from '../../operator/history.ts'
+import type { AcceptedFindings, HistoryItem, ReceivedDirective } from '../../operator/history.ts'
 import type { Status } from '../../operator/status.ts'
 import { cut, heightCut, inOneLine, wrapped } from '../../os/text-layout.ts'
 import { defineCommand } from '../command.ts'
@@ -101,9 +101,12 @@ async function history(
     peer,
     items,
     events = [],
-    acceptances
+    acceptances,
+    directives
   } = await withConnection(connect, options, (connection) => connection.history())
-  const all = [...items, ...(acceptances ?? []), ...events].sort((a, b) => (a.at ?? '').localeCompare(b.at ?? ''))
+  const all = [...items, ...(acceptances ?? []), ...(directives ?? []), ...events].sort((a, b) =>
+    (a.at ?? '').localeCompare(b.at ?? '')
+  )
   const newest = all.slice(-options.last)
   const names = await keyNamesFor(options)
   const versions = new Map(items.flatMap((item) => (item.kind === 'entry' ? [[item.hash, item.version] as const] : [])))
@@ -119,7 +122,8 @@ async function history(
     peer,
     items: items.slice(-options.last),
     events: events.slice(-options.last),
-    ...(acceptances && { acceptances: acceptances.slice(-options.last) })
+    ...(acceptances && { acceptances: acceptances.slice(-options.last) }),
+    ...(directives && { directives: directives.slice(-options.last) })
   }
   return { json, text: lines.join('\n') || 'nothing has happened yet' }
 }
@@ -135,7 +139,7 @@ function describeAcceptance(body: StatementBody, versions: ReadonlyMap<string, n
 }
 
 function itemText(
-  item: HistoryItem | AcceptedFindings,
+  item: HistoryItem | AcceptedFindings | ReceivedDirective,
   versions: ReadonlyMap<string, number>,
   names: KeyNames
 ): string {
@@ -153,6 +157,10 @@ function itemText(
       const upgrade = versions.get(item.entry) ?? shortHash(item.entry)
       const scope = `only ${item.ids.join(', ')}${item.note && `; ${item.note}`}`
       return `${shortHash(item.hash)}: the findings of the rehearsals of upgrade ${upgrade} are accepted (${scope})${keysText(item.keys, names)}`
+    }
+    case 'directive': {
+      const { note } = item.directive
+      return `${shortHash(item.hash)}: ${describeDirective(item.directive)}${note && ` (${note})`}${keysText(item.keys, names)}`
     }
     case 'root':
       return `root ${item.version} ${shortHash(item.hash)}${keysText(item.keys, names)}`

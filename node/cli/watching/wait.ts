@@ -18,6 +18,7 @@ import { isOnlyIncomplete } from '../../operator/rehearsal-status.ts'
 import type { Concern, Forecast, Status } from '../../operator/status.ts'
 import type { CanaryStatus, HaltStatus } from '../../operator/traffic-status.ts'
 import { unobservedIn } from '../../operator/unobserved.ts'
+import { findNewestInUse } from '../../operator/upgrade-end.ts'
 import { wrapped } from '../../os/text-layout.ts'
 import { type Answer, EXIT_CODES, printMessage, type Terminal } from '../command-output.ts'
 import { type Connect, type ConnectionOptions, toUnreachable, withConnection } from '../connection.ts'
@@ -234,7 +235,7 @@ export async function wait(
 
 async function nameOfUpgrade(upgrade: string | undefined, status: Status): Promise<string> {
   if (upgrade !== undefined) return await findEntryHash(upgrade, async () => status)
-  if (status.head.version > 0) return status.head.hash
+  if (status.head.version > 0) return (findNewestInUse(status) ?? status.head).hash
   throw new Refusal('Usage', 'the fleet has no upgrade yet', {
     fix: 'inject an upgrade, or specify the number of the version that you expect'
   })

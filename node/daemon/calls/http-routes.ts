@@ -12,6 +12,7 @@ import type { Resolved } from '../../../src/overlay/rollout/hosted-objects.ts'
 import type { HostedObject } from '../../../src/overlay/rollout/object-upgrade.ts'
 import type { CallCounter } from '../../calls/call-counter.ts'
 import { RequestWatch } from '../../calls/request-watch.ts'
+import { removedError } from '../../calls/router.ts'
 import type { PassedRequest, Route, Service, SettledRoute } from '../../http/gateway/passthrough.ts'
 import type { ReturningService } from '../adoption/returning-service.ts'
 import type { Monitors } from '../monitors.ts'
@@ -19,7 +20,7 @@ import type { ObjectsAndCalls } from '../objects-and-calls.ts'
 import { tapRequest } from '../rehearsal/proxy-sampling.ts'
 import type { RunningCore } from '../running-core.ts'
 import type { Running } from './object-service.ts'
-import { candidates } from './service-directory.ts'
+import { candidates, isRemoved } from './service-directory.ts'
 
 /** How long to wait at most for a process to restart and for a simulation object to start, in milliseconds. */
 const [RESTART_MS, SIMULATE_MS] = [5_000, 30_000]
@@ -108,6 +109,7 @@ export class HttpRoutes {
     const { core, incomingCalls, conflict } = this.#init
     const { refusal } = conflict
     if (refusal !== undefined) return { by: 'refusal', refusal }
+    if (isRemoved(core, className, version)) return { by: 'refusal', refusal: removedError(className) }
     const resolved = core.resolve(className, version)
     if (resolved === undefined) return unavailable(`this peer does not know version ${version} of ${className}`)
     if (resolved.upgrade.interface.methods[HTTP_METHOD] === undefined) {

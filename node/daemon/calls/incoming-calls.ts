@@ -10,14 +10,14 @@ import { advise, formatRemedy, option, step, upstart } from '../../../src/remedy
 import { isLater, type Ticket } from '../../../src/trust/ticket.ts'
 import { type CallerIdentity, describeCallers, mayCall } from '../../../src/upgrade/access-control.ts'
 import { noSuchMethod } from '../../../src/versions/link.ts'
-import { unknownClass } from '../../calls/router.ts'
+import { removedError, unknownClass } from '../../calls/router.ts'
 import { type CallSignal, nameOf, type ReceivedCall } from '../../encoding/call.ts'
 import type { Encoded } from '../../encoding/encoded-value.ts'
 import type { AnsweredCount } from '../../operator/status.ts'
 import type { ObjectSupervisor } from '../objects/object-supervisor.ts'
 import type { PeerChanges } from '../peer-changes.ts'
 import { maxWaitMs } from './object-service.ts'
-import { absenceOf, knownClasses } from './service-directory.ts'
+import { absenceOf, isRemoved, knownClasses } from './service-directory.ts'
 
 /**
  * The longest wait for a future SO if the caller could run the SO itself, in milliseconds. It is long enough to start an SO
@@ -63,8 +63,10 @@ export class IncomingCalls {
   /** Rejects with CallError. */
   async call(call: ReceivedCall): Promise<Encoded> {
     const deadline = performance.now() + call.timeoutMs
+    this.#checkRemoved(call)
     const served = this.#findServed(call)
     const resolved = served ?? (await this.#resolve(call, deadline))
+    if (served === undefined) this.#checkRemoved(call)
     checkMethod(resolved, call)
     this.checkAccess(resolved, call)
     this.#checkAdoption(resolved.object)
@@ -79,6 +81,10 @@ export class IncomingCalls {
     const value = await objects.call(object, timely, from === peer.id ? by : undefined, from)
     if (from !== peer.id) this.#count(object, call.version, callerVersion)
     return value
+  }
+
+  #checkRemoved({ class: className, version }: ReceivedCall): void {
+    if (isRemoved(this.#init.peer, className, version)) throw removedError(className)
   }
 
   /** Returns undefined if this peer does not currently serve the version. */
@@ -168,6 +174,7 @@ export class IncomingCalls {
       const boundMs = call.object === undefined ? waitMs : this.#canStartNext(object) ? START_MS : 0
       await changes.until(isReached, Math.min(waitMs, boundMs), signal)
       checkNotCancelled(signal)
+      this.#checkRemoved(call)
     }
     if (call.object === object) this.#checkMisplaced(object, version)
     this.#checkRetired(object, version)

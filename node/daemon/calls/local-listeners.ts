@@ -1,6 +1,7 @@
 /**
  * Keeps a peer's `--gateway` and `--proxy` listeners in line with its configuration (SPEC Y8). The listeners of an adopted
- * class stay closed while the original service has the data, because that service uses the same port (SPEC Z3).
+ * class stay closed while the original service has the data, because that service uses the same port (SPEC Z3). The listeners of a
+ * removed service are closed too, so that their ports are free.
  */
 
 import type { Adoption } from '../../../src/overlay/rollout/adoptions.ts'
@@ -117,20 +118,18 @@ export class LocalListeners {
     this.reconcile()
   }
 
-  /** Opens and closes the listeners of adopted classes. Called after each step of the core. */
+  /** Opens and closes the listeners of adopted and removed classes. Called after each step of the core. */
   reconcile(): void {
     const { core, options } = this.#init
     const gateway = this.#gateway
-    if (gateway === undefined || (core.adoptions.size === 0 && this.#closedClasses === '')) return
+    if (gateway === undefined || (core.adoptions.size + core.removed.size === 0 && this.#closedClasses === '')) return
     const closedClasses = this.#classesToClose().join(' ')
     if (closedClasses === this.#closedClasses) return
     this.#closedClasses = closedClasses
     this.#pendingUpdates += 1
     this.#updated = this.#updated
       .then(() => gateway.update(this.#allowed()))
-      .catch((error: unknown) =>
-        options.log.error({ error }, 'could not open or close the listeners of an adopted service')
-      )
+      .catch((error: unknown) => options.log.error({ error }, 'could not open or close the listeners of a service'))
       .finally(() => {
         this.#pendingUpdates -= 1
       })
@@ -206,7 +205,8 @@ export class LocalListeners {
 
   #classesToClose(): string[] {
     const isToClose = ([name, { step }]: [string, Adoption]): boolean => step !== 'given' && !this.#keptOpen.has(name)
-    return [...this.#init.core.adoptions].filter(isToClose).map(([name]) => name)
+    const { adoptions, removed } = this.#init.core
+    return [...[...adoptions].filter(isToClose).map(([name]) => name), ...removed]
   }
 
   async #openGateway(): Promise<Gateway> {

@@ -112,7 +112,7 @@ export class CallQueue {
     this.#open = false
   }
 
-  /** Refuses all queued and future calls. Called when the peer shuts down. */
+  /** Refuses all queued and future calls. Called when the peer shuts down, or when the service is removed. */
   shut(error: CallError): void {
     this.#open = false
     this.#shut = error
@@ -252,6 +252,11 @@ export class ObjectService {
     } finally {
       this.#state = { name: 'stopped', since }
     }
+  }
+
+  /** Fails the queued calls and all later calls. The running calls continue. */
+  refuseCalls(error: CallError): void {
+    this.#gate.shut(error)
   }
 
   /** Stops the object, and refuses all calls from now on. */

@@ -85,6 +85,11 @@ export function entryOf(peer: Peer, className: string, version: number): string 
   return peer.resolve(className, version)?.entry.hash.slice(0, 16)
 }
 
+/** Whether a class belongs to a removed service. The version need not exist. */
+export const isRemoved = (peer: Peer, className: string, version: number): boolean =>
+  peer.removed.size > 0 &&
+  peer.removed.has(peer.resolve(className, version)?.object ?? peer.log.schema.lineageOf(className) ?? className)
+
 /** Returns all versions of all classes, in the order of the upgrade log. */
 export const knownClasses = ({ log }: Peer): KnownClass[] =>
   log.chain.flatMap(({ version, manifest }) =>

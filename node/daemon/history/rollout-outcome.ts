@@ -13,6 +13,7 @@ export function outcomeOf(status: Status, upgrade: LoggedUpgrade): Pick<FleetEve
     const successor = status.log.find(({ replaces }) => replaces.includes(hash))!
     return { event: 'replaced', text: `${subject} has ended: version ${successor.version} replaces it` }
   }
+  if (state === 'removed') return { event: 'aborted', text: `${subject} has ended, because its service was removed` }
   if (outcome === 'aborted') return { event: 'aborted', text: `${subject} was aborted` }
   if (state !== 'done') return undefined
   const where =

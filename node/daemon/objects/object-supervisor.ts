@@ -17,6 +17,7 @@ import { listNeeds, type Needs } from '../../../src/upgrade/permissions.ts'
 import { findServer } from '../../../src/upgrade/server.ts'
 import type { Schema } from '../../../src/upgrade/version-schema.ts'
 import { spaceOf } from '../../../src/versions/state-store.ts'
+import { removedError } from '../../calls/router.ts'
 import type { Encoded } from '../../encoding/encoded-value.ts'
 import { makeDirectories, moveDirectory } from '../../files/directories.ts'
 import { removeGradually } from '../../files/gradual-removal.ts'
@@ -196,6 +197,7 @@ export class ObjectSupervisor {
       // Interrupt now, because the queued command would wait for the transform function, which may never finish.
       if (hosted.next?.number === command.attempt) hosted.next.interrupt()
     }
+    if (command.command === 'end') hosted.service.refuseCalls(removedError(hosted.name))
     hosted.commands += 1
     hosted.queue = hosted.queue.then(async () => {
       // Load the server module here rather than inside a concurrent command, because the server's attempt must exist before the
@@ -416,6 +418,8 @@ export class ObjectSupervisor {
         return await running(hosted).process.remove(command.versions)
       case 'clean':
         return await this.#clean(hosted, command.keep)
+      case 'end':
+        return await this.#end(hosted, command)
     }
   }
 
@@ -588,6 +592,23 @@ export class ObjectSupervisor {
     const old = names.filter((name) => name !== String(keep) && Number.parseInt(name, 10) !== hosted.next?.number)
     for (const name of old) await removeGradually(join(directory, name), { isUrgent })
     await this.#init.previous?.sweep()
+  }
+
+  async #end(hosted: Hosted, { keep, boundMs }: CommandOf<'end'>): Promise<void> {
+    const { name, service, server } = hosted
+    const { stateGuard } = this.#init
+    // As at a shutdown, the peer lets go of a unit first, so that stopping the object does not stop the unit.
+    server?.unit?.close()
+    await stateGuard?.look(name, false)
+    try {
+      const { cut } = await service.stop(boundMs)
+      if (cut > 0) this.#init.cut?.(name, cut)
+    } finally {
+      await server?.ports.close()
+    }
+    await stateGuard?.onEnded(name)
+    // `upstart discard` may have deleted the directory, and an earlier release may have run since.
+    if (existsSync(join(this.#init.directory, name))) await this.#clean(hosted, keep)
   }
 
   /** Makes a process the current process of its object, sends it the queued calls, and starts monitoring it. */

@@ -8,12 +8,13 @@ import type { ServedCalls } from '../calls/served-calls.ts'
 import type { Monitors } from '../monitors.ts'
 import type { Resources } from '../resources.ts'
 import type { RunningCore } from '../running-core.ts'
-import { ListenerUse } from './listener-use.ts'
+import { ListenerUse, PortUse } from './listener-use.ts'
 import { FlowWatches } from './traffic-flow.ts'
 
 /** Store keys. */
 const STOPPED_TRAFFIC = 'stopped-traffic'
 const LISTENER_USE = 'listener-use'
+const PORT_USE = 'port-use'
 
 export type ClientReportsInit = Pick<Resources, 'snapshot' | 'options'> &
   Pick<RunningCore, 'core' | 'now'> &
@@ -29,13 +30,15 @@ export function connectClientReports(init: ClientReportsInit): void {
   const use = new ListenerUse((snapshot.get(LISTENER_USE) ?? {}) as Record<string, number>, flows, (name) =>
     init.core.log.schema.firstVersionOf(name)
   )
+  const portUse = new PortUse((snapshot.get(PORT_USE) ?? {}) as Record<string, number>)
   let shortage: Shortage | undefined
   annex.addFields(() => {
     // The descriptors are counted only here, because the sources of problems also run for every status request.
     shortage = CLIENT_DESCRIPTORS.poll()
     const reported = use.poll(listeners.configured, listeners.visited(), now(), (one) => listeners.requestsAt(one))
     annex.remember(LISTENER_USE, use.lastHours, {})
-    const ports = listPorts(init, servers)
+    const ports = listPorts(init, servers, portUse)
+    annex.remember(PORT_USE, portUse.lastHours, {})
     annex.remember(STOPPED_TRAFFIC, [flows.stoppedAt, servers.stoppedAt], [{}, {}])
     return { listeners: reported.length === 0 ? undefined : reported, ports: ports.length === 0 ? undefined : ports }
   })
@@ -47,7 +50,11 @@ export function connectClientReports(init: ClientReportsInit): void {
 }
 
 /** Lists the ports that `--ports-address` has opened. Connections are counted for each server, so its ports share one flow. */
-function listPorts({ core, options, served, now }: ClientReportsInit, watches: FlowWatches): ReportedPort[] {
+function listPorts(
+  { core, options, served, now }: ClientReportsInit,
+  watches: FlowWatches,
+  use: PortUse
+): ReportedPort[] {
   const ports = [...core.objects].flatMap(([object, { state }]) => {
     const upgrade = state.current && core.log.schemaOf(state.current.entry).at(object, state.current.version)?.upgrade
     return (findServer(upgrade ?? undefined)?.ports ?? []).flatMap(([port]) =>
@@ -58,8 +65,9 @@ function listPorts({ core, options, served, now }: ClientReportsInit, watches: F
   for (const { object, calls } of ports.length === 0 ? [] : served.counts())
     if (connections.has(object)) connections.set(object, connections.get(object)! + calls)
   const flows = watches.poll(connections, now())
+  use.poll(connections, now())
   return ports.slice(0, MAX_PORTS).map((one) => {
     const traffic = flows.get(one.object)
-    return traffic === undefined ? one : { ...one, traffic }
+    return { ...one, ...(traffic && { traffic }), ...(one.object in use.lastHours && { inUse: true as const }) }
   })
 }

@@ -68,5 +68,26 @@ export class ListenerUse {
   }
 }
 
+/** Remembers which servers have had a connection through their ports, so that `upstart remove` does not cut off their clients. */
+export class PortUse {
+  /** For each server, the last hour in which it had a connection, counted from the Unix epoch. */
+  lastHours: Readonly<Record<string, number>>
+  #counts: ReadonlyMap<string, number> = new Map()
+
+  /** @param stored the value of `lastHours` before the restart */
+  constructor(stored: Readonly<Record<string, number>>) {
+    this.lastHours = stored
+  }
+
+  /** @param counts the number of connections to each server since the peer started */
+  poll(counts: ReadonlyMap<string, number>, now: number): void {
+    const hour = Math.floor(now / HOUR_MS)
+    const visited = [...counts].filter(([object, count]) => count > (this.#counts.get(object) ?? 0))
+    const known = { ...this.lastHours, ...Object.fromEntries(visited.map(([object]) => [object, hour])) }
+    this.lastHours = Object.fromEntries(Object.entries(known).filter(([, last]) => hour - last <= IN_USE_HOURS))
+    this.#counts = counts
+  }
+}
+
 /** The part of `SERVICE@VERSION=ADDRESS` after the equals sign. */
 export const addressOf = (listener: string): string => listener.slice(listener.indexOf('=') + 1)

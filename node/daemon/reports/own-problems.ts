@@ -14,6 +14,7 @@ export type ProblemSource = () => Iterable<OwnProblem>
 export class OwnProblems {
   readonly #now: () => number
   readonly #settings: () => readonly Problem[]
+  readonly #isRemoved: (object: string) => boolean
   readonly #sources: ProblemSource[] = []
   readonly #onsets = new Onsets()
   #published = new Map<string, Fault>()
@@ -21,8 +22,14 @@ export class OwnProblems {
   /**
    * @param now returns the wall-clock time in milliseconds
    * @param settings returns the settings that do not work. They win over all other sources, because they name the setting.
+   * @param isRemoved says whether the service of an object has been removed, so that it has no problems
    */
-  constructor(now: () => number, settings: () => readonly Problem[] = () => []) {
+  constructor(
+    now: () => number,
+    settings: () => readonly Problem[] = () => [],
+    isRemoved: (object: string) => boolean = () => false
+  ) {
+    this.#isRemoved = isRemoved
     this.#now = now
     this.#settings = settings
   }
@@ -33,7 +40,8 @@ export class OwnProblems {
 
   current(): Problem[] {
     const found = this.#sources.flatMap((source) => [...source()])
-    return this.#onsets.date([...found, ...this.#settings()], new Date(this.#now()).toISOString())
+    const open = [...found, ...this.#settings()].filter(({ subject }) => !this.#isRemoved(subject.object ?? ''))
+    return this.#onsets.date(open, new Date(this.#now()).toISOString())
   }
 
   /**

@@ -16,7 +16,11 @@ export function createOwnReports(
   settings: Pick<SettingsMonitor, 'problems'>
 ): { problems: OwnProblems; annex: OwnAnnex } {
   const { data: directory, log } = options
-  const problems = new OwnProblems(now, () => settings.problems().map(fromSetting))
+  const problems = new OwnProblems(
+    now,
+    () => settings.problems().map(fromSetting),
+    (object) => core.removed.has(object)
+  )
   problems.add(diskSource(directory))
   problems.add(clockSource(core))
   problems.add(() => loop.openAlarms.problems(loop.now()))

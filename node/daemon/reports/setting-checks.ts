@@ -1,4 +1,5 @@
 /** Checks of individual settings, such as classes, listeners, paths and the ticket (SPEC J9). Each returns the current problems. */
+
 import { accessSync, constants, existsSync } from 'node:fs'
 import { nearest } from '../../../src/did-you-mean.ts'
 import { attempt, Refusal } from '../../../src/errors.ts'
@@ -12,6 +13,7 @@ import type { Problem } from '../../config/setting-problems.ts'
 import type { Sandbox } from '../../host/sandbox.ts'
 import { signRoster } from '../../operator/peer-remedies.ts'
 import { findProgram } from '../../os/processes.ts'
+import { isRemoved } from '../calls/service-directory.ts'
 import { addressOf } from './listener-use.ts'
 
 /** Returns the names of all classes in this fleet, including former names. */
@@ -60,6 +62,7 @@ function listenerProblem(
   name: string,
   version: number
 ): Pick<Problem, 'cause' | 'fix' | 'fault'> | undefined {
+  if (isRemoved(core, name, version)) return undefined
   const { listeners = [] } = core.annexOf(core.id)
   const inUse = listeners.some((one) => one.class === name && one.version === version && one.inUse)
   const found = core.resolve(name, version)

@@ -8,6 +8,7 @@ import { remedyForPause } from '../../operator/remedies.ts'
 import type { ObjectTally } from '../../operator/rollout-timeline.ts'
 import { byUrgency, lacksRollback } from '../../operator/service-summary.ts'
 import type { Alarm, Concern, Status } from '../../operator/status.ts'
+import { findNewestInUse } from '../../operator/upgrade-end.ts'
 import { colourOf } from './colours.ts'
 import { Ago, Fix, sentence } from './parts.tsx'
 import { peers, shortHash } from './status-summary.ts'
@@ -21,7 +22,7 @@ const DECISION = 'asks'
 export function Headline({ status }: { status: Status }) {
   const { tally, log, concerns = [] } = status
   const { state, text, cause, remedy = [], leftMs } = headlineOf(status)
-  const newest = log.at(-1)
+  const newest = findNewestInUse({ log })
   const [worst] = concerns
   // The list of pauses has the details of a pause, and the steps and the peers show what a healthy roll-out is waiting for.
   const isShownBelow = state === 'waiting' || state === 'moving' || worst?.kind === 'pause'

@@ -5,11 +5,17 @@ import { obstacle } from '../../os/system-errors.ts'
 import { describeRollbackDatabase, ENABLE_WAL, findRollbackDatabases } from '../../sqlite/large-databases.ts'
 import { type Finding, poor } from './finding.ts'
 
-/** @param data the data directory of a peer on this host */
-export function databaseFindings(data: string): Finding[] {
+/**
+ * @param data the data directory of a peer on this host
+ * @param removed the removed services, whose data is no longer upgraded
+ */
+export function databaseFindings(data: string, removed: readonly string[] = []): Finding[] {
   try {
     const found = findRollbackDatabases(join(data, 'objects'))
-    return found.map((one) => poor('SQLite', describeRollbackDatabase(one), ENABLE_WAL))
+    const isInUse = (path: string): boolean => !removed.some((one) => path.startsWith(join(data, 'objects', one, '/')))
+    return found
+      .filter(({ path }) => isInUse(path))
+      .map((one) => poor('SQLite', describeRollbackDatabase(one), ENABLE_WAL))
   } catch (error) {
     if (!isSystemError(error)) throw error
     const text = `the journal mode of large databases was not checked: ${obstacle(error)}`

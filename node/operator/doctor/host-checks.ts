@@ -3,7 +3,7 @@
 import { existsSync, fsyncSync, statSync, writeSync } from 'node:fs'
 import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
-import { Refusal } from '../../../src/errors.ts'
+import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { advise, upstart } from '../../../src/remedy.ts'
 import { readProblems } from '../../config/setting-problems.ts'
 import { fileCalls, MISSING_LIBRARY } from '../../files/file-calls.ts'
@@ -11,9 +11,10 @@ import { HeldFile } from '../../files/held-directory.ts'
 import { removeFile } from '../../files/removed-trees.ts'
 import { trySandbox } from '../../host/sandbox.ts'
 import { readBoot } from '../../os/reboot-need.ts'
-import { obstacle } from '../../os/system-errors.ts'
+import { obstacle, unreadable } from '../../os/system-errors.ts'
 import { LOCAL_SYSTEM } from '../../os/system-query.ts'
 import { ownDirectory, ownerOf, storeFile } from '../../store/data-directory.ts'
+import { readStoredPeer } from '../../store/stored-peer.ts'
 import { readBackupRecord } from '../backup-record.ts'
 import { inodesIn, isReadOnly, roomIn } from '../disk-space.ts'
 import { KEPT_STATE } from '../kept-state-problems.ts'
@@ -55,7 +56,9 @@ export async function hostFindings(data: string, asked?: string): Promise<Findin
   const peer = report?.peer ?? asked ?? ''
   const reported = isRunning ? describeReport(report, asked) : []
   const unwritable = checkWritable(data, peer)
-  const servers = await serverFindings(data, peer)
+  const stored = await readStoredPeer(data).catch(unreadable(data, '')).catch(toRefusal)
+  const removed = stored instanceof Refusal ? [] : stored.removed
+  const servers = await serverFindings(data, peer, removed)
   // A server that has just stopped being ready must not be hidden by the report, which may be a few seconds old.
   const isStale = ({ grade, about }: Finding): boolean => grade === 'good' && servers.some((one) => one.about === about)
   return distinct([
@@ -73,7 +76,7 @@ export async function hostFindings(data: string, asked?: string): Promise<Findin
     backupFinding(peer, readBackupRecord(data).goodAt.at(-1), Date.now()),
     ...(unwritable.some(({ grade }) => grade === 'bad') ? [] : [checkSyncSpeed(data)]),
     ...checkCopyLibrary(),
-    ...databaseFindings(data),
+    ...databaseFindings(data, removed),
     ...updateFindings({ ...LOCAL_SYSTEM, boot: readBoot(), owner: 0, isRoot: process.getuid?.() === 0 }),
     await checkSandbox()
   ])

@@ -10,13 +10,17 @@ import { describeObject } from './object-checks.ts'
 /**
  * Checks the servers using the data directory. If the peer is not running, only its kept states are reported.
  * @param peer the id of the peer, or an empty string if it is unknown
+ * @param removed the removed services, about which nothing is reported
  */
-export async function serverFindings(data: string, peer = ''): Promise<Finding[]> {
-  const kept = listKeptStates(join(resolve(data), 'kept')).map((one) => settingFinding(one, peer))
+export async function serverFindings(data: string, peer = '', removed: readonly string[] = []): Promise<Finding[]> {
+  const kept = listKeptStates(join(resolve(data), 'kept'))
+    .filter(({ fault }) => !removed.includes(String(fault?.fields?.['object'])))
+    .map((one) => settingFinding(one, peer))
   const report = await readServerReport(data)
   if (report?.isCurrent !== true) return kept
   const findings: Finding[] = []
   for (const [name, server] of Object.entries(report.servers)) {
+    if (removed.includes(name)) continue
     findings.push(
       ...describeObject(peer, name, { ...server, entrance: 'server' }).map((one) => withPid(one, server.pid))
     )

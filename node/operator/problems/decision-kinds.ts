@@ -11,7 +11,7 @@ import { hostOf, onItsHost, placeOn, removePeer, seeOutput, signRoster } from '.
 import { findFinishDeadline, isCatchingUp, isGone, isStayingReady, nameIn, namesIn, waitOf } from '../peer-status.ts'
 import { findMembers, isFinishing, needsFinish } from '../server-rollback.ts'
 import type { PeerStatus } from '../status.ts'
-import { endOf } from '../upgrade-end.ts'
+import { endOf, findNewestInUse } from '../upgrade-end.ts'
 import { leaveVersion, replaceVersion } from '../version-remedies.ts'
 import { derivedKind, type Known } from './kind-definition.ts'
 
@@ -103,7 +103,7 @@ export const DECISION_KINDS = {
     title: 'the version is aborted',
     concern: 'aborted',
     find: ({ status }) => {
-      const newest = status.log.at(-1)
+      const newest = findNewestInUse(status)
       const end = newest === undefined ? undefined : endOf(status, newest)
       if (newest === undefined || end?.by !== 'abort') return []
       const isNewest = end.version === newest.version

@@ -4,6 +4,7 @@ import { formatCount, formatSome, shortPeer } from '../../../src/format.ts'
 import { ROOT_WARNING_MS } from '../../../src/overlay/gossip/roots.ts'
 import { advise, ITS_HOST, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
+import { describeDirective } from '../../../src/statements/describe.ts'
 import { shortened } from '../../../src/waiting-times.ts'
 import { hostOf, listAwaited, placeOn, removePeer, reviveStep, seeExplanation } from '../peer-remedies.ts'
 import { isGone, nameIn, namesIn } from '../peer-status.ts'
@@ -87,6 +88,31 @@ export const FLEET_KINDS = {
       `two upgrades were signed as version ${subject.version}, so no peer will install either of them`,
     remedy: ({ subject }, { status }) => [replaceVersion(status, subject.version!, 'to replace both')],
     example: { subject: { version: 2 }, severity: 'bad', facts: {} }
+  }),
+
+  'cannot-obey': derivedKind<{ what: string; object: string | undefined }>({
+    title: 'the release of the peer cannot obey a directive',
+    concern: 'host',
+    find: ({ status: { directives = [] } }) =>
+      directives
+        // Letting it lapse is the only way to withdraw a directive that no peer knows.
+        .filter(({ isLapsed, object }) => !isLapsed || object !== undefined)
+        .flatMap(({ what, object, cannotObey }) =>
+          cannotObey.map((peer) => ({
+            subject: { peer, name: object === undefined ? what : `${what} ${object}` },
+            severity: 'poor' as const,
+            facts: { what, object }
+          }))
+        ),
+    groupBy: ({ subject }) => subject.name!,
+    text: ({ facts }, { status, peers }) =>
+      `${namesIn(status, peers)} cannot obey ${describeDirective(facts)}, which needs a later release of upstart-peer`,
+    remedy: () => advise('repair', 'update upstart-peer', upstart`host update`, ITS_HOST),
+    example: {
+      subject: { peer: 'PEER', name: 'remove Cart' },
+      severity: 'poor',
+      facts: { what: 'remove', object: 'Cart' }
+    }
   }),
 
   unreachable: derivedKind<{ hostsObjects: boolean; dial: string | undefined }>({

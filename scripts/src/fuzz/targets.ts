@@ -20,10 +20,12 @@ import { authority, seal } from '../../../src/overlay/protocol/record-signing.ts
 import { parseRoot } from '../../../src/trust/root.ts'
 import {
   parseAcceptance,
+  parseDirective,
   parseEntry,
   parseStatement,
   parseTicket,
   signAcceptance,
+  signDirective,
   signEntry,
   signStatement,
   signTicket
@@ -107,6 +109,16 @@ const statements = [
   signStatement({ ...said, what: 'revoke', peer: other.peer, upTo: 1 }, FAR, [admission])
 ]
 const acceptance = signAcceptance({ ...said, what: 'accept', target: trust.fleet, ids: ['A:lost:x'] }, FAR, [operator])
+const openDirective = (input: Uint8Array): void => {
+  parseDirective(input)
+  trust.openDirective(new TextDecoder().decode(input))
+}
+const directives = [
+  signDirective({ ...said, what: 'remove', role: 'operator', object: 'A' }, FAR, [operator]),
+  signDirective({ ...said, what: 'later', role: 'operator', of: { peers: ['a', 1, null], isAll: true } }, FAR, [
+    operator
+  ])
+]
 const head = { version: 1, hash: 'cd'.repeat(32) }
 const line = {
   object: 'IntSet',
@@ -270,6 +282,7 @@ export async function targets(): Promise<Target[]> {
     },
     { name: 'entries', inputs: [entry], form: JSON_TEXT, take: (input) => void parseEntry(input) },
     { name: 'acceptances', inputs: [acceptance], form: JSON_TEXT, take: (input) => void parseAcceptance(input) },
+    { name: 'directives', inputs: directives, form: JSON_TEXT, take: openDirective },
     { name: 'statements', inputs: statements, form: JSON_TEXT, take: (input) => void parseStatement(input) },
     {
       name: 'tickets',

@@ -277,10 +277,20 @@ export class Commands {
     this.#restart = undefined
   }
 
+  /** Returns whether a peer knows the service, so that the removal could be sent. */
+  removeService(): boolean {
+    const { world } = this.#site.fleet
+    if (!this.status()?.log.length) return false
+    const common = { format: 1, fleet: world.fleet, sequence: ++this.#sequence, note: '' } as const
+    const bytes = world.makeDocument({ ...common, what: 'remove', role: 'operator', object: OBJECT })
+    this.entrance!.step({ type: 'inject', request: -1, topic: 'directive', bytes })
+    return true
+  }
+
   #acceptOnly(target: string, ids: string[]): void {
     const { world } = this.#site.fleet
     const common = { format: 1, fleet: world.fleet, sequence: ++this.#sequence, note: '' } as const
-    const bytes = world.makeAcceptance({ ...common, what: 'accept', target, ids })
+    const bytes = world.makeDocument({ ...common, what: 'accept', target, ids })
     this.entrance?.step({ type: 'inject', request: -1, topic: 'acceptance', bytes })
   }
 

@@ -39,7 +39,8 @@ const ANNEX = {
   repairsInTurn: true,
   publishesWaits: true,
   takesAcceptances: true,
-  dropsOldCode: true
+  dropsOldCode: true,
+  obeys: ['remove']
 } as const
 
 export interface DaemonHost {
@@ -48,6 +49,7 @@ export interface DaemonHost {
   doHooksDisagree(): boolean
   losesData(version: number): boolean
   hasRollback(version: number): boolean
+  onAlarm(name: string): void
 }
 
 export class SimulatedDaemon extends Peer {
@@ -64,7 +66,8 @@ export class SimulatedDaemon extends Peer {
     const now = (): number => machine.clockMs
     const since = new Date(now()).toISOString()
     const findSettings = () => [...findUnreversed(this), ...groupProblems(this, '--group', machine.init.group)]
-    this.#problems = new OwnProblems(now, () => findSettings().map((one) => fromSetting({ ...one, since })))
+    const listSettings = () => findSettings().map((one) => fromSetting({ ...one, since }))
+    this.#problems = new OwnProblems(now, listSettings, (object) => this.removed.has(object))
     this.#problems.add(() => findPostponed(this))
     this.#problems.add(() => {
       const unit = { name: UNIT, troubles: { isStopped: host.isUnitStopped() } }
@@ -88,6 +91,7 @@ export class SimulatedDaemon extends Peer {
     if (event.type === 'died') this.#annex.onDied(event)
     const effects = super.step(event, now)
     for (const effect of effects) if (effect.type === 'rehearsal') this.#rehearse(effect)
+    for (const effect of effects) if (effect.type === 'alarm') this.#host.onAlarm(effect.name)
     return effects
   }
 

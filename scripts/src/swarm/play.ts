@@ -1,4 +1,4 @@
-/** Plays an episode: first its steps, and then the liveness mode, in which the operator only follows remedies. */
+/** Plays an episode: first its steps, and then the liveness mode, in which the operator only follows remedies, or a removal. */
 
 import type { Machine } from '../../../sim/machine/machine.ts'
 import { peerName } from '../../../sim/names.ts'
@@ -9,6 +9,7 @@ import { Commands } from './commands.ts'
 import type { SimulatedDaemon } from './daemon.ts'
 import { FINDING_IDS } from './daemon.ts'
 import { recover } from './liveness.ts'
+import { playRemoval } from './removal.ts'
 import { Site } from './site.ts'
 
 /** The time that new peers get to find each other. */
@@ -35,7 +36,8 @@ export function play(episode: Episode, Daemon?: typeof SimulatedDaemon): Journal
       else ambushes.add(ambush, deed)
     }
     ambushes.finish()
-    recover(site, commands)
+    if (episode.removal === undefined) recover(site, commands)
+    else playRemoval(site, commands, take)
   } catch (error) {
     const { stack, message } = error as Error
     site.journal.report('law 5', `a command threw ${stack}`, message)

@@ -26,6 +26,8 @@ export class Site {
   readonly leavers = new Set<number>()
   /** The hosts of a majority that has been destroyed. Only these hosts have a backup from which a remedy can restore them. */
   readonly lostMajority: number[] = []
+  /** The members whose peers have said that they left a removed unit out of service. */
+  readonly leftDown = new Set<number>()
   runner!: ToyRunner
 
   /** @param Daemon lets a test plant a defect */
@@ -57,6 +59,7 @@ export class Site {
     })
     this.repeat(REPORT_MS, () => {
       for (const { peer } of this.fleet.machines) (peer as SimulatedDaemon | undefined)?.publishReports()
+      if (this.cluster.isRemoved) return
       this.#judgeReplicas()
       this.#judgeSilence()
     })
@@ -110,7 +113,8 @@ export class Site {
       isUnitStopped: () => this.runner.isUnitStopped(node),
       doHooksDisagree: () => this.runner.doHooksDisagree(node),
       losesData: (version) => this.cluster.codes.get(version)!.losesData === true,
-      hasRollback: (version) => !this.rollbacks.has(version)
+      hasRollback: (version) => !this.rollbacks.has(version),
+      onAlarm: (name) => (name === 'UnitLeftDown' ? void this.leftDown.add(node) : undefined)
     }
   }
 }

@@ -17,9 +17,11 @@ import { findServer } from '../../upgrade/server.ts'
 import { listStops } from '../../upgrade/skipping.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
 import type { ObjectState } from '../protocol/lifecycle.ts'
-import type { ObjectView } from '../protocol/peer-context.ts'
+import type { ObjectView, PeerContext } from '../protocol/peer-context.ts'
 import type { PieceTransfer } from './transfer.ts'
 
+/** The upgrade log, and the objects that have been removed. A removed service needs no bundle (SPEC L30). */
+type Logged = Pick<PeerContext, 'log' | 'removed'>
 type NeedingObject = Pick<ObjectView, 'state' | 'pastOf'>
 
 /** The base priorities for the upgrade in progress and for all other bundles. Lower values are fetched first. */
@@ -37,8 +39,20 @@ type PastRule = (upgrade: ClassUpgrade) => boolean
 
 const hasPastCode: PastRule = ({ past }) => past !== null && past !== 'subtype'
 
+/** Whether every class of an entry belongs to a removed service. */
+export function isAllRemoved({ log, removed }: Logged, entry: Entry): boolean {
+  if (removed.size === 0) return false
+  const schema = log.schemaOf(entry.hash)
+  return entry.manifest.classes.every(({ to }) => removed.has(schema.find(to, entry.version)?.object ?? ''))
+}
+
+/** Returns the newest entry that has a service which has not been removed. */
+export const findNewestEntry = (logged: Logged): Entry | undefined =>
+  logged.log.chain.findLast((entry) => !isAllRemoved(logged, entry))
+
 /** Returns the priority of each needed bundle. Within each base priority, the oldest version is fetched first. */
-export function neededBundles(log: UpgradeLog, objects: Iterable<NeedingObject>): Map<string, number> {
+export function neededBundles(logged: Logged, objects: Iterable<NeedingObject>): Map<string, number> {
+  const { log, removed } = logged
   const needed = new Map<string, number>()
   const add = (entry: Entry | undefined, base: number): void => {
     if (entry === undefined) return
@@ -46,7 +60,7 @@ export function neededBundles(log: UpgradeLog, objects: Iterable<NeedingObject>)
     needed.set(sha256, Math.min(needed.get(sha256) ?? Number.POSITIVE_INFINITY, base + entry.version))
   }
   // New peers install the newest version, so every peer stores it for them.
-  add(log.chain.at(-1), OTHERS)
+  add(findNewestEntry(logged), OTHERS)
   for (const object of objects) {
     const { current, futures, simulated, handedOver } = object.state
     const lineage = object.state.object
@@ -63,9 +77,11 @@ export function neededBundles(log: UpgradeLog, objects: Iterable<NeedingObject>)
     const schema = log.schemaOf(current.entry)
     const past = bringingPast(schema.versions(lineage), object.pastOf(current.version), hasPastCode)
     for (const one of past) add(one.entry, OTHERS)
-    for (const { className, version } of callsOf(schema.at(lineage, current.version)))
-      for (const one of listCalleeCode(log.schema.versions(log.schema.lineageOf(className) ?? ''), version))
-        add(one.entry, OTHERS)
+    for (const { className, version } of callsOf(schema.at(lineage, current.version))) {
+      const callee = log.schema.lineageOf(className) ?? ''
+      if (!removed.has(callee))
+        for (const one of listCalleeCode(log.schema.versions(callee), version)) add(one.entry, OTHERS)
+    }
   }
   return needed
 }

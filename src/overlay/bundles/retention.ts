@@ -4,7 +4,7 @@
  * downtime.
  *
  * A peer needs the bundles of the newest upgrade, of the versions that it runs or will install, and of the simulation objects that
- * it hosts or may need for its own calls (`needed-bundles.ts`). Releases that every peer skips have no keepers. Peers of earlier
+ * it hosts or may need for its own calls (`needed-bundles.ts`). Releases that every peer skips, and removed services, have no keepers. Peers of earlier
  * releases need more, so while such a peer is known, this peer deletes none of those bundles.
  *
  * Any other bundle is deleted once it has been neither needed nor requested for `keepMs` (ten minutes by default). If the disk
@@ -19,7 +19,13 @@ import type { Membership } from '../membership/membership.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { isWrittenOff, type SignedRecord } from '../protocol/record.ts'
 import { isKeeper } from './keepers.ts'
-import { neededBundles, neededByEarlierReleases, pendingVersion } from './needed-bundles.ts'
+import {
+  findNewestEntry,
+  isAllRemoved,
+  neededBundles,
+  neededByEarlierReleases,
+  pendingVersion
+} from './needed-bundles.ts'
 import { PieceTransfer } from './transfer.ts'
 
 /**
@@ -107,14 +113,14 @@ export class BundleRetention {
       const [held, all] = pieces.pieceCounts(sha256)
       if (held < all || staying.some((peer) => pieces.isSeeder(peer, sha256))) return false
       const requestedAt = pieces.lastRequestedAt(sha256)
-      return entry === log.chain.at(-1) || (requestedAt > 0 && time < requestedAt + FETCHING_MS)
+      return entry === findNewestEntry(this.#context) || (requestedAt > 0 && time < requestedAt + FETCHING_MS)
     })
     return sole === undefined ? undefined : `waits until a neighbour holds the bundle of version ${sole.version}`
   }
 
   /** Returns the bundles that are not deleted even if the disk is full. */
   listProtected(): ReadonlySet<string> {
-    return new Set([...this.#listPinned(), ...neededBundles(this.#context.log, this.#context.hosted).keys()])
+    return new Set([...this.#listPinned(), ...neededBundles(this.#context, this.#context.hosted).keys()])
   }
 
   /** Returns the bundles that only peers of earlier releases need, if such a peer is known. A peer without an annex may be one. */
@@ -139,7 +145,7 @@ export class BundleRetention {
       one !== sha256 && !kept.has(one) && this.pieces.hasPieces(one) && this.pieces.remove(one)
     const idle = [...this.#idleSince].sort((a, b) => a[1] - b[1]).find(([one]) => remove(one))
     if (idle !== undefined) return this.#idleSince.delete(idle[0])
-    if (!isUploaded && !neededBundles(log, hosted).has(sha256)) return false
+    if (!isUploaded && !neededBundles(this.#context, hosted).has(sha256)) return false
     const evicted = [...log.entries()].map(({ manifest }) => manifest.bundle.sha256).find(remove)
     if (evicted !== undefined) this.#stopKeeping(evicted)
     return evicted !== undefined
@@ -147,8 +153,7 @@ export class BundleRetention {
 
   /** Handles a write that has failed because the disk was full. A copy for other peers that does not fit is given up. */
   freeSpace(sha256: string): void {
-    const { log, hosted } = this.#context
-    if (this.makeRoom(sha256, false) || neededBundles(log, hosted).has(sha256)) return
+    if (this.makeRoom(sha256, false) || neededBundles(this.#context, this.#context.hosted).has(sha256)) return
     const [held, all] = this.pieces.pieceCounts(sha256)
     if (held > 0 && (held < all || !this.#listPinned().has(sha256))) this.pieces.remove(sha256)
     this.#stopKeeping(sha256)
@@ -163,7 +168,7 @@ export class BundleRetention {
   #assignDuties(now: number): void {
     const { log, statements } = this.#context
     const { pieces } = this
-    const needed = neededBundles(log, this.#context.hosted)
+    const needed = neededBundles(this.#context, this.#context.hosted)
     const superseded = listSuperseded(log.schema)
     const kept = new Set<string>()
     this.#hasUnneeded = false
@@ -171,7 +176,8 @@ export class BundleRetention {
       const { sha256 } = entry.manifest.bundle
       if (needed.has(sha256)) continue
       this.#hasUnneeded = true
-      const mayKeep = !statements.forgotten(entry.hash) && !this.#evicted.has(sha256) && !superseded.has(entry)
+      const isUseless = statements.forgotten(entry.hash) || superseded.has(entry) || isAllRemoved(this.#context, entry)
+      const mayKeep = !isUseless && !this.#evicted.has(sha256)
       if (mayKeep && this.#isKeeperOf(sha256)) kept.add(sha256)
     }
     const pinned = this.#hasUnneeded ? this.#listPinned() : NO_BUNDLES
@@ -216,9 +222,9 @@ export class BundleRetention {
 
   /** Whether an input of the assignment has changed since the last call. */
   #hasMoved(): boolean {
-    const { log, statements, hosted } = this.#context
-    // All three numbers only grow, so their sum changes whenever one of them does.
-    const counters = log.size + statements.size + this.pieces.arrivals
+    const { log, statements, removed, hosted } = this.#context
+    // All these numbers only grow, so their sum changes whenever one of them does.
+    const counters = log.size + statements.size + removed.size + this.pieces.arrivals
     // States are immutable, so an unchanged part is the same object.
     const parts: unknown[] = []
     for (const { state } of hosted) parts.push(state.current, pendingVersion(state), state.futures)

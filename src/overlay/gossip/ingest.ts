@@ -7,7 +7,7 @@
  */
 import { attempt, Refusal } from '../../errors.ts'
 import { advise, option, step, upstart } from '../../remedy.ts'
-import type { Statement } from '../../statements/statement.ts'
+import { refuseRemovedName, type Statement } from '../../statements/statement.ts'
 import type { StatementSet } from '../../statements/statement-set.ts'
 import type { Entry, Manifest } from '../../upgrade/manifest.ts'
 import { checkSchedules } from '../../upgrade/schedule-checks.ts'
@@ -130,6 +130,8 @@ export class Ingest {
         }
       )
     }
+    const removed = this.#findRemovedClass(entry)
+    if (removed !== undefined) return refuseRemovedName(removed)
     const leads = attempt(() => this.#context.log.wouldBecomeHead(entry))
     if (leads instanceof Refusal) return leads
     if (!leads) return this.#explainStale(entry)
@@ -143,6 +145,20 @@ export class Ingest {
     if (entry instanceof Refusal) return entry
     const added = this.#addEntry(entry)
     return 'refusal' in added ? added.refusal : entry
+  }
+
+  /**
+   * Returns a class of the entry whose service has been removed. A replacement has to list every class of the versions that it
+   * replaces, so it passes if it does something for another class or for the log.
+   */
+  #findRemovedClass({ manifest }: Entry): string | undefined {
+    const { log, removed } = this.#context
+    const names = manifest.classes.map(({ from, to }) => from ?? to)
+    const objectOf = (name: string): string =>
+      [...log.schema.lineages].find(([, versions]) => versions.at(-1)!.className === name)?.[0] ?? name
+    const gone = names.filter((name) => removed.has(objectOf(name)))
+    const isNeeded = (manifest.replaces ?? []).length > 0 && (gone.length < names.length || log.fork.length > 0)
+    return isNeeded ? undefined : gone[0]
   }
 
   #lapsed(what: string): Refusal {

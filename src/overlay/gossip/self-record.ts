@@ -252,6 +252,7 @@ function changeBetween(last: RecordContent, next: RecordContent): RecordChange |
     if (!same(before?.failed, now.failed) || isHealthChanged || isDown(before) !== isDown(now)) forAll = true
     hasChanged ||= before === undefined || !isEquivalent(before, now)
   }
+  for (const name in last.objects) if (next.objects[name] === undefined) forGroup = forAll = true
   if (last.annex.turn?.stage !== next.annex.turn?.stage) return { forGroup, forAll, isUrgent: true }
   if (hasChanged || forGroup || forAll) return { forGroup, forAll }
   return last.annex === next.annex ? undefined : { forGroup, forAll, isMinor: true }

@@ -114,6 +114,15 @@ const OWN_ALARMS = {
     meaning: 'The adapters of a retired version could not be stopped.',
     remedy: onHost('restart the peer if the problem persists')
   },
+  EndFailed: {
+    meaning: 'The processes of a removed service could not be stopped. The peer tries again every 30 seconds.',
+    remedy: onHost('fix the cause that the alarm names')
+  },
+  UnitLeftDown: {
+    meaning:
+      'A removed server under its own unit was stopped, drained or not ready when the peer gave up managing it. The peer does nothing more about it.',
+    remedy: onHost('check the unit, and put it back into service if you still need it')
+  },
   CleanFailed: {
     meaning: 'The files of an earlier upgrade attempt could not be deleted. They are harmless, but use disk space.',
     remedy: onHost('fix the cause that the alarm names, usually file permissions, and restart the peer')

@@ -87,7 +87,13 @@ const listenerSchema = z.object({
 })
 
 /** An address in the form `HOST:PORT` at which the peer forwards connections to a server. */
-const portSchema = z.object({ object: nameSchema, address: z.string().max(64), traffic: lenient(trafficFlowSchema) })
+const portSchema = z.object({
+  object: nameSchema,
+  address: z.string().max(64),
+  traffic: lenient(trafficFlowSchema),
+  /** Present if a client has connected to the server within the last day. Releases up to 0.4.0 omit this field. */
+  inUse: lenient(z.literal(true))
+})
 
 /** A neighbour whose connection broke, with its incarnation and its `alive` number at that time. */
 const lostPeerSchema = z.object({ peer: peerIdSchema, incarnation: count, alive: count })

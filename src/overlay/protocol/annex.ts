@@ -2,12 +2,13 @@
  * The annex is a signed document that a peer publishes in addition to its record (SPEC O29). The record has a strict schema,
  * but an annex may contain unknown fields. Peers forward it byte for byte, so later releases can add fields.
  *
- * Its size is limited. The safety fields and the peer's own fields are always included. The acceptances, the reports
- * (`annex-reports.ts`) and the traffic figures share the remaining space, in that order.
+ * Its size is limited. The safety fields and the peer's own fields are always included. The directives, the acceptances, the
+ * reports (`annex-reports.ts`) and the traffic figures share the remaining space, in that order.
  */
 
 import { z } from 'zod'
-import { countSchema as count, peerIdSchema, peerNameSchema, versionSchema } from '../../names.ts'
+import { countSchema as count, nameSchema, peerIdSchema, peerNameSchema, versionSchema } from '../../names.ts'
+import { directiveKindSchema, MAX_DIRECTIVE_BYTES, MAX_DIRECTIVES } from '../../statements/statement.ts'
 import { MAX_ACCEPTANCE_BYTES, MAX_ACCEPTANCES } from '../../upgrade/peer-rehearsal.ts'
 import { reportFields } from './annex-reports.ts'
 import { addressesSchema, byObjectSchema, lenient } from './record.ts'
@@ -50,7 +51,9 @@ const safetyFields = {
   probeTimeouts: lenient(byObjectSchema(z.boolean())),
   /** The turn that the peer holds or waits for, and the results from which `upstart restart` continues (SPEC X21, X22). */
   turn: lenient(turnSchema),
-  restarts: lenient(z.array(restartResultSchema).max(MAX_RESTART_RESULTS))
+  restarts: lenient(z.array(restartResultSchema).max(MAX_RESTART_RESULTS)),
+  /** The removed objects that the record no longer lists, but whose processes may not have ended yet (SPEC L30). */
+  removing: lenient(z.array(nameSchema))
 }
 
 /** The fields that say who the peer is, how it is reached, and what its release can do. Like the safety fields, they are never omitted. */
@@ -84,7 +87,9 @@ const peerFields = {
   /** Whether the peer reads the acceptances of single findings. Releases up to 0.3.0 do not, and lack this field. */
   takesAcceptances: lenient(z.boolean()),
   /** Whether the peer does without the bundles of older versions that have no adapter. Releases up to 0.4.0 lack this field. */
-  dropsOldCode: lenient(z.boolean())
+  dropsOldCode: lenient(z.boolean()),
+  /** The kinds of directive that the peer obeys. Releases up to 0.4.0 do not read directives, and lack this field. */
+  obeys: lenient(z.array(directiveKindSchema))
 }
 
 /** The figures that guards read. If an object's figures are omitted, guards use the counts in the record instead (SPEC S52). */
@@ -96,23 +101,33 @@ const trafficFields = {
 
 export const [HELD_HASH_LENGTH, MAX_OFFERED] = [8, 2]
 
-/** The abbreviated hashes of the peer's acceptances for unfinished versions, and some documents that other peers lack (SPEC L24). */
-const acceptances = lenient(
+/** The abbreviated hashes of the documents that the peer passes on, and some of the documents that other peers lack. */
+const listingSchema = (maxCount: number, maxBytes: number) =>
   z.object({
-    held: z.array(z.string().length(HELD_HASH_LENGTH)).max(MAX_ACCEPTANCES),
-    offered: z.array(z.string().max(MAX_ACCEPTANCE_BYTES)).max(MAX_OFFERED)
+    held: z.array(z.string().length(HELD_HASH_LENGTH)).max(maxCount),
+    offered: z.array(z.string().max(maxBytes)).max(MAX_OFFERED)
   })
-)
+
+const documentFields = {
+  /** The acceptances for unfinished versions (SPEC L24). */
+  acceptances: lenient(listingSchema(MAX_ACCEPTANCES, MAX_ACCEPTANCE_BYTES)),
+  /** All directives that have not lapsed (SPEC T18). */
+  directives: lenient(listingSchema(MAX_DIRECTIVES, MAX_DIRECTIVE_BYTES))
+}
+
+export type DocumentField = keyof typeof documentFields
+
+export const abbreviateHash = ({ hash }: { readonly hash: string }): string => hash.slice(0, HELD_HASH_LENGTH)
 
 /** The fields that this release understands. */
-const fields = { ...safetyFields, ...peerFields, acceptances, ...reportFields, ...trafficFields }
+const fields = { ...safetyFields, ...peerFields, ...documentFields, ...reportFields, ...trafficFields }
 
 export const annexSchema = z.object({ peer: peerIdSchema, incarnation: count, counter: count, ...fields })
 
 export type AnnexFields = { readonly [Name in keyof typeof fields]?: Readonly<z.infer<(typeof fields)[Name]>> }
 
 /** The fields that the daemon may set with an `annex` event. */
-export type DriverFields = Omit<AnnexFields, keyof typeof safetyFields | 'acceptances'>
+export type DriverFields = Omit<AnnexFields, keyof typeof safetyFields | DocumentField>
 
 /** `incarnation` and `counter` are copied from the record that the annex was first sent with. Neither ever decreases. */
 export interface Annex extends AnnexFields {
@@ -140,7 +155,7 @@ export const NO_FIELDS: AnnexFields = Object.freeze({})
 
 /** Applies a change to the fields. Returns `known` itself if nothing changed, and `NO_FIELDS` if no field is left. */
 export function changedFields(known: AnnexFields, change: AnnexFields): AnnexFields {
-  const bounded = fitTraffic(fitReports(fitAcceptances({ ...known, ...change })), MAX_ANNEX_BYTES - ENVELOPE_BYTES)
+  const bounded = fitTraffic(fitReports(fitDocuments({ ...known, ...change })), MAX_ANNEX_BYTES - ENVELOPE_BYTES)
   const said = Object.entries(bounded).filter(([, value]) => value !== undefined)
   const fields: AnnexFields = said.length === 0 ? NO_FIELDS : Object.fromEntries(said)
   return JSON.stringify(fields) === JSON.stringify(known) ? known : fields
@@ -164,8 +179,14 @@ function measureRoom(fields: AnnexFields, reports: readonly string[]): number {
   return MAX_ANNEX_BYTES - ENVELOPE_BYTES - jsonBytes(essential)
 }
 
-const fitAcceptances = (fields: AnnexFields): AnnexFields =>
-  fields.acceptances === undefined || measureRoom(fields, REPORTS) >= 0 ? fields : { ...fields, acceptances: undefined }
+/** Omits the acceptances if there is no room, then the offer of directives, and then their list. */
+function fitDocuments(fields: AnnexFields): AnnexFields {
+  const { acceptances, directives } = fields
+  if ((acceptances ?? directives) === undefined || measureRoom(fields, REPORTS) >= 0) return fields
+  if (acceptances !== undefined) return fitDocuments({ ...fields, acceptances: undefined })
+  const { held, offered } = directives!
+  return fitDocuments({ ...fields, directives: offered.length === 0 ? undefined : { held, offered: [] } })
+}
 
 /** Omits the reports that do not fit, starting with the least important. If any is omitted, `reportsAll` becomes false. */
 function fitReports(fields: AnnexFields): AnnexFields {

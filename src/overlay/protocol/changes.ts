@@ -4,7 +4,7 @@
  */
 export type Change =
   // ---- signed data
-  /** An entry, a statement or an acceptance was stored. */
+  /** An entry, a statement, an acceptance or a directive was stored. */
   | 'signed'
   | 'root'
   // ---- this peer

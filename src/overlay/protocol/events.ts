@@ -13,7 +13,7 @@
 
 import type { RefusalName } from '../../errors.ts'
 import type { ScheduleFacts } from '../../schedule/custom-api.ts'
-import type { Statement } from '../../statements/statement.ts'
+import type { Directive, Statement } from '../../statements/statement.ts'
 import type { StatementIndex } from '../../statements/statement-index.ts'
 import type { Ticket } from '../../trust/ticket.ts'
 import type { Head, SharedLogs } from '../../upgrade/log.ts'
@@ -55,6 +55,7 @@ export interface Trusted {
   openEntry(bytes: Uint8Array): Entry
   openStatement(bytes: Uint8Array): Statement
   openAcceptance(text: string): Acceptance
+  openDirective(text: string): Directive
   /** Whether peers need a ticket to take part (SPEC A1). */
   readonly isPrivate: boolean
   /** Verifies and parses a ticket that the newest root covers. The ticket may have expired. */
@@ -175,6 +176,11 @@ export type HostCommand =
   | { command: 'remove'; object: string; versions: number[] }
   /** Deletes the state directories of all attempts except `keep`. */
   | { command: 'clean'; object: string; keep: number }
+  /**
+   * Ends a removed service: fails its queued calls, gives running calls up to `boundMs` to finish, stops its processes, closes its
+   * ports, and then cleans up like `clean`. A unit keeps running. This is the last command for the object, but it may be repeated.
+   */
+  | { command: 'end'; object: string; keep: number; boundMs: number }
 export type HostCommandName = HostCommand['command']
 
 const HOOK_NAMES = ['leader', 'hand-over', 'after-abort', 'finish', 'check', 'reload', 'probe'] as const
@@ -212,8 +218,8 @@ export type Event =
   | { type: 'found'; peer: string; addresses: string[] }
   /** An entry or a statement arrived by broadcast. */
   | { type: 'published'; from: string; topic: Topic; bytes: Uint8Array }
-  /** An operator submits an entry, a statement or a root. The core responds with an `answer` that has the same request number. */
-  | { type: 'inject'; request: number; topic: Topic | 'root' | 'acceptance'; bytes: Uint8Array }
+  /** An operator submits a signed document. The core responds with an `answer` that has the same request number. */
+  | { type: 'inject'; request: number; topic: Submitted; bytes: Uint8Array }
   /** A call or a response carried a log head or a digest of statements that may be newer than this peer's. */
   | { type: 'head-seen'; from: string; head: Head; statements: string }
   /** A call arrived for a newer version than the object serves. */
@@ -386,6 +392,8 @@ export type EventOf<Type extends Event['type']> = Extract<Event, { type: Type }>
 export type Done = EventOf<'done'>
 
 export type Topic = 'entry' | 'statement'
+/** What an operator can submit to a peer. */
+export type Submitted = Topic | 'root' | 'acceptance' | 'directive'
 
 /**
  * The steps of adopting a service and of giving its data back:

@@ -27,7 +27,7 @@ export type Phase =
 
 /**
  * The phases that may follow each phase. After a crash, `transforming` follows itself with a new attempt (L3). A server that keeps
- * its process goes from `warming` straight to `activating` (X26).
+ * its process goes from `warming` straight to `activating` (X26). Only the removal of a service leads from any phase to `idle` (L30).
  */
 export const TRANSITIONS: Readonly<Record<PhaseName, readonly PhaseName[]>> = {
   idle: ['fetching', 'waiting'],

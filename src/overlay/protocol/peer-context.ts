@@ -23,6 +23,7 @@ import type { TrafficReport } from './traffic-report.ts'
 
 const NO_PEERS: readonly string[] = []
 const NO_OBJECTS: readonly ObjectView[] = []
+const NO_NAMES: ReadonlySet<string> = new Set()
 
 /** The read-only view of a hosted object for the layers below `rollout`. */
 export interface ObjectView {
@@ -49,6 +50,8 @@ export class PeerContext {
   readonly statements: StatementSet
   readonly objects: ReadonlyMap<string, ObjectView>
   #hosted: readonly ObjectView[] = NO_OBJECTS
+  /** The objects that an operator has removed. `rollout/directives.ts` maintains this field, and each change creates a new set. */
+  removed = NO_NAMES
   /** In a private fleet, this is replaced by a `TicketAdmission`. */
   admission: Admission = OPEN_FLEET
   /** The addresses at which this peer can be dialled. */
@@ -82,10 +85,13 @@ export class PeerContext {
     this.annex = init.annex ?? NO_FIELDS
   }
 
-  /** The objects as a cached array, because nearly every step iterates over them. Objects are never removed. */
+  /** The objects as a cached array, because nearly every step iterates over them. Call `recount` after dropping one. */
   get hosted(): readonly ObjectView[] {
     if (this.#hosted.length !== this.objects.size) this.#hosted = listOf(this.objects.values())
     return this.#hosted
+  }
+  recount(): void {
+    this.#hosted = NO_OBJECTS
   }
   get neighbours(): readonly string[] {
     return this.#neighbours

@@ -58,3 +58,16 @@ export function* hostedStates(
     if (schema.versions(object).some((one) => classes?.includes(one.className) ?? true)) yield state
   }
 }
+
+/** The key of the removed objects whose processes have ended, together with the incarnation that last confirmed this. */
+export const ENDED = 'removed'
+
+/**
+ * Returns the removed objects that have not run since they were ended. An earlier release runs them again, and it leaves the list
+ * as it is while it raises the incarnation.
+ */
+export function endedObjects(snapshot: ReadonlyMap<string, unknown>): readonly string[] {
+  const stored = snapshot.get(ENDED) as { incarnation: number; ended: string[] } | undefined
+  const peer = snapshot.get('peer') as { incarnation: number } | undefined
+  return stored !== undefined && stored.incarnation === peer?.incarnation ? stored.ended : []
+}

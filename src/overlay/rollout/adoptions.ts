@@ -92,9 +92,18 @@ export class AdoptedClasses {
     this.#set(object, { step: 'awaited', failure: failure.slice(0, 200) })
   }
 
-  on(event: AdoptEvent, object: AdoptedObject | undefined): void {
-    const refused = this.#carryOut(event, object)
+  on(event: AdoptEvent, object: AdoptedObject | undefined, isRemoved: boolean): void {
+    const isOver = isRemoved && object === undefined
+    const refused = isOver ? this.#answerRemoved(event) : this.#carryOut(event, object)
     this.#outbox.answer(event.request, refused === undefined ? event.order : new Refusal('Usage', refused))
+  }
+
+  /** An adoption that the removal has interrupted can still be cancelled, so that the original service starts again. */
+  #answerRemoved({ name, order }: AdoptEvent): string | undefined {
+    const isCancelled = order === 'cancel' && !hasData(this.#adoptions.get(name))
+    return isCancelled
+      ? undefined
+      : `${name} has been removed; any data that it had stays in the data directory of this peer`
   }
 
   /** Carries out a command, or returns why it is refused. Commands are idempotent, because their sender may crash and retry. */

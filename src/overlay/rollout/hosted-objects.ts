@@ -9,6 +9,7 @@ import type { PeerContext } from '../protocol/peer-context.ts'
 import type { PublishedCondition, Unreadiness } from '../protocol/turn.ts'
 import { HostedObject } from './object-upgrade.ts'
 import { conditionOf, needsRepair, repairOf } from './outage-work.ts'
+import { Removals } from './removals.ts'
 import type { ObjectHost } from './rollout-components.ts'
 import { TurnRequests } from './turn-requests.ts'
 
@@ -22,19 +23,37 @@ export class HostedObjects {
   all: readonly HostedObject[] = []
   /** This is undefined until the first turn is requested, because a simulated fleet has a million peers. */
   turns: TurnRequests | undefined
+  #removals: Removals | undefined
   /**
    * Whether any object read the census or waited for it in the last tick. A guard or a custom schedule can halt an object even
    * while it waits for its permit.
    */
   readsCensus = false
 
-  /** @param byName an empty map, which lower layers read as `context.objects` */
-  constructor(context: PeerContext, host: ObjectHost, byName: SmallMap<string, HostedObject>) {
+  /**
+   * @param byName an empty map, which lower layers read as `context.objects`
+   * @param ended the removed objects that earlier runs have ended
+   */
+  constructor(
+    context: PeerContext,
+    host: ObjectHost,
+    byName: SmallMap<string, HostedObject>,
+    ended: readonly string[]
+  ) {
     this.#context = context
     this.#host = host
     this.byName = byName
     const { held, results } = host.outage.stored
     if (results.length > 0 || (held !== undefined && held.purpose !== 'upgrade')) this.openTurns()
+    if (ended.length === 0) return
+    context.removed = new Set(ended)
+    this.#removals = new Removals(host, this, ended)
+  }
+
+  /** This is undefined until a service is removed. */
+  get removals(): Removals | undefined {
+    if (this.#context.removed.size > 0) this.#removals ??= new Removals(this.#host, this, [])
+    return this.#removals
   }
 
   openTurns(): TurnRequests {
@@ -42,9 +61,18 @@ export class HostedObjects {
     return this.turns
   }
 
+  /** Hosts an object, unless it is hosted already or its service has been ended. */
   add(state: ObjectState): void {
+    if (this.byName.has(state.object) || this.#removals?.isOver(state.object) === true) return
     this.byName.set(state.object, new HostedObject(state, this.#host))
     this.#host.outage.objects = this.all = listOf(this.byName.values())
+  }
+
+  drop({ state }: HostedObject): void {
+    this.byName.delete(state.object)
+    this.#host.outage.objects = this.all = listOf(this.byName.values())
+    this.#context.recount()
+    this.turns?.forget(state.object)
   }
 
   /**
@@ -58,7 +86,7 @@ export class HostedObjects {
     let next = now
     let reads = census.reads
     for (let time = 0; time < MAX_ADVANCES; time++) {
-      next = Number.POSITIVE_INFINITY
+      next = this.removals?.tick(now) ?? Number.POSITIVE_INFINITY
       this.#host.observesPeers = false
       reads = census.reads
       const busy = this.#countBusy()

@@ -414,6 +414,8 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   /** Returns why the object must not stop now even if the schedule allows it, or undefined if it may stop. */
   obstacle(target: number): string | undefined {
     if (this.service === 'starting') return 'the current object is starting'
+    if (this.state.current === null && this.host.directives?.isBehind === true)
+      return 'it first fetches the directives that other peers hold'
     if (this.futureSos.obstacle !== undefined) return this.futureSos.obstacle
     if (this.#current.isRetiring) return 'adapters for retired versions are being removed'
     const stale = this.futureSos.stale(target)
@@ -687,6 +689,17 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     this.traffic?.onVersion()
     this.#current.stop()
     this.#abandon(current!.attempt)
+  }
+
+  /** Abandons any upgrade, because the service has been removed. The caller ends the process, and makes no further calls. */
+  end(): void {
+    const { phase, current } = this.state
+    const attempt = 'attempt' in phase ? phase.attempt : this.#copy?.attempt
+    this.#endAdoption('the service has been removed')
+    if (phase.name !== 'idle') this.persistState({ ...this.state, phase: { name: 'idle' } })
+    if (attempt !== undefined && attempt !== current?.attempt) this.#abandon(attempt)
+    this.#current.stop()
+    this.host.rehearsals?.review(this.state)
   }
 
   // ---- starting the current object

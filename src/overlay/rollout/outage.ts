@@ -139,6 +139,10 @@ export class Outage {
     return this.#memory?.stall ?? (hasFailed && !this.#memory?.work ? 'it has not become ready' : undefined)
   }
 
+  get awaitsCommand(): boolean {
+    return this.#running !== undefined
+  }
+
   affects(object: OutageObject): boolean {
     return this.record !== undefined && (this.record.objects.includes(nameOf(object)) || isDrained(object))
   }
@@ -290,6 +294,25 @@ export class Outage {
     if (isDrained(object) && this.record?.objects.includes(nameOf(object)) === false)
       this.#update({ objects: [...this.record.objects, nameOf(object)] })
     if (!this.canReverse(object)) this.#markDrained(object, undefined)
+  }
+
+  /** Called when the service of an object has been removed. The outage then ends as soon as its other objects are ready. */
+  forget(object: OutageObject): void {
+    assert(!this.awaitsCommand, 'an object is forgotten only between two commands')
+    const name = nameOf(object)
+    // The hooks of the work may be those of this object. Work that still applies begins again.
+    if (this.record?.stage === 'handing over') this.#cancel('withdrawn', '')
+    const wasAffected = this.affects(object)
+    this.#markDrained(object, undefined)
+    if (!wasAffected) return
+    const { order, objects, trials } = this.record!
+    if (order?.object === name) this.report(order, 'failed', 'the service has been removed')
+    this.#update({
+      order: order?.object === name ? undefined : order,
+      objects: objects.filter((one) => one !== name),
+      trials: { ...trials, [name]: undefined }
+    })
+    this.#memory!.stall = undefined
   }
 
   // ---- handing over

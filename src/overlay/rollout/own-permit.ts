@@ -218,7 +218,8 @@ export class OwnPermit {
     // The protocol would not see that a member of a newer roster is down, and would keep the permit that this member needs.
     if (before.holding && before.askedUnder < before.active && !wish.begun) this.#persist(endAttempt(this.state, self))
     const { unavailable, begun } = wish
-    const inputs = [this.state, unavailable, begun, this.#view.changes, statements.size, reports.changes, connected]
+    const signed = statements.size + this.#context.removed.size
+    const inputs = [this.state, unavailable, begun, this.#view.changes, signed, reports.changes, connected]
     // A repair also reads the annexes.
     if (wish.repair === 'none' && this.#settled?.every((input, at) => input === inputs[at])) return false
     this.#settled = wish.repair === 'none' ? inputs : undefined
@@ -309,15 +310,13 @@ function permitView(
       const annex = repair === 'none' ? undefined : view.annexes.get(peer)?.annex
       const isIgnored = (name: string): boolean =>
         annex !== undefined && mayRepairNextTo(repair === 'failed', readUnreadiness(annex, name))
-      const stopped = Object.entries(record.objects).find(
-        ([name, { serving, phase }]) => !serving && (!isIgnored(name) || BEGUN.has(phase))
-      )
+      // A member that has not ended a removed service yet, or cannot, is not down because of that service.
+      const objects = Object.entries(record.objects).filter(([name]) => !context.removed.has(name))
+      const stopped = objects.find(([name, { serving, phase }]) => !serving && (!isIgnored(name) || BEGUN.has(phase)))
       if (stopped !== undefined)
         return `${BEGUN.has(stopped[1].phase) ? 'is upgrading' : 'is not serving'} ${stopped[0]}`
       // A stopped member upgrades without a permit, so a permit alone would not protect its minimum ready time.
-      const isUnproven = Object.values(record.objects).some(
-        (one) => one.serving && propertiesOf(one.why).member === 'down'
-      )
+      const isUnproven = objects.some(([, one]) => one.serving && propertiesOf(one.why).member === 'down')
       return isUnproven ? 'is within its minimum ready time' : undefined
     }
   }

@@ -26,6 +26,7 @@ import { Callees } from './callees.ts'
 import { CustomSchedules } from './custom-schedules.ts'
 import type { DeletedFiles } from './deleted-files.ts'
 import { Departure } from './departure.ts'
+import { Directives } from './directives.ts'
 import { Guards, type Kill } from './guard-evidence.ts'
 import { LocalConditions } from './local-conditions.ts'
 import { Outage } from './outage.ts'
@@ -55,6 +56,7 @@ export class ObjectHost {
   readonly outage: Outage
   readonly adopted: AdoptedClasses
   readonly acceptances: Acceptances | undefined
+  readonly directives: Directives | undefined
   readonly rehearsals: Rehearsals | undefined
   readonly pieces: PieceTransfer
   readonly history: PeerHistory
@@ -94,6 +96,7 @@ export class ObjectHost {
     this.outage = new Outage(this, snapshot.get(OUTAGE))
     this.adopted = new AdoptedClasses(context.outbox, context.log, context.init.adopt, snapshot)
     this.acceptances = context.annex.takesAcceptances === true ? new Acceptances(context, gossip) : undefined
+    this.directives = context.annex.obeys === undefined ? undefined : new Directives(context, gossip)
     this.rehearsals = context.init.rehearses === true ? new Rehearsals(context, view, this.acceptances) : undefined
     this.#histories = storedHistories(snapshot)
   }
@@ -115,6 +118,9 @@ export class ObjectHost {
   }
   get statements(): StatementSet {
     return this.context.statements
+  }
+  get removed(): ReadonlySet<string> {
+    return this.context.removed
   }
   get outbox(): Outbox {
     return this.context.outbox
@@ -228,6 +234,7 @@ export class ObjectHost {
           .schemaOf(entry.hash)
           .versions(object)
           .map((one) => one.className),
+      isRemoved: (className) => this.removed.has(log.schemaOf(entry.hash).lineageOf(className) ?? ''),
       clockError: () => this.#clock.problem(time),
       isQuiet: (below) => this.conditions.load.isQuiet(below, time),
       locks: this.conditions.locks(time),

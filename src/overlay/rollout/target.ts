@@ -14,6 +14,7 @@ import type { Entry } from '../../upgrade/manifest.ts'
 import { type Accepted, type FindingLevel, isAccepted, isFindingAccepted } from '../../upgrade/peer-rehearsal.ts'
 import { type HeldVersion, listStops } from '../../upgrade/skipping.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
+import { isAllRemoved } from '../bundles/needed-bundles.ts'
 import type { Failure, ObjectState } from '../protocol/lifecycle.ts'
 import { type AdoptedClasses, adoptedVersion } from './adoptions.ts'
 
@@ -30,6 +31,7 @@ interface Knowledge extends Accepted {
   log: UpgradeLog
   statements: StatementSet
   self: string
+  readonly removed: ReadonlySet<string>
 }
 
 interface ScheduleContext extends Knowledge {
@@ -43,17 +45,18 @@ interface ScheduleContext extends Knowledge {
 
 /**
  * Returns the abort that applies to an entry. It is either the abort of the entry itself, or the abort of an ancestor that has
- * not been replaced since (L11, R1).
+ * not been replaced since (L11, R1). An entry that has only removed services cannot be replaced, so its abort no longer applies.
  */
 export function abortOf(
-  { log, statements }: Pick<Knowledge, 'log' | 'statements'>,
+  knowledge: Pick<Knowledge, 'log' | 'statements' | 'removed'>,
   entry: Entry
 ): Statement | undefined {
+  const { log, statements } = knowledge
   if (!statements.mayHave('abort')) return undefined
   const replaced = new Set<string>()
   for (let one: Entry | undefined = entry; one !== undefined; one = log.get(one.parent)) {
     const abort = replaced.has(one.hash) ? undefined : statements.abort(one.hash)
-    if (abort !== undefined) return abort
+    if (abort !== undefined && (one === entry || !isAllRemoved(knowledge, one))) return abort
     for (const hash of one.manifest.replaces ?? []) replaced.add(hash)
   }
   return undefined
@@ -91,6 +94,7 @@ export function failureOf(knowledge: Knowledge, state: ObjectState, entry: strin
 }
 
 export function chooseTarget(state: ObjectState, knowledge: ScheduleContext, now: number): Choice {
+  if (knowledge.removed.has(state.object)) return { target: undefined, reason: 'it is being removed' }
   if (state.current !== null) return nextTarget(state, state.current, knowledge, now)
   return knowledge.adopted.all.has(state.object) ? adoptionTarget(state, knowledge) : firstTarget(state, knowledge, now)
 }
@@ -99,9 +103,9 @@ export function chooseTarget(state: ObjectState, knowledge: ScheduleContext, now
  * Chooses the version for an adoption (Z2). Earlier failures are ignored, because an operator starts each adoption and the
  * service keeps running in the meantime.
  */
-function adoptionTarget({ object }: ObjectState, { log, statements }: Knowledge): Choice {
-  const target = adoptedVersion(log, object)
-  const abort = target === undefined ? undefined : abortOf({ log, statements }, target.entry)
+function adoptionTarget({ object }: ObjectState, knowledge: Knowledge): Choice {
+  const target = adoptedVersion(knowledge.log, object)
+  const abort = target === undefined ? undefined : abortOf(knowledge, target.entry)
   if (target !== undefined && abort === undefined) return { target }
   return { target: undefined, reason: `no version of ${object} can read the service's data; replace version 1` }
 }
@@ -163,7 +167,7 @@ function waitFor(one: LineageVersion, object: string, context: ScheduleContext, 
  * @param time the fleet's time, in Unix milliseconds
  */
 export function listNextStops(
-  knowledge: Pick<Knowledge, 'log' | 'statements'>,
+  knowledge: Pick<Knowledge, 'log' | 'statements' | 'removed'>,
   object: string,
   held: HeldVersion,
   peer: Omit<PauseSubject, 'classes'>,

@@ -23,6 +23,7 @@ import type { ObjectHost } from './rollout-components.ts'
 /** An order lapses unless its hooks begin within this time, so that nothing restarts long after the operator has interrupted the command. */
 const LAPSE_MS = 300_000
 const NEVER = Number.POSITIVE_INFINITY
+const REMOVED = 'the service has been removed'
 const UNORDERED = { purpose: 'restart', lapsesAt: NEVER } as const
 
 interface TurnRequest extends Partial<Omit<LocalRequest, 'purpose'>> {
@@ -89,6 +90,13 @@ export class TurnRequests {
     if (!ok) this.#refuse(request, 'failed', reason)
   }
 
+  /** Refuses the request for an object that is no longer hosted. */
+  forget(object: string): void {
+    const request = this.#requests.find((one) => one.object === object)
+    if (request !== undefined) this.#refuse(request, 'failed', REMOVED)
+    this.#host.deletedFiles?.onReport({ type: 'deleted-files', object, files: 'intact' })
+  }
+
   /** Reads new orders, and drops the requests that have started or no longer apply. */
   collect(now: number): void {
     const { statements, self, incarnation, outage } = this.#host
@@ -113,6 +121,9 @@ export class TurnRequests {
     this.#requests = this.#requests.filter(
       (one) => one.id !== outage.record?.id && (one.incarnation ?? incarnation) === incarnation && !isDone(one)
     )
+    for (const request of this.#requests)
+      if (this.#host.removed.has(request.object ?? '') && request.order !== undefined)
+        this.#refuse(request, 'failed', REMOVED)
     for (const request of this.#requests) if (request !== this.#active?.request) this.#review(request, now)
     this.#reviewDeletedFiles()
     for (const object of this.#objects.values()) this.#reviewHang(object, now)

@@ -10,7 +10,8 @@ import type { Status } from '../../../node/operator/status.ts'
 import { statusOf } from '../../../node/operator/status-report.ts'
 import { Refusal } from '../../../src/errors.ts'
 import type { Peer } from '../../../src/overlay/peer.ts'
-import type { Effect, Event } from '../../../src/overlay/protocol/events.ts'
+import type { AnnexFields } from '../../../src/overlay/protocol/annex.ts'
+import type { Effect, Event, Submitted } from '../../../src/overlay/protocol/events.ts'
 import type { PeerRecord } from '../../../src/overlay/protocol/record.ts'
 import { authority } from '../../../src/overlay/protocol/record-signing.ts'
 import type { StatementBody } from '../../../src/statements/statement.ts'
@@ -33,13 +34,16 @@ export class CoreConnection {
   /** The peers that the status shows as unreachable. */
   readonly unreachable = new Set<string>()
 
-  /** @param aheadMs How far the clock of the fleet is ahead of the clock of the command line. */
-  constructor(fleet: TestFleet, { aheadMs = 0 } = {}) {
+  /**
+   * @param aheadMs How far the clock of the fleet is ahead of the clock of the command line.
+   * @param annex What the daemon would publish about its release.
+   */
+  constructor(fleet: TestFleet, { aheadMs = 0, annex }: { aheadMs?: number; annex?: AnnexFields } = {}) {
     this.#fleet = fleet
     this.#aheadMs = aheadMs
     const signing = authority(fleet.trust, seedOf(200))
     const said = { group: 'g', labels: { region: 'eu' }, addresses: ['/ip4/127.0.0.1/tcp/1'], classes: null }
-    const init = { ...said, ...this.#ticket(signing.peer), peer: signing.peer }
+    const init = { ...said, ...this.#ticket(signing.peer), peer: signing.peer, ...(annex && { annex }) }
     const clock = Object.defineProperty({ now: 0 }, 'now', { get: () => this.now })
     this.#driver = new LonePeer(init, undefined, { authority: signing, clock })
   }
@@ -99,7 +103,7 @@ export class CoreConnection {
   }
 
   /** Delivers the record of another peer. */
-  hear(n: number, said: Partial<PeerRecord>): string {
+  hear(n: number, said: Partial<PeerRecord>, annex?: AnnexFields): string {
     const signing = authority(this.#fleet.trust, seedOf(n))
     const head = { version: 0, hash: this.peer.log.fleet }
     const known = { format: 1 as const, peer: signing.peer, incarnation: 1, counter: 1, head, group: 'g', labels: {} }
@@ -111,11 +115,13 @@ export class CoreConnection {
       ...this.#ticket(signing.peer),
       ...said
     }
+    const { peer, incarnation, counter } = record
     const delta = {
       kind: 'delta' as const,
       entries: [],
       statements: [],
       records: [signing.sealRecord(record)],
+      ...(annex && { annexes: [signing.sealAnnex({ peer, incarnation, counter, ...annex })] }),
       more: false
     }
     this.step({ type: 'connected', peer: signing.peer })
@@ -126,7 +132,7 @@ export class CoreConnection {
   }
 
   /** @throws Refusal */
-  inject(topic: 'entry' | 'statement' | 'root' | 'acceptance', bytes: Uint8Array): string {
+  inject(topic: Submitted, bytes: Uint8Array): string {
     const effects = this.step({ type: 'inject', request: 1, topic, bytes })
     const { ok, refusal, text } = effects.find((one) => one.type === 'answer')!
     if (ok) return text
@@ -176,6 +182,7 @@ export class CoreConnection {
     trust: async () => openTrust(encodeRoots(this.peer.roots.trust as Trust)),
     injectStatement: async (bytes) => this.inject('statement', bytes),
     injectAcceptance: async (bytes) => this.inject('acceptance', bytes),
+    injectDirective: async (bytes) => this.inject('directive', bytes),
     injectRoot: async (bytes) => this.inject('root', bytes),
     injectUpgrade: async (file) => {
       if (typeof file === 'string' || file instanceof Uint8Array) throw new Error('commands open the file themselves')

@@ -140,6 +140,7 @@ export class FakeFleet {
       return 'accepted'
     },
     injectAcceptance: () => Promise.reject(new Error('this fleet takes no acceptances')),
+    injectDirective: () => Promise.reject(new Error('this fleet takes no directives')),
     injectRoot: async (bytes) => {
       this.trust = this.trust!.withRoot(bytes)
       this.injected.push(`root ${this.trust.root.version}`)

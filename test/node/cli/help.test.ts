@@ -22,6 +22,7 @@ const ELSEWHERE = [
   'restart',
   'maintain',
   'accept',
+  'remove',
   'findings',
   'discard',
   'lock',

@@ -216,6 +216,7 @@ describe('the HTTP API of a peer', function () {
       log: { head: {}, fork: [], entries: () => [], schema: { versions: () => [] } },
       statements: { all: () => [] },
       acceptances: [],
+      directives: [],
       roots: { trust: { root: {}, roots: [] } },
       history: { upgrades: [] }
     }

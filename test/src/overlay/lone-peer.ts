@@ -4,7 +4,14 @@
  */
 
 import { Peer } from '../../../src/overlay/peer.ts'
-import type { Authority, Effect, Event, HostCommand, HostCommandName } from '../../../src/overlay/protocol/events.ts'
+import type {
+  Authority,
+  Effect,
+  Event,
+  HostCommand,
+  HostCommandName,
+  Submitted
+} from '../../../src/overlay/protocol/events.ts'
 import type { PeerInit } from '../../../src/overlay/protocol/peer-defaults.ts'
 import type { PeerRecord } from '../../../src/overlay/protocol/record.ts'
 import { hash53 } from '../../../src/overlay/protocol/record-signing.ts'
@@ -80,7 +87,7 @@ export class LonePeer {
   }
 
   /** Injects signed bytes. Returns the peer's response, with the name of the refusal first if there is one. */
-  submit(topic: 'entry' | 'statement' | 'root' | 'acceptance', bytes: Uint8Array): string {
+  submit(topic: Submitted, bytes: Uint8Array): string {
     const effects = this.step({ type: 'inject', request: 1, topic, bytes })
     const { ok, refusal, text } = effects.find((one) => one.type === 'answer')!
     return ok ? text : `${refusal}: ${text}`

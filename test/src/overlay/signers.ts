@@ -9,7 +9,7 @@ import type { Authority, Trusted, TrustedRoot } from '../../../src/overlay/proto
 import { type PeerRecord, type SignedRecord, signedRecord } from '../../../src/overlay/protocol/record.ts'
 import { hash53 } from '../../../src/overlay/protocol/record-signing.ts'
 import type { Condition, Schedule } from '../../../src/schedule/schedule.ts'
-import type { Statement, StatementBody } from '../../../src/statements/statement.ts'
+import type { DirectiveBody, Statement, StatementBody } from '../../../src/statements/statement.ts'
 import type { Ticket } from '../../../src/trust/ticket.ts'
 import { installingModule } from '../../../src/upgrade/application.ts'
 import { type ClassUpgrade, type Entry, MIN_PIECE_BYTES } from '../../../src/upgrade/manifest.ts'
@@ -56,6 +56,7 @@ export class Signers {
   isPrivate = false
   readonly #tickets = new Map<string, Ticket>()
   readonly #acceptances = new Map<string, { body: AcceptanceBody; root: number }>()
+  readonly #directives = new Map<string, { body: DirectiveBody; root: number }>()
   readonly #signed = new WeakMap<Uint8Array, { what: Signed; kind: string; root: number }>()
 
   constructor() {
@@ -144,6 +145,15 @@ export class Signers {
     return new TextEncoder().encode(text)
   }
 
+  /** No later root vouches for it. */
+  makeDirective(said: Pick<DirectiveBody, 'what'> & Partial<DirectiveBody>): Uint8Array {
+    const sequence = this.#directives.size + 1
+    const body: DirectiveBody = { format: 1, role: 'operator', fleet: this.fleet, sequence, note: '', ...said }
+    const text = JSON.stringify(body)
+    this.#directives.set(text, { body, root: this.roots.length })
+    return new TextEncoder().encode(text)
+  }
+
   sealRecord(record: PeerRecord): SignedRecord {
     // This detects a peer that modifies a record after signing it.
     return this.#sign('record', (bytes) => signedRecord(structuredClone(record), bytes, hash53))
@@ -190,6 +200,11 @@ export class Signers {
         throw new Refusal('UnknownKey', `root ${newest.version} does not list the keys that signed this ${kind}`)
       return what
     }
+    const openDocument = <Body>(text: string, made: { body: Body; root: number } | undefined) => {
+      if (made === undefined || made.root > newest.version)
+        throw new Refusal('UnknownKey', 'the document is not signed by known keys')
+      return { hash: hash64(text), keys: [], body: made.body, text, isLapsed: made.root < newest.version }
+    }
     return {
       roots,
       root: newest,
@@ -204,12 +219,8 @@ export class Signers {
       },
       openEntry: (bytes) => open('entry', bytes) as Entry,
       openStatement: (bytes) => open('statement', bytes) as Statement,
-      openAcceptance: (text) => {
-        const made = this.#acceptances.get(text)
-        if (made === undefined || made.root > newest.version)
-          throw new Refusal('UnknownKey', 'the acceptance is not signed by known keys')
-        return { hash: hash64(text), keys: [], body: made.body, text, isLapsed: made.root < newest.version }
-      },
+      openAcceptance: (text) => openDocument(text, this.#acceptances.get(text)),
+      openDirective: (text) => openDocument(text, this.#directives.get(text)),
       openTicket: (text) => {
         const ticket = this.#tickets.get(text)
         if (ticket === undefined) throw new Refusal('WrongSignature', `"${text}" is no ticket of these signers`)

@@ -208,7 +208,9 @@ describe('retention of bundles (SPEC B)', () => {
     const current = { version: 2, entry: 'f'.repeat(64), attempt: 2 }
     const needs = (entry: string) => {
       const state = { ...emptyObject(OBJECT), current, phase: { name: 'fetching' as const, target: 2, entry } }
-      return neededBundles(log, [{ state, pastOf: () => [] }]).has(second!.manifest.bundle.sha256)
+      return neededBundles({ log, removed: new Set() }, [{ state, pastOf: () => [] }]).has(
+        second!.manifest.bundle.sha256
+      )
     }
     assert.deepEqual([needs(second!.hash), needs(current.entry)], [true, false])
   })

@@ -294,7 +294,7 @@ describe('future SOs of a branch (SPEC T6, R3)', () => {
     assert.deepEqual(command(peer, 'start').future, [2])
     const { state } = peer.peer.objects.get(OBJECT)!
     assert.equal(peer.peer.log.schemaOf(state.simulated![2]!).at(OBJECT, 2)?.entry.hash, left.hash)
-    assert.ok(neededBundles(peer.peer.log, peer.peer.objects.values()).has(left.manifest.bundle.sha256))
+    assert.ok(neededBundles(peer.peer, peer.peer.objects.values()).has(left.manifest.bundle.sha256))
   })
 
   it('R3: if the fork ends on the other branch, the SO serves no calls, and the upgrade waits for the operator', () => {

@@ -58,6 +58,7 @@ function fleetAt(versions: number, when = immediately()) {
       log,
       statements,
       self: 'peer00001',
+      removed: new Set<string>(),
       labels: {},
       facts,
       fleetTime: (now: number) => now,

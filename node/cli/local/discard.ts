@@ -1,0 +1,78 @@
+/** Implements `discard`, which deletes the states that a peer keeps after migrations, and all data of a removed service (SPEC L25, L30). */
+
+import { existsSync, readdirSync, statSync } from 'node:fs'
+import { join, resolve } from 'node:path'
+import { hasCode } from '../../../src/error-codes.ts'
+import { Refusal, toRefusal } from '../../../src/errors.ts'
+import { advise, option, step, upstart } from '../../../src/remedy.ts'
+import { discardPreviousState, listPreviousStates } from '../../daemon/objects/previous-states.ts'
+import { moveDirectory } from '../../files/directories.ts'
+import { canReach, takeRightsOf } from '../../files/owner-rights.ts'
+import { emptyDirectory, removeTree } from '../../files/removed-trees.ts'
+import { unreadable, unwritable } from '../../os/system-errors.ts'
+import { readStoredPeer, type StoredPeer } from '../../store/stored-peer.ts'
+import { type Answer, withNotes } from '../command-output.ts'
+import { checkDirectory } from './rehearsal-commands.ts'
+
+interface Deleted {
+  object: string
+  version: number
+  path: string
+}
+
+/** The directories that may have a subdirectory for an object. */
+const PLACES = ['objects', 'kept', 'previous']
+
+/** @throws Refusal if a process of the service may still be using the data */
+function checkEnded({ ended, installed }: StoredPeer, object: string): void {
+  if (ended.includes(object) || !installed.some((one) => one.object === object)) return
+  throw new Refusal('StillNeeded', `${object} has been removed, but this peer has not ended it yet`, {
+    fix: [
+      option('wait', 'if the peer is running', step('wait for it', upstart`remove ${object}`)),
+      ...advise('repair', 'otherwise, start the peer with release 0.5.0 or later')
+    ]
+  })
+}
+
+/** Empties a directory, which may be a symlink to another disk. A state loses its name first, so that a part of it never looks complete. */
+async function empty(directory: string): Promise<void> {
+  for (const name of readdirSync(directory).filter((one) => /^\d+$/.test(one)))
+    moveDirectory(join(directory, name), join(directory, `discarded-${name}`))
+  await emptyDirectory(directory)
+}
+
+async function deleteData(data: string, { objects }: StoredPeer, object: string): Promise<Deleted[]> {
+  const version = objects.find((one) => one.object === object)?.current?.version ?? 0
+  const paths = PLACES.map((place) => join(data, place, object)).filter((path) => existsSync(path))
+  const owner = statSync(data)
+  // Root must not follow a symlink that the account of the peer has made.
+  const isReached = canReach(owner, data)
+  using _rights = isReached ? takeRightsOf(owner) : undefined
+  for (const path of paths) {
+    if (isReached) await empty(path).catch(unwritable(path))
+    // A mount point stays.
+    await removeTree(path).catch((error: unknown) => (hasCode(error, 'EBUSY') ? undefined : unwritable(path)(error)))
+  }
+  return paths.map((path) => ({ object, version, path }))
+}
+
+export async function discard(data: string, object: string): Promise<Answer> {
+  await checkDirectory(data)
+  const stored = await readStoredPeer(data)
+    .catch(unreadable(data, 'run the command as the account of the peer'))
+    .catch(toRefusal)
+  if (!(stored instanceof Refusal) && stored.removed.includes(object)) {
+    checkEnded(stored, object)
+    const deleted = await deleteData(resolve(data), stored, object)
+    const lines = deleted.map(({ path }) => `deleted the data of the removed service ${object}: ${path}`)
+    return { json: { deleted }, text: lines.join('\n') || `this peer has no data of the removed service ${object}` }
+  }
+  const states = listPreviousStates(resolve(data)).filter((one) => one.object === object)
+  for (const state of states) await discardPreviousState(state)
+  const deleted = states.map(({ version, path }): Deleted => ({ object, version, path }))
+  const lines = deleted.map(({ version, path }) => `deleted the state of ${object} at version ${version}: ${path}`)
+  const answer = { json: { deleted }, text: lines.join('\n') || `this peer keeps no earlier state of ${object}` }
+  return stored instanceof Refusal
+    ? withNotes(answer, [`it is unknown whether ${object} has been removed, because ${stored.problem}`])
+    : answer
+}
