@@ -131,8 +131,9 @@ async function signedBefore(
 /** Returns whether `upstart undo` can roll back an upgrade file. @param parent the upgrade file of the previous version */
 export async function hasRollback(path: string, parent: string | undefined): Promise<boolean> {
   await using own = await openUpgradeFile(path)
-  await using before = parent === undefined ? undefined : await openUpgradeFile(parent)
+  const { replaces = [], parent: hash } = own.envelope.content
+  // The bundle of any other parent may be gone.
+  await using before = parent !== undefined && replaces.includes(hash) ? await openUpgradeFile(parent) : undefined
   const packed = ({ envelope, bundle }: UpgradeFile): PackedUpgrade => ({ upgrade: envelope, bundle: bundle() })
-  const isReplaced = before !== undefined && own.envelope.content.replaces?.includes(before.envelope.hash) === true
-  return (await findRollback(packed(own), isReplaced ? packed(before) : undefined)) !== undefined
+  return (await findRollback(packed(own), before && packed(before))) !== undefined
 }
