@@ -28,6 +28,8 @@ export interface Suspicion {
   changes: ReadonlySet<string>
   /** Whether the new class has its own `start` method. Only an upgraded peer has run that method. */
   hasNewStart: boolean
+  /** Whether old callers are forwarded to the new class. They then share its fields, but only on an upgraded peer. @default false */
+  isForwarding?: boolean
 }
 
 const FRESH: PeerOptions = { isFresh: true }
@@ -43,7 +45,7 @@ async function playBoth(setup: ChainSetup, history: PairedHistory, options?: Pee
 
 /** Diagnoses a difference between the two peers. @param history a history whose last call gets different responses on the two peers */
 export async function judgeDifference(
-  { setup, changes, hasNewStart }: Suspicion,
+  { setup, changes, hasNewStart, isForwarding }: Suspicion,
   history: PairedHistory
 ): Promise<Verdict> {
   const { method } = history.steps.at(-1) as ChainCall
@@ -63,6 +65,8 @@ export async function judgeDifference(
   const isSameCode = replaced.length === 0
   if ((isSameCode || call.level < setup.target) && (await dependsOnRestart(setup, short)))
     return { call, gap: 'its responses also change when the old version restarts' }
+  if (isForwarding === true && (await dependsOnSharedFields(setup, short)))
+    return { call, gap: 'its responses depend on fields that a restart loses' }
   const isUnusual = callsIn(short).some((one) => one.isUnusual === true)
   // JSON cannot represent Infinity, so few callers send it.
   const isFarFetched = isUnusual && (a?.kind !== b?.kind || callsIn(short).some(({ args }) => hasInfinity(args)))
@@ -115,6 +119,15 @@ async function dependsOnRestart(setup: ChainSetup, { first, steps }: PairedHisto
   const one = await play(setup, { first, steps: restarting }, 0, FRESH)
   const other = await play(setup, { first, steps: running }, 0, FRESH)
   return !isSameResponse(one.at(-1), other.at(-1))
+}
+
+/** Whether calls of several versions lead to the difference, and a restart of both peers before the last call removes it. */
+async function dependsOnSharedFields(setup: ChainSetup, history: PairedHistory): Promise<boolean> {
+  const { first, steps } = history
+  if (new Set(callsIn(history).map(({ level }) => level)).size < 2) return false
+  const restart = steps.findLast((step) => step.do === 'move') ?? { do: 'move', levels: [first, first], seed: 0 }
+  const [one, other] = await playBoth(setup, { first, steps: steps.toSpliced(-1, 0, restart) }, FRESH)
+  return one.at(-1)?.kind !== 'none' && isSameResponse(one.at(-1), other.at(-1))
 }
 
 /** Reduces a history to the calls that use the last call's version, on a peer that runs only that version. */

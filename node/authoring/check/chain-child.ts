@@ -75,7 +75,7 @@ async function run(work: ChainWork): Promise<InvisibilityReport> {
   detachTimers()
   const code = new ChainCode(plan)
   await watchdog.watch('importing the modules', () => code.load())
-  const { codes, versions, known, through, hasNewStart } = code
+  const { codes, versions, known, through, hasNewStart, isForwarding } = code
   const { needs = {} } = plan.versions[plan.target]!.upgrade
   const isOutOfTime = (): boolean => {
     const { user, system } = process.cpuUsage()
@@ -96,7 +96,7 @@ async function run(work: ChainWork): Promise<InvisibilityReport> {
       changes: new Set(plan.changes),
       needsHost: Boolean(needs.network) || (needs.files ?? []).length > 0,
       progress: (share) => send({ progress: `${plan.className}: comparing responses`, share }),
-      ...{ through, hasNewStart, histories, seed, excluded, isOutOfTime }
+      ...{ through, hasNewStart, isForwarding, histories, seed, excluded, isOutOfTime }
     })
   try {
     return await check(undefined, histories)

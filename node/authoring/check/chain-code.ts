@@ -15,6 +15,7 @@ import type { TransformFunction, Value } from '../../../src/versions/author-api.
 import { versionsLike, withoutFormMethods } from '../../../src/versions/form-methods.ts'
 import { sourceParts } from '../../bundles/source-parts.ts'
 import { DERIVED, isStateForm, type StateForm } from '../../library/forms/form.ts'
+import { FORWARDING_PAST } from '../../library/forms/forwarding.ts'
 import { tryForm } from '../../library/forms/laws.ts'
 import { adaptersOf } from '../../library/forms/older-adapters.ts'
 import type { ChainPlan, PlannedVersion } from './chain-input.ts'
@@ -149,6 +150,11 @@ export class ChainCode {
   get hasNewStart(): boolean {
     const [old, next] = this.#lastTwo.map((one) => this.#classOf(one).prototype.start)
     return String(old) !== String(next)
+  }
+
+  get isForwarding(): boolean {
+    const { past } = this.#plan.versions[this.#plan.target]!.upgrade
+    return past !== 'subtype' && past?.module.endsWith(FORWARDING_PAST) === true
   }
 
   get #lastTwo(): PlannedVersion[] {

@@ -3,6 +3,7 @@ import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { ClassDefinition, UpgradeDefinition } from '../../../src/upgrade/define.ts'
 import { listOwnMethods } from '../../../src/versions/form-methods.ts'
+import { FORWARDING_PAST } from '../../library/forms/forwarding.ts'
 import { type BundledTypes, bundledTypes } from '../types/bundled-types.ts'
 import { typesFile } from '../types/client-plan.ts'
 import { type Declared, isModule, modulesOf, PACKAGE_JSON, readDeclarations } from './author-modules.ts'
@@ -22,7 +23,6 @@ import { type BundledFiles, type ClassInForce, collectModuleFiles, formerCode } 
 import {
   type ClassChange,
   describeOldClients,
-  FORWARDING_PAST,
   findObstacle,
   forwardingText,
   listOlderVersions,

@@ -14,10 +14,10 @@ import type { ClassDefinition } from '../../../src/upgrade/define.ts'
 import type { Interface } from '../../../src/upgrade/manifest.ts'
 import { listNeeds, missingPermissions } from '../../../src/upgrade/permissions.ts'
 import { hasFormMethods } from '../../../src/versions/form-methods.ts'
+import { FORWARDING_PAST } from '../../library/forms/forwarding.ts'
 import { acceptsRequests, carriersOf } from '../../library/forms/requests.ts'
 import { type BundledFiles, type ClassInForce, ownText, usesFiles } from './former-code.ts'
 import type { Statics } from './module-exports.ts'
-import { FORWARDING_PAST } from './old-clients.ts'
 
 /** A class upgrade together with the class that it replaces. */
 export interface Succession {

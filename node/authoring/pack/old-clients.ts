@@ -8,13 +8,11 @@ import { formatSome } from '../../../src/format.ts'
 import type { ClassDefinition } from '../../../src/upgrade/define.ts'
 import type { Interface, Simulation } from '../../../src/upgrade/manifest.ts'
 import { hasFormMethods, listOwnMethods } from '../../../src/versions/form-methods.ts'
+import { FORWARDING_PAST } from '../../library/forms/forwarding.ts'
 import { PASSING_PAST, packedStatics } from './earlier-versions.ts'
 import type { ClassInForce } from './former-code.ts'
 import type { Statics } from './module-exports.ts'
 import { isSameSignature, type Signatures } from './signatures.ts'
-
-/** The file suffix of a past adapter that forwards every method that its delegate has. */
-export const FORWARDING_PAST = '.forwarding-past.js'
 
 export interface ComparedClass {
   interface: Interface

@@ -3,6 +3,9 @@ import type { SimulationContext, Value } from '../../../src/versions/author-api.
 import { keepingIdentity } from '../../../src/versions/form-methods.ts'
 import type { AnyClass } from './linked-class.ts'
 
+/** The file suffix of a past adapter that forwards every method that its delegate has. */
+export const FORWARDING_PAST = '.forwarding-past.js'
+
 /**
  * Extends a past simulation object that runs the class of its version, so that it passes some methods to its delegate instead.
  * It keeps its view of the state, because older versions and versions with the same code may share that view.

@@ -147,7 +147,7 @@ describe('the check without a specification', function () {
       await project.release({ code })
       const report = await project.check({ code: formed(1, '{}') }, '--strict')
       assert.deepEqual([report.ok, report.findings], [true, []])
-      assert.ok(gaps(report).includes('id@1'))
+      assert.ok(gaps(report).includes('id@2'), gaps(report).join())
     })
   })
 
@@ -166,13 +166,13 @@ describe('the check without a specification', function () {
       const untyped = (code: string) => code.replaceAll(/\): \{ city.*?\| null/g, ')')
       await project.release({ code: untyped(PARCELS) })
       const report = await project.check({ code: formed(1, '{}', untyped(IN_GRAMS)) }, '--strict')
-      assert.deepEqual([report.ok, kinds(report)], [false, ['different stored']])
+      assert.deepEqual([report.ok, kinds(report)], [false, ['different response', 'different stored']])
     })
 
     it('an index that old callers bypass, with and without a migration that builds it', async () => {
       await project.release({ code: PARCELS })
       const code = formed(1, '{}', INDEXED)
-      assert.deepEqual(kinds(await project.check({ code })), ['different stored'])
+      assert.deepEqual(kinds(await project.check({ code })), ['different response', 'different stored'])
       const transform = `export default ({ old, new: next }) => {
         for (const [key, parcel] of old.state.entries({ prefix: 'parcel/' })) {
           next.state.put(key, parcel)
