@@ -7,12 +7,12 @@
 
 import type { EventEmitter } from 'node:events'
 import { errorMessage } from '../../src/error-codes.ts'
-import { attempt, Refusal, receivedRefusal } from '../../src/errors.ts'
+import { attempt, Refusal, receivedRefusal, toRefusal } from '../../src/errors.ts'
 import { type Action, type Batch, batchOf } from '../../src/overlay/batch.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
 import type { AlarmName, AlarmSubject } from '../../src/overlay/protocol/alarms.ts'
 import { type AnnexFields, type Fault, MAX_FAULTS } from '../../src/overlay/protocol/annex.ts'
-import type { AdoptionOrder, Effect, Event, HostCommand, Topic } from '../../src/overlay/protocol/events.ts'
+import type { AdoptionOrder, Effect, Event, HostCommand, Submitted } from '../../src/overlay/protocol/events.ts'
 import type { Message } from '../../src/overlay/protocol/messages.ts'
 import { isExpendable } from '../../src/overlay/protocol/snapshot.ts'
 import type { ScheduleFacts } from '../../src/schedule/custom-api.ts'
@@ -118,6 +118,7 @@ export class EventLoop {
       bytesPerSecond: uploadLimit,
       entries: () => peer.log.entries(),
       post: (event) => this.post(event),
+      makeRoom: (bundle) => this.makeRoom(bundle, false),
       alarm: (...alarm) => this.alarm(...alarm)
     })
     this.#endClock = repeat(CLOCK_MS, () => {
@@ -157,8 +158,8 @@ export class EventLoop {
     })
   }
 
-  /** Passes an operator's log entry, statement, acceptance or root to the core, and resolves when it is durable. @throws Refusal */
-  inject(topic: Topic | 'root' | 'acceptance', bytes: Uint8Array): Promise<string> {
+  /** Passes an operator's signed document to the core, and resolves when it is durable. @throws Refusal */
+  inject(topic: Submitted, bytes: Uint8Array): Promise<string> {
     return this.#ask((request) => ({ type: 'inject', request, topic, bytes }))
   }
 
@@ -172,6 +173,12 @@ export class EventLoop {
   /** Passes a command from `upstart adopt` to the core, and resolves when it is durable. @throws Refusal */
   async adopt(name: string, order: AdoptionOrder, discardFuture?: boolean): Promise<void> {
     await this.#ask((request) => ({ type: 'adopt', request, name, order, ...(discardFuture ? { discardFuture } : {}) }))
+  }
+
+  /** Asks the core to remove one bundle, so that a write to `bundle` fits. Resolves with whether it has removed one. */
+  async makeRoom(bundle: string, isUploaded: boolean): Promise<boolean> {
+    const answer = await this.#ask((request) => ({ type: 'make-room', request, bundle, isUploaded })).catch(toRefusal)
+    return !(answer instanceof Refusal)
   }
 
   /** Reports a problem to operators, both in the peer's log and in `status`. */

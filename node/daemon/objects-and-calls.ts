@@ -21,9 +21,11 @@ import {
   absenceOf,
   candidates,
   entryOf,
+  isRemoved,
   isRepeatable,
   isServedElsewhere,
   mayHostForCaller,
+  peersNamed,
   versionsOf
 } from './calls/service-directory.ts'
 import { readHttpStatus } from './calls/tunnelled-requests.ts'
@@ -266,11 +268,13 @@ function createRouter(
     },
     reachable: (peer) => network.reachable(peer),
     candidates: (className, version, to) => candidates(core, className, version, to),
+    peersNamed: (name) => peersNamed(core, name),
     gatewayCandidates: (className, version) => locality.gatewayCandidates(className, version),
     warnAbout: (call, peer) => locality.warnAbout(call, peer),
     roster: (group, number) => core.statements.roster(group, number),
     entry: (className, version) => entryOf(core, className, version),
     absence: (className, version) => absenceOf(core, className, version),
+    isRemoved: (className, version) => isRemoved(core, className, version),
     idempotent: (className, version, method) => isRepeatable(core, className, version, method)
   })
 }

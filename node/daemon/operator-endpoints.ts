@@ -54,6 +54,7 @@ export class OperatorEndpoints {
     this.submissions = new PendingSubmissions({
       peer: core,
       bundles,
+      makeRoom: (bundle) => loop.makeRoom(bundle, true),
       inject: (topic, bytes) => loop.inject(topic, bytes)
     })
     upcalls.on('settled', () => this.#rollout.poll(core))
@@ -120,7 +121,7 @@ export class OperatorEndpoints {
         quotaBytes: options.bundleQuotaMib * 2 ** 20,
         sentBytes: loop.bundles.uploads.sentBytes
       },
-      isFromServiceFile: ({ bundle }) => typeof bundles.textIn(bundle.sha256, RECORD_FILE) === 'string',
+      recordIn: ({ bundle }) => bundles.textIn(bundle.sha256, RECORD_FILE),
       rollbackIn: ({ content }) => bundles.textIn(content.bundle.sha256, ROLLBACK_MANIFEST),
       upMs: performance.now() - this.#startedAt,
       calls: router.counts(),
@@ -132,7 +133,9 @@ export class OperatorEndpoints {
       unavailable: (object) => objects.unavailable(object),
       progress: (object) => progress.get(object) ?? 0
     })
-    const separateData = [...core.log.schema.lineages.keys()].filter((object) => locality.hasSeparateData(object))
+    const separateData = [...core.log.schema.lineages.keys()].filter(
+      (object) => !core.removed.has(object) && locality.hasSeparateData(object)
+    )
     return { ...status, separateData }
   }
 
@@ -166,6 +169,7 @@ export class OperatorEndpoints {
       injectPiece: (bundle, index, bytes, client) => submissions.piece(bundle, index, bytes, client),
       injectStatement: (bytes) => submissions.statement(bytes),
       injectAcceptance: (bytes) => loop.inject('acceptance', bytes),
+      injectDirective: (bytes) => loop.inject('directive', bytes),
       injectRoot: (bytes) => loop.inject('root', bytes),
       signed: (from) => signedIn(core).slice(from),
       entry: (hash) => heldEntry(core, hash),

@@ -10,6 +10,7 @@ import { Peer } from '../../src/overlay/peer.ts'
 import type { Event } from '../../src/overlay/protocol/events.ts'
 import type { PeerInit } from '../../src/overlay/protocol/peer-defaults.ts'
 import { authority } from '../../src/overlay/protocol/record-signing.ts'
+import { DIRECTIVE_KINDS } from '../../src/statements/statement.ts'
 import { type Logs, levelsOf, logsOf } from '../config/log-levels.ts'
 import { uploadHoursOf } from '../config/settings.ts'
 import type { NetworkHandlers } from '../network/network.ts'
@@ -69,7 +70,9 @@ function peerInit({ options, snapshot, network, key, entitlement, sandbox }: Res
       takesTurns: true,
       repairsInTurn: true,
       publishesWaits: true,
-      takesAcceptances: true
+      takesAcceptances: true,
+      dropsOldCode: true,
+      obeys: Object.keys(DIRECTIVE_KINDS)
     },
     addresses: network.addresses(),
     ...entitlement,

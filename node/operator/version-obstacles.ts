@@ -50,14 +50,15 @@ const peersOf = (some: readonly Installation[]): string[] => [...new Set(some.ma
 
 /** Returns the peers that host an object, or may turn out to. A peer that knows a class and has no record of it does not host it. */
 export function listHosted({ log, peers }: Status, object: string): PeerStatus[] {
-  const first = log.find((one) => classIn(one, object) !== undefined)!.version
+  const { version: first, classes } = log.find((one) => classIn(one, object) !== undefined)!
+  if (classes.some((one) => one.object === object && one.removed)) return []
   return peers.filter((peer) => {
     const record = peer.objects[object]
     return !isGone(peer) && (record === undefined ? peer.head.version < first : !isPlacedElsewhere(record))
   })
 }
 
-/** Lists the installations that lead to these upgrades. They include earlier versions, because a peer skips only replaced ones. */
+/** Lists the installations that lead to these upgrades. They include the earlier versions that a peer does not skip. */
 export function listInstallations(status: Status, wanted: readonly LoggedUpgrade[]): Installation[] {
   const open = status.log.filter((one) => endOf(status, one) === undefined)
   const goals = open.filter((one) => wanted.includes(one))
@@ -67,7 +68,10 @@ export function listInstallations(status: Status, wanted: readonly LoggedUpgrade
     const versions = open.filter((one) => lineage.includes(one))
     return listHosted(status, object).flatMap((peer) => {
       const running = peer.objects[object]?.version ?? 0
-      const path = running === 0 ? versions.slice(-1) : versions.filter(({ version }) => version > running)
+      const skipped = new Set(peer.skips?.[object])
+      const isAhead = ({ version }: LoggedUpgrade): boolean =>
+        version > running && (version === goal || !skipped.has(version))
+      const path = running === 0 ? versions.slice(-1) : versions.filter(isAhead)
       return path.map((upgrade, at) => ({
         ...{ peer, object, upgrade },
         classes: [lineage[lineage.indexOf(upgrade) - 1], upgrade].flatMap((one) => classIn(one, object) ?? []),
@@ -88,6 +92,11 @@ export function findEnd(status: Status, hash: string): Obstacle | undefined {
   }
   const end = endOf(status, upgrade)
   if (end === undefined) return undefined
+  if (end.by === 'removal') {
+    const names = upgrade.classes.map(({ name }) => name).join(' and ')
+    const text = `version ${upgrade.version} belongs to ${names}, which the fleet has removed`
+    return { kind: 'removed', text, peers: [], remedy: [] }
+  }
   if (end.by === 'replacement') {
     const text = `version ${upgrade.version} has been replaced by version ${end.version}, so no peer will install it`
     return { kind: 'replaced', text, peers: [], remedy: leaveVersion(status, upgrade.version, null) }
@@ -191,7 +200,7 @@ function findUnfinished(status: Status, pending: readonly Installation[]): Obsta
 }
 
 /** The kinds of problems that stop the roll-out of the version in their subject. */
-const STOPPING = new Set(['halted', 'blocked', 'postponed'])
+const STOPPING = new Set(['halted', 'blocked', 'postponed', 'lost-bundle'])
 const FAILURES = new Set(['rolled-back', 'rehearsal-finding', 'rehearsal-incomplete'])
 
 /** @param fellows the members of the groups whose permits the installations need */

@@ -7,10 +7,11 @@
  * fully optimized the function, which slows down the simulation of large fleets.
  */
 
-import type { Refusal } from '../errors.ts'
+import { Refusal } from '../errors.ts'
 import { formatCommand, upstart } from '../remedy.ts'
 import type { Halt } from '../schedule/guard.ts'
 import type { SmallMap } from '../small-map.ts'
+import type { Directive } from '../statements/statement.ts'
 import type { StatementSet } from '../statements/statement-set.ts'
 import type { UpgradeLog } from '../upgrade/log.ts'
 import type { Entry } from '../upgrade/manifest.ts'
@@ -97,6 +98,13 @@ export class Peer {
   get acceptances(): readonly Acceptance[] {
     return this.#host.acceptances?.all ?? []
   }
+  get directives(): readonly Directive[] {
+    return this.#host.directives?.all ?? []
+  }
+  /** The objects that an operator has removed. Each change creates a new set. */
+  get removed(): ReadonlySet<string> {
+    return this.#context.removed
+  }
   get view(): View {
     return this.#gossip.view
   }
@@ -134,6 +142,10 @@ export class Peer {
   /** Returns the addresses at which to dial a peer: first its direct addresses, then those through its relays. */
   dialAddresses(peer: string): readonly string[] {
     return this.membership.book.dialAddresses(peer)
+  }
+  /** The bundles that this peer does not delete to make room for others. */
+  get protectedBundles(): ReadonlySet<string> {
+    return this.#components.retention.listProtected()
   }
   /** The state of the permit, for status output and invariant checks. */
   get permit(): Readonly<PermitState> {
@@ -308,15 +320,12 @@ export class Peer {
       case 'called':
         return this.census.onCall(event.object, event.version)
       case 'piece-sent':
-        return this.pieces.onSent(event, this.now)
       case 'piece-stored':
-        return this.#onPieceStored(event)
       case 'pieces-reused':
-        return this.pieces.onReused(event)
       case 'piece-lost':
-        return this.pieces.onLost(event.bundle, event.index)
       case 'unpacked':
-        return this.#onUnpacked(event)
+      case 'make-room':
+        return this.#onBundleEvent(event)
       case 'wanted':
       case 'done':
       case 'measured':
@@ -362,6 +371,7 @@ export class Peer {
       case 'wanted':
         return object?.futureSos.want(event.version)
       case 'done':
+        if (event.command === 'end') return this.#components.objects.removals?.onDone(event, this.now)
         if (event.command === 'check') return this.#components.objects.turns?.onChecked(event, this.now)
         return object?.onDone(event, this.now)
       case 'measured':
@@ -387,7 +397,7 @@ export class Peer {
     const turns = this.#components.objects.openTurns()
     if (event.type === 'turn') turns.onLocalRequest(event.request)
     else if (event.type === 'forced-restart') turns.onForcedOrder(event, this.now)
-    else {
+    else if (this.#components.objects.removals?.isOver(event.object) !== true) {
       this.#host.deletedFiles ??= new DeletedFiles()
       this.#host.deletedFiles.onReport(event)
     }
@@ -400,7 +410,26 @@ export class Peer {
 
   #onAdopt(event: EventOf<'adopt'>): void {
     this.#context.report('objectEvent')
-    this.#host.adopted.on(event, this.objects.get(event.name))
+    this.#host.adopted.on(event, this.objects.get(event.name), this.removed.has(event.name))
+  }
+
+  #onBundleEvent(
+    event: EventOf<'piece-sent' | 'piece-stored' | 'pieces-reused' | 'piece-lost' | 'unpacked' | 'make-room'>
+  ): void {
+    switch (event.type) {
+      case 'piece-sent':
+        return this.pieces.onSent(event, this.now)
+      case 'piece-stored':
+        return this.#onPieceStored(event)
+      case 'pieces-reused':
+        return this.pieces.onReused(event)
+      case 'piece-lost':
+        return this.pieces.onLost(event.bundle, event.index)
+      case 'unpacked':
+        return this.#onUnpacked(event)
+      case 'make-room':
+        return this.#onMakeRoom(event)
+    }
   }
 
   #onPieceStored(event: EventOf<'piece-stored'>): void {
@@ -411,6 +440,11 @@ export class Peer {
         faultySender,
         `piece ${event.index} of bundle ${event.bundle.slice(0, 12)} does not match its hash`
       )
+  }
+
+  #onMakeRoom({ request, bundle, isUploaded }: EventOf<'make-room'>): void {
+    const hasRoom = this.#components.retention.makeRoom(bundle, isUploaded)
+    this.#context.outbox.answer(request, hasRoom ? '' : new Refusal('NoSpace', 'all stored bundles are needed'))
   }
 
   #onClock(event: EventOf<'clock'>): void {
@@ -459,6 +493,7 @@ export class Peer {
     this.#components.retention.tick(this.now)
     const { outage, permit } = this.#host
     outage.restore(this.now)
+    this.#components.objects.removals?.boot(this.now)
     permit.start(outage.keepsPermit, this.now)
     for (const object of this.objects.values()) object.boot()
   }
@@ -667,7 +702,7 @@ export class Peer {
   #onLogChange(): void {
     this.#knownLog = this.log.size
     for (const state of hostedStates(this.#states, this.log, this.#context.init.classes)) {
-      if (!this.objects.has(state.object)) this.#components.objects.add(state)
+      this.#components.objects.add(state)
       this.#states.delete(state.object)
     }
     this.#components.retention.register()
@@ -680,6 +715,7 @@ export class Peer {
     this.#gossip.roots.restore(keptBytes(snapshot, 'root/'))
     this.#gossip.ingest.restore(keptBytes(snapshot, 'entry/'), entriesUnder(snapshot, 'statement/'))
     this.#host.acceptances?.restore(snapshot)
+    this.#host.directives?.restore(snapshot)
     // Discard the resulting writes, because the restored data is already durable.
     this.#context.outbox.drain()
   }

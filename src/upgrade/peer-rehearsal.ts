@@ -3,6 +3,7 @@
  * is gossiped, so it contains only counts and names, and never a request, a value or the output of a service.
  */
 import { z } from 'zod'
+import type { AnnexDocument } from '../canonical-json.ts'
 import { sha256 } from '../canonical-json.ts'
 import { shortenAtWord } from '../format.ts'
 import { countSchema, hashSchema, versionSchema } from '../names.ts'
@@ -92,6 +93,8 @@ export type RankedFinding = Readonly<z.infer<typeof rankedFindingSchema>>
 export interface HaltingFinding extends Pick<RankedFinding, 'id' | 'rank'> {
   readonly text: string
   readonly level: FindingLevel
+  /** Further ids whose acceptance covers this finding, such as the one that release 0.4.0 gives to it. They are not published. */
+  readonly widerIds?: readonly string[]
 }
 
 /** The complete lists behind a result, with the worst item first. The peer stores them, and publishes as much as fits. */
@@ -148,15 +151,7 @@ export const acceptanceBodySchema = z.strictObject({
 export type AcceptanceBody = z.infer<typeof acceptanceBodySchema>
 
 /** A verified acceptance of single findings. */
-export interface Acceptance {
-  readonly hash: string
-  readonly keys: readonly string[]
-  readonly body: AcceptanceBody
-  /** The signed document. */
-  readonly text: string
-  /** Whether only an earlier root accepts its signatures, and no root vouches for it. */
-  readonly isLapsed: boolean
-}
+export type Acceptance = AnnexDocument<AcceptanceBody>
 
 /** What operators have accepted, as a whole or one finding at a time. */
 export interface Accepted {
@@ -164,5 +159,8 @@ export interface Accepted {
   readonly acceptances?: { has(entryHash: string, id: string): boolean } | undefined
 }
 
-export const isFindingAccepted = (known: Accepted, entryHash: string, { id, level }: HaltingFinding): boolean =>
-  known.acceptances?.has(entryHash, id) === true || isAccepted(known.statements, entryHash, level)
+export function isFindingAccepted(known: Accepted, entryHash: string, finding: HaltingFinding): boolean {
+  const { id, level, widerIds = [] } = finding
+  const isListed = [id, ...widerIds].some((one) => known.acceptances?.has(entryHash, one))
+  return isListed || isAccepted(known.statements, entryHash, level)
+}

@@ -9,7 +9,7 @@ import { HTTP_METHOD } from '../http-method.ts'
 import type { Interface, MethodDeclaration } from '../upgrade/manifest.ts'
 import type { Effect, HostedObject, HostedSimulation, KeyValueStore, SimulationContext, Value } from './author-api.ts'
 import type { Methods } from './called-object.ts'
-import { hasFormMethods, withoutFormMethods } from './form-methods.ts'
+import { hasFormMethods, listOwnMethods } from './form-methods.ts'
 import { contextOf, type LinkPorts } from './object-context.ts'
 import type { LinkRole } from './state-store.ts'
 
@@ -23,6 +23,8 @@ export interface LinkInit {
   directory: string
   /** The earlier versions that have the same code. @default none */
   sameAs?: readonly number[]
+  /** The older versions that this link serves too, in ascending order (see `mergeLinks`). @default none */
+  earlier?: readonly number[]
   /** Returns whether the link's directory contains any files. @default the directory is assumed to be empty */
   hasFiles?: () => boolean
   /** Creates the instance. It is null for `past: 'subtype'`, where calls are passed to the delegate unchanged. */
@@ -42,6 +44,8 @@ export class Link {
   readonly space: KeyValueStore
   /** The adjacent link in the direction of the current object, or null for the current object itself. */
   readonly delegate: Link | null
+  /** The older versions that this link serves too, in ascending order. */
+  earlier: readonly number[]
   /** The started links that use this link as their delegate. There is at most one past and one future dependent. */
   dependents: Link[] = []
   readonly #init: LinkInit
@@ -60,6 +64,17 @@ export class Link {
     this.intercepts = new Set(init.intercepts)
     this.space = space
     this.delegate = delegate
+    this.earlier = init.earlier ?? []
+  }
+
+  /** The lowest version that this link serves. */
+  get oldest(): number {
+    return this.earlier[0] ?? this.version
+  }
+
+  /** Returns the version as which this link serves a call. That is the newest of its versions at or below the called one. */
+  versionFor(called: number): number {
+    return called >= this.version ? this.version : this.earlier.findLast((one) => one <= called)!
   }
 
   get title(): string {
@@ -67,13 +82,9 @@ export class Link {
   }
 
   /** Returns the declaration of a method. @throws CallError NoSuchMethod */
-  declared(method: string): MethodDeclaration {
+  declared(method: string, called = this.version): MethodDeclaration {
     if (Object.hasOwn(this.interface.methods, method)) return this.interface.methods[method]!
-    const known = Object.keys(withoutFormMethods(this.interface.methods))
-    throw new CallError(
-      'NoSuchMethod',
-      `${this.title} has no method ${method}; it has: ${known.join(', ')}${didYouMean(method, known)}`
-    )
+    throw noSuchMethod(`${this.className}@${this.versionFor(called)}`, method, this.interface)
   }
 
   /**
@@ -154,4 +165,50 @@ function passThrough(link: Link, context: SimulationContext<Methods>): HostedSim
   const effects = (method: string, args: Value[]): Effect[] =>
     link.interface.methods[method]?.kind === 'mutator' ? [[method, ...args]] : []
   return { ...methods, effects } as unknown as HostedSimulation
+}
+
+/** @param title the class and its version */
+export function noSuchMethod(title: string, method: string, { methods }: Interface): CallError {
+  const known = listOwnMethods(methods)
+  const text = `${title} has no method ${method}; it has: ${known.join(', ')}${didYouMean(method, known)}`
+  return new CallError('NoSuchMethod', text)
+}
+
+/** @param title the called class and its version */
+export const wouldBlock = (title: string, method: string): CallError =>
+  new CallError(
+    'WouldBlock',
+    `${title}.${method} is not concurrent and the caller holds an object's lock; declare the calling method with "concurrent: true" in "static methods", so that it takes no lock`
+  )
+
+type Planned = Pick<LinkInit, 'version' | 'className' | 'role' | 'interface'> & { module: string | null }
+
+const isAlike = (older: Planned, newer: Planned): boolean =>
+  newer.role === 'past' &&
+  older.module === null &&
+  newer.module === null &&
+  older.className === newer.className &&
+  JSON.stringify(older.interface) === JSON.stringify(newer.interface)
+
+/**
+ * Replaces each run of equal `subtype` links with its newest link, which lists the versions of the others. Otherwise a call
+ * and the start of an object would take longer with each release.
+ * @param links all links in ascending order
+ * @param restored the versions whose code a later link restores. Such a version ends a run, because its callers take a shortcut.
+ */
+export function mergeLinks<One extends Planned>(
+  links: readonly One[],
+  restored: ReadonlySet<number>
+): { link: One; earlier: number[] }[] {
+  const merged: { link: One; earlier: number[] }[] = []
+  let earlier: number[] = []
+  for (const [at, link] of links.entries()) {
+    const next = links[at + 1]
+    if (next !== undefined && isAlike(link, next) && !restored.has(link.version)) earlier.push(link.version)
+    else {
+      merged.push({ link, earlier })
+      earlier = []
+    }
+  }
+  return merged
 }

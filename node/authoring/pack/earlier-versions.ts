@@ -6,6 +6,7 @@ import { Refusal } from '../../../src/errors.ts'
 import type { ClassDefinition } from '../../../src/upgrade/define.ts'
 import type { Interface } from '../../../src/upgrade/manifest.ts'
 import { hasFormMethods, withoutFormMethods } from '../../../src/versions/form-methods.ts'
+import { hasBundle } from '../../bundles/upgrade-file.ts'
 import { inspectBuilt } from './author-modules.ts'
 import { type BundledFiles, type ClassInForce, formerCode } from './former-code.ts'
 import type { Statics } from './module-exports.ts'
@@ -30,7 +31,7 @@ export async function inspectClass(module: string, files: BundledFiles): Promise
   return found as Statics
 }
 
-const packedStatics = async (module: string, { upgrade, entry }: ClassInForce, paths: readonly string[]) =>
+export const packedStatics = async (module: string, { upgrade, entry }: ClassInForce, paths: readonly string[]) =>
   await inspectClass(module, await formerCode({ upgrade: { ...upgrade, object: module }, entry }, paths))
 
 /**
@@ -43,10 +44,11 @@ export async function findRelatedVersions(
   paths: readonly string[]
 ): Promise<number[]> {
   const replaced = new Set(lineage.flatMap(({ entry }) => entry.content.replaces ?? []))
+  const withoutCode = new Set((await readParents(paths.filter((path) => !hasBundle(path)))).map(({ hash }) => hash))
   const editions = new Set([again])
   for (const one of lineage.toReversed()) {
     const { version } = one.entry.content
-    if (!replaced.has(one.entry.hash)) continue
+    if (!replaced.has(one.entry.hash) || withoutCode.has(one.entry.hash)) continue
     const { sameAs = [] } = await packedStatics(one.upgrade.object, one, paths)
     const like = [version, ...sameAs]
     if (like.some((other) => editions.has(other))) for (const other of like) editions.add(other)
@@ -55,7 +57,7 @@ export async function findRelatedVersions(
 }
 
 /** A version whose past simulation object is derived from a form. */
-interface DerivedVersion {
+export interface DerivedVersion {
   version: number
   /** The upgrade that introduced the simulation object. */
   next: ClassInForce
@@ -64,7 +66,7 @@ interface DerivedVersion {
 }
 
 /** Lists the versions whose derived simulation objects run on the entries of the newest version, newest first. */
-function derivedVersions(lineage: readonly ClassInForce[]): DerivedVersion[] {
+export function derivedVersions(lineage: readonly ClassInForce[]): DerivedVersion[] {
   const found: DerivedVersion[] = []
   for (const [at, next] of lineage.entries()) {
     const { past } = next.upgrade

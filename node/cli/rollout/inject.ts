@@ -7,8 +7,9 @@ import { findPhrase } from '../../../src/earlier-releases.ts'
 import { attempt, Refusal, toRefusal } from '../../../src/errors.ts'
 import { renewRoot } from '../../../src/overlay/protocol/alarms.ts'
 import { advise, upstart } from '../../../src/remedy.ts'
+import { isKnownKind } from '../../../src/statements/statement.ts'
 import { isRoot, parseRoot } from '../../../src/trust/root.ts'
-import { documentKind, type Envelope, parseAcceptance, parseStatement } from '../../../src/trust/signed-metadata.ts'
+import { COMMAND_PARSERS, documentKind, type Envelope } from '../../../src/trust/signed-metadata.ts'
 import { openTrust, type Trust } from '../../../src/trust/trust.ts'
 import { type Entry, MAX_ENTRY_BYTES, type Manifest } from '../../../src/upgrade/manifest.ts'
 import { checkKnownKinds } from '../../../src/upgrade/schedule-checks.ts'
@@ -24,11 +25,13 @@ import {
   type ConnectionOptions,
   checkDocument,
   connected,
+  INJECTORS,
+  openAnnexDocument,
   refuseLapsed,
   withConnection
 } from '../connection.ts'
 import { isDocument, outOption, readBounded, readRoot, withFleet } from '../options.ts'
-import { checkTakesAcceptances, findFinished, predictEffect, settledAnswer } from './command-effect.ts'
+import { type Content, checkTakes, findFinished, predictEffect, settledAnswer } from './command-effect.ts'
 import { describeServers } from './server-summary.ts'
 import { findEntryHash } from './statement.ts'
 
@@ -46,6 +49,15 @@ function openEntry(trust: Trust, path: string, { envelope: { bytes } }: UpgradeF
   throw new Refusal('Expired', `${path}: root ${version} of the fleet has expired, so no upgrade can be injected`, {
     fix: renewRoot(version)
   })
+}
+
+/** An upgrade that is in the upgrade log only brings back its bundle, so it may have expired since. */
+async function openForFleet(connection: Connection, trust: Trust, path: string, file: UpgradeFile): Promise<Entry> {
+  const entry = attempt(() => openEntry(trust, path, file))
+  if (!(entry instanceof Refusal)) return entry
+  if (entry.code !== 'Expired' || (await connection.upgrade(file.envelope.hash).catch(toRefusal)) instanceof Refusal)
+    throw entry
+  return trust.openEntry(file.envelope.bytes)
 }
 
 /**
@@ -67,20 +79,25 @@ function describeFinality({ envelope: { hash, content } }: UpgradeFile, status: 
   return isFinal ? [`version ${logged.version} has no rollback, so "upstart undo" will be refused`] : []
 }
 
-/** Sends an upgrade file. @returns The result of `inject` without the obstacles, and the obstacles. */
+/**
+ * Sends an upgrade file.
+ * @param isFresh whether this command has just written the file. Only the peer then verifies its bundle.
+ * @returns The result of `inject` without the obstacles, and the obstacles.
+ */
 export async function injectUpgrade(
   connect: Connect,
   path: string,
   options: ConnectionOptions,
-  terminal: Terminal
+  terminal: Terminal,
+  isFresh = false
 ): Promise<{ sent: Answer; obstacles: Obstacle[] }> {
   const { findUpgradeObstacles } = await import('./obstacles.ts')
   const rootBytes = await readRoot(options.root)
   await using file = await openUpgradeFile(path)
   const fetchTrust = checkOffline(() => openEntry(openTrust(rootBytes), path, file))
-  await file.verify()
+  if (!isFresh) await file.verify()
   return await connected(connect, rootBytes, options.peer, async (connection) => {
-    const { version, hash } = openEntry(await fetchTrust(connection), path, file)
+    const { version, hash } = await openForFleet(connection, await fetchTrust(connection), path, file)
     const answer = await connection.injectUpgrade(file, (done, of) =>
       terminal.progress?.(`sending version ${version}`, done / of)
     )
@@ -119,16 +136,24 @@ async function injectDocument(connect: Connect, path: string, options: InjectOpt
     throw new Refusal('Usage', `${path}: this is a log entry without its bundle`, {
       fix: 'specify the upgrade file instead'
     })
-  const kind = documentKind(bytes) === 'acceptance' ? 'acceptance' : 'statement'
+  const found = documentKind(bytes)
+  const kind = found === 'acceptance' || found === 'directive' ? found : 'statement'
   const open = (trust: Trust) =>
-    kind === 'acceptance' ? trust.openAcceptance(new TextDecoder().decode(bytes)) : trust.openStatement(bytes)
+    kind === 'statement' ? trust.openStatement(bytes) : openAnnexDocument(trust, kind, bytes)
   const fetchTrust = checkOffline(() => ofFile(path, () => open(openTrust(rootBytes))))
-  const { hash, content } = kind === 'acceptance' ? parseAcceptance(bytes) : parseStatement(bytes)
+  const { hash, content: body } = COMMAND_PARSERS[kind](bytes)
+  // Nothing can be predicted about a directive that only a later release knows.
+  const content = kind !== 'directive' || isKnownKind(body.what) ? (body as Content) : undefined
   return await connected(connect, rootBytes, options.peer, async (connection) => {
     const trust = await fetchTrust(connection)
     ofFile(path, () => checkDocument(trust, kind, bytes))
     const status = await connection.status().catch(toRefusal)
-    if (kind === 'acceptance' && !(status instanceof Refusal)) checkTakesAcceptances(status)
+    if (kind !== 'statement' && !(status instanceof Refusal)) checkTakes(kind, status)
+    if (content === undefined) {
+      const answer = await connection.injectDirective(bytes)
+      const json = { kind, what: body.what, hash, answer }
+      return withNotes({ json, text: answer }, [`this release does not know the kind "${body.what}"`])
+    }
     const settled = status instanceof Refusal ? undefined : settledAnswer(content, predictEffect(content, status))
     if (settled !== undefined) {
       const { statement: _, ...json } = settled.json
@@ -137,7 +162,12 @@ async function injectDocument(connect: Connect, path: string, options: InjectOpt
     }
     if (content.what === 'roster' && options.force !== true && !(status instanceof Refusal))
       await (await import('../members/roster-change.ts')).checkRoster(connection, status, content)
-    const answer = await connection[kind === 'acceptance' ? 'injectAcceptance' : 'injectStatement'](bytes)
+    if (content.what === 'remove') {
+      if (status instanceof Refusal) throw status
+      const { checkRemoval } = await import('./remove.ts')
+      checkRemoval(status, content.object, options.force === true)
+    }
+    const answer = await connection[INJECTORS[kind]](bytes)
     const already = findPhrase(answer, 'alreadyKnown') ? { already: true } : {}
     const finished = status instanceof Refusal ? undefined : findFinished(content, status)
     const sent = {
@@ -233,7 +263,10 @@ export const injectCommand = defineCommand<InjectOptions>({
   options: (command) =>
     withFleet(command)
       .argument('<file>')
-      .option('--force', 'send a roster even if a replicated class may then stop serving or lose writes'),
+      .option(
+        '--force',
+        'send a roster even if a replicated class may then stop serving or lose writes, or a removal even if the service is in use'
+      ),
   run: async (options, [file], { connect, terminal }) => {
     if (await isDocument(file!)) return await injectDocument(connect, file!, options)
     const { sent, obstacles } = await injectUpgrade(connect, file!, options, terminal)

@@ -2,7 +2,6 @@
  * Handles calls to this peer's objects. It resolves the caller's class and version to an object and checks
  * access. If the caller uses a newer version, it starts the future simulation object (SO) for that version.
  */
-import { didYouMean } from '../../../src/did-you-mean.ts'
 import { attempt, CallError, notExecuted, Refusal } from '../../../src/errors.ts'
 import type { Peer } from '../../../src/overlay/peer.ts'
 import type { Event } from '../../../src/overlay/protocol/events.ts'
@@ -10,14 +9,15 @@ import type { Resolved } from '../../../src/overlay/rollout/hosted-objects.ts'
 import { advise, formatRemedy, option, step, upstart } from '../../../src/remedy.ts'
 import { isLater, type Ticket } from '../../../src/trust/ticket.ts'
 import { type CallerIdentity, describeCallers, mayCall } from '../../../src/upgrade/access-control.ts'
-import { unknownClass } from '../../calls/router.ts'
+import { noSuchMethod } from '../../../src/versions/link.ts'
+import { removedError, unknownClass } from '../../calls/router.ts'
 import { type CallSignal, nameOf, type ReceivedCall } from '../../encoding/call.ts'
 import type { Encoded } from '../../encoding/encoded-value.ts'
 import type { AnsweredCount } from '../../operator/status.ts'
 import type { ObjectSupervisor } from '../objects/object-supervisor.ts'
 import type { PeerChanges } from '../peer-changes.ts'
 import { maxWaitMs } from './object-service.ts'
-import { absenceOf, knownClasses } from './service-directory.ts'
+import { absenceOf, isRemoved, knownClasses } from './service-directory.ts'
 
 /**
  * The longest wait for a future SO if the caller could run the SO itself, in milliseconds. It is long enough to start an SO
@@ -63,8 +63,10 @@ export class IncomingCalls {
   /** Rejects with CallError. */
   async call(call: ReceivedCall): Promise<Encoded> {
     const deadline = performance.now() + call.timeoutMs
+    this.#checkRemoved(call)
     const served = this.#findServed(call)
     const resolved = served ?? (await this.#resolve(call, deadline))
+    if (served === undefined) this.#checkRemoved(call)
     checkMethod(resolved, call)
     this.checkAccess(resolved, call)
     this.#checkAdoption(resolved.object)
@@ -79,6 +81,10 @@ export class IncomingCalls {
     const value = await objects.call(object, timely, from === peer.id ? by : undefined, from)
     if (from !== peer.id) this.#count(object, call.version, callerVersion)
     return value
+  }
+
+  #checkRemoved({ class: className, version }: ReceivedCall): void {
+    if (isRemoved(this.#init.peer, className, version)) throw removedError(className)
   }
 
   /** Returns undefined if this peer does not currently serve the version. */
@@ -168,6 +174,7 @@ export class IncomingCalls {
       const boundMs = call.object === undefined ? waitMs : this.#canStartNext(object) ? START_MS : 0
       await changes.until(isReached, Math.min(waitMs, boundMs), signal)
       checkNotCancelled(signal)
+      this.#checkRemoved(call)
     }
     if (call.object === object) this.#checkMisplaced(object, version)
     this.#checkRetired(object, version)
@@ -235,13 +242,8 @@ function checkMethod({ entry, upgrade }: Resolved, call: ReceivedCall): void {
     throw new CallError('Unavailable', `the caller's version ${version} belongs to another branch of the upgrade log`, {
       retryAfterMs: 5_000
     })
-  const { methods } = upgrade.interface
-  const declared = methods[method]
-  if (declared === undefined) {
-    const names = Object.keys(methods)
-    const text = `${call.class} ${version} has no method ${method}; it has ${names.join(', ')}`
-    throw new CallError('NoSuchMethod', `${text}${didYouMean(method, names)}`)
-  }
+  const declared = upgrade.interface.methods[method]
+  if (declared === undefined) throw noSuchMethod(`${call.class} ${version}`, method, upgrade.interface)
   if (call.observersOnly && declared.kind !== 'observer')
     throw new CallError(
       'NotCommitted',

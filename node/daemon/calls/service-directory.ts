@@ -40,6 +40,14 @@ export function candidates(
   return found
 }
 
+/** Returns the members that have a name. A reinstalled host keeps its name, so peers that are no longer members do not count. */
+export const peersNamed = (peer: Peer, name: string): string[] =>
+  peer.view
+    .all()
+    .filter(({ record }) => peer.annexOf(record.peer).name === name)
+    .filter(({ record }) => !hasLeft(record) && !peer.statements.excludedAnywhere(record.peer))
+    .map(({ record }) => record.peer)
+
 /**
  * Returns this peer as the only candidate in two cases: the peer is going to host the object but has no state for it yet, or
  * the state is being returned to a service. In both cases, calls wait on this peer. Each peer may have its own state, so writes
@@ -76,6 +84,11 @@ export function isRepeatable(peer: Peer, className: string, version: number, met
 export function entryOf(peer: Peer, className: string, version: number): string | undefined {
   return peer.resolve(className, version)?.entry.hash.slice(0, 16)
 }
+
+/** Whether a class belongs to a removed service. The version need not exist. */
+export const isRemoved = (peer: Peer, className: string, version: number): boolean =>
+  peer.removed.size > 0 &&
+  peer.removed.has(peer.resolve(className, version)?.object ?? peer.log.schema.lineageOf(className) ?? className)
 
 /** Returns all versions of all classes, in the order of the upgrade log. */
 export const knownClasses = ({ log }: Peer): KnownClass[] =>

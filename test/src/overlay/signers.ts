@@ -9,8 +9,9 @@ import type { Authority, Trusted, TrustedRoot } from '../../../src/overlay/proto
 import { type PeerRecord, type SignedRecord, signedRecord } from '../../../src/overlay/protocol/record.ts'
 import { hash53 } from '../../../src/overlay/protocol/record-signing.ts'
 import type { Condition, Schedule } from '../../../src/schedule/schedule.ts'
-import type { Statement, StatementBody } from '../../../src/statements/statement.ts'
+import type { DirectiveBody, Statement, StatementBody } from '../../../src/statements/statement.ts'
 import type { Ticket } from '../../../src/trust/ticket.ts'
+import { installingModule } from '../../../src/upgrade/application.ts'
 import { type ClassUpgrade, type Entry, MIN_PIECE_BYTES } from '../../../src/upgrade/manifest.ts'
 import type { AcceptanceBody } from '../../../src/upgrade/peer-rehearsal.ts'
 import type { Needs } from '../../../src/upgrade/permissions.ts'
@@ -19,6 +20,8 @@ export const hash64 = (text: string): string => createHash('sha256').update(text
 
 export interface EntryRequest {
   keepsData?: boolean
+  /** Whether the entry is a release of a service file, which has a generated migration and no adapters. */
+  isRelease?: boolean
   /** One class of each: Av1, Av2 … */
   lineages: string[]
   schedule: Schedule
@@ -53,6 +56,7 @@ export class Signers {
   isPrivate = false
   readonly #tickets = new Map<string, Ticket>()
   readonly #acceptances = new Map<string, { body: AcceptanceBody; root: number }>()
+  readonly #directives = new Map<string, { body: DirectiveBody; root: number }>()
   readonly #signed = new WeakMap<Uint8Array, { what: Signed; kind: string; root: number }>()
 
   constructor() {
@@ -113,7 +117,9 @@ export class Signers {
       // From every earlier entry, since a peer may be that far behind.
       ...(replaces === undefined
         ? {}
-        : { ways: this.entries.map(({ hash }) => ({ entry: hash, transform: 'transform.js' })) })
+        : { ways: this.entries.map(({ hash }) => ({ entry: hash, transform: 'transform.js' })) }),
+      ...(request.isRelease === true &&
+        !isFirst && { transform: installingModule(`${lineage}v${version}`).slice(2), future: null, past: 'subtype' })
     }
   }
 
@@ -136,6 +142,15 @@ export class Signers {
     const body: AcceptanceBody = { format: 1, what: 'accept', fleet: this.fleet, sequence, target, ids, note: '' }
     const text = JSON.stringify(body)
     this.#acceptances.set(text, { body, root: this.roots.length })
+    return new TextEncoder().encode(text)
+  }
+
+  /** No later root vouches for it. */
+  makeDirective(said: Pick<DirectiveBody, 'what'> & Partial<DirectiveBody>): Uint8Array {
+    const sequence = this.#directives.size + 1
+    const body: DirectiveBody = { format: 1, role: 'operator', fleet: this.fleet, sequence, note: '', ...said }
+    const text = JSON.stringify(body)
+    this.#directives.set(text, { body, root: this.roots.length })
     return new TextEncoder().encode(text)
   }
 
@@ -185,6 +200,11 @@ export class Signers {
         throw new Refusal('UnknownKey', `root ${newest.version} does not list the keys that signed this ${kind}`)
       return what
     }
+    const openDocument = <Body>(text: string, made: { body: Body; root: number } | undefined) => {
+      if (made === undefined || made.root > newest.version)
+        throw new Refusal('UnknownKey', 'the document is not signed by known keys')
+      return { hash: hash64(text), keys: [], body: made.body, text, isLapsed: made.root < newest.version }
+    }
     return {
       roots,
       root: newest,
@@ -199,12 +219,8 @@ export class Signers {
       },
       openEntry: (bytes) => open('entry', bytes) as Entry,
       openStatement: (bytes) => open('statement', bytes) as Statement,
-      openAcceptance: (text) => {
-        const made = this.#acceptances.get(text)
-        if (made === undefined || made.root > newest.version)
-          throw new Refusal('UnknownKey', 'the acceptance is not signed by known keys')
-        return { hash: hash64(text), keys: [], body: made.body, text, isLapsed: made.root < newest.version }
-      },
+      openAcceptance: (text) => openDocument(text, this.#acceptances.get(text)),
+      openDirective: (text) => openDocument(text, this.#directives.get(text)),
       openTicket: (text) => {
         const ticket = this.#tickets.get(text)
         if (ticket === undefined) throw new Refusal('WrongSignature', `"${text}" is no ticket of these signers`)
