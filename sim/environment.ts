@@ -157,6 +157,7 @@ export const calmHost: HostOptions = {
     serve: [1, 3],
     abandon: [1, 5],
     simulate: [50, 150],
+    renumber: [1, 20],
     remove: [1, 20],
     clean: [1, 10]
   },

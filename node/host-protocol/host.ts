@@ -179,6 +179,12 @@ export interface ObjectProcess {
   /** Imports a future simulation object and adds it to the running object. Its `initial` method runs under the object's lock. */
   simulate(link: LinkPlan): Promise<void>
   /**
+   * Lets the running object continue as a later version that has the same code (SPEC L27). Servers omit this method.
+   * @param links the past links from the present version on, followed by the later version, whose module is not imported
+   * @param isTrial whether the past links are only started and checked, which leaves no trace
+   */
+  renumber?(links: readonly LinkPlan[], isTrial: boolean): Promise<void>
+  /**
    * Imports the simulation objects of a remote object that this object calls, so that they run in this process.
    * Hosts without processes omit this method.
    */

@@ -694,6 +694,13 @@ class ChildObject implements ObjectProcess {
     this.#links = [...this.#links.filter(({ version }) => version < link.version), link]
   }
 
+  async renumber(links: readonly LinkPlan[], isTrial: boolean): Promise<void> {
+    for (const { role, module } of isTrial ? links : [])
+      if (role === 'past' && module !== null) await this.#probe(module)
+    await this.#ask(this.#settings.startTimeoutMs, 'renumber', links, isTrial)
+    if (!isTrial) this.#links = [...this.#links.filter(({ role }) => role === 'past'), ...links]
+  }
+
   async remove(versions: number[]): Promise<void> {
     await this.#ask(this.#settings.startTimeoutMs, 'remove', versions)
   }

@@ -4,12 +4,13 @@
  */
 
 import { advise, option, type Remedy, type RemedyOption, type RemedyStep, step, upstart } from '../../src/remedy.ts'
-import { findFailure } from './peer-status.ts'
+import { findFailure, isGone, isSwitching } from './peer-status.ts'
+import { listHalting } from './rehearsal-status.ts'
 import { findMembers, forbidRollback, isFinishing, listRefusingGroups } from './server-rollback.ts'
 import type { LoggedUpgrade, Status } from './status.ts'
 import { findSuccessor } from './upgrade-end.ts'
 
-type Known = Pick<Status, 'log' | 'fork' | 'peers' | 'health'>
+type Known = Pick<Status, 'log' | 'fork' | 'peers' | 'health' | 'halts' | 'tally'>
 
 /** Returns the first aborted version that nothing replaces. No peer installs that version, nor any later one. */
 export const findOpenAbort = (status: Pick<Known, 'log'>): LoggedUpgrade | undefined =>
@@ -33,6 +34,13 @@ export const hasFailed = (status: Known, upgrade: LoggedUpgrade): boolean =>
   listRecords(status, upgrade).some(
     (one) => (one.phase === 'idle' || one.phase === 'returning') && findFailure(one, upgrade.version) !== undefined
   )
+
+/** Whether a version has halted, failed or been aborted. */
+export const isFaulty = (status: Known, upgrade: LoggedUpgrade): boolean =>
+  upgrade.aborted ||
+  hasFailed(status, upgrade) ||
+  listHalting(status, upgrade.version).length > 0 ||
+  (status.halts ?? []).some(({ version }) => version === upgrade.version)
 
 /** Whether a version is the rollback of a server, and the rules of the undone version keep members from installing it. */
 export function isRefusedRollback(status: Known, { servers = [], replaces, version }: LoggedUpgrade): boolean {
@@ -91,6 +99,22 @@ function mayUndo(status: Known, upgrade: LoggedUpgrade): boolean {
   return upgrade.rollback !== false && forbidRollback(status, upgrade) === undefined
 }
 
+/** Whether the corrected copy of a version can follow its rollback, as an ordinary upgrade with canaries and a rollback of its own. */
+const isRepeatable = (status: Known, upgrade: LoggedUpgrade): boolean =>
+  upgrade.rollback === true && upgrade.replaces.length === 0 && !addsClass(status, upgrade) && mayUndo(status, upgrade)
+
+/** Whether `deploy` may send the rollback of a version by itself, because no peer has any data that it would convert (SPEC C38). */
+export function isWithdrawable(status: Known, upgrade: LoggedUpgrade): boolean {
+  const isUntouched = ({ missed, objects }: Known['peers'][number]): boolean =>
+    upgrade.classes.every(({ object }) => {
+      const record = objects[object]
+      if (record === undefined) return true
+      return !missed && record.version < upgrade.version && (record.phase === 'returning' || !isSwitching(record))
+    })
+  const isKnown = status.tally.by === 'records'
+  return isKnown && isRepeatable(status, upgrade) && status.peers.every((peer) => isGone(peer) || isUntouched(peer))
+}
+
 const hasOtherClasses = ({ log }: Known, { classes }: LoggedUpgrade): boolean =>
   log.some((one) => one.classes.some(({ object }) => !classes.some((own) => own.object === object)))
 
@@ -119,32 +143,32 @@ export const stepsToRepeat = (version: number, deploy = DEPLOY): RemedyStep[] =>
 ]
 
 /**
- * Whether `deploy` gets past a version by itself. It does if that version, an aborted one before it, and all later ones are
- * releases from the same service file, or their rollbacks.
+ * Whether `deploy` gets past a version by itself (SPEC U34). It does if the service comes from a service file, unless an abort
+ * also stops a version of another service.
  */
-export function isCorrectedByDeploy(status: Pick<Known, 'log'>, { version, classes }: LoggedUpgrade): boolean {
-  const first = Math.min(version, findOpenAbort(status)?.version ?? version)
-  const isRelease = ({ fromServiceFile, replaces }: LoggedUpgrade): boolean =>
-    fromServiceFile === true || status.log.some((one) => one.fromServiceFile === true && replaces.includes(one.hash))
-  return status.log.every(
-    (one) => one.version < first || (isRelease(one) && one.classes[0]!.object === classes[0]!.object)
+export function isCorrectedByDeploy(status: Pick<Known, 'log'>, upgrade: LoggedUpgrade): boolean {
+  const { object } = upgrade.classes[0]!
+  const isRelease = ({ fromServiceFile, replaces, classes }: LoggedUpgrade): boolean =>
+    classes.length === 1 &&
+    (fromServiceFile === true || status.log.some((one) => one.fromServiceFile === true && replaces.includes(one.hash)))
+  const aborted = findOpenAbort(status)?.version ?? Number.POSITIVE_INFINITY
+  return (
+    isRelease(upgrade) &&
+    isRelease(findNewestOf(status, object)!) &&
+    status.log.every(({ version, classes }) => version < aborted || classes.every((one) => one.object === object))
   )
 }
 
 function listStepsToReplace(status: Known, upgrade: LoggedUpgrade): RemedyStep[] {
-  const steps = listStepsToGenerate(status, upgrade)
-  return isCorrectedByDeploy(status, upgrade) ? steps.filter(({ command }) => command?.argv[1] !== 'init') : steps
-}
-
-/** Returns the steps for numbered directories, in which `init` generates the correction. */
-function listStepsToGenerate(status: Known, upgrade: LoggedUpgrade): RemedyStep[] {
-  const { version, rollback, replaces, classes, servers = [] } = upgrade
+  if (isCorrectedByDeploy(status, upgrade)) return [stepToDeploy(status, upgrade, 'correct it, and deploy again')]
+  const { version, classes, servers = [] } = upgrade
   const deploy = stepToDeploy(status, upgrade)
-  // After a rollback, the corrected version is an ordinary upgrade, which has canaries and a rollback of its own. A server
-  // is spared that downgrade, since it has no canaries and its replacement inherits the rollback.
-  const isRepeatable = servers.length === 0 && replaces.length === 0 && !addsClass(status, upgrade)
-  if (isRepeatable && rollback === true && mayUndo(status, upgrade))
-    return [stepToUndo(status, upgrade), ...stepsToRepeat(version, deploy)]
+  // A server is spared the downgrade, since it has no canaries and its replacement inherits the rollback.
+  if (servers.length === 0 && isRepeatable(status, upgrade))
+    return [
+      ...(isWithdrawable(status, upgrade) ? [] : [stepToUndo(status, upgrade)]),
+      ...stepsToRepeat(version, deploy)
+    ]
   const aborted = findOpenAbort(status)
   if (aborted !== undefined && aborted.version <= version) return [GENERATE, deploy]
   if (aborted !== undefined || status.log.at(-1) === upgrade || needsReplacement(status, upgrade))
@@ -189,11 +213,16 @@ export function appendRollback(status: Known, upgrade: LoggedUpgrade, name: stri
 export function leaveVersion(status: Known, version: number, when: string | null): Remedy {
   const faulty = status.log.find((one) => one.version === version)
   if (faulty === undefined || status.fork.length > 0) return [replaceVersion(status, version, when)]
-  const last = findLastReplacement(status, faulty)
+  const isRelease = isCorrectedByDeploy(status, faulty)
+  // Peers skip a release for any later one.
+  const last = isRelease ? findNewestOf(status, faulty.classes[0]!.object)! : findLastReplacement(status, faulty)
   if (last !== faulty) {
     if (isStopped(status, last)) return leaveVersion(status, last.version, when)
     return advise('wait', `wait for version ${last.version}, which replaces it`, upstart`wait ${last.version}`)
   }
+  // In these cases a rollback would only be a detour.
+  const isDirect = isRelease || ((faulty.servers ?? []).length === 0 && isWithdrawable(status, faulty))
+  if (isDirect && isFaulty(status, faulty)) return [replaceVersion(status, version, when)]
   const instead = replaceVersion(status, version, 'to ship a correction')
   if (mayUndo(status, faulty)) return [option('roll-back', when, stepToUndo(status, faulty)), instead]
   const isCurrent = faulty.classes.every(({ object }) => findNewestOf(status, object) === faulty)

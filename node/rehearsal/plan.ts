@@ -21,6 +21,8 @@ export interface RehearsalPlan {
   old: VersionPlan
   next: VersionPlan
   rollback: VersionPlan | undefined
+  /** Whether the old version is a faulty one, so that the rollback restores a version before it. @default false */
+  isCorrected?: boolean
   reads: readonly Sample[]
   /** The writes in the order of their arrival. */
   writes: readonly Sample[]

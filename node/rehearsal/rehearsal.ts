@@ -242,7 +242,9 @@ class Rehearsal {
         ? { ...upgraded, noData: upgraded.noService }
         : await this.#migrate('rollback', upgraded.directory, upgraded.noService)
     const onlyLosses = this.#plan.declared.release !== undefined
-    const failure = noData ?? (await this.#compareData(directory, this.#restored, onlyLosses))
+    // The rollback of a correction also reverses what the faulty version has added, so it cannot restore the original data.
+    const compared = this.#plan.isCorrected === true ? upgraded.directory : directory
+    const failure = noData ?? (await this.#compareData(compared, this.#restored, onlyLosses))
     this.#noData ??= failure
     if (noService !== undefined) await this.#stage.remove(directory)
     return noService ?? directory

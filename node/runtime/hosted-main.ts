@@ -95,6 +95,10 @@ const conversation = new IpcChannel(new Socket({ fd: PIPE, readable: true, writa
       modules.push(link)
       return reported(`the adapter for version ${link.version} did not start`, runtime().simulate(link))
     },
+    renumber: ([links, isTrial]: [LinkPlan[], boolean]) => {
+      modules.push(...links)
+      return reported('an adapter of the rollback did not start', runtime().renumber(links, isTrial))
+    },
     connect: async ([id, version]: [number, number]) => sendSocket(id, await runtime().connect(version)),
     remove: ([versions]: [number[]]) => runtime().remove(versions),
     stop: async ([boundMs]: [number]) => {

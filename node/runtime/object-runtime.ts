@@ -77,7 +77,7 @@ const unwrapped: Wrap = (construct) => construct
  * `start`, so `warm` can run while the previous process is still serving.
  */
 export class ObjectRuntime {
-  readonly #plan: ObjectPlan
+  #plan: ObjectPlan
   readonly #outward: RuntimeOutward
   readonly #code: Map<LinkPlan, Code | null>
   readonly #wrap: Wrap
@@ -267,6 +267,30 @@ export class ObjectRuntime {
     const init = this.#linkInit(link, code)
     this.#syncNames()
     await this.#started.add(init)
+  }
+
+  /** Continues as a later version that has the same code (SPEC L27). @param links the new past links, and then that version */
+  async renumber(links: readonly LinkPlan[], isTrial: boolean): Promise<void> {
+    const [pasts, next] = [links.slice(0, -1), links.at(-1)!]
+    const { attemptDirectory } = this.#plan
+    const raw = new Set(this.#rawVersions)
+    try {
+      const inits: LinkInit[] = []
+      for (const link of pasts) {
+        const Class = link.module === null ? null : await importDefault(link.module)
+        inits.push(this.#linkInit(link, Class && (await prepareCode(Class, link, this.#outward))))
+      }
+      this.#syncNames()
+      await this.#started.renumber(next, inits, isTrial)
+    } finally {
+      for (const { version } of isTrial ? pasts : []) {
+        removeTreeSync(filesOf(attemptDirectory, simulationSpace(version)))
+        if (!raw.has(version)) this.#rawVersions.delete(version)
+      }
+    }
+    if (isTrial) return
+    if (raw.has(this.#current)) this.#rawVersions.add(next.version)
+    this.#plan = { ...this.#plan, links: [...this.#plan.links.filter(({ role }) => role === 'past'), ...links] }
   }
 
   /** Removes simulation objects together with their state (SPEC R6, L15). */

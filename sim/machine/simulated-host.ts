@@ -555,6 +555,8 @@ export class SimulatedHost {
       case 'remove':
         if (hosted.open?.state !== 'serving') return 'the object has stopped'
         return this.#remove(hosted, hosted.open, command)
+      case 'renumber':
+        return 'a simulated object has no code that could keep running'
       case 'copy':
       case 'warm':
       case 'leader':

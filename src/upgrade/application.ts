@@ -84,3 +84,14 @@ export const isRelease = ({ to, transform }: Migrated): boolean => `./${transfor
 
 export const isReleaseRollback = (upgrade: Migrated): boolean =>
   `./${upgrade.transform}` === restoringModule(upgrade.to, false) || runsRevert(upgrade)
+
+/**
+ * Returns the name of a module that `deploy` generates if a release takes over the clients of a faulty version's adapter. The
+ * module `passing` is a past adapter that translates nothing.
+ */
+export const supersedingModule = (className: string, role: 'past' | 'passing' | 'future'): `./${string}` =>
+  `./${className}.superseding-${role}.js`
+
+/** Whether a version translates the requests of older clients. */
+export const isTranslating = ({ to, past }: Pick<ClassUpgrade, 'to' | 'past'>): boolean =>
+  past !== null && past !== 'subtype' && `./${past.module}` !== supersedingModule(to, 'passing')

@@ -17,6 +17,8 @@ export const MAX_CLASSES = 32
 export const MAX_METHODS = 128
 /** The maximum number of entries that one upgrade can replace. */
 export const MAX_REPLACED = 16
+/** The maximum number of versions, in addition to the previous one, from which a class upgrade has a migration. */
+export const MAX_WAYS = 2 * MAX_REPLACED
 
 const isDistinct = (values: readonly unknown[]): boolean => new Set(values).size === values.length
 
@@ -74,7 +76,7 @@ const classUpgradeSchema = z.strictObject({
   ways: z
     .array(z.strictObject({ entry: hashSchema, transform: pathSchema.nullable() }))
     .min(1)
-    .max(2 * MAX_REPLACED)
+    .max(MAX_WAYS)
     .refine((ways) => isDistinct(ways.map((one) => one.entry)), '"ways" lists the same entry twice')
     .optional()
 })

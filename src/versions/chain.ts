@@ -124,7 +124,11 @@ export class Chain {
    */
   async health(): Promise<void> {
     if (this.#failure !== null) throw this.#failure
-    for (const link of this.#links) {
+    await this.#checkHealth(this.#links)
+  }
+
+  async #checkHealth(links: readonly Link[]): Promise<void> {
+    for (const link of links) {
       if (link.fault !== null) continue
       const frame = new CallContext(link, newOperation(), 'look', false, true)
       try {
@@ -180,6 +184,45 @@ export class Chain {
         for (const [key] of space.entries()) space.delete(key)
         this.#marks.forget(version)
       }
+    })
+  }
+
+  /**
+   * Gives the running object the number of a later version that has the same code (SPEC L27). The object keeps its instance, and
+   * the older links keep calling it directly. The chain must have no future links.
+   * @param pasts the links for the object's present version and those up to the later version, in ascending order
+   * @param isTrial whether the links are only started and checked, after which everything is as it was
+   */
+  async renumber(
+    next: Pick<LinkInit, 'version' | 'interface'>,
+    pasts: readonly LinkInit[],
+    isTrial: boolean
+  ): Promise<void> {
+    await this.#setUp(async (operation) => {
+      const current = this.#links.at(-1)!
+      if (current.role !== 'current')
+        throw new Error(`${current.title} is a future adapter, so the object has to restart`)
+      const before = current.interface
+      const added: Link[] = []
+      const start = async (): Promise<void> => {
+        for (const init of pasts.toReversed()) {
+          added.unshift(new Link(init, this.#space(init), added[0] ?? current))
+          await this.#startLink(added[0]!, operation)
+        }
+        if (isTrial) await this.#checkHealth(added)
+      }
+      const discard = async (): Promise<void> => {
+        for (const link of added) await this.#stopLink(link, operation)
+        current.dependents = current.dependents.filter((one) => !added.includes(one))
+        current.interface = before
+      }
+      current.interface = next.interface
+      if (isTrial) return await this.#execution.undone(operation, () => start().finally(discard))
+      await start()
+      const own = added.find(({ version }) => version === current.version)
+      current.renumber(next.version, own)
+      this.#links = [...this.#links.slice(0, -1), ...added, current]
+      for (const link of added.toReversed()) link.findRelease(this.#links)
     })
   }
 

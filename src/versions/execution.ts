@@ -86,6 +86,14 @@ export class Execution {
     return result
   }
 
+  /** Runs `code` in a new savepoint, which is always rolled back. */
+  async undone(operation: Operation, code: () => Promise<void>): Promise<void> {
+    const finished = new Error('the trial has finished')
+    await this.undoable(operation, () => code().then(() => Promise.reject(finished))).catch((error: unknown) => {
+      if (error !== finished) throw error
+    })
+  }
+
   /** Offers a mutator to the interceptors before it runs, and collects the writes that they request. */
   async #offer(link: Link, method: string, args: Value[], caller: Caller): Promise<Offered[]> {
     const offered: Offered[] = []

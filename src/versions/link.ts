@@ -36,10 +36,10 @@ export interface LinkInit {
  * class and its connections to the adjacent links. Locking and transactions are handled by `Chain` and `Execution`.
  */
 export class Link {
-  readonly version: number
+  version: number
   readonly className: string
   readonly role: LinkRole
-  readonly interface: Interface
+  interface: Interface
   readonly intercepts: ReadonlySet<string>
   readonly space: KeyValueStore
   /** The adjacent link in the direction of the current object, or null for the current object itself. */
@@ -48,7 +48,7 @@ export class Link {
   earlier: readonly number[]
   /** The started links that use this link as their delegate. There is at most one past and one future dependent. */
   dependents: Link[] = []
-  readonly #init: LinkInit
+  #init: LinkInit
   instance: HostedSimulation | null = null
   /** A link that runs the same code and is closer to the current object. If it is set, it serves the callers of this link's version. */
   #sameCodeLink: Link | undefined
@@ -108,6 +108,17 @@ export class Link {
       (one) => one.role !== 'future' && one.version > this.version && one.#hasSameCodeAs(this)
     )
     this.#sameCodeLink = found?.serving
+  }
+
+  /**
+   * Makes the current object the link of a later version that has the same code.
+   * @param own the new link of the version that it has had until now
+   */
+  renumber(version: number, own: Link | undefined): void {
+    this.#init = { ...this.#init, sameAs: [this.version, ...(this.#init.sameAs ?? [])] }
+    this.version = version
+    // An HTTP service recognizes such versions in its own code, but the instance is older than the version.
+    if (own !== undefined && HTTP_METHOD in own.interface.methods) own.#sameCodeLink = this
   }
 
   /** The link that executes the calls for this version. */

@@ -79,7 +79,7 @@ describe('the pages on roll-outs and incidents', function () {
     await run(cell(RELEASING, 'resume'))
     await run(wait!)
     assert.match(await run(undo, 2), /is itself a rollback/)
-    await follow('Ship a corrected version after a rollback')
+    await follow('Ship a corrected version')
     await follow('Retire an old version')
     await assertServed(2)
   })

@@ -5,6 +5,7 @@ import { type LoadedEntry, splitBundle } from '../pack/former-code.ts'
 import { type Packed, type PackOptions, pack } from '../pack/pack.ts'
 import { packWithRollback } from '../pack/pack-rollback.ts'
 import { gatherPieces } from './packed-release.ts'
+import { listSameApi } from './release-adapters.ts'
 import type { FleetUpgrades } from './release-history.ts'
 import type { Release } from './release-plan.ts'
 
@@ -13,7 +14,7 @@ export interface ReleasePacking extends Pick<PackOptions, 'fleet' | 'out' | 'exp
 }
 
 export async function packRelease(
-  { service, definition, contents, record, previous }: Release,
+  { service, definition, contents, record, texts, restored, faulty }: Release,
   { chain, rivals, status }: FleetUpgrades,
   { hasRollback, ...target }: ReleasePacking
 ): Promise<Packed & { rollback: boolean }> {
@@ -29,6 +30,7 @@ export async function packRelease(
     given: {
       definition: { ...definition, programs },
       directory: service.directory,
+      texts,
       files: new Map([[RECORD_FILE, Buffer.from(JSON.stringify(record))]])
     },
     parents: chain.map(({ envelope }) => envelope),
@@ -36,9 +38,11 @@ export async function packRelease(
     retired: status.log.findLast(({ retired }) => retired)?.version,
     isRehearsed: true
   }
-  if (previous === undefined || !hasRollback) return { ...(await pack(options)), rollback: false }
-  const bundled = await splitBundle(Buffer.concat(await gatherPieces(previous.remote, archive)))
-  const parents = options.parents.map((one): LoadedEntry => (one === previous.entry ? { ...one, bundled } : one))
-  const packed = await packWithRollback({ ...options, parents })
+  if (restored === undefined || !hasRollback) return { ...(await pack(options)), rollback: false }
+  const bundled = await splitBundle(Buffer.concat(await gatherPieces(restored.remote, archive)))
+  const entry: LoadedEntry = { ...restored.entry, bundled }
+  const parents = options.parents.map((one) => (one === restored.entry ? entry : one))
+  const corrected = { good: { ...restored, entry }, skipped: faulty, sameApi: listSameApi(restored, faulty) }
+  const packed = await packWithRollback({ ...options, parents, ...(faulty.length > 0 && { corrected }) })
   return { ...packed, rollback: packed.contents.some(({ path }) => path === ROLLBACK_MANIFEST) }
 }

@@ -7,7 +7,7 @@ import { text } from 'node:stream/consumers'
 import { extract as tarExtract } from 'tar-stream'
 import { z } from 'zod'
 import { Refusal } from '../../../src/errors.ts'
-import { hashSchema } from '../../../src/names.ts'
+import { hashSchema, versionSchema } from '../../../src/names.ts'
 import { tryParseJson } from '../../../src/text-decoding.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
@@ -25,7 +25,12 @@ const recordSchema = z.object({
     .nullable(),
   hasUncommitted: z.boolean(),
   /** The hash of the source of the past adapter, or null if the release has none. */
-  adapter: hashSchema.nullable()
+  adapter: hashSchema.nullable(),
+  /** The paths of the adapters in the application's directory. */
+  past: z.string().optional(),
+  future: z.string().optional(),
+  /** If the release is a correction, the number of the first faulty version. */
+  corrects: versionSchema.optional()
 })
 
 export type ReleaseRecord = z.infer<typeof recordSchema>

@@ -1,13 +1,13 @@
-/** What the fleet already has of a service: the versions that a release follows or replaces, and the commits that they came from. */
+/** What the fleet already has of a service: the versions that a release follows, and the commits that they came from. */
 import { Refusal } from '../../../src/errors.ts'
 import { advise, option, step, system, upstart } from '../../../src/remedy.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
+import { isTranslating } from '../../../src/upgrade/application.ts'
 import type { ClassUpgrade, Manifest } from '../../../src/upgrade/manifest.ts'
 import { findServer } from '../../../src/upgrade/server.ts'
 import { isGone } from '../../operator/peer-status.ts'
-import { listRehearsals } from '../../operator/rehearsal-status.ts'
 import type { Status } from '../../operator/status.ts'
-import { findOpenAbort, hasFailed, needsReplacement, replaceVersion } from '../../operator/version-remedies.ts'
+import { findOpenAbort } from '../../operator/version-remedies.ts'
 import { isProgram } from '../pack/former-code.ts'
 import { findRestored } from '../pack/restored-class.ts'
 import { isPlainService } from '../pack/rollback-plan.ts'
@@ -32,7 +32,7 @@ export interface ServiceVersion {
   remote: RemoteUpgrade
 }
 
-export const hasAdapter = ({ upgrade: { past } }: ServiceVersion): boolean => past !== null && past !== 'subtype'
+export const hasAdapter = ({ upgrade }: ServiceVersion): boolean => isTranslating(upgrade)
 
 function listVersions(upgrades: readonly RemoteUpgrade[], name: string): ServiceVersion[] {
   return upgrades.flatMap((remote) => {
@@ -46,15 +46,22 @@ export class ReleaseHistory {
   readonly fleet: FleetUpgrades
   /** Oldest first. */
   readonly versions: readonly ServiceVersion[]
+  /** The entries of those versions. */
+  readonly entries: readonly Envelope<Manifest>[]
+  /** The versions on the other branches of an unresolved fork. */
+  readonly rivals: readonly ServiceVersion[]
+  /** The hashes of the entries that have been replaced. */
+  readonly replaced: ReadonlySet<string>
   /** The name that the service has across all of its versions. */
   readonly object: string
-  readonly #name: string
 
   /** @throws Refusal if the fleet has a service of that name that a service file cannot continue */
   constructor(fleet: FleetUpgrades, name: string) {
     this.fleet = fleet
-    this.#name = name
     this.versions = listVersions(fleet.chain, name)
+    this.entries = this.versions.map(({ entry }) => entry)
+    this.rivals = listVersions(fleet.rivals, name)
+    this.replaced = new Set(fleet.chain.flatMap(({ envelope }) => envelope.content.replaces ?? []))
     this.object =
       fleet.status.log.flatMap(({ classes }) => classes).findLast((one) => one.name === name)?.object ?? name
     const { upgrade } = this.newest ?? {}
@@ -71,8 +78,7 @@ export class ReleaseHistory {
 
   /** Returns the version whose code a rollback has restored. Any other version is its own origin. */
   originOf(one: ServiceVersion): ServiceVersion {
-    const entries = this.versions.map(({ entry }) => entry)
-    const restored = findRestored(one, entries)
+    const restored = findRestored(one, this.entries)
     return restored === undefined ? one : this.originOf(this.versions.find(({ entry }) => entry === restored.entry)!)
   }
 
@@ -81,13 +87,8 @@ export class ReleaseHistory {
     return await readRecord(this.originOf(one).remote)
   }
 
-  /** Returns the version that the newest version has rolled back, if it is a rollback. */
-  findUndone(): ServiceVersion | undefined {
-    const { newest } = this
-    return newest !== undefined && this.originOf(newest) !== newest ? this.versions.at(-2) : undefined
-  }
-
-  #isInstalled({ version }: ServiceVersion): boolean {
+  /** Whether some peer runs this version or a later one. */
+  isInstalled({ version }: ServiceVersion): boolean {
     return this.fleet.status.peers.some((peer) => !isGone(peer) && (peer.objects[this.object]?.version ?? 0) >= version)
   }
 
@@ -98,81 +99,23 @@ export class ReleaseHistory {
   }
 
   /**
-   * Returns the upgrades that the next release has to replace in order to reach the peers.
-   * @throws Refusal if the operator has to deal with an earlier version first
-   */
-  async listReplaced(): Promise<Envelope<Manifest>[]> {
-    const { status, chain, rivals, firstFaulty } = this.fleet
-    this.#refuseHalted()
-    if (firstFaulty === undefined) return []
-    const replaced = [...chain.slice(firstFaulty - 1), ...rivals]
-    for (const one of replaced) {
-      const [own] = listVersions([one], this.#name)
-      const isOwn = own !== undefined && one.envelope.content.classes.length === 1
-      // Only the application's own tool converts the data of any earlier version. A hand-written migration must not be skipped.
-      const isSkippable = isOwn && (own.upgrade.transform === null || (await this.recordOf(own)) !== undefined)
-      if (isSkippable) continue
-      const why = isOwn ? 'a hand-written migration' : 'another service'
-      throw new Refusal(
-        'StaleParent',
-        `version ${firstFaulty} has to be replaced, and a service file cannot do that, because version ${one.envelope.content.version} contains ${why}`,
-        { fix: [replaceVersion(status, firstFaulty, null)] }
-      )
-    }
-    return replaced.map(({ envelope }) => envelope)
-  }
-
-  /** A release would wait behind a version that has stopped on its way. After a rollback, it has a canary and a rollback of its own. */
-  #refuseHalted(): void {
-    const { status, firstFaulty } = this.fleet
-    const logged = status.log.find(({ hash }) => hash === this.newest?.entry.hash)
-    if (logged === undefined || this.isBarred || !needsReplacement(status, logged)) return
-    const { version } = logged
-    const isRehearsalHalted = listRehearsals(status, version).some(({ result }) => result.level !== undefined)
-    const isHalted = isRehearsalHalted || status.halts?.some((one) => one.version === version) === true
-    if (!isHalted && !hasFailed(status, logged)) return
-    const canUndo = logged.rollback === true && logged.replaces.length === 0
-    if (!canUndo && firstFaulty !== undefined) return
-    const leave = canUndo
-      ? step('roll it back', upstart`undo ${this.#name}`)
-      : step('stop it', upstart`abort ${version}`)
-    throw new Refusal(
-      'StaleParent',
-      `the roll-out of version ${version} has stopped, and a new release would wait behind it`,
-      {
-        fix: [option(canUndo ? 'roll-back' : 'abort', null, leave, step('deploy again', upstart`deploy`))]
-      }
-    )
-  }
-
-  /** Lists the entries other than the newest from which a peer may have to reach a replacement (SPEC R2). */
-  listHeld(replaced: readonly Envelope<Manifest>[]): string[] {
-    const gone = new Set([
-      ...replaced.map(({ hash }) => hash),
-      ...this.fleet.chain.flatMap(({ envelope }) => envelope.content.replaces ?? [])
-    ])
-    const standing = this.versions.findLastIndex(({ entry }) => !gone.has(entry.hash))
-    const held = [...this.versions.slice(Math.max(0, standing), -1), ...listVersions(this.fleet.rivals, this.#name)]
-    const ways = this.versions.slice(standing + 1).flatMap(({ upgrade }) => upgrade.ways ?? [])
-    return [...new Set([...held.map(({ entry }) => entry.hash), ...ways.map(({ entry }) => entry)])]
-  }
-
-  /**
    * Checks that a release takes back nobody's work (SPEC U33).
+   * @param faulty the versions that it corrects, whose commits may be dropped as long as no peer runs them
    * @returns notes on what could not be checked, or on what a forced release does
    * @throws Refusal StaleParent if the commit does not descend from the running one, unless that is forced
    */
   async checkAncestry(
     contents: ReleaseContents,
-    replaced: readonly Envelope<Manifest>[],
+    faulty: readonly ServiceVersion[],
     isForced: boolean
   ): Promise<string[]> {
-    const { status, rivals } = this.fleet
+    const { status } = this.fleet
+    const isRunning = ({ version }: ServiceVersion): boolean =>
+      status.peers.some((peer) => !isGone(peer) && peer.objects[this.object]?.version === version)
     // The branches of a fork are the work of colleagues too, whether or not a peer has installed them.
-    const isKept = (one: ServiceVersion): boolean =>
-      status.fork.length > 0 || !replaced.includes(one.entry) || this.#isInstalled(one)
+    const isKept = (one: ServiceVersion): boolean => status.fork.length > 0 || !faulty.includes(one) || isRunning(one)
     const notes: string[] = []
-    for (const one of [...this.versions.filter(isKept).slice(-1), ...listVersions(rivals, this.#name)])
+    for (const one of [...this.versions.filter(isKept).slice(-1), ...this.rivals])
       notes.push(...(await this.#checkDescent(contents, one, isForced)))
     return notes
   }
@@ -215,7 +158,7 @@ export class ReleaseHistory {
   async #warnOfAdapters(checkout: NonNullable<ReleaseContents['checkout']>): Promise<string[]> {
     const last = this.versions.findLast((one) => hasAdapter(one) && this.originOf(one) === one)
     const commit = last && (await this.recordOf(last))?.commit
-    const isUndone = this.versions.some(({ entry }) => entry.content.replaces?.includes(last?.entry.hash ?? ''))
+    const isUndone = this.replaced.has(last?.entry.hash ?? '')
     if (commit == null || isUndone || (await checkout.compareWith(commit)) === 'descends') return []
     return [
       `the adapter of version ${last!.version} still translates the requests of older clients for the API of ${shortCommit(commit)}, which this release may not have`

@@ -120,9 +120,9 @@ export function checkPeerReleases({ peers }: ReleaseHosts): void {
 export function scheduleRelease(
   { schedule: written }: ServiceSettings,
   { labels }: ReleaseHosts,
-  kind: 'first' | 'next' | 'replacement'
+  kind: 'first' | 'next'
 ): Schedule {
-  const usual = defaultSchedule(kind === 'replacement')
+  const usual = defaultSchedule()
   // A single instance has no canaries, and no other instance that would have to stay up.
   const defaults: Schedule =
     labels === undefined

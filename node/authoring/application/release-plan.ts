@@ -1,36 +1,31 @@
 /**
- * Turns a service file and the contents of its directory into the definition of the fleet's next version (SPEC U30 to U33). The
+ * Turns a service file and the contents of its directory into the definition of the fleet's next version (SPEC U30 to U34). The
  * definition is what an `upgrade.ts` would export, and `pack` builds it in the same way.
  */
 import { hash } from 'node:crypto'
-import { readFile } from 'node:fs/promises'
-import { extname, join, relative, resolve } from 'node:path'
+import { extname, join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import type { Schedule } from '../../../src/schedule/schedule.ts'
-import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import {
   defineUpgrade,
   type LaterUpgrade,
-  type ModulePath,
   type ObjectCommand,
   type UpgradeDefinition
 } from '../../../src/upgrade/define.ts'
-import type { Manifest } from '../../../src/upgrade/manifest.ts'
-import { unreadable } from '../../os/system-errors.ts'
-import { isFile, isInside } from '../pack/file-trees.ts'
+import { isFile } from '../pack/file-trees.ts'
 import { toCommandWords } from '../scaffold/service-scaffold.ts'
 import type { BuildOutput } from './build-command.ts'
 import { checkNativeCode } from './native-code.ts'
 import type { ReleaseRecord } from './packed-release.ts'
+import { type AdapterOptions, type AdapterPlan, planAdapters, readAdapters } from './release-adapters.ts'
 import { buildContents, type ReleaseContents } from './release-contents.ts'
-import { type FleetUpgrades, hasAdapter, ReleaseHistory, type ServiceVersion } from './release-history.ts'
+import { type Correction, describeCorrection, findCorrection } from './release-correction.ts'
+import { type FleetUpgrades, ReleaseHistory, type ServiceVersion } from './release-history.ts'
 import { checkPeerReleases, chooseHosts, listArchitectures, scheduleRelease } from './release-hosts.ts'
 import type { ServiceFile } from './service-file.ts'
 
-/** What applies to one release only. The paths are relative to the working directory. */
-export interface ReleaseOptions {
-  past?: string | undefined
-  future?: string | undefined
+/** What applies to one release only. */
+export interface ReleaseOptions extends AdapterOptions {
   /** Whether the commit need not descend from the running one. */
   force?: boolean | undefined
   /** False turns off `strict` of the service file. */
@@ -46,8 +41,14 @@ export interface Release {
   definition: UpgradeDefinition
   contents: ReleaseContents
   record: ReleaseRecord
-  /** The version that the release follows, whose code its rollback needs. */
+  /** The sources of the modules that are generated around the adapters. */
+  texts: Record<string, string>
+  /** The version that the release follows. */
   previous: ServiceVersion | undefined
+  /** The version whose code the rollback restores. */
+  restored: ServiceVersion | undefined
+  /** The faulty versions between that version and the release. */
+  faulty: readonly ServiceVersion[]
   notes: string[]
 }
 
@@ -84,39 +85,6 @@ function describeProgram({ settings, directory }: ServiceFile, strict: boolean):
   }
 }
 
-interface Adapter {
-  module: ModulePath
-  sha256: string
-}
-
-async function readAdapter({ directory }: ServiceFile, flag: string, path: string): Promise<Adapter> {
-  const source = await readFile(path).catch(unreadable(path, `pass the module of the adapter as ${flag}`))
-  if (!isInside(directory, resolve(path)))
-    throw new Refusal('Usage', `${flag} ${path}: the adapter is outside of the application's directory`, {
-      fix: `move it into ${directory}`
-    })
-  return { module: `./${relative(directory, resolve(path))}`, sha256: hash('sha256', source) }
-}
-
-async function readAdapters(service: ServiceFile, { past, future }: ReleaseOptions, history: ReleaseHistory) {
-  if (past === undefined && future !== undefined)
-    throw new Refusal(
-      'Usage',
-      '--future serves the new clients of a breaking change, whose old clients need an adapter too',
-      {
-        fix: 'add --past FILE'
-      }
-    )
-  if (past !== undefined && history.newest === undefined)
-    throw new Refusal('Usage', `the fleet has no version of ${service.settings.name}, so there are no older clients`, {
-      fix: 'omit --past and --future'
-    })
-  return {
-    past: past === undefined ? undefined : await readAdapter(service, '--past', past),
-    future: future === undefined ? undefined : await readAdapter(service, '--future', future)
-  }
-}
-
 /**
  * Whether the newest version of the service already has the contents of a release.
  * @throws Refusal if that version has the same adapter, which would then translate each request twice
@@ -127,38 +95,20 @@ async function isRunning({ contents, adapter }: ReleaseRecord, history: ReleaseH
   const running = await history.recordOf(newest)
   const hasAdapterToo = adapter !== null && adapter === running?.adapter
   if (contents === running?.contents) return adapter === null || hasAdapterToo
-  if (!hasAdapterToo) return false
-  // If that version has halted, the operator has to hear of that instead.
-  await history.listReplaced()
+  if (!hasAdapterToo || (await findCorrection(history)) !== undefined) return false
   const { version } = history.originOf(newest)
   throw new Refusal('Usage', `version ${version} has already shipped this adapter, which later releases keep`, {
     fix: 'omit --past and --future'
   })
 }
 
-/** A release that brings back a breaking change takes over the clients that had moved to the version that was rolled back. */
-function describeReturn(history: ReleaseHistory, past: Adapter | undefined): { again?: number; notes: string[] } {
-  const undone = history.findUndone()
-  if (undone === undefined || !hasAdapter(undone)) return { notes: [] }
-  if (past !== undefined) return { again: undone.version, notes: [] }
-  return {
-    notes: [
-      `version ${undone.version} had an adapter and was rolled back. If this release has the same breaking change, its old clients will fail without --past`
-    ]
-  }
-}
+type Modules = Pick<AdapterPlan, 'past' | 'future' | 'again'>
 
 /** Returns the fields that every version of the service has. */
 function describeClass(service: ServiceFile, schedule: Schedule, options: ReleaseOptions) {
   const { needs, strict } = service.settings
   const object = describeProgram(service, strict && options.strict !== false)
   return { object, schedule, ...(needs !== undefined && { needs }) }
-}
-
-function describeReplaced(replaced: readonly Envelope<Manifest>[]): string[] {
-  if (replaced.length === 0) return []
-  const named = replaced.map(({ content }) => `version ${content.version} (${content.description})`)
-  return [`this release replaces ${named.join(' and ')}, so no canary goes first`]
 }
 
 /**
@@ -175,40 +125,49 @@ export async function planRelease(
   const history = new ReleaseHistory(fleet, settings.name)
   const hosts = chooseHosts(service, fleet.status.peers, history.object, options.defaultPeer)
   checkPeerReleases(hosts)
-  const { past, future } = await readAdapters(service, options, history)
+  const given = await readAdapters(service, options, history)
   const contents = await buildContents(service, output)
   const record: ReleaseRecord = {
     contents: hash('sha256', JSON.stringify([contents.sha256, settings, hosts.labels ?? null])),
     commit: contents.commit?.hash ?? null,
     hasUncommitted: contents.hasUncommitted,
-    adapter: past?.sha256 ?? null
+    adapter: given?.sha256 ?? null
   }
   const previous = history.newest
-  const define = (version: number, replaced: readonly Envelope<Manifest>[], again?: number): UpgradeDefinition => {
+  const define = (version: number, { past, future, again }: Modules, correction?: Correction): UpgradeDefinition => {
     const isFirst = previous === undefined || version === history.versions[0]!.version
-    const kind = isFirst ? 'first' : replaced.length > 0 ? 'replacement' : 'next'
-    const succession = {
-      past: past?.module ?? 'subtype',
-      future: future?.module,
-      rehearse: settings.rehearse,
-      ways: kind === 'next' ? undefined : Object.fromEntries(history.listHeld(replaced).map((one) => [one, null]))
-    }
-    const own = describeClass(service, scheduleRelease(settings, hosts, kind), options)
+    const replaces = correction?.replaced.map((one) => one.hash) ?? []
+    const ways = replaces.length === 0 ? undefined : Object.fromEntries(correction!.ways.map((one) => [one, null]))
+    const succession = { past, future, rehearse: settings.rehearse, ways }
+    const own = describeClass(service, scheduleRelease(settings, hosts, isFirst ? 'first' : 'next'), options)
     const classes = { [settings.name]: { ...own, ...(isFirst ? { new: true } : succession) } }
-    const replaces = replaced.map((one) => one.hash)
     return defineUpgrade({ version, description: contents.description, replaces, again, classes } as LaterUpgrade)
   }
-  const release = { service, contents, record, previous }
-  if (await isRunning(record, history))
-    return { ...release, isUnchanged: true, definition: define(previous!.version, []), notes: [] }
-  const replaced = await history.listReplaced()
-  const ancestry = await history.checkAncestry(contents, replaced, options.force === true)
+  const release = { service, contents, record, previous, restored: previous, faulty: [], texts: {}, notes: [] }
+  if (await isRunning(record, history)) {
+    const definition = define(previous!.version, { past: given?.past ?? 'subtype', future: given?.future })
+    return { ...release, isUnchanged: true, definition }
+  }
+  const correction = await findCorrection(history)
+  const faulty = correction?.faulty ?? []
+  const ancestry = await history.checkAncestry(contents, faulty, options.force === true)
   checkNativeCode(contents.files, listArchitectures(hosts))
-  const { again, notes } = describeReturn(history, past)
+  const { own, texts, notes, ...modules } = await planAdapters(service, given, history, correction)
+  const corrected = correction === undefined ? [] : describeCorrection(history, correction)
   return {
     ...release,
     isUnchanged: false,
-    definition: define(fleet.chain.length + 1, replaced, again),
-    notes: [...contents.notes, ...ancestry, ...notes, ...describeReplaced(replaced)]
+    definition: define(fleet.chain.length + 1, modules, correction),
+    record: {
+      ...record,
+      adapter: own?.sha256 ?? null,
+      past: own?.past,
+      future: own?.future,
+      corrects: faulty[0]?.version
+    },
+    restored: correction === undefined ? previous : correction.good,
+    faulty,
+    texts,
+    notes: [...corrected, ...contents.notes, ...ancestry, ...notes]
   }
 }

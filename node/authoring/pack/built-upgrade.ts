@@ -75,17 +75,19 @@ export type ClassesBefore = ReadonlyMap<string, ClassInForce>
  * Builds all modules of an upgrade.
  * @param files the upgrade files of earlier versions
  * @param retired the newest retired version. It and all older versions are no longer served.
+ * @param generated the sources of modules that the caller has generated
  */
 export async function buildUpgrade(
   definition: UpgradeDefinition,
   directory: string,
   before: ClassesBefore,
   files: readonly string[] = [],
-  retired = 0
+  retired = 0,
+  generated: Readonly<Record<string, string>> = {}
 ): Promise<BuiltUpgrade> {
   const { classes } = definition
   const earlier = await earlierVersions(definition, before, files)
-  const texts = linkedTexts(definition, before, earlier)
+  const texts = { ...linkedTexts(definition, before, earlier), ...generated }
   const formNotes = await addFormKeys(texts, definition, directory, before, files)
   const modules = modulesOf(classes)
   const beside = new Set(classes.flatMap(({ application, object }) => (application === undefined ? [] : [object])))

@@ -5,7 +5,7 @@
  */
 import { isDeepStrictEqual } from 'node:util'
 import { defaultSchedule } from '../../../src/schedule/dsl.ts'
-import { isRelease, restoringModule } from '../../../src/upgrade/application.ts'
+import { isRelease, isTranslating, restoringModule, supersedingModule } from '../../../src/upgrade/application.ts'
 import type { ClassDefinition, UpgradeDefinition } from '../../../src/upgrade/define.ts'
 import type { ClassUpgrade, Interface } from '../../../src/upgrade/manifest.ts'
 import type { Needs } from '../../../src/upgrade/permissions.ts'
@@ -18,7 +18,7 @@ import { copyModule, linkedObjectText, linkedTransformText } from './derived.ts'
 import { PASSING_PAST } from './earlier-versions.ts'
 import { type ClassInForce, collectModuleFiles, formerCode, isProgram } from './former-code.ts'
 import { FORWARDING_PAST, forwardingText } from './old-clients.ts'
-import { isPlainService, type RollbackPlan } from './rollback-plan.ts'
+import { type ClassRollback, isPlainService, type RollbackPlan } from './rollback-plan.ts'
 import { isService, releasesOf, sharedServiceText, sharedSimulationText } from './same-release.ts'
 
 export interface DerivedRollback {
@@ -27,9 +27,7 @@ export interface DerivedRollback {
 }
 
 /** A class that the upgrade changes, with the inputs for its rollback. */
-interface ChangedClass {
-  upgrade: ClassUpgrade
-  replaced: ClassInForce
+interface ChangedClass extends ClassRollback {
   /** The path by which the generated modules import the previous version's object. */
   former: string
   built: BuiltUpgrade
@@ -55,14 +53,16 @@ export async function deriveRollback(
 ): Promise<DerivedRollback> {
   const parts: Parts = { texts: {}, copied: new Map() }
   const classes: ClassDefinition[] = []
-  for (const { upgrade, replaced, isServer } of planned) {
+  for (const one of planned) {
+    const { upgrade, replaced, isServer } = one
     const { to: from, object } = replaced.upgrade
     const formed = isServer ? undefined : built.former.get(from)
     const former = copyModule(`${from}.former`, object, formed ?? (await formerCode(replaced, paths)), parts.copied)
     const define = isServer ? rollBackServer : formed === undefined ? rollBackWithSwappedAdapters : rollBackWithForm
-    const defined = define({ upgrade, replaced, former, built, undo: built.undo.get(upgrade.to) }, parts)
+    const changed = { ...one, former, built, undo: built.undo.get(upgrade.to) }
+    const defined = define(changed, parts)
     const newer = built.classes.find(({ to }) => to === upgrade.to)!
-    if (newer.application !== undefined) classes.push(rollBackApplication(defined, newer, former, upgrade, parts))
+    if (newer.application !== undefined) classes.push(rollBackApplication(defined, newer, changed, parts))
     else classes.push({ ...defined, ways: [...defined.ways, ...reuseWays(upgrade, built, parts)] })
   }
   const definition: UpgradeDefinition = { version, description, replaces: [undone], classes, programs: {} }
@@ -78,8 +78,7 @@ export async function deriveRollback(
 function rollBackApplication(
   defined: ClassDefinition,
   { application, environment }: ClassDefinition,
-  former: string,
-  { needs, ways = [] }: ClassUpgrade,
+  { former, upgrade, replaced, skipped = [] }: ChangedClass,
   { texts, copied }: Parts
 ): ClassDefinition {
   const hasRevert = application!.revert !== undefined
@@ -90,14 +89,17 @@ function rollBackApplication(
   const older = archive === undefined ? 'undefined' : `[import.meta.dirname, ${JSON.stringify(archive)}]`
   texts[transform] = `import Former from '${former}'
 import { rollbackTo } from 'upstart-peer/application'
-export default rollbackTo(Former, ${JSON.stringify({ application, environment })}, ${older})
+export default rollbackTo(Former, ${JSON.stringify({ application, environment })}, ${older}, ${replaced.entry.content.version})
 `
+  // Where the faulty version is not an application, the restored code installs itself over it when it starts.
+  const ways = new Map<string, string | null>((upgrade.ways ?? []).map(({ entry }) => [entry, null]))
+  for (const one of skipped) ways.set(one.entry.hash, isRelease(one.upgrade) ? transform : null)
+  for (const way of defined.ways) ways.set(way.from, way.transform)
   return {
     ...defined,
     transform,
-    // On a peer that skips this version, the restored code installs itself over the faulty version when it starts.
-    ways: [...defined.ways, ...ways.map(({ entry }) => ({ from: entry, transform: null }))],
-    needs: hasRevert ? bothNeeds(defined.needs ?? undefined, needs) : defined.needs
+    ways: [...ways].map(([from, module]) => ({ from, transform: module })),
+    needs: hasRevert ? bothNeeds(defined.needs ?? undefined, upgrade.needs) : defined.needs
   }
 }
 
@@ -219,13 +221,15 @@ const commonFields = ({ from, to }: ClassUpgrade, { upgrade }: ClassInForce) => 
 
 /** Defines the rollback of a class or program with hand-written simulation objects. The future and past simulation objects swap roles. */
 function rollBackWithSwappedAdapters(changed: ChangedClass, parts: Parts): ClassDefinition {
-  const { upgrade, replaced, former, undo } = changed
+  const { upgrade, replaced, former, undo, sameApi } = changed
   const { from } = upgrade
   const { texts } = parts
   const old = replaced.upgrade
   const since = replaced.entry.content.version
   const object = moduleOfRelease(from!, since, isProgram(old) ? 'object' : 'class')
-  texts[object] = isService(old.interface) ? sharedServiceText(former, [since]) : linkedObjectText(former, [since])
+  texts[object] = isService(old.interface)
+    ? sharedServiceText(former, sameApi ?? [since])
+    : linkedObjectText(former, [since])
   return {
     ...commonFields(upgrade, replaced),
     object,
@@ -289,15 +293,18 @@ function generatePast({ upgrade, replaced, built }: ChangedClass, { texts, copie
         ? again(module)
         : sharedSimulationText(module, [built.again])
   if (future !== null) {
-    texts[name] = served(
-      copyModule(`${to}.future`, future.module, collectModuleFiles(future.module, built.modules), copied)
-    )
+    const module = copyModule(`${to}.future`, future.module, collectModuleFiles(future.module, built.modules), copied)
+    // The future adapter of a correction translates nothing, and exports the author's adapter under a name.
+    const isSuperseding = `./${future.module}` === supersedingModule(to, 'future')
+    const written = `./${from}.written.js`
+    if (isSuperseding) texts[written] = `export { Future as default } from '${module}'\n`
+    texts[name] = served(isSuperseding ? written : module)
     return name
   }
   const passing = `./${from}.passing.js`
-  const methods = past === 'subtype' ? replaced.upgrade.interface.methods : {}
-  texts[passing] =
-    past !== 'subtype' && isPlainService(own) ? AWAY : passingText(to, withoutFormMethods(own.methods), methods)
+  const keepsApi = past !== null && !isTranslating(upgrade)
+  const methods = keepsApi ? replaced.upgrade.interface.methods : {}
+  texts[passing] = !keepsApi && isPlainService(own) ? AWAY : passingText(to, withoutFormMethods(own.methods), methods)
   texts[name] = served(passing)
   return name
 }

@@ -1,26 +1,23 @@
 /** Compatibility with code that earlier releases packed (SPEC J3). */
 import { posix } from 'node:path'
-import type { Envelope } from '../../../src/trust/signed-metadata.ts'
-import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { readEntry } from '../../bundles/upgrade-file.ts'
 import { hasRootMark, withoutRootMark } from '../../host-protocol/root-mark.ts'
 import { modulesOf } from './author-modules.ts'
 import { bundledPath } from './build.ts'
 import type { BuiltUpgrade } from './built-upgrade.ts'
-import { type ClassInForce, classesInForce, formerCode } from './former-code.ts'
+import { type ClassInForce, formerCode } from './former-code.ts'
 
 /**
  * Makes a rollback run on a writable root file system if the version that it restores did (SPEC H9). Otherwise the rollback of
  * a service that writes outside of its state would not start. The same applies if the restored code is not available here.
- * @param parents the entries before the undone upgrade
- * @param files their upgrade files
+ * @param before the versions that the rollback restores
+ * @param files the upgrade files of earlier versions
  */
 export async function keepWritableRoots(
   { classes, modules }: BuiltUpgrade,
-  parents: readonly Envelope<Manifest>[],
+  before: ReadonlyMap<string, ClassInForce>,
   files: readonly string[]
 ): Promise<void> {
-  const before = classesInForce(parents)
   for (const one of classes) {
     const restored = before.get(one.to)
     // A derived rollback already contains the restored module, so the earlier bundle need not be unpacked again.

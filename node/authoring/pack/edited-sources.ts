@@ -61,10 +61,17 @@ async function editedIn(directory: string, entry: Parent): Promise<string[]> {
   for (const { to, object } of definition.classes) {
     const upgrade = entry.content.classes.find((one) => one.to === to && one.object === bundledPath(object))
     if (upgrade === undefined || definition.programs[object] !== undefined) continue
-    const packed = sourceParts(decoded((await formerCode({ upgrade, entry }, [entry.path])).get(upgrade.object)))
-    const present = sourceParts(decoded((await buildModules(directory, [object])).get(upgrade.object)))
-    for (const [file, code] of present)
-      if (packed.has(file) && comparable(code) !== comparable(packed.get(file)!)) edited.add(file)
+    const packed = (await formerCode({ upgrade, entry }, [entry.path])).get(upgrade.object)
+    for (const file of await listEditedFiles(directory, object, packed)) edited.add(file)
   }
   return [...edited]
+}
+
+/** Returns the source files of a module whose built code differs from their code in the packed module. */
+export async function listEditedFiles(directory: string, module: string, packed: Uint8Array | undefined) {
+  const before = sourceParts(decoded(packed))
+  const present = sourceParts(decoded((await buildModules(resolve(directory), [module])).get(bundledPath(module))))
+  return [...present]
+    .filter(([file, code]) => before.has(file) && comparable(code) !== comparable(before.get(file)!))
+    .map(([file]) => file)
 }

@@ -28,6 +28,7 @@ import {
   findMissingPart,
   finishRollback,
   forbidsRollback,
+  planCorrectionRollback,
   planRollback,
   type RollbackPlan
 } from './rollback-plan.ts'
@@ -122,9 +123,15 @@ async function packWithDerived(options: PackOptions): Promise<Packed> {
     ...options,
     beside: async (upgrade, built) => {
       const { classes, replaces, version } = upgrade.content
-      const { files = [], parents } = options
-      const plan = planRollback(upgrade.content, classesInForce(parents))
-      const isDerivable = replaces === undefined || plan.classes.every((one) => canRestoreReplaced(one, built, parents))
+      const { files = [], parents, corrected } = options
+      const plan =
+        corrected === undefined
+          ? planRollback(upgrade.content, classesInForce(parents))
+          : planCorrectionRollback(upgrade.content, corrected)
+      const isDerivable =
+        replaces === undefined ||
+        corrected !== undefined ||
+        plan.classes.every((one) => canRestoreReplaced(one, built, parents))
       const hasCode = files.length > 0 || plan.classes.every(({ replaced }) => replaced.entry.bundled !== undefined)
       if (!isDerivable || !hasCode || plan.classes.length === 0) return new Map()
       if (forbidsRollback(classes)) {
@@ -156,7 +163,8 @@ async function derivedFiles(
 ): Promise<ReadonlyMap<string, Uint8Array> | string> {
   try {
     const { definition, build } = await deriveRollback(plan, upgrade.hash, built, options.files ?? [])
-    const packIt = (init: PackOptions) => packBuilt({ ...init, isDerived: true }, definition, build)
+    const packIt = (init: PackOptions) =>
+      packBuilt({ ...init, isDerived: true, corrected: options.corrected }, definition, build)
     const files = await packRollback(packIt, upgrade, built, options, 'the derived rollback')
     const bytes = [...built.modules.values(), ...files.values()].reduce((sum, { length }) => sum + length, 0)
     return bytes < MAX_CONTENT_BYTES ? files : "including the previous version's code would make the bundle too large"

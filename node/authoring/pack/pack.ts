@@ -36,6 +36,7 @@ import { newPermissions } from './new-permissions.ts'
 import { buildLog, readParents, toLogEntry } from './parent-files.ts'
 import { addRehearsalSettings } from './rehearsal-settings.ts'
 import { findUndoing } from './restored-class.ts'
+import type { CorrectedVersions } from './rollback-plan.ts'
 import { addRoutingFile } from './routing-file.ts'
 import { warnAboutDetour } from './same-release.ts'
 import { adviseServer, checkServerUpgrade } from './server-checks.ts'
@@ -46,7 +47,15 @@ export interface PackOptions {
   /** The path of `upgrade.ts`, or of its directory. */
   source: string
   /** The definition, if it does not come from `source`, with the directory of its modules and further files for the bundle. */
-  given?: { definition: UpgradeDefinition; directory: string; files: ReadonlyMap<string, Uint8Array> }
+  given?: {
+    definition: UpgradeDefinition
+    directory: string
+    files: ReadonlyMap<string, Uint8Array>
+    /** The sources of the definition's generated modules. @default none */
+    texts?: Readonly<Record<string, string>>
+  }
+  /** If the upgrade is the correction of an application or its rollback, the versions that it corrects. @default none */
+  corrected?: CorrectedVersions | undefined
   /** The hash that identifies the fleet. */
   fleet: string
   /**
@@ -355,9 +364,9 @@ function readCheckFields(
  * @throws Refusal that names the faulty file and the fix
  */
 export async function pack(options: PackOptions): Promise<Packed> {
-  const { definition, directory, files } = options.given ?? (await readSource(options.source))
+  const { definition, directory, files, texts } = options.given ?? (await readSource(options.source))
   return await packBuilt(options, definition, async (before) => {
-    const built = await buildUpgrade(definition, directory, before, options.files, options.retired)
+    const built = await buildUpgrade(definition, directory, before, options.files, options.retired, texts)
     for (const [path, contents] of files) built.modules.set(path, contents)
     return built
   })
@@ -381,6 +390,12 @@ export async function draftOptions(source: string, files: readonly string[], out
 const writeWith = (path: string, entry: Uint8Array, bundle: Uint8Array): Promise<void> =>
   writeUpgradeFile(path, entry, [bundle], bundle.length)
 
+/** Returns the versions that a rollback restores, by class name. */
+const listRestored = ({ parents, corrected }: PackOptions): Map<string, ClassInForce> =>
+  corrected === undefined
+    ? classesInForce(parents.slice(0, -1))
+    : new Map([[corrected.good.upgrade.to, corrected.good]])
+
 /** Like `pack`, but the caller supplies the definition and the build step. @param build receives the classes that the upgrade replaces */
 export async function packBuilt(
   options: PackOptions,
@@ -395,7 +410,7 @@ export async function packBuilt(
     defined.flatMap(({ from }) => (from === null ? [] : [[from, classBefore(from, inForce)] as const]))
   )
   const built = await build(before)
-  if (options.isRollback === true) await keepWritableRoots(built, options.parents.slice(0, -1), options.files ?? [])
+  if (options.isRollback === true) await keepWritableRoots(built, listRestored(options), options.files ?? [])
   const { modules, files: contents, classes, declared } = built
   const upgrades = classes.map((one) => classUpgrade(one, declared, before, earlier))
   const detours = upgrades.flatMap((one) => {
@@ -404,9 +419,9 @@ export async function packBuilt(
   })
   const warnings = classes.flatMap((one, at) => checkInterfaces(one, upgrades[at]!, version, built, inForce))
   if (options.isRollback !== true) addRehearsalSettings(built, upgrades, options.isRehearsed === true)
-  const restored = classesInForce(options.isDerived === true ? options.parents.slice(0, -1) : [])
+  const restored = options.isDerived === true ? listRestored(options) : new Map<string, ClassInForce>()
   await addRoutingFile(built, upgrades, restored, options.files ?? [])
-  // A derived rollback has the code of the version before its parent.
+  // A derived rollback has the code of the version that it restores.
   const formerTable = (restored.get(upgrades[0]!.to) ?? [...before.values()][0])?.entry.content.bundle
   // Hashing a large bundle takes long, and a derived rollback needs no more than some hash for the upgrade that it replaces.
   let bundle = await createArchive(options.beside !== undefined && options.readsDraft !== true ? new Map() : modules)

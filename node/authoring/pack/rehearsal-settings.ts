@@ -1,5 +1,6 @@
 /** Adds the settings for rehearsals to a bundle (SPEC Q20). */
 import { Refusal } from '../../../src/errors.ts'
+import { isTranslating } from '../../../src/upgrade/application.ts'
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
 import { findServer } from '../../../src/upgrade/server.ts'
 import {
@@ -21,7 +22,7 @@ export function addRehearsalSettings(
 ): void {
   const settings: Record<string, RehearsalSettings> = {}
   for (const [at, one] of built.classes.entries()) {
-    const { from, to, object, past, changes = [], loses = [], rehearse, application } = one
+    const { from, to, object, changes = [], loses = [], rehearse, application } = one
     if (from === null || findServer(upgrades[at]!) !== undefined) continue
     const { form, replicated } = built.declared.get(object)!.statics
     const isNewForm = built.former.has(from)
@@ -36,7 +37,7 @@ export function addRehearsalSettings(
       settings[to].release = {
         data: application.data,
         strict: application.strict,
-        hasAdapter: past !== null && past !== 'subtype'
+        hasAdapter: isTranslating(upgrades[at]!)
       }
   }
   if (Object.keys(settings).length === 0) return

@@ -1,4 +1,5 @@
 /** Recognizes the classes of a rollback, and finds the versions whose code they restore (SPEC U12). */
+import { isRelease } from '../../../src/upgrade/application.ts'
 import { releaseOf } from '../../../src/upgrade/same-release.ts'
 import { findDowngrade } from '../../../src/upgrade/server.ts'
 import type { ClassInForce } from './former-code.ts'
@@ -8,6 +9,7 @@ export function findRestored<Entry extends ClassInForce['entry']>(
   { upgrade, entry: { content } }: ClassInForce,
   chain: readonly Entry[]
 ): (ClassInForce & { entry: Entry }) | undefined {
+  if (isRelease(upgrade)) return undefined
   const version = findDowngrade(upgrade) ?? releaseOf(upgrade.object)
   const earlier = chain.filter((one) => one.content.version < content.version)
   const entry = earlier.find((one) => one.content.version === version)

@@ -22,6 +22,17 @@ export interface ClassRollback {
   replaced: ClassInForce
   /** Whether either version is a server. If so, the rollback of the class has no simulation objects. */
   isServer: boolean
+  /** The faulty versions between the two, if the undone version is the correction of an application. */
+  skipped?: CorrectedVersions['skipped']
+  /** Those of them that have the API of the restored version, after that version itself. */
+  sameApi?: CorrectedVersions['sameApi']
+}
+
+/** What the rollback of an application's correction restores in place of the previous version (SPEC U34). */
+export interface CorrectedVersions {
+  good: ClassInForce
+  skipped: readonly ClassInForce[]
+  sameApi: readonly number[]
 }
 
 export interface RollbackPlan {
@@ -42,6 +53,18 @@ export function planRollback(
     return [{ upgrade, replaced, isServer: (findServer(upgrade) ?? findServer(replaced.upgrade)) !== undefined }]
   })
   return { version: undone.version + 1, description: describeRollback(undone.version), classes }
+}
+
+/** Plans the rollback of a correction, which goes back to the last good version. */
+export function planCorrectionRollback(
+  { version, classes }: Pick<Manifest, 'version' | 'classes'>,
+  { good, skipped, sameApi }: CorrectedVersions
+): RollbackPlan {
+  return {
+    version: version + 1,
+    description: describeRollback(skipped[0]!.entry.content.version),
+    classes: [{ upgrade: classes[0]!, replaced: good, isServer: false, skipped, sameApi }]
+  }
 }
 
 /**

@@ -104,7 +104,7 @@ export const initCommand = defineCommand<InitOptions>({
     'init shop': 'create version 1 of a service in shop/v1',
     'init shop --class Cart': "create a class named Cart, as version 1 or as the fleet's next version",
     'init shop --parent v1.upgrade': 'create version 2 from the interface and code of version 1',
-    'init shop --again 2': 'after "upstart undo", copy version 2 into a new version so that you can fix the code',
+    'init shop --again 2': 'copy the faulty version 2 into a new version so that you can fix the code',
     'init --service /srv/notes': 'create version 1 from an existing service',
     'init --server --unit redis-server.service': 'create version 1 from a server that clients connect to directly',
     'init --client lib --running': 'generate client modules in lib for programs that call the fleet through a --gateway'
@@ -163,7 +163,7 @@ export const initCommand = defineCommand<InitOptions>({
         )
         .option(
           '--again <version>',
-          'after a rollback, copy the sources of this version into a new version so that you can fix them',
+          'copy the sources of this version into a new version so that you can fix them; if a peer has installed it, roll it back first',
           wholeNumber
         )
         .option(

@@ -1,6 +1,6 @@
 /**
- * Implements `upstart init --again N`. After a rollback, it copies the sources of the rolled-back version into a new
- * version, where the author can fix them.
+ * Implements `upstart init --again N`. It copies the sources of a faulty version into a new version, where the author can fix
+ * them. The faulty version must have been rolled back, unless no peer has installed it (SPEC C38).
  */
 
 import { existsSync } from 'node:fs'
@@ -17,11 +17,17 @@ import { unwritable } from '../../os/system-errors.ts'
  * Writes the new version.
  * @param service The parent directory of all versions.
  * @param upgrades All upgrades of the fleet, in ascending order.
+ * @param isWithdrawn Whether `deploy` will send the rollback of the version, which then needs the next number.
  */
-export async function beginAgain(service: string, upgrades: readonly Envelope<Manifest>[], again: number) {
-  const undone = undoneVersion(service, upgrades, again)
+export async function beginAgain(
+  service: string,
+  upgrades: readonly Envelope<Manifest>[],
+  again: number,
+  isWithdrawn = false
+) {
+  const undone = isWithdrawn ? upgrades.at(-1)! : undoneVersion(service, upgrades, again)
   const source = join(service, `v${again}`)
-  const version = upgrades.at(-1)!.content.version + 1
+  const version = upgrades.at(-1)!.content.version + (isWithdrawn ? 2 : 1)
   const directory = join(service, `v${version}`)
   if (!existsSync(source))
     throw new Refusal('Usage', `--again ${again}: the sources of version ${again} are not in ${source}`, {
@@ -49,7 +55,11 @@ export async function beginAgain(service: string, upgrades: readonly Envelope<Ma
       `${undo} is a complete rollback written for version ${again}, so it was not copied. "upstart pack" generates the rollback of version ${version}. If the state has to be converted back, write ${relative('.', join(directory, 'undo/transform.ts'))}`
     )
   const classes = undone.content.classes.map(({ to }) => to)
-  const changed = changedSince(upgrades, undone)
+  if (isWithdrawn)
+    notes.push(
+      `no peer has installed version ${again}, so "upstart deploy" first withdraws it with version ${version - 1}`
+    )
+  const changed = isWithdrawn ? [] : changedSince(upgrades, undone)
   if (changed.length > 0)
     notes.push(
       `${changed.join(', ')} changed after the rollback: merge those changes, and update the migration and the adapters`

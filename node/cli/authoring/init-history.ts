@@ -116,7 +116,7 @@ function summarizeHealth({ health = [], peers, log }: Status, version: number) {
 
 /**
  * Warns if a version works on some peers but blocks others. Only its author can tell whether the version is at fault. If a
- * rehearsal has halted the version, the note recommends its rollback.
+ * rehearsal has halted the version, the note recommends a corrected copy.
  */
 export function failureNotes(status: Status, names?: readonly string[]): string[] {
   const firstReplaced = replacementFor(status, names)?.version ?? Number.POSITIVE_INFINITY

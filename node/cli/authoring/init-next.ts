@@ -354,7 +354,7 @@ export async function planNextVersion(groundwork: Groundwork, options: NextOptio
       (isRepacked ? repackedVersion(version, next.running) : generateSources(version, next, names)),
     classes: [...wanted, ...added],
     replaces: [...new Set(replaced.map(({ content }) => content.version))],
-    notes: [...notes, ...listUnwrittenWays(previous.directory, next)],
+    notes: [...notes, ...previous.notes, ...listUnwrittenWays(previous.directory, next)],
     /** `check` runs no servers, and takes no rivals. */
     isCheckable: next.running.length + next.programs.length > 0 && known.rivals.length === 0
   }

@@ -19,7 +19,7 @@ import { copyService, FILES } from '../../authoring/scaffold/service-copy.ts'
 import { describeSetup, serviceSources } from '../../authoring/scaffold/service-scaffold.ts'
 import { type HostVariables, variablesOf } from '../../authoring/scaffold/service-variables.ts'
 import { removeTree } from '../../files/removed-trees.ts'
-import { hasFailed } from '../../operator/version-remedies.ts'
+import { hasFailed, isWithdrawable } from '../../operator/version-remedies.ts'
 import { unwritable } from '../../os/system-errors.ts'
 import { type Answer, noteLines, type Terminal } from '../command-output.ts'
 import { canConnect } from '../connection.ts'
@@ -167,6 +167,7 @@ async function writeUndo(groundwork: Groundwork, options: InitOptions): Promise<
     replaces: [version],
     notes: [
       ...groundwork.notes,
+      ...previous.notes,
       ...(classes.some(({ transform }) => transform !== null)
         ? [`version ${version} converted the state: write ${join(directory, 'transform.ts')}, which converts it back`]
         : [])
@@ -178,15 +179,18 @@ async function writeUndo(groundwork: Groundwork, options: InitOptions): Promise<
 async function writeAgain(groundwork: Groundwork, options: InitOptions): Promise<Answer> {
   const { again } = options
   const { service, paths, status, notes } = groundwork
-  const names = status?.log.find(({ version }) => version === again)?.classes.map(({ name }) => name) ?? []
-  const replacement = replacementFor(status, names)
+  const logged = status?.log.find(({ version }) => version === again)
+  const replacement = replacementFor(status, logged?.classes.map(({ name }) => name) ?? [])
+  // Only `deploy` sends the rollback that such a version still needs.
+  const isWithdrawn = logged !== undefined && isWithdrawable(status!, logged)
   // A rollback that peers are only just starting does not work anywhere yet, but it has not failed either.
   const isStarting = replacement?.cause === 'failed' && !hasFailed(status!, status!.log[replacement.version - 1]!)
-  if (!isStarting) refuseUnreplaced(status, replacement)
-  const begun = await beginAgain(service, await readParents(paths), again!)
+  if (!isStarting && !isWithdrawn) refuseUnreplaced(status, replacement)
+  const begun = await beginAgain(service, await readParents(paths), again!, isWithdrawn)
+  const deploy = formatCommand(upstart`deploy ${begun.directory}`)
   return buildAnswer({
     ...begun,
-    next: deployOr(options, begun.directory, [formatPackCommand(begun, groundwork)]),
+    next: isWithdrawn ? [deploy] : deployOr(options, begun.directory, [formatPackCommand(begun, groundwork)]),
     replaces: [],
     notes: [...notes, ...begun.notes]
   })

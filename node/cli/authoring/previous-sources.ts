@@ -1,22 +1,24 @@
 /**
  * Makes the code of earlier versions available to the sources of the next version. The author's original sources
- * are imported if they exist. Otherwise the code is extracted from the upgrade file and written next to the new sources.
+ * are used if they exist and have the code that the fleet runs. Otherwise the code is extracted from the upgrade file and written next to the new sources.
  */
 import { existsSync } from 'node:fs'
 import { cp, mkdir, writeFile } from 'node:fs/promises'
 import { dirname, join, relative } from 'node:path'
-import { Refusal } from '../../../src/errors.ts'
+import { Refusal, toRefusal } from '../../../src/errors.ts'
+import { formatSome } from '../../../src/format.ts'
 import { shortHash } from '../../../src/names.ts'
 import { placesOf } from '../../../src/schedule/schedule.ts'
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
 import { filesOf, type Program } from '../../../src/upgrade/program.ts'
 import { asCalled } from '../../../src/versions/form-methods.ts'
-import { type PackedRelease, readPackedRelease } from '../../authoring/application/release-sources.ts'
 import { BANNER } from '../../authoring/pack/build.ts'
+import { listEditedFiles } from '../../authoring/pack/edited-sources.ts'
 import { allFiles, type BundledFiles, collectModuleFiles } from '../../authoring/pack/former-code.ts'
 import { type Parent, unpackUpgrade } from '../../authoring/pack/parent-files.ts'
 import { findRestored } from '../../authoring/pack/restored-class.ts'
 import { formBaseOf } from '../../authoring/scaffold/form-scaffold.ts'
+import { type PackedSources, readPackedSources } from '../../authoring/scaffold/packed-sources.ts'
 import { hasRealModel } from '../../authoring/scaffold/real-models.ts'
 import {
   declarationFile,
@@ -86,6 +88,14 @@ function findHosts({ schedule }: ClassUpgrade): Running['hosts'] {
 /** Matches the modules that `pack` generates for migrations that are commands. */
 const COMMAND_MODULE = /\.(transform|undo|from-\w+)\.js$/
 
+/** A program as the sources in a directory define it. */
+interface LocalProgram {
+  sources: string
+  program: Program
+}
+
+const listPaths = (program: Program): string[] => [...new Set(filesOf(program).map((file) => relative('.', file)))]
+
 /** Collects the files that one new version takes from earlier versions. Nothing is written before `write` is called. */
 export class PreviousSources {
   /** The directory of the new version. */
@@ -96,8 +106,9 @@ export class PreviousSources {
   readonly #extracted = new Map<string, string | Uint8Array>()
   /** The origin of each file or directory that a program needs, by its path in the new directory. */
   readonly #copies = new Map<string, string>()
-  /** The releases from service files, by the directory that receives their files. */
-  readonly #releases = new Map<string, PackedRelease>()
+  /** The programs that are taken from their bundles, with the directory that receives their files, and the paths that they occupy. */
+  readonly #recovered: { packed: PackedSources; root: string; paths: string[] }[] = []
+  readonly #notes = new Set<string>()
   readonly #rivals: readonly Parent[]
 
   constructor(service: string, version: number, directories: ServiceDirectories, rivals: readonly Parent[] = []) {
@@ -105,6 +116,11 @@ export class PreviousSources {
     this.#service = service
     this.#directories = directories
     this.#rivals = rivals
+  }
+
+  /** Says which sources on this machine were not used. */
+  get notes(): string[] {
+    return [...this.#notes]
   }
 
   /** Writes the collected files, and returns their paths. */
@@ -118,8 +134,9 @@ export class PreviousSources {
       const path = join(this.directory, name)
       await cp(origin, path, { recursive: true, verbatimSymlinks: true }).catch(unwritable(path))
     }
-    for (const [name, release] of this.#releases) await release.writeTo(join(this.directory, name))
-    return [...this.#extracted.keys(), ...this.#copies.keys(), ...this.#releases.keys()]
+    for (const { packed, root } of this.#recovered)
+      await packed.writeTo(join(this.directory, root)).catch(unwritable(this.directory))
+    return [...this.#extracted.keys(), ...this.#copies.keys(), ...this.#recovered.flatMap(({ paths }) => paths)]
   }
 
   async describeClass(running: RunningClass, paths: readonly UpgradePath[] = []): Promise<Running> {
@@ -153,11 +170,10 @@ export class PreviousSources {
     return { ...found, code: `./${module}.js` }
   }
 
-  /** Describes a running program. Unless it comes from a service file, this requires its sources, because the bundle contains only the build output. */
   async describeProgram(running: RunningClass, paths: readonly UpgradePath[] = []): Promise<RunningProgram> {
     const { upgrade } = running
     const { to: name, access, needs } = upgrade
-    const program = (await this.#takeRelease(running)) ?? (await this.#copyProgram(running, upgrade.object))
+    const program = await this.#provideProgram(running)
     if (program?.role !== 'object') throw this.#lackSources(running, 'program')
     // The migration tool of an application converts the data of any earlier version.
     const needed = program.application === undefined ? paths : paths.map(({ name }) => ({ name, hops: [] }))
@@ -167,7 +183,7 @@ export class PreviousSources {
 
   async describeServer(running: RunningClass, paths: readonly UpgradePath[] = []): Promise<NextServer> {
     const { upgrade } = running
-    const recipe = await this.#copyProgram(running, upgrade.object)
+    const recipe = await this.#provideProgram(running)
     if (recipe?.role !== 'server' && recipe?.role !== 'unit') throw this.#lackSources(running, 'server')
     const hosts = findHosts(upgrade)
     // Cluster members are upgraded one at a time, even though the first version was installed without that limit.
@@ -187,13 +203,34 @@ export class PreviousSources {
     )
   }
 
-  /** Plans to take the files of a release from its bundle. Returns undefined unless the version comes from a service file. */
-  async #takeRelease({ upgrade, entry }: PackedClass): Promise<Program | undefined> {
-    const release = await readPackedRelease(entry.path, upgrade.object)
-    if (release === undefined) return undefined
-    const name = this.#releases.size === 0 && !this.#copies.has(FILES) ? FILES : `${FILES}-${fileNameOf(upgrade.to)}`
-    this.#releases.set(name, release)
-    return { ...release.program, role: 'object', directory: `./${name}` }
+  /** Plans to copy the sources of a program or a server if they are what the fleet runs, and otherwise to unpack its bundle. */
+  async #provideProgram(running: PackedClass): Promise<Program | undefined> {
+    const { upgrade, entry } = running
+    const packed = await readPackedSources(entry.path, upgrade)
+    const local = packed?.isFromServiceFile === true ? undefined : await this.#readProgram(running, upgrade.object)
+    if (packed === undefined) return local && this.#copyProgram(running, local)
+    if (
+      local !== undefined &&
+      (await this.#isUnchanged(running, local.sources, packed.compare(local.sources, local.program)))
+    )
+      return this.#copyProgram(running, local)
+    const own = packed.isFromServiceFile ? { ...packed.program, directory: `./${FILES}` } : packed.program
+    const below = this.#chooseSubdirectory(running, listPaths(own))
+    const program = below === '' ? own : moveProgram(own, below)
+    const root = ('directory' in program && program.directory) || below
+    this.#recovered.push({ packed, root, paths: listPaths(program) })
+    return program
+  }
+
+  /** @param comparison lists the files that differ from the packed version. Sources that cannot be built differ too. */
+  async #isUnchanged({ entry }: PackedClass, sources: string, comparison: Promise<string[]>): Promise<boolean> {
+    const differing = await comparison.catch(toRefusal)
+    if (!(differing instanceof Refusal) && differing.length === 0) return true
+    const how = differing instanceof Refusal ? differing.problem : `the differences are in ${formatSome(differing)}`
+    this.#notes.add(
+      `${sources} does not match the fleet's version ${entry.content.version} (${how}), so ${this.directory} starts from the fleet's code. Merge the changes that you want to keep into it`
+    )
+    return false
   }
 
   #lackSources({ upgrade, entry }: PackedClass, kind: string): Refusal {
@@ -215,23 +252,33 @@ export class PreviousSources {
   async #findModule(packed: PackedClass, module: string): Promise<string | undefined> {
     const sources = await this.#findSources(packed)
     const path = sources && join(sources, module.replace(/\.js$/, '.ts'))
-    return path !== undefined && existsSync(path) ? relative(this.directory, path) : undefined
+    if (path === undefined || !existsSync(path)) return undefined
+    const built = (await readBundle(packed.entry)).get(module)
+    const comparison = listEditedFiles(sources!, `./${relative(sources!, path)}`, built)
+    return (await this.#isUnchanged(packed, sources!, comparison)) ? relative(this.directory, path) : undefined
   }
 
-  /** Plans to copy the files of a program. They go into a subdirectory if another version has files of the same names. */
-  async #copyProgram(packed: PackedClass, module: string): Promise<Program | undefined> {
+  async #readProgram(packed: PackedClass, module: string): Promise<LocalProgram | undefined> {
     const sources = await this.#findSources(packed)
-    if (sources === undefined) return undefined
-    const program = (await this.#directories.readDefinition(sources)).programs[`./${module}`]
-    if (program === undefined) return undefined
-    const files = filesOf(program).map((file) => relative('.', file))
+    const program = sources && (await this.#directories.readDefinition(sources)).programs[`./${module}`]
+    return program ? { sources, program } : undefined
+  }
+
+  /** Returns a subdirectory for files whose names another version has taken, and otherwise an empty string. */
+  #chooseSubdirectory({ upgrade, entry }: PackedClass, files: readonly string[], sources?: string): string {
     const overlap = (a: string, b: string): boolean => `${a}/`.startsWith(`${b}/`) || b.startsWith(`${a}/`)
-    const collides = [...this.#copies].some(
-      ([name, origin]) => origin !== join(sources, name) && files.some((file) => overlap(file, name))
-    )
-    const below = collides ? `${fileNameOf(packed.upgrade.to)}-${shortHash(packed.entry.hash)}` : ''
+    const copied = [...this.#copies].filter(([name, origin]) => sources === undefined || origin !== join(sources, name))
+    const taken = [...copied.map(([name]) => name), ...this.#recovered.flatMap(({ paths }) => paths)]
+    const collides = taken.some((name) => files.some((file) => overlap(file, name)))
+    return collides ? `${fileNameOf(upgrade.to)}-${shortHash(entry.hash)}` : ''
+  }
+
+  /** Plans to copy the files of a program. */
+  #copyProgram(packed: PackedClass, { sources, program }: LocalProgram): Program {
+    const files = listPaths(program)
+    const below = this.#chooseSubdirectory(packed, files, sources)
     for (const file of files) this.#copies.set(join(below, file), join(sources, file))
-    return collides ? moveProgram(program, below) : program
+    return below === '' ? program : moveProgram(program, below)
   }
 
   async #provideWays(running: RunningClass, paths: readonly UpgradePath[]): Promise<Way[]> {
@@ -250,11 +297,11 @@ export class PreviousSources {
       else if (hops.length > 1) return undefined
       else {
         const { reverses, module } = hop
-        const program = await this.#copyProgram(
-          reverses ?? hop,
-          reverses === undefined ? module : `${reverses.upgrade.to}.undo.js`
-        )
-        return program?.role === 'transform' ? program : undefined
+        const author = reverses ?? hop
+        const local = await this.#readProgram(author, reverses === undefined ? module : `${author.upgrade.to}.undo.js`)
+        return local?.program.role === 'transform'
+          ? (this.#copyProgram(author, local) as typeof local.program)
+          : undefined
       }
     }
     return steps

@@ -11,7 +11,7 @@ import { formatSome } from '../../../src/format.ts'
 import { advise, formatRemedy, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { formatTime } from '../../../src/schedule/duration.ts'
 import type { Trust } from '../../../src/trust/trust.ts'
-import { runsRevert } from '../../../src/upgrade/application.ts'
+import { isReleaseRollback, runsRevert } from '../../../src/upgrade/application.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { releaseOf } from '../../../src/upgrade/same-release.ts'
 import { findDowngrade, findServer } from '../../../src/upgrade/server.ts'
@@ -153,7 +153,7 @@ const DAY_MS = 24 * 3_600_000
  * The expiry is rounded up to a whole day, so that two operators who undo the same version produce identical upgrades. Two
  * different upgrades would fork the upgrade log, and no peer would start either upgrade.
  */
-const expiresAt = (now: number): number => (Math.ceil(now / DAY_MS) + 30) * DAY_MS
+export const expiresAt = (now: number): number => (Math.ceil(now / DAY_MS) + 30) * DAY_MS
 
 /** Returns a message if signatures are missing. That is not an error, because others can add their signatures to the file. */
 function lacksSignatures(trust: Trust, entry: Uint8Array): string | undefined {
@@ -215,7 +215,8 @@ export async function undo(
         ? refuseRepetition(status, undone, previous.envelope.content.version)
         : refuseWithoutRollback(status, undone, upgrade.envelope.content)
     }
-    const answer = await send(connection, trust, { path, manifest, undone: undone.version }, terminal)
+    const first = findFirstUndone(status, undone, manifest)
+    const answer = await send(connection, trust, { path, manifest, undone: undone.version, first }, terminal)
     if (isKeptAside && answer.json.injected) removeFile(path)
     const others = name === undefined ? warnOfOthers(status, undone) : []
     const noted = withNotes(answer, [
@@ -232,6 +233,14 @@ export async function undo(
     const advised = withObstacles(withNextSteps(noted, next), obstacles)
     return { ...advised, json: { ...answer.json, ...advised.json } }
   })
+}
+
+/** Returns the first version that a rollback takes back. The rollback of a release also takes back the versions that it has corrected. */
+function findFirstUndone({ log }: Status, undone: LoggedUpgrade, { classes: [upgrade] }: Manifest): number {
+  if (!isReleaseRollback(upgrade!)) return undone.version
+  const restored = releaseOf(upgrade!.object)!
+  const { object } = undone.classes[0]!
+  return log.find(({ version, classes }) => version > restored && classes.some((one) => one.object === object))!.version
 }
 
 /**
@@ -295,8 +304,8 @@ function refuseWithoutRollback(status: Status, undone: LoggedUpgrade, { classes 
 }
 
 /** Only each peer knows whether `migrate` has changed its data, so the warning states the condition. */
-const describeRevert = (names: readonly string[], undone: number): string =>
-  `warning: this rollback runs the "revert" command of ${names.join(', ')} on each host where version ${undone} has migrated the data. Whatever was written to new tables and columns since then is dropped`
+const describeRevert = (names: readonly string[], first: number, undone: number): string =>
+  `warning: this rollback runs the "revert" command of ${names.join(', ')} on each host where version ${first}${first < undone ? ' or a later one' : ''} has migrated the data. Whatever was written to new tables and columns since then is dropped`
 
 /** A script cannot be asked, and has asked for the rollback. @throws Refusal if the operator does not agree */
 async function confirmRevert(terminal: Terminal, path: string): Promise<void> {
@@ -310,13 +319,13 @@ async function confirmRevert(terminal: Terminal, path: string): Promise<void> {
 async function send(
   connection: Connection,
   trust: Trust,
-  { path, manifest, undone }: { path: string; manifest: Manifest; undone: number },
+  { path, manifest, undone, first }: { path: string; manifest: Manifest; undone: number; first: number },
   terminal: Terminal
 ): Promise<Answer<UndoResult & { answer: string | null }>> {
   await using file = await openUpgradeFile(path)
   const { hash, bytes } = file.envelope
   const { version, classes } = manifest
-  const what = `version ${version} restores the code from before version ${undone} (${classes.map(({ to }) => to).join(', ')})`
+  const what = `version ${version} restores the code from before version ${first} (${classes.map(({ to }) => to).join(', ')})`
   const json = {
     path,
     version,
@@ -326,7 +335,7 @@ async function send(
   }
   const missing = lacksSignatures(trust, bytes)
   const reverting = classes.filter(runsRevert).map(({ to }) => to)
-  if (reverting.length > 0) printMessage(terminal, describeRevert(reverting, undone))
+  if (reverting.length > 0) printMessage(terminal, describeRevert(reverting, first, undone))
   if (missing !== undefined) {
     const remedy = adviseSigning(path, step('send it', upstart`inject ${path}`))
     const text = `${path}: ${what}\nnot sent yet: ${missing}`

@@ -57,7 +57,7 @@ class ReleaseDeployment {
       offersAcceptance: true,
       rollbackFile: this.#keptFile.replace(/upgrade$/, 'undo.upgrade'),
       source,
-      correction: advise('replace', 'commit a correction, and deploy it', upstart`deploy ${source}`),
+      correction: advise('replace', 'correct it, and deploy again', upstart`deploy ${source}`),
       trust: this.#fleet.trust,
       report: this.#report
     })
@@ -94,13 +94,13 @@ class ReleaseDeployment {
 
   async #pack(out: string): Promise<CheckedUpgrade> {
     const { undo, dryRun } = this.#steps.options
-    const { definition, previous } = this.#release
+    const { definition, restored } = this.#release
     const signers = dryRun === true || existsSync(this.#keptFile) ? [] : await readSigners(this.#steps.options)
     this.#steps.begin(`packing version ${definition.version}`)
     const expiresMs = expiry(UPGRADE_LIFETIME, Date.now())
     const target = { fleet: this.#fleet.trust.fleet, out, expiresMs, signers, hasRollback: undo }
     const packed = await packRelease(this.#release, this.#fleet, target)
-    const lacksRollback = undo && previous !== undefined && definition.replaces.length === 0 && !packed.rollback
+    const lacksRollback = undo && restored !== undefined && !packed.rollback
     if (lacksRollback)
       throw new Refusal('CheckFailed', `version ${definition.version} would have no rollback: ${packed.lack}`, {
         fix: [option('force', 'to release it without a rollback', step('pass --no-undo'))]

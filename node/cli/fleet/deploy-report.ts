@@ -146,8 +146,9 @@ export class DeployReport {
     const [steps, status] = [this.#steps, this.#before]
     const { describePlan, planDeployment } = await import('./deploy-plan.ts')
     const services = await planDeployment({ ...files, status, hasRollback: rollback })
+    const preceding = status.fork.length > 0 ? [] : files.chain.slice(status.log.length, -1)
     const forecast = await steps.connected(steps.options.peer, (connection) =>
-      forecastDeployment(connection, status, { hash, content: manifest })
+      forecastDeployment(connection, status, { hash, content: manifest }, preceding)
     )
     const lines = [
       ...services.map(describePlan),

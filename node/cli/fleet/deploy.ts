@@ -47,6 +47,7 @@ import type { Answer } from '../command-output.ts'
 import { conflict } from '../options.ts'
 import { Delivery, type DeployOptions, holdsUpgrade, isSameUpgrade } from './deploy-delivery.ts'
 import { DeployReport } from './deploy-report.ts'
+import { needsWithdrawal, Withdrawal } from './deploy-withdrawal.ts'
 import { Steps } from './steps.ts'
 
 interface Sources {
@@ -191,6 +192,8 @@ class Deployment {
   readonly #draft: string
   /** The upgrade files of earlier versions that have been found or fetched. */
   readonly #fetched = new Set<string>()
+  /** The rollback that this command sends before the version. */
+  #unsent: Envelope<Manifest> | undefined
 
   constructor(steps: Steps<DeployOptions>, sources: Sources, fleet: Fleet, work: string) {
     this.#steps = steps
@@ -224,6 +227,7 @@ class Deployment {
     const { version, directory, service } = this.#sources
     const { head, log } = this.#status
     this.#checkRemoved()
+    const withdrawal = await this.#draftWithdrawal()
     this.#checkOrder()
     const injected = log.find((one) => one.version === version)
     if (injected !== undefined) {
@@ -236,9 +240,22 @@ class Deployment {
       return await this.#delivery.awaitOutcome(manifest)
     }
     refusePlaceholders(this.#sources)
-    this.#report.begin(directory)
+    const withdrawn = `no peer has installed version ${head.version}, so version ${version - 1} withdraws it first`
+    this.#report.begin(directory, withdrawal === undefined ? [] : [withdrawn])
     if (this.#scratch !== undefined) return await this.#plan(this.#scratch)
-    return await this.#delivery.send(await this.#pack())
+    const manifest = await this.#pack()
+    return (await withdrawal?.send()) ?? (await this.#delivery.send(manifest))
+  }
+
+  /** If the version needs a rollback that has not been sent yet, makes that rollback its parent. */
+  async #draftWithdrawal(): Promise<Withdrawal | undefined> {
+    const { service, directory, version, definition } = this.#sources
+    if (!needsWithdrawal(definition, this.#status)) return undefined
+    const file = upgradePath(this.#scratch ?? service, version - 1)
+    const withdrawal = new Withdrawal(this.#steps, this.#status, file, directory)
+    this.#unsent = await withdrawal.draft()
+    this.#fork.branch.push({ ...this.#unsent.content, hash: this.#unsent.hash })
+    return withdrawal
   }
 
   /** Packs and checks the sources as usual, and describes what the peers would do with the result. */
@@ -316,7 +333,9 @@ class Deployment {
     const { log } = this.#status
     const earlier = log.filter((one) => one.version < version)
     const heads = [...earlier, ...this.#fork.branch]
-    const chain = await this.#steps.connected(this.#steps.options.peer, (connection) => fetchEntries(connection, heads))
+    const known = heads.filter(({ hash }) => hash !== this.#unsent?.hash)
+    const chain = await this.#steps.connected(this.#steps.options.peer, (connection) => fetchEntries(connection, known))
+    if (this.#unsent !== undefined) chain.push(this.#unsent)
     const isReplaced = ({ version, hash }: Head): boolean =>
       definition.replaces.some((name) => (name.length < 8 ? String(version) === name : hash.startsWith(name)))
     const parent = await provideParents({

@@ -2,6 +2,7 @@
 
 import { HTTP_METHOD } from '../../../src/http-method.ts'
 import { formatCommand, upstart } from '../../../src/remedy.ts'
+import { isTranslating } from '../../../src/upgrade/application.ts'
 import type { ClassUpgrade, Manifest } from '../../../src/upgrade/manifest.ts'
 import { findServer } from '../../../src/upgrade/server.ts'
 import type { FleetContext } from '../../fleet/context-file.ts'
@@ -27,8 +28,6 @@ export function hostKindOf({ context }: { context: FleetContext | undefined }): 
 /** Returns the name that a class has across all of its versions. */
 export const objectOf = ({ log }: Pick<Status, 'log'>, name: string): string =>
   log.flatMap((one) => one.classes).findLast((one) => one.name === name)?.object ?? name
-
-const changesApi = ({ past }: ClassUpgrade): boolean => past !== null && past !== 'subtype'
 
 const listPorts = (listeners: readonly { address: string }[]): Set<number> =>
   new Set(listeners.map(({ address }) => Number(address.split(':').at(-1))))
@@ -63,7 +62,7 @@ export function adviseOnNewClients(
   const name = classes[0]!.to
   const listeners = peers.flatMap((peer) => (isGone(peer) ? [] : (peer.listeners ?? [])))
   const own = listeners.filter((one) => one.class === name)
-  if (!changesApi(classes[0]!) || own.length === 0 || own.some((one) => one.version >= version))
+  if (!isTranslating(classes[0]!) || own.length === 0 || own.some((one) => one.version >= version))
     return { notes: [], next: [] }
   const listener = { flag: 'proxy', pinned: `${name}@${version}`, port: takePort(listPorts(listeners)) }
   return adviseOpening(`the listeners of ${name} keep the old API, so new clients need their own`, listener, hosts)
@@ -82,7 +81,8 @@ export function pinListener(
 ): string {
   const object = objectOf(status, upgrade.to)
   const lineage = earlier?.flatMap((one) => one.classes).filter(({ to }) => objectOf(status, to) === object)
-  const hasFirstApi = lineage?.concat(upgrade).some(changesApi) === false && !status.log.some(({ retired }) => retired)
+  const hasFirstApi =
+    lineage?.concat(upgrade).some(isTranslating) === false && !status.log.some(({ retired }) => retired)
   return hasFirstApi ? upgrade.to : `${upgrade.to}@${version}`
 }
 

@@ -112,28 +112,34 @@ async function withSchedules(source: Source, told: Status, hash: string | null, 
   return { status, failures: [] }
 }
 
-/** Forecasts the roll-out of a version that has not been injected, as if it had just reached the queried peer. */
-export async function forecastDeployment(source: Source, told: Status, signed: Signed): Promise<Forecast> {
-  const { version, description, replaces = [], classes } = signed.content
-  const known = told.log.flatMap((one) => one.classes)
+/** Returns the upgrade log with one more version, unless it already has that version. */
+function extendLog(log: readonly LoggedUpgrade[], { hash, content }: Signed): LoggedUpgrade[] {
+  if (log.some((one) => one.hash === hash)) return [...log]
+  const { version, description, replaces = [], classes } = content
+  const known = log.flatMap((one) => one.classes)
   const upgrade: LoggedUpgrade = {
-    ...{
-      version,
-      hash: signed.hash,
-      description,
-      replaces,
-      aborted: false,
-      retired: false,
-      rehearsed: [],
-      evidence: null
-    },
+    ...{ version, hash, description, replaces, aborted: false, retired: false, rehearsed: [], evidence: null },
+    schedules: schedulesOf(content),
     classes: classes.map(({ from, to }) => ({
       name: to,
       object: known.findLast(({ name }) => name === from)?.object ?? to,
       calls: {}
     }))
   }
-  const log = told.log.some(({ hash }) => hash === signed.hash) ? told.log : [...told.log, upgrade]
+  return [...log.map((one) => (replaces.includes(one.hash) ? { ...one, aborted: true } : one)), upgrade]
+}
+
+/**
+ * Forecasts the roll-out of a version that has not been injected, as if it had just reached the queried peer.
+ * @param preceding the versions that are injected just before it
+ */
+export async function forecastDeployment(
+  source: Source,
+  told: Status,
+  signed: Signed,
+  preceding: readonly Signed[] = []
+): Promise<Forecast> {
+  const log = [...preceding, signed].reduce(extendLog, told.log)
   return forecast((await withSchedules(source, { ...told, log }, signed.hash, signed)).status, signed.hash)
 }
 

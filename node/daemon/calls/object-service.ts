@@ -132,7 +132,7 @@ const CATCH_UP_MS = 100
 /** A process that serves an object. */
 export interface Running {
   readonly attempt: number
-  /** It changes when a server keeps its process for the next version. */
+  /** It changes when the object keeps its process for the next version. */
   version: number
   readonly process: ObjectProcess
   /** The HTTP requests that are being passed directly to the process. */

@@ -93,13 +93,16 @@ export class ServedCalls {
     return counter
   }
 
-  #createCounter(object: string, { attempt, version: running, process }: Served, version: number): CallCounter {
+  #createCounter(object: string, served: Served, version: number): CallCounter {
+    const { attempt, process } = served
     const { metrics, isFailure, now } = this.#init
-    const totals = this.#totalsOf(object, version, running)
+    let totals = this.#totalsOf(object, version, served.version)
     // Cache the errors, because creating an error takes longer than forwarding a response.
     const failures = new Map<number, CallError>()
     return {
       count: (error, durationMs, http) => {
+        // A process that is kept for the next version keeps its counters too.
+        if (totals.running !== served.version) totals = this.#totalsOf(object, version, served.version)
         totals.lastCallMs = now()
         const kind = http && kindOf(http, error, process)
         if (kind === 'probe') process?.onClientProbe?.()

@@ -414,6 +414,8 @@ export class ObjectSupervisor {
         return await this.#abandon(hosted, command)
       case 'simulate':
         return await this.#simulate(hosted, command.version)
+      case 'renumber':
+        return await this.#renumber(hosted, command)
       case 'remove':
         return await running(hosted).process.remove(command.versions)
       case 'clean':
@@ -571,6 +573,20 @@ export class ObjectSupervisor {
     const { process } = running(hosted)
     const schema = this.#init.futureSchema(hosted.name, version)
     await process.simulate(await futureLink(schema, hosted.name, version, this.#init.bundlePath))
+  }
+
+  async #renumber(hosted: Hosted, { version, past, isTrial }: CommandOf<'renumber'>): Promise<void> {
+    const { schema, bundlePath, outward } = this.#init
+    const current = running(hosted)
+    if (current.process.renumber === undefined) throw new Error('this kind of process has to restart')
+    const known = schema(hosted.name, version)
+    const versions = { past: past.filter((one) => one >= current.version), current: version, future: [] }
+    await current.process.renumber(await chainLinks(known, () => known, hosted.name, versions, bundlePath), isTrial)
+    if (isTrial) return
+    current.version = version
+    outward(hosted.name).log('the service keeps running, because the rollback restores the code that it runs', {
+      version
+    })
   }
 
   async #clean(hosted: Hosted, keep: number): Promise<void> {

@@ -37,8 +37,10 @@ export async function rehearseHosted(
   const { current, futures, withheld } = hosted.state
   const hasSandbox = sandbox.bwrap !== null
   const subject = subjectOf({ ...order, entry, hasSandbox })
+  // The correction of a release that is down must not wait for an operator. The peer keeps the old state if `migrate` changes it.
+  const isRepair = subject.isRelease === true && hosted.isReplaced
   if (running === undefined || current === null)
-    return describeInterrupted(subject, { why: 'the old version is not serving', obstacle: 'error' })
+    return describeInterrupted(subject, { why: 'the old version is not serving', obstacle: isRepair ? null : 'error' })
   if (core.log.at(current.version)?.hash !== current.entry)
     return describeInterrupted(subject, {
       why: 'the old version belongs to another branch of the upgrade log',

@@ -12,8 +12,10 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { errorMessage } from '../../../src/error-codes.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { exactDuration } from '../../../src/schedule/duration.ts'
+import { isReleaseRollback } from '../../../src/upgrade/application.ts'
 import type { Entry } from '../../../src/upgrade/manifest.ts'
 import type { RehearsalScope } from '../../../src/upgrade/peer-rehearsal.ts'
+import { releaseOf } from '../../../src/upgrade/same-release.ts'
 import type { Schema } from '../../../src/upgrade/version-schema.ts'
 import { planVersion } from '../../attempt/version-plan.ts'
 import { makeDirectories } from '../../files/directories.ts'
@@ -278,7 +280,7 @@ async function takeSnapshot(
 async function planVersions(
   { object, entry, schema, from, pastOf, bundlePath }: PeerRehearsalInit,
   rollbackDirectory: string | undefined
-): Promise<Pick<Plan, 'old' | 'next' | 'rollback'>> {
+): Promise<Pick<Plan, 'old' | 'next' | 'rollback' | 'isCorrected'>> {
   const { version } = entry
   // Future simulation objects of later versions are left out. They are not part of this upgrade, and `schema` ends before them.
   const future = from.future.filter((one) => one <= version)
@@ -293,5 +295,7 @@ async function planVersions(
   const oldest = upgraded.past[0] ?? version
   const past = found.schema.past(object, found.version).filter((one) => one >= oldest)
   const undone = { past, current: found.version, future: [] }
-  return { old, next, rollback: await planVersion(found.schema, object, undone, pathOf, { version, future: [] }) }
+  const rollback = await planVersion(found.schema, object, undone, pathOf, { version, future: [] })
+  const { upgrade } = found.schema.at(object, found.version)!
+  return { old, next, rollback, isCorrected: isReleaseRollback(upgrade) && releaseOf(upgrade.object)! < from.version }
 }

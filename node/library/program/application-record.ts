@@ -15,7 +15,8 @@ export type Period = readonly [began: number, ended: number]
 export interface MigrationRecord {
   /** The hash of the version's archive. */
   archive: string
-  isDataChanged: boolean
+  /** The last version whose `migrate` has changed the data on this host, unless `revert` has run since. */
+  changedBy?: number | undefined
   /** The entries of `data` that were kept for this version. A later version must not drop one merely by omitting it. */
   data: readonly string[]
   /** When `migrate` began and ended, as Unix times in milliseconds. It tells that command's files from those of the service. */

@@ -14,8 +14,8 @@ import { bytePath, shownPath, systemPath } from '../../files/byte-paths.ts'
 import { makeDirectories, move } from '../../files/directories.ts'
 import { copyTimes } from '../../files/file-attributes.ts'
 import { syncTree } from '../../files/file-sync.ts'
-import { type ApplicationCommands, type CommandOutcome, NOT_RUN, runDataCommand } from './application-commands.ts'
-import { readMigration, writeMigration } from './application-record.ts'
+import { type ApplicationCommands, NOT_RUN, runDataCommand } from './application-commands.ts'
+import { type MigrationRecord, readMigration, writeMigration } from './application-record.ts'
 import { checkEarly } from './early-check.ts'
 import { type PackedFiles, unpack } from './installation.ts'
 import { extendHistory, listPaths, listShipped, MAX_LISTED, nextSavedDirectory } from './installation-plan.ts'
@@ -35,6 +35,7 @@ export interface OlderCode {
   /** It is undefined if that version is not from a service file. */
   code: ApplicationCode | undefined
   archive: [bundle: string, path: string] | undefined
+  version: number
 }
 
 /** While the old version is serving, the search for stray files is repeated at most this often. */
@@ -104,11 +105,10 @@ class FreshDirectory {
   finish(
     { rewritten, scratch }: Survey,
     { data }: ApplicationPaths,
-    { isDataChanged, period }: CommandOutcome,
-    isRollback: boolean
+    isDataChanged: boolean,
+    migration: Pick<MigrationRecord, 'changedBy' | 'migrated'>
   ): InPlaceOutcome {
     const { directory, log } = this.#context
-    const migration = isRollback ? NOT_RUN : { isDataChanged, migrated: period }
     writeMigration(directory, { archive: this.#code.packed.sha256, ...migration, data })
     const dropped = scratch.filter((path) => sourceOfCache(path) === undefined)
     if (rewritten.length > 0)
@@ -167,8 +167,9 @@ export class ApplicationUpgrade implements InPlaceTransform {
       this.#refuseStrays(survey.strays)
     }
     const context = { ...this.#context, version: this.#context.to, meanwhile }
-    const outcome = await runDataCommand('migrate', this.#code, context)
-    return this.#fresh.finish(survey!, this.#paths, outcome, false)
+    const { isDataChanged, period } = await runDataCommand('migrate', this.#code, context)
+    const changedBy = isDataChanged ? context.to : readMigration(context.original)?.changedBy
+    return this.#fresh.finish(survey!, this.#paths, isDataChanged, { changedBy, migrated: period })
   }
 
   #refuseStrays(strays: readonly string[]): void {
@@ -178,7 +179,10 @@ export class ApplicationUpgrade implements InPlaceTransform {
   }
 }
 
-/** Runs `revert` if it is due, and puts the older code on the current data. The whole directory is copied, since `revert` needs the newer code. */
+/**
+ * Runs `revert` if it is due, and puts the older code on the current data. The whole directory is copied, since `revert` needs the
+ * newer code. If the rolled-back version is a correction, the installed code may be that of a faulty version before it.
+ */
 export class ApplicationRollback implements InPlaceTransform {
   readonly #newer: ApplicationCommands
   readonly #older: OlderCode
@@ -189,6 +193,7 @@ export class ApplicationRollback implements InPlaceTransform {
   readonly #fresh: FreshDirectory | undefined
   readonly #olderDirectory: string
   readonly #isRevertDue: boolean
+  readonly #changedBy: number | undefined
   #isPrepared = false
 
   constructor(newer: ApplicationCommands, older: OlderCode, context: InPlaceContext) {
@@ -196,14 +201,15 @@ export class ApplicationRollback implements InPlaceTransform {
     this.#newer = newer
     this.#older = older
     this.#context = context
+    const { changedBy, data: installed = [] } = readMigration(context.original) ?? {}
     this.#paths = new ApplicationPaths({
-      data: both.flatMap(({ data }) => data),
+      data: [...new Set([...both.flatMap(({ data }) => data), ...installed])],
       scratch: both.flatMap(({ scratch }) => scratch)
     })
     this.#fresh = older.code && new FreshDirectory(older.code, context)
     this.#olderDirectory = this.#fresh?.path ?? join(context.spare, 'code')
-    this.#isRevertDue =
-      newer.application.revert !== undefined && readMigration(context.original)?.isDataChanged === true
+    this.#isRevertDue = newer.application.revert !== undefined && (changedBy ?? 0) > older.version
+    this.#changedBy = this.#isRevertDue ? undefined : changedBy
   }
 
   isCopied(): boolean {
@@ -232,7 +238,7 @@ export class ApplicationRollback implements InPlaceTransform {
     const survey = new StrayFinder(directory, this.#paths).survey()
     await this.#save(survey.strays)
     this.#fresh.takeOver(this.#paths)
-    return this.#fresh.finish(survey, this.#paths, outcome, true)
+    return this.#fresh.finish(survey, this.#paths, outcome.isDataChanged, { changedBy: this.#changedBy })
   }
 
   /** Moves stray files out of the way. The new directories are private, because the file's own directory may have been. */

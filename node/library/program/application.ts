@@ -75,12 +75,13 @@ async function installIfMissing(code: ApplicationCode, context: InstallationCont
   const isDue = application.migrate !== undefined && installed?.isReturn !== true
   // Any other state is discarded with a failed attempt, but the peer hands adopted data to the next attempt as it is.
   const markUnfinished = (unfinished: string): void => {
-    if (isDue && isAdopted) writeMigration(directory, { archive: '', isDataChanged: true, data, unfinished })
+    if (isDue && isAdopted) writeMigration(directory, { archive: '', data, unfinished })
   }
   try {
     markUnfinished('"migrate" was interrupted')
     const { isDataChanged, period } = isDue ? await runDataCommand('migrate', code, context) : NOT_RUN
-    writeMigration(directory, { archive: packed.sha256, isDataChanged, data, migrated: period })
+    const changedBy = isDataChanged ? context.version : earlier?.changedBy
+    writeMigration(directory, { archive: packed.sha256, changedBy, data, migrated: period })
   } catch (error) {
     markUnfinished(errorMessage(error))
     throw error
@@ -97,9 +98,10 @@ const codeOf = (Class: object): ApplicationCode | undefined => (Class as { [CODE
  * @param Former the restored class, which need not be an application
  * @param newer the commands of the version that is rolled back
  * @param archive where the restored version's files are, if it has any
+ * @param version the number of the restored version
  */
-export function rollbackTo(Former: object, newer: ApplicationCommands, archive: OlderCode['archive']) {
-  return inPlace((context) => new ApplicationRollback(newer, { code: codeOf(Former), archive }, context))
+export function rollbackTo(Former: object, newer: ApplicationCommands, archive: OlderCode['archive'], version: number) {
+  return inPlace((context) => new ApplicationRollback(newer, { code: codeOf(Former), archive, version }, context))
 }
 
 /** A peer that does not know `IN_PLACE` calls `START_EARLY` while the old version is still serving, and so fails without downtime. */

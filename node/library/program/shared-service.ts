@@ -29,12 +29,14 @@ const OWN_STEPS: ReadonlySet<string> = new Set(['drain', 'cut', 'accepts'])
  * Wraps a class so that it takes part in this bypass.
  * @param Class the class of an object or simulation object that serves HTTP
  * @param like the other versions that run the same code
+ * @param bypassed a version whose own clients need no translation. At that version, the class serves only the clients of `like`.
  */
-export function sharedService(Class: ServiceClass, like: readonly number[]): ServiceClass {
+export function sharedService(Class: ServiceClass, like: readonly number[], bypassed?: number): ServiceClass {
   // If the class is invalid, leave it to `pack` to report the error.
   if (typeof Class !== 'function' || typeof Class.prototype?.http !== 'function') return Class
   const Shared = class extends Class {
     readonly #versions: readonly number[]
+    readonly #isBypassed: boolean
     readonly #delegate: SimulationContext['delegate'] | undefined
     /**
      * Whether a link closer to the current object runs the same code. The result can be cached because those links do not
@@ -44,7 +46,8 @@ export function sharedService(Class: ServiceClass, like: readonly number[]): Ser
 
     constructor(context: ObjectContext | SimulationContext) {
       super(exactContext(Class, context))
-      this.#versions = [context.version, ...like]
+      this.#isBypassed = context.version === bypassed
+      this.#versions = this.#isBypassed ? like : [context.version, ...like]
       this.#delegate = 'delegate' in context ? context.delegate : undefined
     }
 
@@ -52,7 +55,7 @@ export function sharedService(Class: ServiceClass, like: readonly number[]): Ser
       if (step.step === 'shares') return this.#hasSameCode(step.versions) || (await this.#isSharedBelow(step.versions))
       if (OWN_STEPS.has(step.step)) return await super.http(step)
       const { of, ...own } = step
-      if (of !== undefined && !this.#hasSameCode(of)) return await this.#delegate!.http(step)
+      if (of === undefined ? this.#isBypassed : !this.#hasSameCode(of)) return await this.#delegate!.http(step)
       this.#isShared ??= await this.#isSharedBelow(this.#versions)
       return await (this.#isShared ? this.#delegate!.http({ ...own, of: this.#versions }) : super.http(own as Step))
     }
@@ -67,4 +70,18 @@ export function sharedService(Class: ServiceClass, like: readonly number[]): Ser
     }
   }
   return Object.defineProperty(Shared, 'name', { value: Class.name })
+}
+
+/** A simulation object that translates nothing. Unlike a `subtype` link, it can take part in the bypass. */
+export class PassingService {
+  static methods = { http: { kind: 'mutator', concurrent: true } } as const
+  readonly #delegate: SimulationContext['delegate']
+
+  constructor({ delegate }: SimulationContext) {
+    this.#delegate = delegate
+  }
+
+  http(step: Step): Promise<Value> {
+    return this.#delegate.http(step)
+  }
 }

@@ -3,6 +3,7 @@ import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { readDefinition } from '../../../node/authoring/pack/author-modules.ts'
 import type { ClusterQuirks } from '../../../sim/toy/quirks.ts'
+import type { RemedyOption } from '../../../src/remedy.ts'
 import { canary, defaultSchedule } from '../../../src/schedule/dsl.ts'
 import { Repository } from '../../../test/harness/repository.ts'
 import type { Code, Service } from './episode.ts'
@@ -20,6 +21,10 @@ export interface Draft {
   replaces: number[]
   again?: number | undefined
 }
+
+/** Whether an option is "correct it, and deploy again", which is offered only for a service file. */
+export const isCorrection = ({ action, steps }: RemedyOption): boolean =>
+  action === 'replace' && steps.length === 1 && steps[0]!.command?.argv[1] === 'deploy'
 
 const directoryOf = (version: number): string => join(SERVICE_DIRECTORY, `v${version}`)
 

@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import type { DescribedProblem } from '../../../node/operator/problems/problem.ts'
 import type { Status } from '../../../node/operator/status.ts'
 import { formatOption, type RemedyOption, type RemedyStep } from '../../../src/remedy.ts'
-import { APPLICATION_DIRECTORY } from './author.ts'
+import { isCorrection } from './author.ts'
 import { configurationOf, type Host, isUp } from './hosts.ts'
 import { LIMIT, NO_WAIT, newestOf } from './operator.ts'
 import type { Site } from './site.ts'
@@ -46,16 +46,9 @@ export class RemedyFollower {
     const { problem, option, keys } = choice
     for (const key of keys) this.#tries.set(key, triesOf(key) + 1)
     this.#site.trace.note(`REMEDY for ${problem.key}: ${formatOption(option)}`)
-    // Only a service file is corrected without `init`.
-    const isRelease = option.steps.every(({ command }) => command?.argv[1] !== 'init')
-    for (const step of option.steps)
-      if (isRelease && step.command?.argv[1] === 'deploy') await this.#release()
-      else if (!(await this.#take(problem, step, status))) break
+    if (isCorrection(option)) await this.#site.correctRelease(...NO_WAIT)
+    else for (const step of option.steps) if (!(await this.#take(problem, step, status))) break
     return true
-  }
-
-  async #release(): Promise<void> {
-    if (await this.#site.commit({ isCorrected: true })) await this.#site.deploy(APPLICATION_DIRECTORY, ...NO_WAIT)
   }
 
   #findHosts(peers: readonly string[]): Host[] {

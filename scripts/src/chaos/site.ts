@@ -3,7 +3,7 @@ import { writeFileSync } from 'node:fs'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Status } from '../../../node/operator/status.ts'
 import { isGoodVersion } from '../../../sim/toy/quirks.ts'
-import { Author, type Codes, type Draft, SERVICE_DIRECTORY } from './author.ts'
+import { APPLICATION_DIRECTORY, Author, type Codes, type Draft, SERVICE_DIRECTORY } from './author.ts'
 import { ServiceClient } from './clients.ts'
 import { type CommandResult, refusalOf } from './command-law.ts'
 import { Commands } from './commands.ts'
@@ -116,6 +116,10 @@ export class Site {
     this.#drafted = status.head.version + 1
     this.author.commit(this.#drafted, code)
     return true
+  }
+
+  async correctRelease(...flags: string[]): Promise<void> {
+    if (await this.commit({ isCorrected: true })) await this.deploy(APPLICATION_DIRECTORY, ...flags)
   }
 
   /** Runs `upstart deploy`, and deletes the draft if the version has not reached the fleet. */

@@ -126,6 +126,11 @@ export type HostCommand =
    */
   | ({ command: 'warm'; past: readonly number[]; future: number[] } & OfUpgrade)
   /**
+   * Lets the running object continue as `version`, which has the same code, and starts the past SOs that it lacks (L27). A trial
+   * precedes the commit, and leaves no trace. After the commit, this command takes the place of `serve`.
+   */
+  | ({ command: 'renumber'; past: readonly number[]; isTrial: boolean } & OfAttempt)
+  /**
    * Runs the `leader` hook of the server that `attempt` prepares, while the old version serves. If `version` is the one that
    * serves, its own hook runs. Other commands do not wait for it.
    */

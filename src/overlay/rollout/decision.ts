@@ -23,6 +23,9 @@ const TRY_AGAIN_MS = 30_000
 export interface DecisionOwner extends OutageObject, Pick<FutureSosOwner, 'host' | 'updateState'> {
   /** This is undefined unless the object is a server or is about to become one. */
   readonly server: ServerMember | undefined
+  /** Whether a later version replaces the current one. */
+  readonly isReplaced: boolean
+  readonly isUnstable: boolean
 }
 
 export class Decision {
@@ -96,11 +99,13 @@ export class Decision {
   /**
    * Returns the verdict, with the claim for which a permit is needed. A permit is requested only when everything else allows the upgrade.
    * @param attempt the attempt that is being prepared, if there is one
+   * @param keepsProcess whether the version is a rollback that stops nothing here (L27)
    */
-  consider(target: LineageVersion, now: number, attempt?: number): Verdict & { wish?: Claim } {
+  consider(target: LineageVersion, now: number, attempt?: number, keepsProcess = false): Verdict & { wish?: Claim } {
     const verdict = this.judge(target, now)
     this.isWaitTimed = !verdict.go && verdict.inMs !== undefined
     if (!verdict.go) return { ...verdict, inMs: this.#timer.nextEvaluation(verdict, now) }
+    if (keepsProcess) return verdict
     const { host, state } = this.#owner
     const awaited = host.rehearsals?.awaited(state, target, host.facts(target.entry, state.object), now)
     if (awaited !== undefined) {
@@ -133,9 +138,11 @@ export class Decision {
 
   /** Whether the members that the schedule lets go first cannot get the permit until this member has installed a version (X5). */
   #isInTheWay({ upgrade }: LineageVersion): boolean {
-    const { host, state, busy } = this.#owner
-    if (state.current !== null) return host.outage.affects(this.#owner) && (host.outage.stall !== undefined || busy)
-    return state.failures.length > 0 && upgrade.schedule.constraints.some(({ kind }) => kind === 'rolling')
+    const { host, state, busy, isReplaced, isUp, isUnstable } = this.#owner
+    const takesTurns = upgrade.schedule.constraints.some(({ kind }) => kind === 'rolling')
+    if (state.current === null) return state.failures.length > 0 && takesTurns
+    if (takesTurns && isReplaced && (!isUp || isUnstable)) return true
+    return host.outage.affects(this.#owner) && (host.outage.stall !== undefined || busy)
   }
 
   /** Checks everything except the outage and its permit. */

@@ -30,6 +30,7 @@ import type { AdoptedObject } from './adoptions.ts'
 import { CurrentObject, type Failure, NO_VERSIONS, pastOf, type Service } from './current-object.ts'
 import { Decision, type DecisionOwner } from './decision.ts'
 import { FutureSos, type FutureSosOwner } from './future-sos.ts'
+import { beginTrial, commitInPlace, keepsProcess } from './kept-process.ts'
 import { recordOf } from './object-record.ts'
 import { type Claim, LASTING_MS, type Work } from './outage-work.ts'
 import { UNCONFIRMED } from './own-permit.ts'
@@ -73,6 +74,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   unreadySince: number | undefined
   /** The highest version whose future simulation object has caused an attempt to be abandoned. */
   #yieldedTo = 0
+  restartsFor: string | undefined
 
   constructor(state: ObjectState, host: ObjectHost) {
     this.state = state
@@ -215,12 +217,10 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
         return this.#onStep(event, 'transforming', now, () => this.#prove())
       case 'prove':
         return this.#onStep(event, 'proving', now, () => this.#commit())
+      case 'renumber':
+        return this.state.phase.name === 'warming' ? this.#onTried(event, now) : this.#onActivated(event, now)
       case 'serve':
-        if (this.state.phase.name !== 'activating' || event.attempt !== this.state.phase.attempt) return
-        if (this.service === 'failing' || this.service === 'starting') return
-        if (event.ok) this.#serving(now)
-        else this.#onFailed(event, now)
-        return
+        return this.#onActivated(event, now)
       case 'abandon':
         if (this.state.phase.name === 'returning' && event.attempt === this.state.phase.attempt) this.#returned()
         return
@@ -231,6 +231,13 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
       case 'clean':
         if (!event.ok) this.host.outbox.alarm('CleanFailed', `${this.state.object}: ${event.reason}`)
     }
+  }
+
+  #onActivated(event: Done, now: number): void {
+    if (this.state.phase.name !== 'activating' || event.attempt !== this.state.phase.attempt) return
+    if (this.service === 'failing' || this.service === 'starting') return
+    if (event.ok) this.#serving(now)
+    else this.#onFailed(event, now)
   }
 
   onMeasured(event: EventOf<'measured'>, now: number): void {
@@ -311,7 +318,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
 
   /** Starts warming if the schedule's condition, its constraints and the permit all allow it. */
   #decide(target: LineageVersion, now: number): number {
-    const verdict = this.decision.consider(target, now, this.#copy?.attempt)
+    const verdict = this.decision.consider(target, now, this.#copy?.attempt, keepsProcess(this, target))
     const unprepared = this.decision.needsPreparation(verdict) ? this.#prepare(target, now) : undefined
     this.wish = unprepared === undefined ? verdict.wish : undefined
     const waits = unprepared ?? (verdict.go ? undefined : verdict)
@@ -319,10 +326,11 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
       this.#reason = waits.reason
       return now + (earlier(waits.inMs, verdict.go ? undefined : verdict.inMs) ?? Number.POSITIVE_INFINITY)
     }
+    this.reason = ''
+    if (keepsProcess(this, target)) return beginTrial(this, target)
     const copy = this.#copy ?? (this.state.current === null ? undefined : this.#newCopy(target))
     const attempt = copy?.attempt ?? this.state.attempts + 1
     this.#preparation = { name: 'warming', copy, since: now }
-    this.reason = ''
     this.persistState(enter(this.state, { name: 'warming', target: target.version, entry: target.entry.hash, attempt }))
     const past = this.pastOf(target.version)
     const future = this.futureSos.loaded()
@@ -441,6 +449,16 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     if (event.reason !== '' && this.isServing) this.reason = event.reason
     this.#preparation = { name: 'handing over', copy: this.#copy }
     outage.begin(this.#workOf(target, claim, now), claim, now)
+  }
+
+  /** If the trial of a rollback in the running process has failed, the ordinary upgrade finds out whether the version is at fault. */
+  #onTried(event: Done, now: number): void {
+    if (event.attempt !== this.#attempt().attempt) return
+    if (!event.ok) this.restartsFor = this.#attempt().entry
+    const target = this.#confirmTarget(now)
+    if (target === undefined || !keepsProcess(this, target)) return this.#waitAgain()
+    this.#current.onCommitted(this.pastOf(target.version))
+    commitInPlace(this, target)
   }
 
   #workOf(target: LineageVersion, claim: Claim, now: number): Work {

@@ -103,12 +103,16 @@ export class Rehearsals {
     if (held !== undefined || isDone) return held
     // A peer that goes ahead because the canaries are late is the first to run the version, so it rehearses like a canary. So does
     // a peer whose canaries have compared nothing, for example because they had no data or no sandbox.
-    const rehearsed = isLeading || isUntried ? [] : this.#rehearsedByOthers(state.object)
+    const fullScope = this.#fullScope(state.current.entry, target)
+    // Only a peer that runs a faulty version has its data, and the rehearsal of such a peer replays no requests.
+    const isCoverable = !isLeading && !isUntried && !isRepair(state.current.entry, target, this.#context.log)
+    const needsRequests = fullScope === 'all' && target.entry.manifest.replaces !== undefined
+    const rehearsed = isCoverable ? this.#rehearsedByOthers(state.object, needsRequests) : []
     const isCovered = rehearsed.includes(target.version)
     if (isCovered && !plan.wish.hasForm) return undefined
     // The result of a later version does not show that its peer has passed through this one, so the data is still at risk.
     const isBehind = rehearsed.some((version) => version > target.version)
-    const scope = isCovered ? 'conversions' : isBehind ? 'data' : this.#fullScope(state.current.entry, target)
+    const scope = isCovered ? 'conversions' : isBehind ? 'data' : fullScope
     return this.#ask(state.object, plan, { step: 'run', scope }, REHEARSING)
   }
 
@@ -155,10 +159,11 @@ export class Rehearsals {
    * Returns the versions whose migration other peers have rehearsed. A peer publishes only its newest result. A result that
    * has compared nothing, or only the conversions, says nothing about the migration.
    */
-  #rehearsedByOthers(object: string): number[] {
+  #rehearsedByOthers(object: string, needsRequests: boolean): number[] {
     return this.#view.all().flatMap(({ record: { peer } }) => {
       const result = this.#view.annexes.get(peer)?.annex.rehearsals?.[object]
-      const isEvidence = result?.compared !== undefined && result.scope !== 'conversions'
+      const isEvidence =
+        result?.compared !== undefined && (needsRequests ? result.scope === 'all' : result.scope !== 'conversions')
       return isEvidence && peer !== this.#context.self ? result.version : []
     })
   }
@@ -169,9 +174,9 @@ export class Rehearsals {
   }
 
   /** The replacement of a faulty version is meant to respond differently from that version, but not from earlier versions. */
-  #fullScope(current: string, { entry }: LineageVersion): RehearsalScope {
-    const isRepair = entry.manifest.replaces?.includes(current) === true
-    return isRepair || isAccepted(this.#context.statements, entry.hash, 'responses') ? 'data' : 'all'
+  #fullScope(current: string, target: LineageVersion): RehearsalScope {
+    const { log, statements } = this.#context
+    return isRepair(current, target, log) || isAccepted(statements, target.entry.hash, 'responses') ? 'data' : 'all'
   }
 
   /**
@@ -281,6 +286,10 @@ function toReports(judged: readonly (Judged & { object: string })[]): AnnexField
     .filter(fits)
   return { rehearsals, findings: [...open, ...accepted], notCompared }
 }
+
+/** Whether a version takes the place of the current entry, directly or by replacing an earlier replacement. */
+const isRepair = (current: string, { entry }: LineageVersion, log: PeerContext['log']): boolean =>
+  entry.manifest.replaces !== undefined && log.schema.replaced.has(current)
 
 /** Whether this peer is a canary, or in the first wave or domain. If the schedule has none of these, every peer goes first. */
 function goesFirst(when: Condition, facts: Facts): boolean {

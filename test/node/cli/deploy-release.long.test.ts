@@ -111,7 +111,7 @@ describe('upstart deploy, from a service file', function () {
     await fleet.stop('b')
   })
 
-  it('a dry run signs nothing, and a halt is followed by a rollback and the correction', async () => {
+  it('a dry run signs nothing, and a halt is followed by the correction', async () => {
     const failing = `${SETTINGS}migrate: echo no such column >&2; exit 1\n`
     app.commit('Migrate', { [FILE]: failing })
     const { outcome, services } = await upstart('deploy --dry-run')
@@ -119,11 +119,10 @@ describe('upstart deploy, from a service file', function () {
     assert.match(services[0].order[0], /^only on a …\w+$/)
     const { reason, remedy } = await upstart('deploy', 3)
     assert.match(reason, /no such column/)
-    assert.doesNotMatch(JSON.stringify(remedy), /"init"/)
+    assert.doesNotMatch(JSON.stringify(remedy), /"init"|"undo"/)
     app.commit('Do not migrate', { [FILE]: `${SETTINGS}# corrected\n` })
-    const { steps } = (await upstart('deploy', 1)).error.remedy[0]
-    for (const { command } of steps) await upstart(command.argv.slice(1).join(' '))
-    assert.deepEqual([status().head.version, await post()], [6, 'a:x'])
+    await upstart('deploy')
+    assert.deepEqual([status().head.version, status().log.at(-1)!.rollback, await post()], [5, true, 'a:x'])
   })
 
   it('a command that is killed during the build or after the injection can be repeated', async () => {
@@ -132,20 +131,20 @@ describe('upstart deploy, from a service file', function () {
       ...server('b'),
       [FILE]: `${SETTINGS}build: test -e ${marker} || { touch ${marker}; sleep 2; }`
     })
-    for (const isReached of [() => existsSync(marker), () => status().head.version === 7]) {
+    for (const isReached of [() => existsSync(marker), () => status().head.version === 6]) {
       const env = { ...process.env, TMPDIR: fleet.directory }
       const child = spawn(process.execPath, [UPSTART, 'deploy'], { cwd: app.directory, env, stdio: 'ignore' })
       const exit = once(child, 'exit')
       await until('the step is reached', isReached, 120_000).finally(() => child.kill('SIGKILL'))
       await exit
     }
-    assert.deepEqual([(await upstart('deploy')).version, await post()], [7, 'b:x'])
+    assert.deepEqual([(await upstart('deploy')).version, await post()], [6, 'b:x'])
   })
 
   it('U33: a commit that does not descend from the running one is refused, unless it is forced', async () => {
     app.git('checkout', '--quiet', first)
     const { error } = await upstart('deploy', 1)
-    assert.deepEqual([error.name, status().head.version], ['StaleParent', 7])
+    assert.deepEqual([error.name, status().head.version], ['StaleParent', 6])
     assert.match((await upstart('deploy --force')).said, /reverses no migration/)
     assert.equal(await post(), 'a:x')
     app.git('checkout', '--quiet', 'main')

@@ -56,7 +56,6 @@ describe('upstart deploy, and the data of a service', function () {
     const said = await upstart('deploy', 3)
     assert.ok(said.includes(UPLOAD), said)
     const [line = ''] = /data: \[db\.sqlite3, media, tmp\]/.exec(said) ?? assert.fail(said)
-    await upstart('undo')
     app.commit('Keep the uploads', settings(line))
     await upstart('deploy')
     assert.equal(await request('GET'), 'pixels')

@@ -27,10 +27,10 @@ describe('the advice after a finding', () => {
     return formatRemedy(row.remedy(problem!, { ...surroundings, alike: [problem!], peers: problem!.peers! }))
   }
 
-  it('is to roll the version back and to ship it again, and "init --running" says so too', () => {
+  it('is to ship a corrected copy of the version, and "init --running" says so too', () => {
     const status = haltedStatus(true)
     for (const text of [adviceFor(status), ...failureNotes(status)])
-      assert.match(text, /upstart undo.*upstart init --again 2/)
+      assert.match(text, /^(?!.*upstart undo).*upstart init --again 2.*upstart deploy/)
     assert.equal(failureNotes(status).length, 1)
   })
 

@@ -34,8 +34,10 @@ describe('the ways on from a faulty version', () => {
 
   it('generate nothing for a release from a service file, unless another service has to be replaced too', () => {
     const release = { fromServiceFile: true as const }
-    assert.deepEqual(listWays(release), ['undo', 'undo; deploy'])
-    assert.deepEqual(listWays({ ...release, rollback: false }), ['abort 2; deploy'])
+    assert.deepEqual(listWays(release), ['undo', 'deploy'])
+    assert.deepEqual(listWays({ ...release, aborted: true }), ['deploy'])
+    assert.deepEqual(listWays({ ...release, rollback: false }), ['deploy'])
+    assert.deepEqual(listWays(release, release), ['wait 3'])
     assert.deepEqual(listWays({ ...release, aborted: true }, { ...ROLLBACK, aborted: true }), ['deploy'])
     const other = { classes: [{ name: 'Db', object: 'Db', calls: {} }] }
     assert.match(listWays({ ...release, aborted: true }, other).at(-1)!, /^init --running; deploy/)

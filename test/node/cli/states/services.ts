@@ -13,6 +13,8 @@ export interface Service {
   kind: string
   name: string
   directory: string
+  /** Whether the sources are those of a service file, which `deploy` numbers and packs. @default false */
+  hasServiceFile?: boolean
   first(version: number): Record<string, string>
   /** @param tag the name of the new format, which differs between the branches of a fork */
   second(version: number, first: number, faults: readonly Fault[], tag: string): Record<string, string>
@@ -124,6 +126,37 @@ const statusOf = ({ url }) => (url === '/note' && '${modeOf(faults, 'service')}'
 createServer((request, response) => response.writeHead(statusOf(request)).end()).listen(process.env.PORT, '127.0.0.1')
 `
   }))
+}
+
+/** Returns the sources of `PROGRAM` as a release. Its tools convert the note from any format, as real ones do. */
+function releaseOf(tag: string, faults: readonly Fault[]): Record<string, string> {
+  const convert = (to: string, fault: Fault): string =>
+    `[ ${modeOf(faults, fault)} = sound ] || exit 1\n[ ! -e note ] || sed -i "s/^[a-z]*:/${to}:/" note\n`
+  return {
+    'upstart-service.yaml': `name: Web
+command: node web.mjs
+hosts: each
+data: [note]
+migrate: sh migrate.sh
+revert: sh revert.sh
+schedule: immediately
+rehearse: ${faults.includes('migration') ? 'canaries' : 'none'}
+`,
+    'web.mjs': PROGRAM.second(2, 1, faults, tag)['web.mjs']!,
+    format: tag,
+    // Without this file, `deploy` would take the entry of `data` for a directory.
+    note: '',
+    'migrate.sh': convert(tag, 'migration'),
+    'revert.sh': convert('$(cat "$UPSTART_PREVIOUS_CODE/format")', 'reverse')
+  }
+}
+
+export const RELEASE: Service = {
+  ...PROGRAM,
+  kind: 'a service file',
+  hasServiceFile: true,
+  first: () => releaseOf('plain', []),
+  second: (_, __, faults, tag) => releaseOf(tag, faults)
 }
 
 export const serverNamed = (name: string): Service => ({

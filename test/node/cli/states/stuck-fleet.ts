@@ -18,7 +18,7 @@ import { inProcess } from '../in-process.ts'
 import { correctSources, NOTE, type Service } from './services.ts'
 
 const BOUND_MS = 120_000
-const SETTINGS = { UPSTART_SETTLE: '1s', UPSTART_EFFORT: 'short' }
+const SETTINGS = { UPSTART_SETTLE: '1s', UPSTART_EFFORT: 'short', XDG_CACHE_HOME: '' }
 
 /** Every test gets new peers and a new directory. The tests of a suite share the fleet's keys, so equal versions are packed once. */
 export class StuckFleet {
@@ -26,6 +26,8 @@ export class StuckFleet {
   /** The commands of the current test, for the message of a failure. */
   readonly #commands: string[] = []
   #shared = ''
+  /** What the last command has printed on stderr. */
+  said = ''
 
   /** Registers the hooks of the enclosing suite. */
   constructor() {
@@ -33,6 +35,7 @@ export class StuckFleet {
     before(async () => {
       Object.assign(process.env, SETTINGS)
       this.#shared = mkdtempSync(join(tmpdir(), 'upstart-states-'))
+      process.env['XDG_CACHE_HOME'] = join(this.#shared, 'cache')
       mkdirSync(this.path())
       await this.upstart('fleet new shop')
       writeFileSync(this.path('package.json'), '{ "type": "module" }')
@@ -61,7 +64,9 @@ export class StuckFleet {
   /** Runs a command with `--json`, whatever its outcome. */
   run = async (args: string[]): Promise<any> => {
     this.#commands.push(args.join(' '))
-    return JSON.parse((await inProcess(this.path(), [...args, '--json'], 'upstart')).out)
+    const { out, error } = await inProcess(this.path(), [...args, '--json'], 'upstart')
+    this.said = error
+    return JSON.parse(out)
   }
 
   /** Runs a command that must not be refused. @param at the peer that receives it, if that is not the first one */
@@ -77,7 +82,7 @@ export class StuckFleet {
   follow = (option: RemedyOption): Promise<void> =>
     followOption(option, { run: this.run, correct: async (directory) => correctSources(this.path(directory)) })
 
-  /** Starts or restarts a peer as the only member of its group. */
+  /** Starts or restarts a peer as the only member of its group, unless the settings name a group, whose roster the test then signs. */
   async start(name: string, settings: Record<string, unknown> = {}): Promise<void> {
     await this.peers.get(name)?.close()
     const [data, isNew] = [this.dataOf(name), !this.peers.delete(name)]
@@ -103,7 +108,7 @@ export class StuckFleet {
         group: name,
         address: peer.addresses()[0]!
       })
-    if (isNew) await this.upstart(`roster --group ${name}`, name)
+    if (isNew && settings['group'] === undefined) await this.upstart(`roster --group ${name}`, name)
   }
 
   write(directory: string, sources: Record<string, string>): void {
@@ -137,13 +142,24 @@ export class StuckFleet {
 
   /** Installs the first version of a service on every peer, stores the note, and returns the path of the upgrade file. */
   async install(service: Service, parents: readonly string[] = []): Promise<string> {
-    const file = await this.pack(service.directory, service.first(parents.length + 1), parents)
+    const sources = service.first(parents.length + 1)
+    const file = service.hasServiceFile
+      ? await this.#deployFirst(service.directory, sources)
+      : await this.pack(service.directory, sources, parents)
     for (const name of this.peers.keys()) await this.upstart(`inject ${file}`, name)
     for (const [name, peer] of this.peers) {
       await this.until(`${name} runs ${service.name}`, () => this.runs(name, service, parents.length + 1))
       await service.store(peer, this.dataOf(name))
     }
     return file
+  }
+
+  /** Deploys a service file to the first peer, and returns the path of an upgrade file for the peers that it cannot reach. */
+  async #deployFirst(directory: string, sources: Record<string, string>): Promise<string> {
+    this.write(directory, sources)
+    await this.upstart(`deploy ${directory}`)
+    await this.upstart('fetch 1 -o first.upgrade')
+    return 'first.upgrade'
   }
 
   runs(name: string, service: Service, version: number): boolean {

@@ -6,12 +6,14 @@
 import assert from 'node:assert/strict'
 import { cpSync } from 'node:fs'
 import { trySandbox } from '../../../../node/host/sandbox.ts'
+import type { Status } from '../../../../node/operator/status.ts'
 import { CallError } from '../../../../src/errors.ts'
+import type { RemedyOption } from '../../../../src/remedy.ts'
 import { freePort } from '../../../harness/free-port.ts'
 import { loadPageText } from '../../http/page-text.ts'
 import { assertOneVerdict, assertWordingIsIgnored } from '../../operator/one-verdict.ts'
 import { findOption } from '../follow-remedy.ts'
-import { CLASS, type Fault, PROGRAM, SERVER, type Service } from './services.ts'
+import { CLASS, correctSources, type Fault, PROGRAM, RELEASE, SERVER, type Service } from './services.ts'
 import { StuckFleet } from './stuck-fleet.ts'
 
 /** The states, with the fault of version 2 that leads to each. In `rolled back`, the peer has returned to version 1 by itself. */
@@ -31,6 +33,8 @@ type State = keyof typeof FAULTS
 const STATES = Object.keys(FAULTS) as State[]
 export const SINGLES = STATES.map((state) => [state])
 export const PAIRS = STATES.flatMap((first, at) => STATES.slice(at + 1).map((second) => [first, second]))
+
+const isHttp = (service: Service): boolean => service === PROGRAM || service === RELEASE
 
 /** A server is never rehearsed. A version that fails before its commit cannot show a second fault on the same data. */
 function canOccur(service: Service, states: readonly State[]): boolean {
@@ -59,24 +63,19 @@ class Row {
 
   async enter(): Promise<void> {
     const [fleet, service, has] = [this.#fleet, this.#service, this.#has]
-    const isProxied = service === PROGRAM && has('halted by a guard')
+    const isProxied = isHttp(service) && has('halted by a guard')
     if (isProxied) this.#port = await freePort()
     await fleet.start('a', {
       ...(isProxied && { proxy: [`Web@2=127.0.0.1:${this.#port}`] }),
       // Without a sandbox, a peer rehearses only forms.
-      ...(service === PROGRAM && has('halted by a rehearsal') && { sandbox: undefined })
+      ...(isHttp(service) && has('halted by a rehearsal') && { sandbox: undefined })
     })
     if (has('forked', 'halted by a guard')) await fleet.start('b', has('forked') ? { bootstrap: [] } : {})
     const first = await fleet.install(service)
     const faults = this.#states.flatMap((state) => FAULTS[state] ?? [])
-    const second = await fleet.pack(
-      service.directory,
-      service.second(2, 1, faults, 'text'),
-      [first],
-      has('halted by a rehearsal') ? ['--rehearse'] : []
-    )
-    if (faults.length === 0 && has('paused', 'held', 'aborted'))
-      await this.#whilePaused(() => this.#decide(`inject ${second}`))
+    const flags = has('halted by a rehearsal') ? ['--rehearse'] : []
+    const second = await this.#prepare(service.directory, service.second(2, 1, faults, 'text'), first, flags)
+    if (faults.length === 0 && has('paused', 'held', 'aborted')) await this.#whilePaused(() => this.#decide(second))
     else {
       await this.#rollOut(second)
       if (has('rollback failed')) await this.#failRollback()
@@ -90,6 +89,13 @@ class Row {
       ['replace'],
       'a second undo'
     )
+  }
+
+  /** Writes a second version, and returns the command that sends it. */
+  async #prepare(directory: string, sources: Record<string, string>, first: string, flags: string[] = []) {
+    if (this.#service !== RELEASE) return `inject ${await this.#fleet.pack(directory, sources, [first], flags)}`
+    this.#fleet.write(directory, sources)
+    return `deploy ${directory} --for 1s`
   }
 
   async #whilePaused(action: () => Promise<void>): Promise<void> {
@@ -112,14 +118,14 @@ class Row {
     await this.#untilFailed(3)
   }
 
-  async #rollOut(file: string): Promise<void> {
+  async #rollOut(command: string): Promise<void> {
     const [fleet, has] = [this.#fleet, this.#has]
     const hasFollower = has('halted by a guard') && !has('forked')
     if (hasFollower) {
       await fleet.upstart('hold b', 'b')
       await fleet.until('a knows b', () => fleet.status().peers.length === 2)
     }
-    await fleet.upstart(`inject ${file}`)
+    await fleet.upstart(command)
     if (has('rolled back', 'halted by a rehearsal')) await this.#untilFailed(2)
     else await fleet.until('a commits version 2', () => this.#record().version === 2)
     if (has('halted by a rehearsal'))
@@ -141,7 +147,7 @@ class Row {
   }
 
   async #request(): Promise<void> {
-    if (this.#service === PROGRAM) await (await fetch(`http://127.0.0.1:${this.#port}/note`)).arrayBuffer()
+    if (isHttp(this.#service)) await (await fetch(`http://127.0.0.1:${this.#port}/note`)).arrayBuffer()
     if (this.#service === CLASS)
       await CLASS.read(this.#fleet.peers.get('a')!, '').catch((error: unknown) => assert.ok(error instanceof CallError))
   }
@@ -149,17 +155,34 @@ class Row {
   /** A colleague, whose sources are elsewhere, deploys another version 2 while the peers cannot reach each other. */
   async #fork(first: string): Promise<void> {
     const [fleet, service] = [this.#fleet, this.#service]
-    cpSync(fleet.path(service.directory, 'v1'), fleet.path('.colleague/v1'), { recursive: true })
-    // The reverse migration of a form is in its bundle. That of a command would have to be chained by hand, so there is none.
-    const sources = service === CLASS ? service.second(2, 1, [], 'words') : service.first(2)
-    sources['upgrade.ts'] = sources['upgrade.ts']!.replace(
-      'new: true, ',
-      'schedule: { when: immediately(), constraints: [] }, '
-    )
-    await fleet.upstart(`inject ${await fleet.pack('.colleague', sources, [first])}`, 'b')
+    await fleet.upstart(await this.#prepare('.colleague', this.#writeRival(), first), 'b')
     await fleet.until('b runs the other branch', () => fleet.runs('b', service, 2))
     await fleet.start('b')
     await fleet.until('both know the fork', () => ['a', 'b'].every((name) => fleet.status(name).fork.length === 2))
+  }
+
+  #writeRival(): Record<string, string> {
+    const [fleet, service] = [this.#fleet, this.#service]
+    if (service === RELEASE) return service.second(2, 1, [], 'words')
+    cpSync(fleet.path(service.directory, 'v1'), fleet.path('.colleague/v1'), { recursive: true })
+    // The reverse migration of a form is in its bundle. That of a command would have to be chained by hand, so there is none.
+    const sources = service === CLASS ? service.second(2, 1, [], 'words') : service.first(2)
+    const schedule = 'schedule: { when: immediately(), constraints: [] }, '
+    return { ...sources, 'upgrade.ts': sources['upgrade.ts']!.replace('new: true, ', schedule) }
+  }
+
+  /** Checks that the only way on from a faulty release is to correct it and deploy again, and corrects it. */
+  #correctRelease({ fleetProblems = [] }: Status, chosen: RemedyOption): void {
+    if (this.#service !== RELEASE || chosen.action !== 'replace') return
+    const ways = fleetProblems
+      .flatMap(({ remedy = [] }) => remedy)
+      .filter(({ action }) => action === 'replace' || action === 'roll-back' || action === 'abort')
+    for (const { steps } of ways)
+      assert.deepEqual(
+        steps.map(({ command }) => command?.argv),
+        [['upstart', 'deploy']]
+      )
+    correctSources(this.#fleet.path(this.#service.directory))
   }
 
   /** Follows remedies until every peer runs the newest version. Each state may take one remedy. */
@@ -191,7 +214,9 @@ class Row {
         taken < this.#states.length,
         `the remedies did not help: ${JSON.stringify(status.concerns!.map(({ text, cause }) => [text, cause]))}`
       )
-      await fleet.follow(findOption(status, actions)!)
+      const chosen = findOption(status, actions)!
+      this.#correctRelease(status, chosen)
+      await fleet.follow(chosen)
     }
   }
 
@@ -213,7 +238,7 @@ export function describeStates(service: Service, rows: readonly State[][]): void
     const fleet = new StuckFleet()
     for (const states of rows.filter((one) => canOccur(service, one)))
       it(`lead out of: ${states.join(' + ')}`, async function () {
-        const needsSandbox = service === PROGRAM && states.includes('halted by a rehearsal')
+        const needsSandbox = isHttp(service) && states.includes('halted by a rehearsal')
         if (needsSandbox && (await trySandbox()).bwrap === null) return this.skip() // lacks: bubblewrap
         const row = new Row(fleet, service, states)
         await row.enter()

@@ -30,6 +30,7 @@ export class Site {
   readonly root = mkdtempSync(join(tmpdir(), 'application-'))
   readonly said: string[] = []
   #made = 0
+  readonly #versions: Version[] = []
   #attempt = this.#newPath()
 
   get live(): string {
@@ -53,9 +54,10 @@ export class Site {
     return { Class: applicationOf(program, bundle, packed), program, bundle, packed }
   }
 
-  async install({ Class }: Version): Promise<void> {
+  async install(version: Version): Promise<void> {
+    const { Class } = version
     new ObjectState(this.#attempt).close()
-    const context = { peer: 'peer', group: null, version: 1, directory: this.live, log: this.#log }
+    const context = { peer: 'peer', group: null, version: this.#number(version), directory: this.live, log: this.#log }
     await Reflect.get(Class, FIRST_INSTALLATION)(context)
   }
 
@@ -68,16 +70,23 @@ export class Site {
 
   /** @param beforeStop runs after the early copy, as the old version's last work */
   upgrade(to: Version, beforeStop?: () => void) {
-    return this.#transform(to.Class.upgrade, beforeStop)
+    return this.#transform(to.Class.upgrade, this.#number(to), beforeStop)
   }
 
   rollBack(from: Version, to: Version, isNumbered = false) {
-    return this.#transform(rollbackTo(isNumbered ? {} : to.Class, from.program, [to.bundle, to.packed.archive]))
+    const restored = this.#versions.lastIndexOf(to) + 1
+    const code = rollbackTo(isNumbered ? {} : to.Class, from.program, [to.bundle, to.packed.archive], restored)
+    return this.#transform(code, this.#number(to))
   }
 
-  async #transform(code: () => never, beforeStop?: () => void) {
+  /** Gives a version the next number. */
+  #number(version: Version): number {
+    return this.#versions.push(version)
+  }
+
+  async #transform(code: () => never, to: number, beforeStop?: () => void) {
     const newDirectory = this.#newPath()
-    const versions = { from: 1, to: 2, skipped: [], carried: [], futures: [] }
+    const versions = { from: to - 1, to, skipped: [], carried: [], futures: [] }
     const plan = { ...versions, object: 'App', peer: 'peer', group: null, module: '', oldDirectory: this.#attempt }
     const transform = new Transform({ ...plan, newDirectory }, { log: this.#log, progress: () => undefined }, code)
     await transform.copyAhead(0)

@@ -385,6 +385,19 @@ describe('an application from a service file', function () {
       assert.deepEqual(site.read(), { a: '1', db: '2 back to 1\n' })
     })
 
+    it('Y32: runs "revert" if only the migration of a corrected version has changed something', async () => {
+      const application = { data: ['db'], migrate: shell('[ -e db ] || echo rows > db'), revert }
+      const [good, fixed] = [
+        await site.version({ a: '1' }, { data: ['db'] }),
+        await site.version({ a: '3' }, application)
+      ]
+      await site.install(good)
+      await site.upgrade(await site.version({ a: '2' }, application))
+      assert.equal((await site.upgrade(fixed)).isDataChanged, false)
+      await site.rollBack(fixed, good)
+      assert.deepEqual(site.read(), { a: '1', db: '3 back to 1\n' })
+    })
+
     it('Y32: does not run "revert" if only the migration of an earlier version has changed something', async () => {
       const application = { data: ['db'], migrate: shell('[ -e db ] || echo rows > db'), revert }
       const [first, second] = [await site.version({ a: '1' }, application), await site.version({ a: '2' }, application)]

@@ -1,0 +1,146 @@
+/**
+ * Finds the faulty versions that the next release of a service corrects (SPEC U34). Peers that never installed them skip them, and
+ * the rollback of the correction restores the last good version.
+ */
+import { Refusal } from '../../../src/errors.ts'
+import { formatSome } from '../../../src/format.ts'
+import { option, step, upstart } from '../../../src/remedy.ts'
+import type { Envelope } from '../../../src/trust/signed-metadata.ts'
+import { isRelease, isReleaseRollback } from '../../../src/upgrade/application.ts'
+import { MAX_REPLACED, MAX_WAYS, type Manifest } from '../../../src/upgrade/manifest.ts'
+import { isGone, nameOf } from '../../operator/peer-status.ts'
+import {
+  findOpenAbort,
+  isFaulty,
+  leaveVersion,
+  needsReplacement,
+  replaceVersion
+} from '../../operator/version-remedies.ts'
+import { findRestored } from '../pack/restored-class.ts'
+import type { ReleaseHistory, ServiceVersion } from './release-history.ts'
+
+export interface Correction {
+  /** The last good version, or undefined if the service has never had one. */
+  good: ServiceVersion | undefined
+  /** The later versions of the service, oldest first, followed by those on the other branches of a fork. */
+  faulty: readonly ServiceVersion[]
+  /** The entries that the correction replaces. It cannot replace a faulty version that a version of another service follows. */
+  replaced: readonly Envelope<Manifest>[]
+  /** The entries other than the newest from which a peer may have to reach the replacement (SPEC R2). */
+  ways: readonly string[]
+}
+
+/** Only the application's own tool converts the data of any earlier version, so no other migration may be skipped. */
+const isHandWritten = ({ upgrade }: ServiceVersion): boolean =>
+  upgrade.transform !== null && !isRelease(upgrade) && !isReleaseRollback(upgrade)
+
+/** Returns the oldest version that holds up the service. A fault in a version that the fleet has moved beyond holds up nothing. */
+function findStopped(history: ReleaseHistory): ServiceVersion | undefined {
+  const { status, firstFaulty = Number.POSITIVE_INFINITY } = history.fleet
+  const standing = history.versions.filter(({ entry }) => !history.replaced.has(entry.hash))
+  const isStopped = ({ version }: ServiceVersion): boolean =>
+    version >= firstFaulty || isFaulty(status, status.log[version - 1]!)
+  const reached = standing.findLastIndex((one) => history.isInstalled(one))
+  const stopped = standing.findIndex((one, at) => one.version >= firstFaulty || (at >= reached && isStopped(one)))
+  if (stopped < 0) return undefined
+  return standing[standing.findLastIndex((one, at) => at < stopped && !isStopped(one)) + 1]
+}
+
+/** Returns the number of the first faulty version. A faulty correction or rollback leaves the versions before it faulty. */
+async function findFirst(history: ReleaseHistory): Promise<number | undefined> {
+  const stopped = findStopped(history)
+  if (stopped === undefined) return history.fleet.firstFaulty
+  const restored = findRestored(stopped, history.entries)
+  if (restored !== undefined) return restored.entry.content.version + 1
+  const record = isRelease(stopped.upgrade) ? await history.recordOf(stopped) : undefined
+  return record?.corrects ?? stopped.version
+}
+
+/**
+ * Returns the number from which on the correction can ignore the versions.
+ * @throws Refusal if peers would have to skip a hand-written migration
+ */
+function passHandWritten({ versions, fleet: { status }, replaced }: ReleaseHistory, first: number): number {
+  const last = versions.findLast((one) => one.version >= first && isHandWritten(one))
+  if (last === undefined) return first
+  const logged = status.log[last.version - 1]
+  if (logged !== undefined && !replaced.has(logged.hash) && !needsReplacement(status, logged)) return last.version + 1
+  throw new Refusal(
+    'StaleParent',
+    `version ${last.version} is faulty, and a service file cannot correct it, because it contains a hand-written migration`,
+    { fix: leaveVersion(status, last.version, null) }
+  )
+}
+
+/** @throws Refusal if an abort or a fork stops all later versions, and the release cannot replace everything that it has to */
+function listReplaced(history: ReleaseHistory, faulty: readonly ServiceVersion[]): Envelope<Manifest>[] {
+  const { status, chain, rivals } = history.fleet
+  const isReplaceable = (entry: Envelope<Manifest>): boolean =>
+    entry.content.classes.length === 1 && faulty.some((one) => one.entry === entry && !isHandWritten(one))
+  const barred = (findOpenAbort(status) ?? status.fork[0])?.version ?? Number.POSITIVE_INFINITY
+  const entries = chain.map(({ envelope }) => envelope)
+  const others = rivals.map(({ envelope }) => envelope)
+  const foreign = [...entries, ...others].find((one) => one.content.version >= barred && !isReplaceable(one))
+  if (foreign !== undefined)
+    throw new Refusal(
+      'StaleParent',
+      `version ${barred} has to be replaced, and a service file cannot do that, because version ${foreign.content.version} contains another service or a hand-written migration`,
+      { fix: [replaceVersion(status, barred, null)] }
+    )
+  const own = entries.slice(entries.findLastIndex((one) => !isReplaceable(one)) + 1)
+  const oldest = Math.min(barred, entries.length + others.length - MAX_REPLACED + 1)
+  const first = own.findIndex(({ hash, content }) => content.version >= oldest && !history.replaced.has(hash))
+  return [...(first < 0 ? [] : own.slice(first)), ...others]
+}
+
+function listWays(history: ReleaseHistory, replaced: readonly Envelope<Manifest>[]): string[] {
+  if (replaced.length === 0) return []
+  const { versions, rivals } = history
+  const standing = versions.findLastIndex(({ entry }) => !replaced.includes(entry) && !history.replaced.has(entry.hash))
+  const held = [...versions.slice(Math.max(0, standing), -1), ...rivals]
+  const ways = versions.slice(standing + 1).flatMap(({ upgrade }) => upgrade.ways ?? [])
+  return [...new Set([...held.map(({ entry }) => entry.hash), ...ways.map(({ entry }) => entry)])]
+}
+
+/**
+ * Returns undefined if the next release is an ordinary one.
+ * @throws Refusal if the operator has to deal with an earlier version first
+ */
+export async function findCorrection(history: ReleaseHistory): Promise<Correction | undefined> {
+  const stopped = await findFirst(history)
+  if (stopped === undefined) return undefined
+  const first = passHandWritten(history, stopped)
+  const good = history.versions.findLast(({ version, entry }) => version < first && !history.replaced.has(entry.hash))
+  const faulty = [...history.versions.filter(({ version }) => version > (good?.version ?? 0)), ...history.rivals]
+  const replaced = listReplaced(history, faulty)
+  if (faulty.length === 0) return undefined
+  // The rollback needs a way from the good version and from each faulty one.
+  if (faulty.length >= MAX_WAYS)
+    throw new Refusal('StaleParent', `${faulty.length} versions in a row were faulty, and a release cannot skip more`, {
+      fix: [option('roll-back', null, step('roll back', upstart`undo`), step('deploy again', upstart`deploy`))]
+    })
+  return { good, faulty, replaced, ways: listWays(history, replaced) }
+}
+
+/** Says what the correction does on each kind of peer. */
+export function describeCorrection({ fleet, object }: ReleaseHistory, { good, faulty }: Correction): string[] {
+  const versions = [...new Set(faulty.map(({ version }) => version))]
+  const peers = fleet.status.peers.filter((peer) => !isGone(peer) && peer.objects[object] !== undefined)
+  const running = Map.groupBy(peers, ({ objects }) => objects[object]!.version)
+  const reached = versions.flatMap((version) => {
+    const names = running.get(version)?.map(nameOf) ?? []
+    return names.length === 0 ? [] : [`version ${version} on ${names.sort().join(', ')}`]
+  })
+  const unknown = peers.filter(({ missed, objects }) => missed && !versions.includes(objects[object]!.version))
+  const corrected = `${versions.length === 1 ? 'version' : 'versions'} ${formatSome(versions.map(String))}`
+  const rollback = good === undefined ? '' : `, and its rollback restores version ${good.version}`
+  return [
+    `this release corrects ${corrected}${rollback}`,
+    ...(reached.length === 0
+      ? []
+      : [`any faulty migration has already run, and is not reversed, where it is installed: ${reached.join('; ')}`]),
+    ...(unknown.length === 0
+      ? []
+      : [`${formatSome(unknown.map(nameOf).sort())} cannot be reached, and may have installed a faulty version`])
+  ]
+}

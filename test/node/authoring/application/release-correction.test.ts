@@ -1,0 +1,127 @@
+/** Which versions the next release of a service corrects, in the states that the tests on real peers do not reach. */
+import assert from 'node:assert/strict'
+import { describeCorrection, findCorrection } from '../../../../node/authoring/application/release-correction.ts'
+import { ReleaseHistory } from '../../../../node/authoring/application/release-history.ts'
+import { createArchive } from '../../../../node/bundles/archive.ts'
+import { RECORD_FILE } from '../../../../node/bundles/release-record.ts'
+import { replacementFor } from '../../../../node/cli/authoring/init-history.ts'
+import { installingModule, restoringModule } from '../../../../src/upgrade/application.ts'
+import { MAX_WAYS } from '../../../../src/upgrade/manifest.ts'
+import { FakeFleet } from '../../cli/fake-fleet.ts'
+
+interface Shipped {
+  name?: string
+  transform?: string
+  replaces?: number[]
+  /** For a rollback, the version that it restores. */
+  restores?: number
+  corrects?: number
+  aborted?: boolean
+}
+
+/** The version that a peer runs, and the version that has failed there. */
+type Held = [version: number, failed?: number]
+
+const hashOf = (version: number): string => `h${version}`
+
+function toUpgrade({ name = 'Desk', transform, replaces, restores, corrects }: Shipped, version: number) {
+  const own = restores === undefined ? installingModule(name) : restoringModule(name, false)
+  const upgrade = {
+    ...{ from: version === 1 ? null : name, to: name, past: 'subtype', schedule: { constraints: [] } },
+    object: `${name}${restores === undefined ? '' : `.as-${restores}`}.object.js`,
+    transform: version === 1 ? null : (transform ?? own.slice(2)),
+    interface: { methods: { http: {} } }
+  }
+  const record = { contents: '0'.repeat(64), commit: null, hasUncommitted: false, adapter: null, corrects }
+  return {
+    envelope: { hash: hashOf(version), content: { version, replaces: replaces?.map(hashOf), classes: [upgrade] } },
+    piece: () => createArchive(new Map([[RECORD_FILE, Buffer.from(JSON.stringify(record))]]))
+  }
+}
+
+/** @param later the versions that follow a first release */
+function historyOf(later: Shipped[], held: Held[]): ReleaseHistory {
+  const { status } = new FakeFleet()
+  const [all, [logged], [peer]] = [[{}, ...later], status.log, status.peers]
+  status.log = all.map(({ name = 'Desk', replaces = [], aborted = false }: Shipped, at) => ({
+    ...logged!,
+    ...{ version: at + 1, hash: hashOf(at + 1), replaces: replaces.map(hashOf), rollback: true },
+    aborted: aborted || later.some((one) => one.replaces?.includes(at + 1)),
+    classes: [{ name, object: name, calls: {} }]
+  }))
+  status.peers = held.map(([version, failure], at) => {
+    const failed = failure === undefined ? [] : [{ version: failure, reason: 'it exits' }]
+    return {
+      ...peer!,
+      name: `web-${at + 1}`,
+      objects: { Desk: { ...peer!.objects['IntSet']!, phase: 'idle', version, failed } }
+    }
+  })
+  status.health = []
+  const chain = all.map((one, at) => toUpgrade(one, at + 1)) as never
+  return new ReleaseHistory(
+    { status, chain, rivals: [], firstFaulty: replacementFor(status, ['Desk'])?.version },
+    'Desk'
+  )
+}
+
+async function correct(later: Shipped[], ...held: Held[]) {
+  const found = await findCorrection(historyOf(later, held))
+  return (
+    found && {
+      good: found.good?.version,
+      replaced: found.replaced.map(({ content }) => content.version),
+      ways: found.ways
+    }
+  )
+}
+
+describe('the correction of a release', () => {
+  it('U34: is not needed while a version is merely on its way', async () => {
+    assert.equal(await correct([{}], [1], [2]), undefined)
+  })
+
+  it('U34: replaces a failed or aborted version, and the versions that wait behind it', async () => {
+    assert.deepEqual(await correct([{}], [1, 2]), { good: 1, replaced: [2], ways: ['h1'] })
+    assert.deepEqual(await correct([{ aborted: true }, {}], [1]), { good: 1, replaced: [2, 3], ways: ['h1', 'h2'] })
+  })
+
+  it('U34: ignores a failure in a version that the fleet has moved beyond', async () => {
+    assert.equal(await correct([{}, {}, {}], [1, 2], [4]), undefined)
+    assert.equal((await correct([{}, {}, {}], [1, 2], [3, 4]))!.good, 3)
+  })
+
+  it('U34: keeps the last good version through faulty corrections and rollbacks', async () => {
+    const expected = { good: 1, replaced: [3], ways: ['h1', 'h2'] }
+    assert.deepEqual(await correct([{}, { replaces: [2], corrects: 2 }], [2, 3]), expected)
+    assert.deepEqual(await correct([{}, { replaces: [2], restores: 1 }], [2, 3]), expected)
+    assert.equal((await correct([{}, { replaces: [2], corrects: 2 }, {}], [3, 4]))!.good, 3)
+  })
+
+  it("U34: replaces nothing that another service's version follows", async () => {
+    const other = { name: 'Wiki' }
+    assert.deepEqual(await correct([{}, other], [1, 2]), { good: 1, replaced: [], ways: [] })
+    assert.deepEqual(await correct([{}, other, { corrects: 2 }], [1, 4]), { good: 1, replaced: [4], ways: ['h2'] })
+    await assert.rejects(correct([{ aborted: true }, other], [1]), { code: 'StaleParent' })
+  })
+
+  it('U34: never lets a peer skip a hand-written migration', async () => {
+    await assert.rejects(correct([{ transform: 'transform.js' }], [1, 2]), { code: 'StaleParent' })
+  })
+
+  it('U34: is refused if its rollback could not have a way from every faulty version', async () => {
+    const inRow = (count: number) => {
+      const corrections = Array.from({ length: count - 1 }, (_, at) => ({ replaces: [at + 2], corrects: 2 }))
+      return correct([{}, ...corrections], [1, count + 1])
+    }
+    assert.equal((await inRow(MAX_WAYS - 1))!.ways.length, MAX_WAYS - 1)
+    await assert.rejects(inRow(MAX_WAYS), { code: 'StaleParent' })
+  })
+
+  it('U34: names exactly the peers that run a faulty version', async () => {
+    const history = historyOf([{}, { replaces: [2], corrects: 2 }], [[1, 3], [2], [3]])
+    const said = describeCorrection(history, (await findCorrection(history))!).join('\n')
+    assert.deepEqual(said.match(/version \d on web-\d/g), ['version 2 on web-2', 'version 3 on web-3'])
+    assert.doesNotMatch(said, /web-1/)
+  })
+})
