@@ -71,6 +71,8 @@ interface OutageHost {
 interface StageMemory {
   readonly since: number
   reason?: Reason
+  /** The time from which an `afterAbort` hook that keeps declining needs an operator. */
+  stallsAtUnixMs?: number
   /** When the stage's hook may run again, and for how long it may respond with "not yet". */
   retryAt?: number
   limitMs?: number | undefined
@@ -166,7 +168,10 @@ export class Outage {
     if (now < (refused?.until ?? 0)) return refused!.reason
     if (this.record === undefined || this.#mayTakeOver(claim, this.record)) return undefined
     // The reversal of a failed hand-over may take long, and must not hide that failure.
-    return refused?.reason ?? { kind: 'turn', sentence: `waits until the ${this.record.purpose} on this host is over` }
+    if (refused !== undefined) return refused.reason
+    const deadline = this.stall === undefined ? this.#memory?.stallsAtUnixMs : undefined
+    const sentence = `waits until the ${this.record.purpose} on this host is over`
+    return { kind: 'turn', sentence, ...(deadline !== undefined && { deadline }) }
   }
 
   #mayTakeOver({ kind, objects, limit, isForced, isRepair, supersedes }: Claim, { stage }: OutageRecord): boolean {
@@ -474,6 +479,7 @@ export class Outage {
     const isPassing = declined === true || (!object.isUp && !hasFault)
     memory.retryAt = ok ? 0 : now + (isPassing ? NOT_YET_MS : shortened(BROKEN_MS))
     memory.stall = ok || (isPassing && now < memory.since + drainMs) ? undefined : reason
+    if (isPassing) memory.stallsAtUnixMs ??= 1000 * this.#unixSeconds + memory.since + drainMs - now
     if (ok) this.#markDrained(object, undefined)
     // The other members get their chance only once the permit is free.
     if (ok && this.#refused !== undefined) this.#refused.until = now + shortened(BROKEN_MS)
