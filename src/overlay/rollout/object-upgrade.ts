@@ -332,8 +332,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     const attempt = copy?.attempt ?? this.state.attempts + 1
     this.#preparation = { name: 'warming', copy, since: now }
     this.persistState(enter(this.state, { name: 'warming', target: target.version, entry: target.entry.hash, attempt }))
-    const past = this.pastOf(target.version)
-    const future = this.futureSos.loaded()
+    const [past, future] = [this.pastOf(target.version), this.futureSos.loaded()]
     this.#warmPast = past
     const { object } = this.state
     this.run({ command: 'warm', object, attempt, version: target.version, past, future, ...this.server?.inPlace })
