@@ -54,7 +54,11 @@ const DEFECTS: readonly (readonly [what: string, from: string, to: string])[] = 
     "{ command: 'start', object, attempt, version, past: [], future"
   ],
   ['the wrong state directory is kept', 'keep: this.state.current!.attempt', 'keep: this.state.current!.attempt - 1'],
-  ['code runs before its bundle is here', 'if (pieces.isReady(sha256)) continue', 'continue'],
+  [
+    'code runs before its bundle is here',
+    '.find(({ entry }) => !pieces.isReady(entry.manifest.bundle.sha256))',
+    '.find(() => false)'
+  ],
   ['a wrong piece counts as held', "if (event.outcome === 'wrong') {", "if (event.outcome === 'failed') {"],
   [
     'unsigned entries are passed on',

@@ -22,6 +22,7 @@ const EXCEPTIONS: Record<string, string> = {
   'node/library/program/process.ts': 'It copies the code of a program to a temporary directory.',
   'node/authoring/check/chain-child.ts': 'It replaces the functions that the permission model forbids.',
   'node/authoring/check/file-crash-points.ts': 'It intercepts the functions for the code under check.',
+  'node/authoring/scaffold/packed-sources.ts': "It copies an author's sources out of a bundle.",
   'node/authoring/scaffold/service-copy.ts': "It copies an author's sources.",
   'node/cli/authoring/init-again.ts': "It copies an author's sources.",
   'node/cli/authoring/previous-sources.ts': "It copies an author's sources."

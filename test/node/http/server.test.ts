@@ -126,7 +126,7 @@ describe('the HTTP API of a peer', function () {
     await until('it runs v2', () => allAt(peer.status(), 'KV', 2, 1))
     assert.equal(await (await ask('/readyz')).text(), 'ready\n')
     const record = () => ({ serving: false, phase: 'draining', target: 3, reason: '' })
-    const core = { objects: new Map([['KV', { record }]]) }
+    const core = { objects: new Map([['KV', { record }]]), removed: new Set() }
     const outside = () => undefined
     const other = await listen(
       { host: '127.0.0.1', port: 0 },

@@ -31,6 +31,7 @@ describe('the progress of a roll-out', () => {
         records: () => records,
         statements,
         annexOf: () => ({}),
+        removed: new Set(),
         isGone: () => false,
         timeAt: (time: number) => time
       }
@@ -75,6 +76,7 @@ describe('the progress of a roll-out', () => {
         view: {},
         records: () => records,
         statements,
+        removed: new Set(),
         isGone: () => false,
         timeAt: () => now
       }
