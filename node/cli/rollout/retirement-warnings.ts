@@ -54,9 +54,9 @@ export function retirementText(status: Status): string | undefined {
   const { log, at, upMs, concerns = [] } = status
   // Retirement is not suggested while the current version has problems.
   if (concerns.some(({ kind }) => kind === 'version' || kind === 'failed' || kind === 'halt')) return undefined
-  const candidate = log.findLast(
-    (one) => one.evidence !== null && !one.aborted && one !== findNewestInUse(status) && !isRemoved(one)
-  )
+  // Only versions of removed services have followed this one, so it is still in force.
+  const inForce = findNewestInUse(status) === log.at(-1) ? undefined : findNewestInUse(status)
+  const candidate = log.findLast((one) => one.evidence !== null && !one.aborted && one !== inForce && !isRemoved(one))
   if (candidate === undefined || candidate.retired) return undefined
   const { version } = candidate
   const needs = listNeeds(candidate, status).map(({ text }) => text)
