@@ -181,8 +181,10 @@ export default defineUpgrade({ version: 1, description: 'tools', classes: {
     const { warnings, classes } = await json('pack tools/v2 --parent tools.upgrade')
     assert.equal(classes.length, 2)
     assert.equal(warnings.length, 2, `that they have no transform function: ${warnings}`)
-    const elsewhere = await upstart('init other --parent tools.upgrade --class Sum')
-    assert.match(elsewhere.error, /Usage: service Sum .* other\/v1;/)
+    // A directory without the sources gets the files from the bundle.
+    await json('init other --parent tools.upgrade --class Sum')
+    for (const name of ['sum.py', 'well.py', 'lib/serving.py'])
+      assert.equal(await readFile(join(directory, 'other/v2', name), 'utf8'), `# ${name}\n`)
   })
 
   it('R2: after an abort, the next version replaces the aborted version and migrates from each version that peers may run @long', async () => {
