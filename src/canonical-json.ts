@@ -8,7 +8,7 @@ import { canonicalize } from '@tufjs/canonical-json'
 import type { z } from 'zod'
 import { Refusal } from './errors.ts'
 
-/** A verified document that travels in annexes. */
+/** A verified document that is sent in annexes. */
 export interface AnnexDocument<Body> {
   readonly hash: string
   readonly keys: readonly string[]

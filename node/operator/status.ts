@@ -263,7 +263,7 @@ export interface LoggedUpgrade {
   classes: { name: string; object: string; calls: Record<string, number>; removed?: true }[]
 }
 
-/** A signed command that applies for ever, such as the removal of a service. */
+/** A signed command that applies forever, such as the removal of a service. */
 export interface DirectiveStatus {
   hash: string
   /** Its kind, which may be one that only a later release knows. */

@@ -245,7 +245,7 @@ function rollBackWithSwappedAdapters(changed: ChangedClass, parts: Parts): Class
   }
 }
 
-/** Whether the restored code can serve the clients of a release directly. Peers would need an adapter's bundle for ever (SPEC B1). */
+/** Whether the restored code can serve the clients of a release directly. Peers would need an adapter's bundle forever (SPEC B1). */
 const needsNoAdapter = (release: ClassUpgrade, restored: ClassUpgrade): boolean =>
   isRelease(release) &&
   release.past === 'subtype' &&

@@ -1,5 +1,5 @@
 /**
- * The directives that a peer holds, whether or not it knows their kinds (SPEC T18). They apply for ever, so none is evicted, and
+ * The directives that a peer holds, whether or not it knows their kinds (SPEC T18). They apply forever, so none is evicted, and
  * each is passed on to every peer that lacks it.
  */
 import { Refusal } from '../../errors.ts'
