@@ -88,10 +88,10 @@ const LAYERS = {
     'sim/swarm'
   ]
 }
-/** The subfolders of the daemon and of the command line, and `operator/problems`, group files by role within one layer. */
+/** The subfolders of these four folders, and `operator/problems`, group files by role within one layer. */
 const layerOf = (file: string) =>
   dirname(file)
-    .replace(/^(node\/(?:daemon|cli))\/.*/, '$1')
+    .replace(/^(src\/spec|src\/overlay\/rollout|node\/daemon|node\/cli)\/.*/, '$1')
     .replace('node/operator/problems', 'node/operator')
 /** The folders of `node` that contain no daemon code, so that code in any place may use them. */
 const SHARED = /^node\/(os|files|encoding|sqlite|http1|host-protocol|library)\//

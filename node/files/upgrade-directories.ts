@@ -1,7 +1,7 @@
 /** Directories for objects that run in memory, in tests and in `upstart check`. Each upgrade of an object gets a directory of its own. */
 import { existsSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
-import type { NodeFiles } from '../../src/spec/memory-stage.ts'
+import type { NodeFiles } from '../../src/spec/stages/memory-stage.ts'
 import { makeDirectories } from './directories.ts'
 import { copyInto } from './mirror.ts'
 

@@ -2,7 +2,7 @@
  * The majorities of a group. Without a majority of its roster (SPEC P13), a group grants no permit and no later roster can take
  * effect, so the only way out is the return of a member.
  */
-import { quorum } from '../../src/overlay/rollout/permits.ts'
+import { quorum } from '../../src/overlay/rollout/permits/permits.ts'
 import { option, type Remedy, step, upstart } from '../../src/remedy.ts'
 import type { ReplicatedClass, VoterState } from '../../src/statements/roster-steps.ts'
 import { isGone, isSwitching, namesIn } from './peer-status.ts'

@@ -3,7 +3,7 @@
  * are compared without regard to order, so no item of one list has to be matched with an item of another. That keeps the
  * comparison meaningful for unordered lists, and for items whose ids are random.
  */
-import { keyOf } from '../../src/spec/deep-equality.ts'
+import { keyOf } from '../../src/spec/model/deep-equality.ts'
 import { Decimal, isComputed, readNumber, withoutRoundingError } from './numbers.ts'
 import { withoutId } from './samples.ts'
 

@@ -5,7 +5,7 @@
 import { statSync } from 'node:fs'
 import { join } from 'node:path'
 import type { DatabaseSync } from 'node:sqlite'
-import { keyOf } from '../../src/spec/deep-equality.ts'
+import { keyOf } from '../../src/spec/model/deep-equality.ts'
 import { decodeStored } from '../encoding/value-codec.ts'
 import { sha256OfFile } from '../files/file-contents.ts'
 import { statusOf } from '../library/program/installation-record.ts'

@@ -2,7 +2,7 @@
  * Compares the responses of a new version with those of the old version (SPEC Q34). The old version may have responded several
  * times. Whatever differs between its own responses, such as a time or a random id, is ignored and listed as not compared.
  */
-import { keyOf } from '../../src/spec/deep-equality.ts'
+import { keyOf } from '../../src/spec/model/deep-equality.ts'
 import { Encoded } from '../encoding/encoded-value.ts'
 import { namedPaths, ROOT, shortened } from './fields.ts'
 import { excused, type Finding, MAX_EXAMPLES, type Moment } from './findings.ts'

@@ -1,5 +1,5 @@
 /** Compares the headers and bodies of the successful responses of one route (SPEC Q34). */
-import { keyOf } from '../../src/spec/deep-equality.ts'
+import { keyOf } from '../../src/spec/model/deep-equality.ts'
 import { type Content, contentOf, headerValuesOf } from './content.ts'
 import {
   type Columns,

@@ -1,7 +1,7 @@
 /** Tries the new `ready` and `leader` hooks of a version against the running server, before anything changes (SPEC X25). */
 import { setTimeout as delay } from 'node:timers/promises'
 import type { HookFailure } from '../../src/overlay/protocol/events.ts'
-import { LASTING_MS } from '../../src/overlay/rollout/outage-work.ts'
+import { LASTING_MS } from '../../src/overlay/rollout/outages/outage-work.ts'
 import { shortened } from '../../src/waiting-times.ts'
 import { NotStarted } from '../host-protocol/host.ts'
 import { isHostFault } from '../os/exit.ts'

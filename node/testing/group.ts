@@ -3,8 +3,8 @@ import { AsyncResource } from 'node:async_hooks'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { CallError } from '../../src/errors.ts'
-import { MemoryNode, type NodeFiles } from '../../src/spec/memory-stage.ts'
-import type { CheckedCode } from '../../src/spec/stage.ts'
+import { MemoryNode, type NodeFiles } from '../../src/spec/stages/memory-stage.ts'
+import type { CheckedCode } from '../../src/spec/stages/stage.ts'
 import type {
   Declared,
   GroupMember,

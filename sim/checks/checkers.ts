@@ -9,7 +9,7 @@ import { type ObjectState, TRANSITIONS } from '../../src/overlay/protocol/lifecy
 import { type Message, messageSchema } from '../../src/overlay/protocol/messages.ts'
 import { type PeerRecord, PHASES, type PhaseName } from '../../src/overlay/protocol/record.ts'
 import { entryKey, rootKey } from '../../src/overlay/protocol/snapshot.ts'
-import type { PermitState } from '../../src/overlay/rollout/permits.ts'
+import type { PermitState } from '../../src/overlay/rollout/permits/permits.ts'
 import type { Statement } from '../../src/statements/statement.ts'
 import type { Entry } from '../../src/upgrade/manifest.ts'
 import { groupCount } from '../inventory.ts'

@@ -6,7 +6,7 @@
 
 import type { Effect, Event, EventOf, HostCommand } from '../../src/overlay/protocol/events.ts'
 import type { ObjectState } from '../../src/overlay/protocol/lifecycle.ts'
-import { isOnHost, OUTAGE, type StoredOutage } from '../../src/overlay/rollout/outage-record.ts'
+import { isOnHost, OUTAGE, type StoredOutage } from '../../src/overlay/rollout/outages/outage-record.ts'
 import { findDowngrade, finishTarget } from '../../src/upgrade/server.ts'
 import { propertiesOf } from '../../src/wait-kinds.ts'
 import type { ServerChecks } from '../checks/checkers.ts'

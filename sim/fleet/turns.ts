@@ -4,7 +4,7 @@
  * has none of these commands does not use this module.
  */
 import type { LocalRequest } from '../../src/overlay/protocol/turn.ts'
-import { OUTAGE, type OutageRecord, type StoredOutage } from '../../src/overlay/rollout/outage-record.ts'
+import { OUTAGE, type OutageRecord, type StoredOutage } from '../../src/overlay/rollout/outages/outage-record.ts'
 import { encodeRestartOrder } from '../../src/statements/restart-order.ts'
 import { EventKind } from '../kernel/event-queue.ts'
 import type { Machine } from '../machine/machine.ts'

@@ -52,7 +52,7 @@ function evaluateConstraint(
       return evaluateNotWhile(constraint.condition, evaluation, facts)
     case 'guard':
       return evaluateGuard(constraint, progress, facts)
-    // These depend on the state of the server, so the overlay enforces them (`rollout/server-member.ts`).
+    // These depend on the state of the server, so the overlay enforces them (`rollout/servers/server-member.ts`).
     case 'server':
     case 'recipe':
     case 'unit':

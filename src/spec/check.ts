@@ -8,12 +8,18 @@
  */
 import type { Interface } from '../upgrade/manifest.ts'
 import { hasFormMethods } from '../versions/form-methods.ts'
-import { callersStage, claimsStateless } from './caller-side-stage.ts'
-import { Coverage, type CoverageRow } from './coverage.ts'
-import { same } from './deep-equality.ts'
+import { type Breach, examine } from './consistency/laws.ts'
+import {
+  type Droppable,
+  findDroppable,
+  findUndecided,
+  type Interceptions,
+  type Undecided
+} from './consistency/needed-refusals.ts'
+import { Work } from './consistency/work.ts'
 import { checkEffects, emits } from './effects.ts'
-import { tryInGroups } from './group-histories.ts'
-import { hasVotes } from './group-stage.ts'
+import { Coverage, type CoverageRow } from './histories/coverage.ts'
+import { tryInGroups } from './histories/group-histories.ts'
 import {
   crashAnywhere,
   cutAnywhere,
@@ -25,18 +31,18 @@ import {
   unansweredAnywhere,
   upgradeAnywhere,
   type Weave
-} from './histories.ts'
-import { judge } from './judge.ts'
-import { isModelled } from './kept-steps.ts'
-import { type Breach, examine } from './laws.ts'
-import { smallCalls } from './model.ts'
-import { type Droppable, findDroppable, findUndecided, type Interceptions, type Undecided } from './needed-refusals.ts'
-import { tryRandom } from './random-histories.ts'
-import { shortened } from './shorten.ts'
-import { type Domain, mutatorsOf, type Specification } from './specification.ts'
-import type { CheckedCode, CheckedSimulation, Stage } from './stage.ts'
-import { type CheckSetup, FAILED_BEFORE, isOfGroup, isPossible, type Step, type Violation } from './steps.ts'
-import { Work } from './work.ts'
+} from './histories/histories.ts'
+import { isModelled } from './histories/kept-steps.ts'
+import { tryRandom } from './histories/random-histories.ts'
+import { shortened } from './histories/shorten.ts'
+import { type CheckSetup, FAILED_BEFORE, isOfGroup, isPossible, type Step, type Violation } from './histories/steps.ts'
+import { judge } from './judge/judge.ts'
+import { same } from './model/deep-equality.ts'
+import { smallCalls } from './model/model.ts'
+import { type Domain, mutatorsOf, type Specification } from './model/specification.ts'
+import { callersStage, claimsStateless } from './stages/caller-side-stage.ts'
+import { hasVotes } from './stages/group-stage.ts'
+import type { CheckedCode, CheckedSimulation, Stage } from './stages/stage.ts'
 
 export interface Effort {
   /** The approximate total number of calls in the exhaustive passes. */

@@ -4,8 +4,9 @@
  * probe on top, which records the effects that it receives.
  */
 
-import type { Coverage } from './coverage.ts'
-import { mutatorSequences } from './histories.ts'
+import type { Coverage } from './histories/coverage.ts'
+import { mutatorSequences } from './histories/histories.ts'
+import { formatCall, type Line, type Violation, versionOf } from './histories/steps.ts'
 import {
   after,
   type Call,
@@ -17,10 +18,9 @@ import {
   type Phase,
   simulatedSide,
   stateKey
-} from './model.ts'
-import { mutatorsOf, type Specification } from './specification.ts'
-import { type CheckedCode, type CheckedSimulation, NeedsDirectory, type Stage, type Subject } from './stage.ts'
-import { formatCall, type Line, type Violation, versionOf } from './steps.ts'
+} from './model/model.ts'
+import { mutatorsOf, type Specification } from './model/specification.ts'
+import { type CheckedCode, type CheckedSimulation, NeedsDirectory, type Stage, type Subject } from './stages/stage.ts'
 
 type StageOf = (codes: readonly CheckedCode[]) => Stage
 

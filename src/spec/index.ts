@@ -1,6 +1,6 @@
 /** The 'upstart-peer/spec' entry point, for authors of specifications. */
-export { anyOrder, near } from './accepted-answers.ts'
-export { fresh } from './opaque.ts'
+export { anyOrder, near } from './model/accepted-answers.ts'
+export { fresh } from './model/opaque.ts'
 export {
   type Accepts,
   alike,
@@ -21,4 +21,4 @@ export {
   type TypeModel,
   undetermined,
   type Words
-} from './specification.ts'
+} from './model/specification.ts'

@@ -3,11 +3,11 @@
  * from the interfaces. A specification, if there is one, adds the refusals.
  */
 import type { Interface } from '../upgrade/manifest.ts'
-import { reach } from './laws.ts'
-import { isDisallowed, type Phase, simulatedSide, smallCalls } from './model.ts'
-import type { Specification } from './specification.ts'
-import type { CheckedCode, CheckedSimulation } from './stage.ts'
-import { Work } from './work.ts'
+import { reach } from './consistency/laws.ts'
+import { Work } from './consistency/work.ts'
+import { isDisallowed, type Phase, simulatedSide, smallCalls } from './model/model.ts'
+import type { Specification } from './model/specification.ts'
+import type { CheckedCode, CheckedSimulation } from './stages/stage.ts'
 
 export type Cell =
   /** The current object serves the method. */

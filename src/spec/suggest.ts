@@ -4,17 +4,17 @@
  */
 import { CallError } from '../errors.ts'
 import type { Value } from '../versions/author-api.ts'
-import { Coverage } from './coverage.ts'
-import { keyOf } from './deep-equality.ts'
-import { tryWithin, upgradeAnywhere } from './histories.ts'
-import { judge } from './judge.ts'
-import { allSmallCalls, currentSide, type Phase, simulatedSide } from './model.ts'
-import { findUndecided, type Interceptions } from './needed-refusals.ts'
-import { stepsOf } from './shorten.ts'
-import { type Domain, mutatorsOf, type Specification } from './specification.ts'
-import type { CheckedCode, CheckedSimulation, Stage } from './stage.ts'
-import type { CheckSetup, Step } from './steps.ts'
-import { OutOfWork, Work } from './work.ts'
+import { findUndecided, type Interceptions } from './consistency/needed-refusals.ts'
+import { OutOfWork, Work } from './consistency/work.ts'
+import { Coverage } from './histories/coverage.ts'
+import { tryWithin, upgradeAnywhere } from './histories/histories.ts'
+import { stepsOf } from './histories/shorten.ts'
+import type { CheckSetup, Step } from './histories/steps.ts'
+import { judge } from './judge/judge.ts'
+import { keyOf } from './model/deep-equality.ts'
+import { allSmallCalls, currentSide, type Phase, simulatedSide } from './model/model.ts'
+import { type Domain, mutatorsOf, type Specification } from './model/specification.ts'
+import type { CheckedCode, CheckedSimulation, Stage } from './stages/stage.ts'
 
 export interface Refusal {
   phase: Phase

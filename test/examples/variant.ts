@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict'
 import { cp, mkdtemp, readFile, symlink, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { cutAnywhere } from '../../src/spec/histories.ts'
-import { judge, observersOf } from '../../src/spec/judge.ts'
-import { shortened } from '../../src/spec/shorten.ts'
-import type { CallStep, CheckSetup, Violation } from '../../src/spec/steps.ts'
+import type { cutAnywhere } from '../../src/spec/histories/histories.ts'
+import { shortened } from '../../src/spec/histories/shorten.ts'
+import type { CallStep, CheckSetup, Violation } from '../../src/spec/histories/steps.ts'
+import { judge, observersOf } from '../../src/spec/judge/judge.ts'
 
 export const ROOT = join(import.meta.dirname, '../..')
 

@@ -3,7 +3,7 @@
 import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { Signature } from '../../../src/spec/value-types.ts'
+import type { Signature } from '../../../src/spec/invisibility/value-types.ts'
 import type { CallExamples } from '../../../src/upgrade/define.ts'
 import type { ClassUpgrade, Manifest } from '../../../src/upgrade/manifest.ts'
 import { findServer, findUnit } from '../../../src/upgrade/server.ts'

@@ -3,9 +3,15 @@
 import { subscribe } from 'node:diagnostics_channel'
 import { errorMessage, hasCode } from '../../../src/error-codes.ts'
 import { CallError } from '../../../src/errors.ts'
-import { MemoryNode } from '../../../src/spec/memory-stage.ts'
-import type { ChainCall, ChainPeer, Obstacle, PeerOptions, Response } from '../../../src/spec/paired-histories.ts'
-import { type CheckedCode, NeedsDirectory } from '../../../src/spec/stage.ts'
+import type {
+  ChainCall,
+  ChainPeer,
+  Obstacle,
+  PeerOptions,
+  Response
+} from '../../../src/spec/invisibility/paired-histories.ts'
+import { MemoryNode } from '../../../src/spec/stages/memory-stage.ts'
+import { type CheckedCode, NeedsDirectory } from '../../../src/spec/stages/stage.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
 import { removeTreeSync } from '../../files/removed-trees.ts'
 import { upgradeDirectories } from '../../files/upgrade-directories.ts'

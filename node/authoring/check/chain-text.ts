@@ -5,8 +5,8 @@
  */
 
 import { formatCount } from '../../../src/format.ts'
-import type { Finding } from '../../../src/spec/findings.ts'
-import type { MethodEvidence } from '../../../src/spec/invisibility.ts'
+import type { Finding } from '../../../src/spec/invisibility/findings.ts'
+import type { MethodEvidence } from '../../../src/spec/invisibility/invisibility.ts'
 import { table } from '../../os/text-layout.ts'
 import type { ChainReport } from './chain-check.ts'
 

@@ -9,7 +9,7 @@ import type { TimerOptions } from 'node:timers'
 import timers from 'node:timers'
 import promises from 'node:timers/promises'
 import { promisify } from 'node:util'
-import type { CodeProcess, GroupClock } from '../../../src/spec/group-stage.ts'
+import type { CodeProcess, GroupClock } from '../../../src/spec/stages/group-stage.ts'
 
 /** Every history starts at this time, so that a history can be replayed even if it depends on the hour or the day. */
 const START_TIME_MS = Date.parse('2026-07-01T07:00:00Z')

@@ -3,7 +3,7 @@
  * stages get link plans, and share the retry logic at the end of this file.
  */
 import { setTimeout } from 'node:timers/promises'
-import type { CheckedCode } from '../../../src/spec/stage.ts'
+import type { CheckedCode } from '../../../src/spec/stages/stage.ts'
 import type { Needs } from '../../../src/upgrade/permissions.ts'
 import type { LinkPlan } from '../../host-protocol/host.ts'
 import { importDefault } from '../../runtime/object-runtime.ts'

@@ -9,7 +9,7 @@ import { AsyncLocalStorage } from 'node:async_hooks'
 import fs from 'node:fs'
 import type { FileHandle } from 'node:fs/promises'
 import { syncBuiltinESMExports } from 'node:module'
-import type { Hooks } from '../../../src/spec/stage.ts'
+import type { Hooks } from '../../../src/spec/stages/stage.ts'
 
 type Operation = (...args: any[]) => any
 type Operations = Record<string, Operation>

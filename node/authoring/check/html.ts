@@ -2,8 +2,8 @@
  * Renders the report of a check as one static web page, with the method matrix, the coverage, and a sequence diagram for each
  * violation.
  */
-import type { CoverageRow } from '../../../src/spec/coverage.ts'
-import type { Line, Violation } from '../../../src/spec/steps.ts'
+import type { CoverageRow } from '../../../src/spec/histories/coverage.ts'
+import type { Line, Violation } from '../../../src/spec/histories/steps.ts'
 import type { CheckPlan } from './check-input.ts'
 import { type ClassReport, shownLines, stepText } from './report.ts'
 import { distinct, reportText } from './text.ts'

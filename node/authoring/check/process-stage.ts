@@ -4,9 +4,9 @@
  */
 import { mkdtemp } from 'node:fs/promises'
 import { join } from 'node:path'
-import { answerOfOther } from '../../../src/spec/other-classes.ts'
-import type { OtherClasses } from '../../../src/spec/specification.ts'
-import type { Stage, Subject } from '../../../src/spec/stage.ts'
+import type { OtherClasses } from '../../../src/spec/model/specification.ts'
+import { answerOfOther } from '../../../src/spec/stages/other-classes.ts'
+import type { Stage, Subject } from '../../../src/spec/stages/stage.ts'
 import { listNeeds } from '../../../src/upgrade/permissions.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
 import { Encoded } from '../../encoding/encoded-value.ts'

@@ -1,8 +1,8 @@
 /** Defines the report of a check for one class upgrade, and formats the steps of a history. */
 import { exactDuration } from '../../../src/schedule/duration.ts'
 import type { CheckReport } from '../../../src/spec/check.ts'
+import { callsOf, formatCall, type Line, type Step } from '../../../src/spec/histories/steps.ts'
 import type { Difference, MatrixRow } from '../../../src/spec/method-matrix.ts'
-import { callsOf, formatCall, type Line, type Step } from '../../../src/spec/steps.ts'
 import type { Interceptors, Refusal as SuggestedRefusal } from '../../../src/spec/suggest.ts'
 
 export interface ClassReport {

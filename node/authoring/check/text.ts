@@ -2,9 +2,9 @@
 
 import { formatCount, formatPercent } from '../../../src/format.ts'
 import type { CheckReport, PassReport } from '../../../src/spec/check.ts'
-import { argumentText } from '../../../src/spec/deep-equality.ts'
-import type { Droppable, Undecided } from '../../../src/spec/needed-refusals.ts'
-import { formatCall, type Line, type Violation } from '../../../src/spec/steps.ts'
+import type { Droppable, Undecided } from '../../../src/spec/consistency/needed-refusals.ts'
+import { formatCall, type Line, type Violation } from '../../../src/spec/histories/steps.ts'
+import { argumentText } from '../../../src/spec/model/deep-equality.ts'
 import { table } from '../../os/text-layout.ts'
 import { type ClassReport, type Replay, shownLines, stepText, type Versions } from './report.ts'
 

@@ -7,7 +7,7 @@ import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { flushCompileCache } from 'node:module'
 import { join } from 'node:path'
 import { isMainThread, Worker, workerData } from 'node:worker_threads'
-import type { Member, Stage, Subject } from '../../../src/spec/stage.ts'
+import type { Member, Stage, Subject } from '../../../src/spec/stages/stage.ts'
 
 /**
  * The time limit for one call. It counts CPU time, so that a busy machine does not fail a check. For comparison, a check makes

@@ -190,7 +190,7 @@ async function inspectModule({ role, path, name }: Inspection): Promise<unknown>
     return exported
   }
   if (role === 'specification') {
-    const { observersOf } = await import('../../../src/spec/judge.ts')
+    const { observersOf } = await import('../../../src/spec/judge/judge.ts')
     // JSON cannot represent byte arrays and bigints.
     return serialize(observersOf(exported)).toString('base64')
   }

@@ -1,6 +1,6 @@
 /** Compares the declared signatures of two versions of a class, as their bundles record them (SPEC U20). */
 import { isDeepStrictEqual } from 'node:util'
-import type { Signature, ValueType } from '../../../src/spec/value-types.ts'
+import type { Signature, ValueType } from '../../../src/spec/invisibility/value-types.ts'
 import { typesFile } from '../types/client-plan.ts'
 import { signaturesIn } from '../types/method-types.ts'
 import { type ClassInForce, formerCode } from './former-code.ts'

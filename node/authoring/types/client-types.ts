@@ -4,7 +4,7 @@
  * a number.
  */
 import type { Node } from '@babel/types'
-import { UNKNOWN, type ValueType } from '../../../src/spec/value-types.ts'
+import { UNKNOWN, type ValueType } from '../../../src/spec/invisibility/value-types.ts'
 import type { ClientMethod, ClientPlan } from './client-plan.ts'
 import { childrenOf, referenced } from './declarations.ts'
 import { type Extension, type Scope, TypeReader } from './method-types.ts'

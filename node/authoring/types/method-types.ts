@@ -1,6 +1,6 @@
 /** Reads the signatures of methods from the declarations in a bundle (SPEC U20), so that the check can generate calls. */
 import type { Node, TSTypeElement } from '@babel/types'
-import { type Field, type Signature, UNKNOWN, type ValueType } from '../../../src/spec/value-types.ts'
+import { type Field, type Signature, UNKNOWN, type ValueType } from '../../../src/spec/invisibility/value-types.ts'
 import { SourceModule } from './source-module.ts'
 
 const PLAIN: Readonly<Record<string, ValueType>> = {

@@ -3,7 +3,7 @@
  * and one None, so the client needs the shapes to choose between number and bigint, and between null and undefined. The
  * client's `_typed` function reads them.
  */
-import type { Field, ValueType } from '../../../src/spec/value-types.ts'
+import type { Field, ValueType } from '../../../src/spec/invisibility/value-types.ts'
 import type { ClientTypes, Parameter } from './client-types.ts'
 import { pythonString } from './python-types.ts'
 

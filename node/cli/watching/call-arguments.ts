@@ -8,7 +8,7 @@ import {
   type Signature,
   UNKNOWN,
   type ValueType
-} from '../../../src/spec/value-types.ts'
+} from '../../../src/spec/invisibility/value-types.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
 import { fromJson } from '../../library/program/json-values.ts'
 

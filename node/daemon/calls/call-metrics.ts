@@ -5,7 +5,7 @@
 import { CallError } from '../../../src/errors.ts'
 import { CallWindow, WINDOW_MS } from '../../../src/overlay/protocol/call-sample.ts'
 import type { Event } from '../../../src/overlay/protocol/events.ts'
-import { staysQuiet } from '../../../src/overlay/rollout/load-thresholds.ts'
+import { staysQuiet } from '../../../src/overlay/rollout/scheduling/load-thresholds.ts'
 import { isFault, type RequestKind } from './served-calls.ts'
 
 /** The load is averaged over this many seconds. */

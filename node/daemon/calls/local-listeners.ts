@@ -4,7 +4,7 @@
  * removed service are closed too, so that their ports are free.
  */
 
-import type { Adoption } from '../../../src/overlay/rollout/adoptions.ts'
+import type { Adoption } from '../../../src/overlay/rollout/objects/adoptions.ts'
 import { type Place, pinnedOf } from '../../config/http-address.ts'
 import type { CallingPeer } from '../../http/gateway/calls.ts'
 import type { Activation, Addresses, Gateway, Listed } from '../../http/gateway/gateway.ts'

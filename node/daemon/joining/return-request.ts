@@ -4,7 +4,7 @@
  */
 import { existsSync } from 'node:fs'
 import { Refusal } from '../../../src/errors.ts'
-import { AWAY } from '../../../src/overlay/rollout/departure.ts'
+import { AWAY } from '../../../src/overlay/rollout/permits/departure.ts'
 import { syncNow } from '../../files/file-sync.ts'
 import { removeFile } from '../../files/removed-trees.ts'
 import { writeAtomically } from '../../files/whole-file.ts'

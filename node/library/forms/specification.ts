@@ -4,9 +4,9 @@
  */
 import { isDeepStrictEqual } from 'node:util'
 import { Refusal } from '../../../src/errors.ts'
-import { keyOf } from '../../../src/spec/deep-equality.ts'
-import { effectOf, smallCalls } from '../../../src/spec/model.ts'
-import { type Domain, mutatorsOf, type Specification, type TypeModel } from '../../../src/spec/specification.ts'
+import { keyOf } from '../../../src/spec/model/deep-equality.ts'
+import { effectOf, smallCalls } from '../../../src/spec/model/model.ts'
+import { type Domain, mutatorsOf, type Specification, type TypeModel } from '../../../src/spec/model/specification.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
 import { Conversion } from './form.ts'
 import { tryForm } from './laws.ts'

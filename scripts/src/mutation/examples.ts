@@ -4,7 +4,7 @@
  */
 import { join } from 'node:path'
 import { families } from '../../../examples/sets/variants/index.ts'
-import { simulateAnywhere, upgradeAnywhere } from '../../../src/spec/histories.ts'
+import { simulateAnywhere, upgradeAnywhere } from '../../../src/spec/histories/histories.ts'
 import { type Mutant, withMutant } from './mutant.ts'
 import { EXTENTS, type Found, load, type Pass, verdictOf } from './verdict.ts'
 

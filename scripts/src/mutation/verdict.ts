@@ -9,10 +9,12 @@ import { linkedCode, loadCode } from '../../../node/authoring/check/code.ts'
 import { DiskStage } from '../../../node/authoring/check/disk-stage.ts'
 import { readStatics } from '../../../node/authoring/pack/interfaces.ts'
 import { importDefault } from '../../../node/runtime/object-runtime.ts'
-import { callersStage } from '../../../src/spec/caller-side-stage.ts'
 import { interceptionsOf } from '../../../src/spec/check.ts'
-import { Coverage } from '../../../src/spec/coverage.ts'
+import { findBreaches } from '../../../src/spec/consistency/laws.ts'
+import type { Interceptions } from '../../../src/spec/consistency/needed-refusals.ts'
+import { type Droppable, findDroppable } from '../../../src/spec/consistency/needed-refusals.ts'
 import { checkEffects, emits } from '../../../src/spec/effects.ts'
+import { Coverage } from '../../../src/spec/histories/coverage.ts'
 import {
   crashAnywhere,
   cutAnywhere,
@@ -21,16 +23,14 @@ import {
   tryWithin,
   upgradeAnywhere,
   type Weave
-} from '../../../src/spec/histories.ts'
-import { findBreaches } from '../../../src/spec/laws.ts'
-import { MemoryStage } from '../../../src/spec/memory-stage.ts'
-import type { Interceptions } from '../../../src/spec/needed-refusals.ts'
-import { type Droppable, findDroppable } from '../../../src/spec/needed-refusals.ts'
-import type { Specification } from '../../../src/spec/specification.ts'
-import { mutatorsOf } from '../../../src/spec/specification.ts'
-import type { CheckedCode } from '../../../src/spec/stage.ts'
-import type { CheckSetup } from '../../../src/spec/steps.ts'
-import { formatCall, type Line, type Rule, type Violation } from '../../../src/spec/steps.ts'
+} from '../../../src/spec/histories/histories.ts'
+import type { CheckSetup } from '../../../src/spec/histories/steps.ts'
+import { formatCall, type Line, type Rule, type Violation } from '../../../src/spec/histories/steps.ts'
+import type { Specification } from '../../../src/spec/model/specification.ts'
+import { mutatorsOf } from '../../../src/spec/model/specification.ts'
+import { callersStage } from '../../../src/spec/stages/caller-side-stage.ts'
+import { MemoryStage } from '../../../src/spec/stages/memory-stage.ts'
+import type { CheckedCode } from '../../../src/spec/stages/stage.ts'
 
 export interface Loaded {
   bench: CheckSetup

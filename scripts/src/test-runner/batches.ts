@@ -21,9 +21,9 @@ const TIMED = [
   'test/node/server/',
   'test/examples/servers/',
   'test/examples/java/',
-  'test/node/cli/deploy.long.test.ts',
+  'test/node/cli/fleet/deploy.long.test.ts',
   'test/node/client.test.ts',
-  'test/node/cli/init-service.test.ts',
+  'test/node/cli/authoring/init-service.test.ts',
   'test/scripts/',
   'test/docs/'
 ]

@@ -82,7 +82,7 @@ export interface ObjectState {
    * withholding (L15).
    */
   discards?: number
-  /** A failure of the current version means that the previous server was killed at the stop (`rollout/server-kill.ts`). */
+  /** A failure of the current version means that the previous server was killed at the stop (`rollout/servers/server-kill.ts`). */
   failures: Failure[]
   /**
    * The counts of this peer's calls before the current version, or null if there were no calls. After a downgrade, release

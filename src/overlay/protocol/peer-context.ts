@@ -50,7 +50,7 @@ export class PeerContext {
   readonly statements: StatementSet
   readonly objects: ReadonlyMap<string, ObjectView>
   #hosted: readonly ObjectView[] = NO_OBJECTS
-  /** The objects that an operator has removed. `rollout/directives.ts` maintains this field, and each change creates a new set. */
+  /** The objects that an operator has removed. `rollout/documents/directives.ts` maintains this field, and each change creates a new set. */
   removed = NO_NAMES
   /** In a private fleet, this is replaced by a `TicketAdmission`. */
   admission: Admission = OPEN_FLEET

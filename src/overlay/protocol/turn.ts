@@ -1,6 +1,6 @@
 /**
  * The data of a member's turn, which is a planned stop other than an upgrade (SPEC X21): its stages, the request of a local
- * command, and what the peer publishes about it. `rollout/outage.ts` drives the turn.
+ * command, and what the peer publishes about it. `rollout/outages/outage.ts` drives the turn.
  */
 import { z } from 'zod'
 import { countSchema as count, nameSchema } from '../../names.ts'

@@ -7,11 +7,11 @@ import { changedFields } from '../protocol/annex.ts'
 import type { ObjectState } from '../protocol/lifecycle.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import type { PublishedCondition, Unreadiness } from '../protocol/turn.ts'
-import { HostedObject } from './object-upgrade.ts'
-import { conditionOf, needsRepair, repairOf } from './outage-work.ts'
-import { Removals } from './removals.ts'
+import { HostedObject } from './objects/object-upgrade.ts'
+import { Removals } from './objects/removals.ts'
+import { conditionOf, needsRepair, repairOf } from './outages/outage-work.ts'
+import { TurnRequests } from './outages/turn-requests.ts'
 import type { ObjectHost } from './rollout-components.ts'
-import { TurnRequests } from './turn-requests.ts'
 
 /** The maximum number of times that the objects and the permit react to each other in one tick. */
 const MAX_ADVANCES = 4

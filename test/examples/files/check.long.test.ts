@@ -8,7 +8,7 @@ import { withPlan } from '../../../node/authoring/check/check-input.ts'
 import { runChecks } from '../../../node/authoring/check/check-process.ts'
 import type { ClassReport } from '../../../node/authoring/check/report.ts'
 import { pack } from '../../../node/authoring/pack/pack.ts'
-import { findBreaches } from '../../../src/spec/laws.ts'
+import { findBreaches } from '../../../src/spec/consistency/laws.ts'
 import { ROOT, variantOf } from '../variant.ts'
 
 const FILES = join(ROOT, 'examples/files')

@@ -5,8 +5,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import spec from '../../../examples/seats/v2/spec.ts'
 import { load } from '../../../scripts/src/mutation/verdict.ts'
-import { upgradeAnywhere } from '../../../src/spec/histories.ts'
-import { callStep } from '../../../src/spec/steps.ts'
+import { upgradeAnywhere } from '../../../src/spec/histories/histories.ts'
+import { callStep } from '../../../src/spec/histories/steps.ts'
 import { judgeEach, ROOT, variantOf } from '../variant.ts'
 
 const VERSIONS = { from: 1, to: 2 }

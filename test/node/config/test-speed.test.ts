@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { applyTestSpeed, SPEED_VARIABLE } from '../../../node/config/test-speed.ts'
-import { RestartBackoff } from '../../../src/overlay/rollout/restart-backoff.ts'
+import { RestartBackoff } from '../../../src/overlay/rollout/objects/restart-backoff.ts'
 
 describe(SPEED_VARIABLE, () => {
   function apply(value: string): void {

@@ -2,7 +2,7 @@
 import type { Effect, Event } from '../../../src/overlay/protocol/events.ts'
 import type { ObjectState } from '../../../src/overlay/protocol/lifecycle.ts'
 import type { Message } from '../../../src/overlay/protocol/messages.ts'
-import type { PermitState } from '../../../src/overlay/rollout/permits.ts'
+import type { PermitState } from '../../../src/overlay/rollout/permits/permits.ts'
 import { OBJECT } from './lone-peer.ts'
 import type { PeerNetwork } from './peer-network.ts'
 

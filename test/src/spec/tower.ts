@@ -6,8 +6,8 @@
  * further, the check finds mutators of the adjacent version that have the same effect, and applies their shadows.
  */
 import fc from 'fast-check'
-import { isAccepted } from '../../../src/spec/accepted-answers.ts'
-import { answerKeyOf, argumentText, keyOf } from '../../../src/spec/deep-equality.ts'
+import { isAccepted } from '../../../src/spec/model/accepted-answers.ts'
+import { answerKeyOf, argumentText, keyOf } from '../../../src/spec/model/deep-equality.ts'
 import {
   type Call,
   effectOf,
@@ -17,9 +17,9 @@ import {
   perform,
   shadowed,
   THROWN
-} from '../../../src/spec/model.ts'
-import type { Domain, MethodModel, Specification, TypeModel } from '../../../src/spec/specification.ts'
-import type { CheckedCode, Stage, Subject } from '../../../src/spec/stage.ts'
+} from '../../../src/spec/model/model.ts'
+import type { Domain, MethodModel, Specification, TypeModel } from '../../../src/spec/model/specification.ts'
+import type { CheckedCode, Stage, Subject } from '../../../src/spec/stages/stage.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
 
 /** A call. `level` is the index of its version, starting at 0 for the oldest. */

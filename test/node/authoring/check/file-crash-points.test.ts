@@ -18,7 +18,7 @@ import { join } from 'node:path'
 import { finished } from 'node:stream/promises'
 import { promisify } from 'node:util'
 import { SimulatedProcess } from '../../../../node/authoring/check/file-crash-points.ts'
-import { CallGate } from '../../../../src/spec/interleaving.ts'
+import { CallGate } from '../../../../src/spec/judge/interleaving.ts'
 
 type Work = (directory: string) => Promise<unknown>
 

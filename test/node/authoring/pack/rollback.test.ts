@@ -1,4 +1,4 @@
-/** SPEC U12: which peers a rollback targets, and with which schedule. `test/node/cli/undo.test.ts` runs a rollback. */
+/** SPEC U12: which peers a rollback targets, and with which schedule. `test/node/cli/authoring/undo.test.ts` runs a rollback. */
 import assert from 'node:assert/strict'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'

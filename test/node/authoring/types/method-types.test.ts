@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict'
 import { signaturesIn } from '../../../../node/authoring/types/method-types.ts'
 import { Generator } from '../../../../src/prng.ts'
-import { GeneratedArguments } from '../../../../src/spec/generated-arguments.ts'
-import { misfitOf } from '../../../../src/spec/value-types.ts'
+import { GeneratedArguments } from '../../../../src/spec/invisibility/generated-arguments.ts'
+import { misfitOf } from '../../../../src/spec/invisibility/value-types.ts'
 
 const { find, order } = signaturesIn(
   `export interface Shop {

@@ -1,7 +1,7 @@
 /** SPEC V15: the wrapper that `pack` puts around every class. */
 import assert from 'node:assert/strict'
 import { HOSTED, linkedClass } from '../../../../node/library/forms/linked-class.ts'
-import { MemoryStore } from '../../../../src/spec/memory-store.ts'
+import { MemoryStore } from '../../../../src/spec/stages/memory-store.ts'
 
 describe('the wrapper of a class', () => {
   for (const name of HOSTED)

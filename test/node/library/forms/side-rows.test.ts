@@ -1,7 +1,7 @@
 /** SPEC V17: side rows that no version needs any more are deleted. */
 import assert from 'node:assert/strict'
 import { SideRows } from '../../../../node/library/forms/side-rows.ts'
-import { MemoryStore } from '../../../../src/spec/memory-store.ts'
+import { MemoryStore } from '../../../../src/spec/stages/memory-store.ts'
 
 describe('side rows', () => {
   it('are gradually deleted once no version can need them', () => {

@@ -1,7 +1,8 @@
 /** Helpers for defining small correct and incorrect class upgrades, with types that differ from the examples. */
-import { type CodeClock, MemoryStage } from '../../../../src/spec/memory-stage.ts'
-import type { Specification } from '../../../../src/spec/specification.ts'
-import type { CheckedCode, CheckedSimulation } from '../../../../src/spec/stage.ts'
+
+import type { Specification } from '../../../../src/spec/model/specification.ts'
+import { type CodeClock, MemoryStage } from '../../../../src/spec/stages/memory-stage.ts'
+import type { CheckedCode, CheckedSimulation } from '../../../../src/spec/stages/stage.ts'
 import type { KeyValueStore, TransformFunction, Value } from '../../../../src/versions/author-api.ts'
 import { interceptsOf, interfaceOf } from '../../../fixtures/sets/links.ts'
 

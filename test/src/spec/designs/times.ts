@@ -1,7 +1,7 @@
 /** Designs with data that expires. */
 import { setTimeout } from 'node:timers/promises'
 import { alike, defineSpec, defineType, oneOf } from '../../../../src/spec/index.ts'
-import type { CodeClock } from '../../../../src/spec/memory-stage.ts'
+import type { CodeClock } from '../../../../src/spec/stages/memory-stage.ts'
 import { type Design, Kept, passing } from './design.ts'
 
 let now = 0

@@ -1,0 +1,164 @@
+/**
+ * Keeps the current version of an object running (SPEC L4, R6). It starts the process, restarts it with back-off, and
+ * removes retired past simulation objects (SOs) from it.
+ */
+import type { StatementSet } from '../../../statements/statement-set.ts'
+import type { Schema } from '../../../upgrade/version-schema.ts'
+import type { Done, EventOf } from '../../protocol/events.ts'
+import type { FutureSos, FutureSosOwner } from './future-sos.ts'
+import { RestartBackoff } from './restart-backoff.ts'
+
+/** Whether the current object serves calls. It is `stopped` during an upgrade, and after its data was given back to a service. */
+export type Service = 'none' | 'starting' | 'serving' | 'stopped' | 'failing'
+
+type ServiceState =
+  | { readonly name: 'none' | 'starting' | 'serving' | 'stopped' }
+  /** The object keeps serving while past simulation objects are removed from it. */
+  | { readonly name: 'retiring' }
+  | { readonly name: 'failing'; readonly restartAt: number }
+
+const NONE: ServiceState = { name: 'none' }
+const STARTING: ServiceState = { name: 'starting' }
+const SERVING: ServiceState = { name: 'serving' }
+const RETIRING: ServiceState = { name: 'retiring' }
+const STOPPED: ServiceState = { name: 'stopped' }
+
+/** Why an object's process has ended, or has failed to start. */
+export type Failure = Pick<EventOf<'died'>, 'reason' | 'interrupted' | 'again' | 'cause'>
+
+export const NO_VERSIONS: readonly number[] = []
+
+export class CurrentObject {
+  readonly #owner: FutureSosOwner
+  readonly #futures: FutureSos
+  #deaths = new RestartBackoff()
+  #state = NONE
+  /** The past versions that the object's process hosts. */
+  #hostedPast = NO_VERSIONS
+
+  constructor(owner: FutureSosOwner, futures: FutureSos) {
+    this.#owner = owner
+    this.#futures = futures
+  }
+
+  get service(): Service {
+    const { name } = this.#state
+    return name === 'retiring' ? 'serving' : name
+  }
+  get isRetiring(): boolean {
+    return this.#state.name === 'retiring'
+  }
+  /** The simulation objects in the process, as a string that can be compared. Each of them owns a part of the state. */
+  get hosted(): string {
+    return `${this.#hostedPast} ${this.#futures.loaded()}`
+  }
+  get crashes(): number {
+    return this.#deaths.crashes
+  }
+  /** The time at which a failed object is restarted. */
+  get restartAt(): number {
+    return this.#state.name === 'failing' ? this.#state.restartAt : Number.POSITIVE_INFINITY
+  }
+
+  /** Restarts the object if that is due. Returns the time at which it will count as stable. */
+  tick(now: number): number {
+    if (this.restartAt <= now) this.start()
+    return this.#deaths.tick(this.service === 'serving', now)
+  }
+
+  start(): void {
+    const { current, object } = this.#owner.state
+    if (current === null) return this.stop()
+    this.#state = STARTING
+    const { version, attempt } = current
+    const past = pastOf(this.#owner, version)
+    this.#hostedPast = past
+    this.#owner.run({ command: 'start', object, attempt, version, past, future: this.#futures.loaded() })
+  }
+
+  /** Marks the object as stopped until `start` or `onServing` is called. The owner must drain its process, if it has one. */
+  stop(): void {
+    this.#state = this.#owner.state.current === null ? NONE : STOPPED
+  }
+
+  /** Records that the next version is now current. @param hostedPast the past versions in its process, even if they are now retired */
+  onCommitted(hostedPast: readonly number[]): void {
+    this.#hostedPast = hostedPast
+    // The crashes of a faulty version must not count against the version that rolls it back. Otherwise the guard would halt the
+    // rollback on every peer.
+    this.#deaths = new RestartBackoff()
+  }
+
+  onServing(now: number): void {
+    this.#state = SERVING
+    this.#deaths.served(now)
+  }
+
+  /** Schedules a restart with back-off, because there is no automatic rollback after the commit (L4). */
+  onFailed({ reason, interrupted, again, cause: evidence = 'killed' }: Failure, now: number): void {
+    const cause = again === true ? 'space' : interrupted === true ? 'kill' : 'own'
+    this.#state = { name: 'failing', restartAt: now + this.#deaths.add(this.service === 'serving', cause, now) }
+    this.#futures.onDied(cause !== 'own')
+    this.#owner.reason = reason
+    if (this.#deaths.blameFutures) this.#futures.withhold(this.#deaths.count)
+    const { state, host } = this.#owner
+    // Maintenance is meant to stop and restart servers, but it explains neither a hang nor a lack of memory.
+    if (cause === 'kill' && evidence === 'killed' && host.outage.isHostAtWork && host.outage.record!.work !== 'backup')
+      return
+    host.outbox.alarm('ObjectFailing', `${state.object} version ${state.current?.version}: ${reason}`)
+  }
+
+  /** Removes the past simulation objects of retired versions, and of all versions below them, from the running object (R6). */
+  considerRetirement(): void {
+    const { current, object } = this.#owner.state
+    if (current === null || this.#hostedPast.length === 0 || this.#state.name !== 'serving') return
+    if (this.#futures.obstacle !== undefined) return
+    const past = pastOf(this.#owner, current.version)
+    const retired = this.#hostedPast.filter((version) => !past.includes(version))
+    if (retired.length === 0) return
+    this.#state = RETIRING
+    this.#hostedPast = past
+    this.#owner.run({ command: 'remove', object, versions: retired })
+  }
+
+  onRetired({ ok, reason }: Done): void {
+    this.#state = SERVING
+    if (!ok) this.#owner.host.outbox.alarm('RetireFailed', reason)
+  }
+}
+
+/**
+ * Returns the past versions that an object at `version` serves. These are all the versions that the schema supports and that
+ * are not retired (R6).
+ */
+export function pastOf({ state, host }: Pick<FutureSosOwner, 'state' | 'host'>, version: number): readonly number[] {
+  const { log, statements } = host
+  const { current, object } = state
+  // The current version may be on an abandoned branch of a fork.
+  const schema = current?.version === version ? log.schemaOf(current.entry) : log.schema
+  return servedPast(schema, statements, object, version)
+}
+
+/** A cache of the past versions, by object and version. Peers with the same schema share it. */
+const PAST_BY = new WeakMap<Schema, Map<string, Map<number, readonly number[]>>>()
+
+/** Returns the versions below `version` that the schema supports and that are not retired, in ascending order. */
+function servedPast(schema: Schema, statements: StatementSet, object: string, version: number): readonly number[] {
+  const past = pastBy(schema, object, version)
+  if (past.length === 0 || !statements.mayHave('retire')) return past
+  let retired = 0
+  for (const one of schema.versions(object))
+    if (one.version <= version && statements.retired(one.entry.hash)) retired = one.version
+  // The list is long-lived, so copy it to release the spare capacity that `filter` allocates.
+  return retired === 0 ? past : past.filter((one) => one > retired).slice()
+}
+
+function pastBy(schema: Schema, object: string, version: number): readonly number[] {
+  const known = PAST_BY.get(schema)?.get(object)?.get(version)
+  if (known !== undefined) return known
+  const objects = PAST_BY.get(schema) ?? new Map<string, Map<number, readonly number[]>>()
+  const versions = objects.get(object) ?? new Map<number, readonly number[]>()
+  const past = schema.past(object, version)
+  PAST_BY.set(schema, objects.set(object, versions.set(version, past)))
+  return past
+}

@@ -1,0 +1,94 @@
+/** Builds one object's part of the peer's record (SPEC O3), and the facts of its wait that go into the annex. */
+import { shortHash } from '../../../names.ts'
+import { awaitsOperator, type Reason } from '../../../schedule/verdict.ts'
+import { type AnnexFields, changedFields, type ReportedWait } from '../../protocol/annex.ts'
+import { type ObjectState, targetOf } from '../../protocol/lifecycle.ts'
+import type { ObjectRecord } from '../../protocol/record.ts'
+import { CRASHES_FOR_KILL } from '../../protocol/recorded-kill.ts'
+import type { ObjectTraffic } from '../traffic/own-traffic.ts'
+
+/** Most records share these arrays, so they must never be modified. */
+const NO_FAILURES: ObjectRecord['failed'] = []
+const NO_PEERS: string[] = []
+
+interface RecordOwner {
+  readonly state: ObjectState
+  readonly isServing: boolean
+  readonly traffic: ObjectTraffic | undefined
+  pastOf(version: number): readonly number[]
+}
+
+/**
+ * @param said why the object is waiting, or what went wrong
+ * @param serving whether the other members may count the object as up
+ * @param highest the highest version that the object serves
+ */
+export function recordOf(
+  owner: RecordOwner,
+  said: string | Reason,
+  serving: boolean,
+  highest: number,
+  crashes: number
+): ObjectRecord {
+  const { current, phase, object } = owner.state
+  // Until the commit, the kill of a server would look like a rollback.
+  const isConverting = phase.name === 'transforming' || phase.name === 'proving'
+  const failures = isConverting
+    ? owner.state.failures.filter(({ entry }) => entry !== phase.entry)
+    : owner.state.failures
+  const version = current?.version ?? 0
+  const reason = typeof said === 'string' ? said : said.sentence
+  const record: ObjectRecord = {
+    version,
+    entry: current === null ? '' : shortHash(current.entry),
+    lowest: current === null ? 0 : (owner.pastOf(version)[0] ?? version),
+    highest,
+    phase: phase.name,
+    target: targetOf(phase),
+    serving,
+    reason: (reason === '' && owner.isServing ? (owner.traffic?.failures ?? '') : reason).slice(0, 300),
+    since: 0,
+    failed:
+      failures.length === 0
+        ? NO_FAILURES
+        : failures.map(({ version, reason }) => ({ version, reason: `${object}: ${reason}`.slice(0, 300) }))
+  }
+  if (typeof said !== 'string') {
+    const { kind, peers, statement } = said
+    record.why = { kind, peers: peers === undefined ? NO_PEERS : [...peers] }
+    if (statement !== undefined) record.why.statement = statement
+  }
+  if (record.why?.kind === 'killed') record.crashes = CRASHES_FOR_KILL
+  else if (crashes > 0) record.crashes = crashes
+  const calls = owner.traffic?.compared
+  if (calls !== undefined) record.calls = calls
+  return record
+}
+
+const toSeconds = (ms: number): number => Math.ceil(ms / 1000)
+
+/** Returns the annex with the current waits of these objects, or the same annex if they have not changed. */
+export function withWaits(
+  annex: AnnexFields,
+  objects: readonly { state: ObjectState; publishedReason: string | Reason }[]
+): AnnexFields {
+  let waits: Record<string, ReportedWait> | undefined
+  for (const { state, publishedReason: reason } of objects) {
+    if (typeof reason === 'string') continue
+    const { kind, until, deadline, isLaunching, hasFailed } = reason
+    // This is published even if it follows from the kind, because the reader's release may not know the kind.
+    const isHeld = awaitsOperator(reason)
+    if (until === undefined && deadline === undefined && !isHeld && !isLaunching && !hasFailed) continue
+    const wait: ReportedWait = {
+      kind,
+      ...(until !== undefined && { until: toSeconds(until) }),
+      ...(deadline !== undefined && { deadline: toSeconds(deadline) }),
+      ...(isHeld && { endedBy: 'operator' }),
+      ...(isLaunching && { isLaunching }),
+      ...(hasFailed && { hasFailed })
+    }
+    waits = { ...waits, [state.object]: wait }
+  }
+  const isSame = waits === annex.waits || JSON.stringify(waits) === JSON.stringify(annex.waits)
+  return isSame ? annex : changedFields(annex, { waits })
+}

@@ -1,0 +1,74 @@
+/**
+ * Counts the crashes of one object, to decide how long its restart is delayed and whether its future simulation objects are
+ * presumed to be the cause (SPEC L4, L14, L20).
+ *
+ * The first restart is immediate. While the object keeps exiting within five seconds, the delay doubles from 200 ms up to 30 s.
+ * Two consecutive crashes make the object unstable, and after three crashes it is started without its future simulation
+ * objects. Serving for a minute resets the count.
+ */
+import { shortened } from '../../../waiting-times.ts'
+
+const FIRST_RESTART_MS = 200
+const LAST_RESTART_MS = 30_000
+/** After this many consecutive crashes, the future simulation objects are presumed to be the cause. */
+const DEATHS_WITH_FUTURES = 3
+/** Like `DEATHS_WITH_FUTURES`, but kills by other programs count towards this limit too. */
+const KILLS_WITH_FUTURES = 10
+/** An object that has served for this long is restarted without a delay. */
+const PROMPT_MS = 5_000
+/** After this many consecutive crashes, the object counts as unstable. */
+const UNSTEADY = 2
+/** After an object has served for this long, its earlier crashes are forgotten. */
+const STEADY_MS = 60_000
+
+/** Why a process exited: it crashed, another program killed it, or the disk was full. */
+export type Cause = 'own' | 'kill' | 'space'
+
+export class RestartBackoff {
+  /** The number of consecutive crashes and kills. */
+  count = 0
+  /** The number of consecutive exits that happened soon after a start. */
+  #earlyExits = 0
+  #kills = 0
+  #servingSince = 0
+
+  served(now: number): void {
+    this.#servingSince = now
+  }
+
+  /** Records an exit, and returns the delay before the restart. An exit for lack of disk space adds to the delay but is not counted. */
+  add(wasServing: boolean, cause: Cause, now: number): number {
+    const servedMs = wasServing ? now - this.#servingSince : 0
+    if (servedMs > shortened(STEADY_MS)) this.count = this.#kills = 0
+    if (servedMs > PROMPT_MS) this.#earlyExits = 0
+    const waitMs =
+      this.#earlyExits === 0
+        ? 0
+        : Math.min(shortened(LAST_RESTART_MS), FIRST_RESTART_MS * 2 ** Math.min(this.#earlyExits - 1, 10))
+    this.#earlyExits += 1
+    if (cause === 'space') return waitMs
+    this.count += 1
+    if (cause === 'kill') this.#kills += 1
+    return waitMs
+  }
+
+  /** The number of consecutive crashes if the object is unstable, and 0 otherwise. */
+  get crashes(): number {
+    const own = this.count - this.#kills
+    return own >= UNSTEADY ? own : 0
+  }
+
+  /** Forgets the crashes of an object that has served long enough. Returns the time at which an unstable object becomes stable. */
+  tick(serves: boolean, now: number): number {
+    if (this.count === 0 || !serves) return Number.POSITIVE_INFINITY
+    const steadyAt = this.#servingSince + shortened(STEADY_MS)
+    if (now <= steadyAt) return this.crashes === 0 ? Number.POSITIVE_INFINITY : steadyAt + 1
+    this.count = this.#kills = 0
+    return Number.POSITIVE_INFINITY
+  }
+
+  /** Whether the object should be started without its future simulation objects. */
+  get blameFutures(): boolean {
+    return this.count - this.#kills >= DEATHS_WITH_FUTURES || this.count >= KILLS_WITH_FUTURES
+  }
+}

@@ -1,0 +1,215 @@
+/**
+ * Chooses the version that an object upgrades to (SPEC L1, L5, L11). An installed object takes the next version that it may not
+ * skip (L26). A new object takes the newest version that its schedule allows now (S10). There is no target if the version is in a
+ * disputed fork, has failed on this peer, is aborted, or builds on an aborted version.
+ */
+
+import { evaluate } from '../../../schedule/conditions.ts'
+import { type ConstraintFacts, evaluateConstraints } from '../../../schedule/constraints.ts'
+import type { PauseSubject, Statement } from '../../../statements/statement.ts'
+import type { StatementSet } from '../../../statements/statement-set.ts'
+import { isRelease, isReleaseRollback } from '../../../upgrade/application.ts'
+import type { UpgradeLog } from '../../../upgrade/log.ts'
+import type { Entry } from '../../../upgrade/manifest.ts'
+import { type Accepted, type FindingLevel, isAccepted, isFindingAccepted } from '../../../upgrade/peer-rehearsal.ts'
+import { type HeldVersion, listStops } from '../../../upgrade/skipping.ts'
+import type { LineageVersion } from '../../../upgrade/version-schema.ts'
+import { isAllRemoved } from '../../bundles/needed-bundles.ts'
+import type { Failure, ObjectState } from '../../protocol/lifecycle.ts'
+import { type AdoptedClasses, adoptedVersion } from './adoptions.ts'
+
+/** `inMs` is the delay after which another version may become the right choice, even if nothing else changes. */
+export type Choice = { target: LineageVersion; inMs?: number } | { target: undefined; reason: string }
+
+/**
+ * The minimum delay before the choice is made again. Time conditions restart at 0 for each choice, so without a minimum a short
+ * delay would cause an endless stream of retries.
+ */
+const LEAST_WAIT_MS = 60_000
+
+interface Knowledge extends Accepted {
+  log: UpgradeLog
+  statements: StatementSet
+  self: string
+  readonly removed: ReadonlySet<string>
+}
+
+interface ScheduleContext extends Knowledge {
+  readonly labels: Readonly<Record<string, string>>
+  readonly adopted: Pick<AdoptedClasses, 'all'>
+  /** Returns the wall-clock time, or the neighbours' time if this peer's clock is far ahead of theirs (S27). */
+  fleetTime(now: number): number
+  /** Returns the inputs of an upgrade's schedule. */
+  facts(entry: Entry, object: string): ConstraintFacts
+}
+
+/**
+ * Returns the abort that applies to an entry. It is either the abort of the entry itself, or the abort of an ancestor that has
+ * not been replaced since (L11, R1). An entry that has only removed services cannot be replaced, so its abort no longer applies.
+ */
+export function abortOf(
+  knowledge: Pick<Knowledge, 'log' | 'statements' | 'removed'>,
+  entry: Entry
+): Statement | undefined {
+  const { log, statements } = knowledge
+  if (!statements.mayHave('abort')) return undefined
+  const replaced = new Set<string>()
+  for (let one: Entry | undefined = entry; one !== undefined; one = log.get(one.parent)) {
+    const abort = replaced.has(one.hash) ? undefined : statements.abort(one.hash)
+    if (abort !== undefined && (one === entry || !isAllRemoved(knowledge, one))) return abort
+    for (const hash of one.manifest.replaces ?? []) replaced.add(hash)
+  }
+  return undefined
+}
+
+/** Returns why an upgrade to `entry` must not continue, or undefined if it may. */
+export function forbidden(knowledge: Knowledge, entry: string): string | undefined {
+  const { log } = knowledge
+  const known = log.get(entry)
+  if (known === undefined || log.at(known.version) !== known) return 'the log forked at this version'
+  const replacement = log.schema.replaced.get(entry)
+  if (replacement !== undefined) return `it is replaced by version ${replacement.version}`
+  const abort = abortOf(knowledge, known)
+  return abort === undefined ? undefined : `aborted by statement ${abort.hash.slice(0, 12)}`
+}
+
+/** Whether an operator has accepted all that the rehearsal of an entry found, either as a whole or one finding at a time. */
+export function areFindingsAccepted(
+  accepted: Accepted,
+  { rehearsal }: ObjectState,
+  entry: string,
+  level: FindingLevel
+): boolean {
+  if (isAccepted(accepted.statements, entry, level)) return true
+  const findings = (rehearsal?.entry === entry && rehearsal.lists?.findings) || []
+  return findings.length > 0 && findings.every((one) => isFindingAccepted(accepted, entry, one))
+}
+
+/** Returns the failure of this entry, unless a retry or an acceptance has cleared it since. */
+export function failureOf(knowledge: Knowledge, state: ObjectState, entry: string): Failure | undefined {
+  const { statements, self } = knowledge
+  const failure = state.failures.find((one) => one.entry === entry)
+  if (failure?.finding !== undefined && areFindingsAccepted(knowledge, state, entry, failure.finding)) return undefined
+  return failure === undefined || failure.retries < statements.retries(entry, self) ? undefined : failure
+}
+
+export function chooseTarget(state: ObjectState, knowledge: ScheduleContext, now: number): Choice {
+  if (knowledge.removed.has(state.object)) return { target: undefined, reason: 'it is being removed' }
+  if (state.current !== null) return nextTarget(state, state.current, knowledge, now)
+  return knowledge.adopted.all.has(state.object) ? adoptionTarget(state, knowledge) : firstTarget(state, knowledge, now)
+}
+
+/**
+ * Chooses the version for an adoption (Z2). Earlier failures are ignored, because an operator starts each adoption and the
+ * service keeps running in the meantime.
+ */
+function adoptionTarget({ object }: ObjectState, knowledge: Knowledge): Choice {
+  const target = adoptedVersion(knowledge.log, object)
+  const abort = target === undefined ? undefined : abortOf(knowledge, target.entry)
+  if (target !== undefined && abort === undefined) return { target }
+  return { target: undefined, reason: `no version of ${object} can read the service's data; replace version 1` }
+}
+
+/** Chooses the newest version that its schedule allows now, or else the newest version that is not aborted or failed (L1, S10). */
+function firstTarget(state: ObjectState, knowledge: ScheduleContext, now: number): Choice {
+  const { schema } = knowledge.log
+  let reason = ''
+  let newest: LineageVersion | undefined
+  let inMs = Number.POSITIVE_INFINITY
+  for (const one of schema.versions(state.object).toReversed()) {
+    if (schema.replaced.has(one.entry.hash)) continue
+    const obstacle = obstacleTo(one, state, knowledge)
+    if (obstacle !== undefined) {
+      if (reason === '') reason = obstacle
+      continue
+    }
+    const waitMs = waitFor(one, state.object, knowledge, now)
+    if (waitMs === 0) return { target: one }
+    // Only older versions need a timer here, because the object evaluates the newest version's schedule itself.
+    if (newest !== undefined) inMs = Math.min(inMs, Math.max(LEAST_WAIT_MS, waitMs))
+    newest ??= one
+  }
+  return newest === undefined ? { target: undefined, reason } : { target: newest, inMs }
+}
+
+/** Returns the pause that prevents this object from upgrading on this peer, if there is one. */
+export function findPause(
+  { upgrade, entry }: LineageVersion,
+  context: Pick<ScheduleContext, 'statements' | 'self' | 'labels' | 'fleetTime'>,
+  now: number
+): Statement | undefined {
+  const { statements, self, labels } = context
+  if (!statements.mayHave('pause')) return undefined
+  return statements.pauses(entry.hash, context.fleetTime(now), {
+    peer: self,
+    labels,
+    classes: [upgrade.from, upgrade.to]
+  })[0]
+}
+
+/**
+ * Returns how long pauses and the schedule delay a version. 0 means that the version may be installed now. Infinity means that
+ * the end of the delay is not known.
+ */
+function waitFor(one: LineageVersion, object: string, context: ScheduleContext, now: number): number {
+  const pause = findPause(one, context, now)
+  if (pause !== undefined) return pause.expires - context.fleetTime(now)
+  const { when, constraints } = one.upgrade.schedule
+  const facts = context.facts(one.entry, object)
+  const condition = context.statements.hastened(one.entry.hash) ? undefined : evaluate(when, {}, 0, facts)
+  const verdict = condition?.go === false ? condition : evaluateConstraints(constraints, {}, 0, facts, false)
+  return verdict.go ? 0 : (verdict.inMs ?? Number.POSITIVE_INFINITY)
+}
+
+/**
+ * Returns the versions that a peer will install, in order, as far as no abort applies. A peer does not skip a version that has a
+ * pause of its own, because later releases contain the changes that the operator wants to hold back.
+ * @param time the fleet's time, in Unix milliseconds
+ */
+export function listNextStops(
+  knowledge: Pick<Knowledge, 'log' | 'statements' | 'removed'>,
+  object: string,
+  held: HeldVersion,
+  peer: Omit<PauseSubject, 'classes'>,
+  time: number
+): LineageVersion[] {
+  const { log, statements } = knowledge
+  const isOpen = ({ entry }: LineageVersion): boolean => abortOf(knowledge, entry) === undefined
+  const last = log.schema.versions(object).findLast((one) => one.version <= held.version || isOpen(one))
+  const isPaused = ({ entry, upgrade }: LineageVersion): boolean =>
+    statements.mayHave('pause') &&
+    statements
+      .pauses(entry.hash, time, { ...peer, classes: [upgrade.from, upgrade.to] })
+      .some(({ body }) => body.what === 'pause' && body.target !== null)
+  return listStops(log.schema, object, held, last?.version ?? 0, isPaused)
+}
+
+function nextTarget(state: ObjectState, held: HeldVersion, knowledge: ScheduleContext, now: number): Choice {
+  const step = knowledge.log.schema.stepFrom(state.object, held)
+  if (step === undefined) return { target: undefined, reason: '' }
+  const { target, way } = step
+  if (way === undefined) {
+    // The object runs an abandoned or disputed branch of a fork (T6). The entry that resolved the fork may have no upgrade path
+    // from that branch.
+    const isOnChain = knowledge.log.at(held.version)?.hash === held.entry
+    const reason = `version ${target.version} has no upgrade path from version ${held.version} (${held.entry.slice(0, 12)}), which runs here; replace version ${target.version} with a version that has such a path`
+    return { target: undefined, reason: isOnChain || knowledge.log.fork.length === 0 ? reason : '' }
+  }
+  const { self: peer, labels } = knowledge
+  // A future simulation object hands its state only to the migration of its own version.
+  const maySkip = state.futures.length === 0 && (isRelease(target.upgrade) || isReleaseRollback(target.upgrade))
+  const stops = maySkip ? listNextStops(knowledge, state.object, held, { peer, labels }, knowledge.fleetTime(now)) : []
+  const next = stops[0] ?? target
+  const obstacle = obstacleTo(next, state, knowledge)
+  return obstacle === undefined ? { target: next } : { target: undefined, reason: obstacle }
+}
+
+function obstacleTo(one: LineageVersion, state: ObjectState, knowledge: Knowledge): string | undefined {
+  const abort = abortOf(knowledge, one.entry)
+  if (abort !== undefined) {
+    const note = abort.body.note === '' ? '' : ` (${abort.body.note})`
+    return `version ${one.version} is aborted by statement ${abort.hash.slice(0, 12)}${note}`
+  }
+  const failure = failureOf(knowledge, state, one.entry.hash)
+  return failure === undefined ? undefined : `failed to install version ${failure.version}: ${failure.reason}`
+}

@@ -1,0 +1,102 @@
+/** The durable record of a peer's planned stop, and the table of its stages (SPEC X21). `outage.ts` is the machine. */
+import { BEGUN, type ObjectState } from '../../protocol/lifecycle.ts'
+import type { OrderMark, RestartResult, Turn, TurnBasis } from '../../protocol/turn.ts'
+
+/** The snapshot key. The record extends the turn that release 0.3.0 stores there, so a downgraded peer keeps its permit too. */
+export const OUTAGE = 'member-turn'
+
+export type Stage = 'waiting' | 'handing over' | 'working' | 'reversing' | 'recovering'
+
+/**
+ * A member keeps its permit in every stage except `waiting`, which has no record. A step from `reversing` or `recovering` back to
+ * `handing over` or `working` means that other work has taken over the outage, and has inherited its permit.
+ */
+export const STAGES: Readonly<Record<Stage, { next: readonly Stage[]; wayOut: string }>> = {
+  /** Nothing has been taken out of service. Work may be asking for the permit, which it gives back if it cannot begin. */
+  waiting: { next: ['handing over', 'working'], wayOut: 'cancel the request, or force it' },
+  /** `leader` runs, and then `beforeStop` until it agrees, fails, or reaches its limit and can be reversed. */
+  'handing over': { next: ['working', 'reversing'], wayOut: 'abort the version, end the turn, or force a restart' },
+  /** The phases of an upgrade, a restart, a reload or a command on the host are running. */
+  working: { next: ['reversing'], wayOut: 'end the turn; other work ends by itself' },
+  /** A server that is still drained runs `afterAbort`. Without that hook, it restarts if it has agreed to stop, and otherwise stays. */
+  reversing: { next: ['recovering', 'handing over', 'working'], wayOut: 'a restart, forced if need be, or a version' },
+  /** The objects that the work has affected have to stay ready for their minimum time. */
+  recovering: { next: ['waiting', 'handing over', 'working'], wayOut: 'a repair, or the exclusion of the member' }
+}
+
+export type WorkKind = Turn['purpose'] | 'upgrade'
+
+/** A new version of a server, from its commit until it has stayed ready for its minimum time. */
+export interface Trial {
+  readonly hasBeenReady: boolean
+  readonly hasCrashed: boolean
+}
+
+export interface OutageRecord {
+  readonly stage: Exclude<Stage, 'waiting'>
+  readonly basis: TurnBasis
+  /** The number of the permit attempt that the outage owns, or 0 if it has none. */
+  readonly permit: number
+  /** The work that started last. */
+  readonly work: WorkKind
+  /** The objects that have to be ready before the outage ends. */
+  readonly objects: readonly string[]
+  readonly trials: Readonly<Record<string, Trial | undefined>>
+  /** The last request whose work has started. The id is empty if there is none. An upgrade leaves these fields as they are. */
+  readonly id: string
+  readonly purpose: WorkKind
+  readonly note: string
+  readonly since: number
+  /** The order whose result is still open, and the outcome that it will get unless it fails. */
+  readonly order?: OrderMark | undefined
+  readonly outcome?: 'interrupted' | undefined
+}
+
+export interface StoredOutage {
+  readonly held?: OutageRecord | undefined
+  /** The result of the last restart order for each of a few objects, oldest first. */
+  readonly results: readonly RestartResult[]
+}
+
+export const BLANK = { objects: [], trials: {}, id: '', note: '' } as const
+
+export const isOnHost = (work: WorkKind): boolean => work === 'maintenance' || work === 'reboot' || work === 'backup'
+
+/** Releases up to 0.3.0 kept the permit of an upgrade with these flags. */
+type EarlierState = ObjectState & { awaitsReady?: true; isUnproven?: true; minReady?: 'pending' | 'crashed' }
+
+/**
+ * Returns the record with which a peer starts, and moves what earlier releases stored in the objects into it.
+ * @param permit the attempt that the peer holds according to its disk, or 0
+ */
+export function restoreOutage(
+  held: OutageRecord | undefined,
+  objects: readonly { readonly state: EarlierState; persistState(state: ObjectState): void }[],
+  permit: number,
+  since: number
+): OutageRecord | undefined {
+  // The pause of a backup does not outlast the objects' processes. Every such backup also contains its own turn.
+  let record = held && { ...BLANK, ...held, work: held.work ?? held.purpose }
+  if (record?.work === 'backup') record = undefined
+  const isStopping = (record?.stage as string) === 'stopping'
+  if (isStopping || (record?.stage === 'working' && (record.work === 'restart' || record.work === 'reload')))
+    record = { ...record!, stage: 'reversing', outcome: 'interrupted' }
+  for (const object of objects) {
+    const { awaitsReady, isUnproven, minReady, ...state } = object.state
+    const { object: name, current, phase, handedOver } = state
+    if ((awaitsReady ?? minReady) !== undefined) object.persistState(state)
+    const isUpgrading = current !== null && (BEGUN.has(phase.name) || (awaitsReady ?? minReady) !== undefined)
+    const isDrained = handedOver !== undefined && handedOver.isReported !== true
+    if (!isUpgrading && !isDrained) continue
+    // Release 0.3.0 stored a turn only after its hooks had agreed.
+    if (isDrained && held !== undefined && held.work === undefined && ['permit', 'alone'].includes(held.basis))
+      object.persistState({ ...state, handedOver: { ...handedOver, hasAgreed: true } })
+    const basis = permit > 0 ? 'permit' : 'down'
+    record ??= { ...BLANK, stage: 'working', work: 'upgrade', purpose: 'upgrade', basis, permit, since }
+    if (record.stage === 'recovering') record = { ...record, stage: 'reversing' }
+    if (isUpgrading) record = { ...record, permit, objects: [...new Set([...record.objects, name])] }
+    const trial = { hasBeenReady: isUnproven !== true, hasCrashed: minReady === 'crashed' }
+    if ((minReady ?? isUnproven) !== undefined) record = { ...record, trials: { ...record.trials, [name]: trial } }
+  }
+  return record
+}

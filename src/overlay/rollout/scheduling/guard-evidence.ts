@@ -1,0 +1,246 @@
+/**
+ * Collects the evidence for guards, which is the health of an upgrade on other peers (SPEC S22). Failures are counted in the
+ * view. In a fleet larger than the view, the census estimates them too (O24).
+ *
+ * This file only counts. `findHalt` in `schedule/guard.ts` compares the counts with the guard's limits. Peers that have left
+ * the fleet or were excluded are not counted.
+ */
+
+import {
+  type Culprit,
+  type Evidence,
+  findHalt,
+  type Halt,
+  type PeerTraffic,
+  type Repaired
+} from '../../../schedule/guard.ts'
+import type { Schedule } from '../../../schedule/schedule.ts'
+import { MOST_WEIGHT } from '../../../schedule/traffic-comparison.ts'
+import { SmallMap } from '../../../small-map.ts'
+import type { Entry } from '../../../upgrade/manifest.ts'
+import type { Census } from '../../gossip/census.ts'
+import type { View } from '../../gossip/view.ts'
+import { BEGUN } from '../../protocol/lifecycle.ts'
+import type { PeerContext } from '../../protocol/peer-context.ts'
+import { isWrittenOff, type ObjectRecord } from '../../protocol/record.ts'
+import { findKill } from '../../protocol/recorded-kill.ts'
+import { type TrafficReport, trafficAt } from '../../protocol/traffic-report.ts'
+import { callsGotWorse, statusIn } from '../../protocol/version-status.ts'
+
+/** The maximum number of peers that a verdict names for each kind of problem. */
+const MAX_CULPRITS = 8
+
+/** A peer whose server was killed at the stop for a version. */
+export interface Kill {
+  readonly peer: string
+  readonly version: number
+  readonly reason: string
+}
+
+export class Guards {
+  readonly #context: PeerContext
+  readonly #view: View
+  readonly #census: Census
+  /** The cached evidence for each object. It is valid until the view or the statements change. */
+  #counted: SmallMap<string, { entry: Entry; seen: number; evidence: Evidence }> | undefined
+  /** The cached kills of each server, which are valid until the view, the statements or the upgrade log change. */
+  #kills: SmallMap<string, { seen: number; kills: readonly Kill[] }> | undefined
+
+  constructor(context: PeerContext, view: View, census: Census) {
+    this.#context = context
+    this.#view = view
+    this.#census = census
+  }
+
+  /** Returns the evidence for this peer's own guard. */
+  evidence(entry: Entry, object: string): readonly Evidence[] {
+    const known = this.#ofOthers(entry, object)
+    const own = this.#context.objects.get(object)?.record()
+    if (own === undefined) return this.#withCensus(known, entry, object)
+    // Use the live values, because the view has this peer's record and annex only as they were last sent.
+    const report = this.#traffic(this.#context.self, object, own)
+    const behind = [...(known.behind ?? []), ...withCalls(this.#context.self, own, report)]
+    return this.#withCensus({ ...known, behind, repairs: this.#repaired(own, report, entry, object) }, entry, object)
+  }
+
+  /**
+   * Returns the halt that would apply to the known peers, and the number of peers that it holds back. Returns undefined if no
+   * peer is held back.
+   */
+  halt(entry: Entry, object: string, { constraints }: Schedule): (Halt & { waiting: number }) | undefined {
+    const guards = constraints.filter((one) => one.kind === 'guard')
+    if (guards.length === 0) return undefined
+    const evidence = this.#withCensus(this.#count(entry, object, undefined), entry, object)
+    const halt = guards.map((guard) => findHalt(guard, evidence)).find((one) => one !== undefined)
+    if (halt === undefined) return undefined
+    const isServer = constraints.some(({ kind }) => kind === 'server')
+    const held = this.#view.all().filter(({ record }) => {
+      const own = record.objects[object]
+      if (own === undefined || own.version >= entry.version || isWrittenOff(record, this.#context.statements))
+        return false
+      if (BEGUN.has(own.phase) || statusIn(record, object, entry).state === 'failed') return false
+      const repaired = this.#repaired(own, this.#traffic(record.peer, object, own), entry, object)
+      // A stranded member of a cluster installs a replacement regardless of the guard (X5).
+      return repaired === undefined || !(halt.spares(repaired) || (isServer && !repaired.isHealthy))
+    })
+    return held.length === 0 ? undefined : { ...halt, waiting: held.length }
+  }
+
+  /** Returns the other peers whose server was killed at the stop for a version that has not been retried or replaced (X4). */
+  kills(object: string): readonly Kill[] {
+    const { self, statements, log } = this.#context
+    const seen = this.#view.changes + statements.size + log.head.version
+    const known = this.#kills?.get(object)
+    if (known?.seen === seen) return known.kills
+    const kills = this.#view.all().flatMap(({ record, hasFailed }) => {
+      const own = hasFailed && record.peer !== self ? record.objects[object] : undefined
+      const kill = own && findKill(own)
+      const entry = kill && log.at(kill.version)
+      if (entry === undefined || log.schema.replaced.has(entry.hash) || isWrittenOff(record, statements)) return []
+      return [{ peer: record.peer, ...kill! }]
+    })
+    this.#kills ??= new SmallMap()
+    this.#kills.set(object, { seen, kills })
+    return kills
+  }
+
+  /** Returns the number of calls that a peer has served at the version, or Infinity if the peer has moved on to a later version. */
+  served(peer: string, entry: Entry, object: string): number {
+    const record = this.#view.get(peer)?.objects[object]
+    if (record === undefined || record.version < entry.version) return 0
+    return record.version > entry.version
+      ? Number.POSITIVE_INFINITY
+      : (this.#traffic(peer, object, record)?.served ?? 0)
+  }
+
+  /** Returns the number of health checks that `served` leaves out. */
+  probes(peer: string, object: string): number {
+    const record = this.#view.get(peer)?.objects[object]
+    return (record && this.#traffic(peer, object, record)?.probes) ?? 0
+  }
+
+  #traffic(peer: string, object: string, { version }: ObjectRecord): TrafficReport | undefined {
+    const { self, annex } = this.#context
+    return trafficAt(peer === self ? annex : this.#view.annexes.get(peer)?.annex, object, version)
+  }
+
+  /** Returns the health of an object that runs a rolled-back or replaced version, and undefined for any other object. */
+  #repaired(
+    record: ObjectRecord,
+    report: TrafficReport | undefined,
+    entry: Entry,
+    object: string
+  ): Repaired | undefined {
+    const schema = this.#context.log.schemaOf(entry.hash)
+    const running = schema.at(object, record.version)
+    if (running === undefined || !schema.replaced.has(running.entry.hash)) return undefined
+    return { isHealthy: record.serving && record.crashes === undefined, recent: report?.recent ?? record.calls?.now }
+  }
+
+  #ofOthers(entry: Entry, object: string): Evidence {
+    const seen = this.#view.changes + this.#context.statements.size
+    const known = this.#counted?.get(object)
+    if (known?.entry === entry && known.seen === seen) return known.evidence
+    const evidence = this.#count(entry, object, this.#context.self)
+    this.#counted ??= new SmallMap()
+    this.#counted.set(object, { entry, seen, evidence })
+    return evidence
+  }
+
+  /** Adds the census estimate for the whole fleet. The census does not identify peers, so the known failed peers are used as examples. */
+  #withCensus(known: Evidence, entry: Entry, object: string): readonly Evidence[] {
+    const { fleet, time } = this.#context
+    const reading = fleet.estimatesByCensus ? this.#census.read(entry, object, time) : undefined
+    if (reading === undefined) return [known]
+    const { reached, failed } = reading
+    const calls = { calls: 0, failed: 0, expected: 0, before: 0 }
+    const of = 'peers in the census'
+    const { culprits } = known
+    return [
+      known,
+      {
+        of,
+        tried: reached + failed,
+        mayRun: 0,
+        failed,
+        failedOutsideSample: 0,
+        run: reached,
+        unhealthy: 0,
+        calls,
+        culprits
+      }
+    ]
+  }
+
+  /** @param except the peer that the evidence is for, which is left out of the counts */
+  #count(entry: Entry, object: string, except: string | undefined): Evidence {
+    const counts = { tried: 0, mayRun: 0, failed: 0, failedOutsideSample: 0, run: 0, unhealthy: 0 }
+    const culprits: Culprit[] = []
+    const [upgraded, behind]: [PeerTraffic[], PeerTraffic[]] = [[], []]
+    const calls = { calls: 0, failed: 0, expected: 0, before: 0 }
+    const blame = (peer: string, what: Culprit['what'], reason: string): void => {
+      if (culprits.filter((one) => one.what === what).length < MAX_CULPRITS) culprits.push({ peer, what, reason })
+    }
+    const { self, statements, fleet } = this.#context
+    // In a large fleet, news of a failure arrives within minutes, but news of a success can take hours unless the peer's record
+    // is pinned.
+    const timely = fleet.keepsEveryRecord ? undefined : this.#view.judged.pinned
+    const outsideSample = this.#view.knownAsFailed()
+    for (const { record } of this.#view.all()) {
+      // Skip the peer that the evidence is for. If it has rolled back, it needs evidence only after a retry, but its record may
+      // still show the failure.
+      if (record.peer === except || record.objects[object] === undefined || isWrittenOff(record, statements)) continue
+      const { state, reason } = statusIn(record, object, entry)
+      const runs = state === 'runs' || state === 'sick'
+      const own = record.objects[object]
+      const traffic = withCalls(record.peer, own, this.#traffic(record.peer, object, own))
+      // In a fleet larger than the view, the figures of most peers are hours old, and would hide a recent problem.
+      const isTimely = (): boolean =>
+        timely === undefined || record.peer === self || this.#view.judged.isAwaited(record.peer)
+      if (own.version === entry.version && runs) upgraded.push(...traffic)
+      else if (own.version < entry.version && traffic.length > 0 && isTimely()) behind.push(...traffic)
+      if (!runs && state !== 'failed') {
+        if (timely?.has(record.peer) === false) counts.mayRun += 1
+        continue
+      }
+      if (!runs && outsideSample.has(record.peer)) {
+        counts.failedOutsideSample += 1
+        blame(record.peer, 'failed', reason)
+        continue
+      }
+      counts.tried += 1
+      if (runs) counts.run += 1
+      const worse = own.version === entry.version && compare(own, calls)
+      if (worse) blame(record.peer, 'worse', worse)
+      if (state === 'runs') continue
+      const what = state === 'failed' ? 'failed' : 'unhealthy'
+      counts[what] += 1
+      blame(record.peer, what, reason)
+    }
+    return { of: 'known peers', ...counts, calls, upgraded, behind, culprits }
+  }
+}
+
+/** Returns the peer's traffic as a list of one element, or an empty list if it has had no calls. */
+function withCalls(peer: string, { reason, why }: ObjectRecord, report: TrafficReport | undefined): PeerTraffic[] {
+  if (report === undefined || report.recent.calls === 0) return []
+  const { recent, usual, baseline } = report
+  return [{ peer, recent, usual, baseline, reason: why === undefined ? reason : '' }]
+}
+
+/** Adds one peer's calls to `all`. Returns a description if the peer's calls have got worse, and false otherwise. */
+function compare(
+  { calls, reason }: ObjectRecord,
+  all: { calls: number; failed: number; expected: number; before: number }
+): string | false {
+  if (calls === undefined) return false
+  const { now, before } = calls
+  const weight = Math.min(now.calls, MOST_WEIGHT)
+  all.calls += weight
+  all.failed += weight * (now.failed / now.calls)
+  all.expected += weight * (before.failed / before.calls)
+  all.before += Math.min(before.calls, MOST_WEIGHT)
+  if (!callsGotWorse(calls)) return false
+  const why = reason === '' ? '' : `; ${reason}`
+  return `${now.failed} of ${now.calls} calls fail, ${before.failed} of ${before.calls} did before${why}`
+}

@@ -1,0 +1,305 @@
+/**
+ * Decides whether a peer rehearses a version before it upgrades, and acts on the result. A rehearsal runs once the schedule
+ * allows the upgrade, and before the permit is requested. The old version keeps serving, and the object stays in `waiting`.
+ *
+ * A finding is recorded as a failed attempt, so the guards of every release halt the roll-out. The failure is cleared by
+ * `upstart retry`, which rehearses again, or once `upstart accept` has covered every finding.
+ */
+import { peersInReason, shortenAtWord } from '../../../format.ts'
+import { firstWave } from '../../../schedule/canaries-and-waves.ts'
+import type { Facts } from '../../../schedule/conditions.ts'
+import { type Condition, conditionsOf, filtersOf, MILLION } from '../../../schedule/schedule.ts'
+import type { Reason, Wait } from '../../../schedule/verdict.ts'
+import {
+  type HaltingFinding,
+  haltedBy,
+  isAccepted,
+  isFindingAccepted,
+  type RehearsalResult,
+  type RehearsalScope,
+  type RehearsalWish
+} from '../../../upgrade/peer-rehearsal.ts'
+import { findServer } from '../../../upgrade/server.ts'
+import type { LineageVersion } from '../../../upgrade/version-schema.ts'
+import type { View } from '../../gossip/view.ts'
+import { type AnnexFields, changedFields, jsonBytes } from '../../protocol/annex.ts'
+import type { Effect, EventOf } from '../../protocol/events.ts'
+import { fail, type ObjectState } from '../../protocol/lifecycle.ts'
+import type { PeerContext } from '../../protocol/peer-context.ts'
+import { isWrittenOff } from '../../protocol/record.ts'
+import type { Acceptances } from '../documents/acceptances.ts'
+import { areFindingsAccepted } from '../objects/target.ts'
+
+/** A peer waits this much longer for other peers than their rehearsals may take, which covers their cleanup and the gossip. */
+const HOLD_MARGIN_MS = 60_000
+
+/** The share of the annex for the results and their lists, and the least that the lists get of it. */
+const [REPORT_BYTES, LEAST_LIST_BYTES] = [3_400, 600]
+/** This many findings are published with their text, however many ids follow them. */
+const LEAST_DESCRIBED = 4
+
+const READING: Reason = { kind: 'turn', sentence: 'the new version is being prepared' }
+const REHEARSING: Reason = { kind: 'rehearsal', sentence: 'the upgrade is being rehearsed on a copy of its data' }
+
+type Stored = NonNullable<ObjectState['rehearsal']>
+type Waiting = Pick<Wait, 'reason' | 'inMs'>
+type Request = Extract<Effect, { type: 'rehearsal' }>['request']
+
+interface RehearsedObject {
+  readonly state: ObjectState
+  persistState(state: ObjectState): void
+}
+
+/** What this process knows about the rehearsal of an object's target version. */
+interface Plan {
+  readonly entry: string
+  /** This is null if the version is not rehearsed, and undefined until the daemon has read the bundle. */
+  wish?: RehearsalWish | null
+  /** The request that the daemon has not completed yet. */
+  pending?: { readonly number: number; readonly retries: number } | undefined
+  /** When this peer began to wait for the rehearsals of other peers. */
+  heldSince?: number
+}
+
+/**
+ * Has at most one request to the daemon pending for each object. A response to any other request is ignored, so a rehearsal
+ * that was cancelled cannot fail a version. Only results are durable: a rehearsal that a restart interrupts runs again.
+ */
+export class Rehearsals {
+  readonly #context: PeerContext
+  readonly #view: View
+  readonly #accepted: Pick<PeerContext, 'statements'> & { acceptances: Acceptances | undefined }
+  readonly #plans = new Map<string, Plan>()
+  #requests = 0
+  /** For each object, the list of failures that its published result reflects. */
+  readonly #published = new Map<string, ObjectState['failures']>()
+  /** The revision that the published results reflect. */
+  #publishedRevision = 0
+
+  constructor(context: PeerContext, view: View, acceptances: Acceptances | undefined) {
+    this.#context = context
+    this.#view = view
+    this.#accepted = { statements: context.statements, acceptances }
+  }
+
+  /** Rises with each statement and each acceptance. */
+  get #revision(): number {
+    return this.#accepted.statements.size + (this.#accepted.acceptances?.revision ?? 0)
+  }
+
+  /** Starts the rehearsal if one is due. Returns what the upgrade waits for, or undefined if it may continue. */
+  awaited(state: ObjectState, target: LineageVersion, facts: Facts, now: number): Waiting | undefined {
+    const { statements, self } = this.#context
+    const { hash } = target.entry
+    if (state.current === null || findServer(target.upgrade) !== undefined || this.#isWaived(hash)) return undefined
+    const plan = this.#planFor(state.object, hash)
+    if (plan.wish === null) return undefined
+    if (plan.wish === undefined) return this.#ask(state.object, plan, { step: 'read' }, READING)
+    if (plan.pending !== undefined) return { reason: REHEARSING, inMs: undefined }
+    const isDone = state.rehearsal?.entry === hash && state.rehearsal.retries === statements.retries(hash, self)
+    const isLeading = plan.wish.peers === 'all' || goesFirst(target.upgrade.schedule.when, facts)
+    const isUntried = facts.others().countBetween(-1, 1).run === 0
+    const held = isUntried && (isDone || !isLeading) ? this.#hold(state.object, target, plan, now) : undefined
+    if (held !== undefined || isDone) return held
+    // A peer that goes ahead because the canaries are late is the first to run the version, so it rehearses like a canary. So does
+    // a peer whose canaries have compared nothing, for example because they had no data or no sandbox.
+    const fullScope = this.#fullScope(state.current.entry, target)
+    // Only a peer that runs a faulty version has its data, and the rehearsal of such a peer replays no requests.
+    const isCoverable = !isLeading && !isUntried && !isRepair(state.current.entry, target, this.#context.log)
+    const needsRequests = fullScope === 'all' && target.entry.manifest.replaces !== undefined
+    const rehearsed = isCoverable ? this.#rehearsedByOthers(state.object, needsRequests) : []
+    const isCovered = rehearsed.includes(target.version)
+    if (isCovered && !plan.wish.hasForm) return undefined
+    // The result of a later version does not show that its peer has passed through this one, so the data is still at risk.
+    const isBehind = rehearsed.some((version) => version > target.version)
+    const scope = isCovered ? 'conversions' : isBehind ? 'data' : fullScope
+    return this.#ask(state.object, plan, { step: 'run', scope }, REHEARSING)
+  }
+
+  /** Cancels a rehearsal that the object no longer waits for. It is called after each of the object's steps. */
+  review({ object, phase, rehearsal, failures }: ObjectState): void {
+    const mayBeAccepted = failures.length > 0 && this.#publishedRevision !== this.#revision
+    if (rehearsal !== undefined && (mayBeAccepted || this.#published.get(object) !== failures)) this.#publish()
+    const plan = this.#plans.get(object)
+    if (plan === undefined) return
+    const isTarget = 'entry' in phase && phase.entry === plan.entry
+    if (!isTarget || (plan.pending !== undefined && this.#isWaived(plan.entry))) this.#drop(object)
+  }
+
+  onEvent(owner: RehearsedObject, { number, wish, result, lists }: EventOf<'rehearsal'>): void {
+    const { object, phase } = owner.state
+    const plan = this.#plans.get(object)
+    if (plan?.pending?.number !== number) return
+    const { retries } = plan.pending
+    plan.pending = undefined
+    if (result === undefined) plan.wish = wish ?? null
+    else if (phase.name === 'waiting' && phase.entry === plan.entry)
+      this.#record(owner, { entry: plan.entry, retries, result, ...(lists && { lists }) })
+  }
+
+  #record(owner: RehearsedObject, rehearsal: Stored): void {
+    const { statements, self, outbox } = this.#context
+    const { entry } = rehearsal
+    const { level, version } = rehearsal.result
+    let state: ObjectState = { ...owner.state, rehearsal }
+    if (level !== undefined && !areFindingsAccepted(this.#accepted, state, entry, level)) {
+      const { result, open } = this.#judge(rehearsal, true)
+      const isIncomplete = open.length > 0 && open.every(({ rank }) => rank === 'unknown')
+      const outcome = `${isIncomplete ? 'is incomplete' : 'found'}: ${result.findings.join('; ')}`
+      const reason = shortenAtWord(`its rehearsal on a copy of the data ${outcome}`, 300)
+      state = fail(state, reason, statements.retries(entry, self))
+      state.failures = state.failures.map((one) => (one.entry === entry ? { ...one, finding: level } : one))
+      outbox.alarm('UpgradeFailed', `${state.object}: version ${version} was not installed, because ${reason}`)
+    }
+    owner.persistState(state)
+    this.#publish()
+  }
+
+  /**
+   * Returns the versions whose migration other peers have rehearsed. A peer publishes only its newest result. A result that
+   * has compared nothing, or only the conversions, says nothing about the migration.
+   */
+  #rehearsedByOthers(object: string, needsRequests: boolean): number[] {
+    return this.#view.all().flatMap(({ record: { peer } }) => {
+      const result = this.#view.annexes.get(peer)?.annex.rehearsals?.[object]
+      const isEvidence =
+        result?.compared !== undefined && (needsRequests ? result.scope === 'all' : result.scope !== 'conversions')
+      return isEvidence && peer !== this.#context.self ? result.version : []
+    })
+  }
+
+  #isWaived(entry: string): boolean {
+    const { statements } = this.#context
+    return statements.hastened(entry) || isAccepted(statements, entry, 'data')
+  }
+
+  /** The replacement of a faulty version is meant to respond differently from that version, but not from earlier versions. */
+  #fullScope(current: string, target: LineageVersion): RehearsalScope {
+    const { log, statements } = this.#context
+    return isRepair(current, target, log) || isAccepted(statements, target.entry.hash, 'responses') ? 'data' : 'all'
+  }
+
+  /**
+   * Waits while other peers rehearse a version that no peer runs yet, even if the deadline of the schedule has passed. The wait
+   * is limited, because the record of a peer that has died during its rehearsal never changes.
+   */
+  #hold(object: string, { version }: LineageVersion, plan: Plan, now: number): Waiting | undefined {
+    const { self, statements } = this.#context
+    const peers = this.#view.all().flatMap(({ record }) => {
+      const other = record.objects[object]
+      const isRehearsing = other?.target === version && other.why?.kind === 'rehearsal'
+      return isRehearsing && record.peer !== self && !isWrittenOff(record, statements) ? [record.peer] : []
+    })
+    if (peers.length === 0) return undefined
+    plan.heldSince ??= now
+    const inMs = plan.heldSince + plan.wish!.limitMs + HOLD_MARGIN_MS - now
+    if (inMs <= 0) return undefined
+    const sentence = `waits until ${peersInReason(peers[0]!)} has rehearsed version ${version}`
+    return { reason: { kind: 'otherRehearsal', sentence, peers }, inMs }
+  }
+
+  #planFor(object: string, entry: string): Plan {
+    if (this.#plans.get(object)?.entry !== entry) {
+      this.#drop(object)
+      this.#plans.set(object, { entry })
+    }
+    return this.#plans.get(object)!
+  }
+
+  #ask(object: string, plan: Plan, request: Request, reason: Reason): Waiting {
+    const { statements, self, outbox } = this.#context
+    if (plan.pending === undefined) {
+      const { entry } = plan
+      plan.pending = { number: ++this.#requests, retries: statements.retries(entry, self) }
+      outbox.run({ type: 'rehearsal', object, entry, number: plan.pending.number, request })
+    }
+    return { reason, inMs: undefined }
+  }
+
+  #drop(object: string): void {
+    const plan = this.#plans.get(object)
+    this.#plans.delete(object)
+    if (plan?.pending === undefined) return
+    const { entry, pending } = plan
+    this.#context.outbox.run({ type: 'rehearsal', object, entry, number: pending.number, request: { step: 'cancel' } })
+  }
+
+  /** Applies the acceptances to a result. It has its level only for as long as a finding halts this peer. */
+  #judge({ entry, result, lists }: Stored, halts: boolean): Judged {
+    const { level: _, ...overridden } = result
+    if (lists === undefined) return { result: halts ? result : overridden, open: [], accepted: [], notCompared: [] }
+    const { findings, notCompared } = lists
+    const { open = [], accepted = [] } = Object.groupBy(findings, (one) =>
+      isFindingAccepted(this.#accepted, entry, one) ? 'accepted' : 'open'
+    )
+    const counts = result.counts && { ...result.counts }
+    for (const { rank } of accepted) if (counts !== undefined && rank !== 'unknown') counts[rank] -= 1
+    const totals = { open: open.length, accepted: accepted.length, notCompared: notCompared.length }
+    const verdict = !halts ? overridden : { ...result, ...(open.length > 0 && haltedBy(open)) }
+    return { result: { ...verdict, ...(counts && { counts }), totals }, open, accepted, notCompared }
+  }
+
+  #publish(): void {
+    this.#publishedRevision = this.#revision
+    const judged = this.#context.hosted.flatMap(({ state: { object, rehearsal, failures } }) => {
+      if (rehearsal === undefined) return []
+      this.#published.set(object, failures)
+      const halts = failures.some(({ entry, finding }) => entry === rehearsal.entry && finding !== undefined)
+      return [{ object, ...this.#judge(rehearsal, halts) }]
+    })
+    // The annex may omit the last results, so the newest versions come first.
+    judged.sort((a, b) => b.result.version - a.result.version)
+    this.#context.annex = changedFields(this.#context.annex, toReports(judged))
+  }
+}
+
+interface Judged {
+  result: RehearsalResult
+  open: readonly HaltingFinding[]
+  accepted: readonly HaltingFinding[]
+  notCompared: readonly string[]
+}
+
+/** Spends the space on what an operator needs most: the ids that halt, then what was not compared, and then further texts. */
+function toReports(judged: readonly (Judged & { object: string })[]): AnnexFields {
+  const rehearsals = Object.fromEntries(judged.map(({ object, result }) => [object, result]))
+  let left = Math.max(LEAST_LIST_BYTES, REPORT_BYTES - jsonBytes(rehearsals))
+  const fits = (item: object): boolean => {
+    left -= jsonBytes(item) + 1
+    return left >= 0
+  }
+  // A list that nobody is waiting for would take space from the peer's other reports for good.
+  const current = judged.filter(
+    ({ result }) => result.level !== undefined || result.version === judged[0]!.result.version
+  )
+  const listed = current
+    .flatMap(({ object, open }) => open.map(({ id, rank, text }, at) => ({ item: { object, id, rank }, text, at })))
+    .sort((a, b) => a.at - b.at)
+    .filter(({ item, text }, at) => fits(at < LEAST_DESCRIBED ? { ...item, text } : item))
+  const notCompared = current
+    .filter(({ result, notCompared }) => notCompared.join() !== result.skipped.join())
+    .flatMap(({ object, notCompared }) => notCompared.map((text) => ({ object, text })))
+    .filter(fits)
+  const open = listed.map(({ item, text }, at) => (at < LEAST_DESCRIBED || fits({ text }) ? { ...item, text } : item))
+  const accepted = current
+    .flatMap(({ object, accepted }) => accepted.map(({ id, rank }) => ({ object, id, rank, accepted: true as const })))
+    .filter(fits)
+  return { rehearsals, findings: [...open, ...accepted], notCompared }
+}
+
+/** Whether a version takes the place of the current entry, directly or by replacing an earlier replacement. */
+const isRepair = (current: string, { entry }: LineageVersion, log: PeerContext['log']): boolean =>
+  entry.manifest.replaces !== undefined && log.schema.replaced.has(current)
+
+/** Whether this peer is a canary, or in the first wave or domain. If the schedule has none of these, every peer goes first. */
+function goesFirst(when: Condition, facts: Facts): boolean {
+  const verdicts = [...conditionsOf(when, facts.classes())].flatMap((one) => {
+    if (one.kind === 'domains') return [one.order[0]!.includes(facts.labels[one.by] ?? '')]
+    if (one.kind !== 'canary' && one.kind !== 'waves') return []
+    const share = one.kind === 'canary' ? one.share : { perMillion: one.ends[0]! }
+    const peers = facts.others()
+    if ('perMillion' in share && peers.place * MILLION < share.perMillion) return [true]
+    return [firstWave(share, peers.panel(filtersOf(one)[0]!)).some(({ peer }) => peer === peers.self)]
+  })
+  return verdicts.length === 0 || verdicts.includes(true)
+}

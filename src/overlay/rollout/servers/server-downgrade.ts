@@ -1,0 +1,62 @@
+/**
+ * Decides whether a member of a cluster may still be downgraded (SPEC X8).
+ *
+ * The rules of the current version are not the only rules that apply. Every version that has run on the member's data counts,
+ * because a rollback may span several versions, or follow a repair. `restricted` in the object's state lists those versions.
+ *
+ * Some downgrades need a *witness*, which is a member that knows of the rollback and has not kept the version that is being
+ * rolled back. A witness never starts that version, so the witness proves that the cluster is still mixed and that `finish` has
+ * not run on any member.
+ */
+import { findDowngrade, findServer, finishTarget } from '../../../upgrade/server.ts'
+import type { LineageVersion } from '../../../upgrade/version-schema.ts'
+import type { ObjectState } from '../../protocol/lifecycle.ts'
+import type { FutureSosOwner } from '../objects/future-sos.ts'
+import type { FellowMember } from '../rollout-components.ts'
+
+/** The maximum length of the stored list. A rollback spans a few versions at most. */
+const MAX_RESTRICTED = 32
+
+type Owner = Pick<FutureSosOwner, 'state' | 'host'>
+
+/** Returns the entry hashes of the versions that restrict downgrades once `committed` has run on the data. */
+export function listRestricted({ state, host }: Owner, committed: LineageVersion): ObjectState['restricted'] {
+  const older = findDowngrade(committed.upgrade) ?? committed.version
+  const kept = (state.restricted ?? []).filter((hash) => (host.log.get(hash)?.version ?? 0) <= older)
+  const server = findServer(committed.upgrade)
+  const isRestricted = server?.undo !== undefined || server?.finish === true
+  return (isRestricted ? [...kept, committed.entry.hash] : kept).slice(-MAX_RESTRICTED)
+}
+
+/**
+ * Returns a clause that says why this member must not install `target`. Returns undefined if the member may install it, or if
+ * `target` is not a rollback.
+ */
+export function forbidDowngrade(owner: Owner, target: LineageVersion): string | undefined {
+  const older = findDowngrade(target.upgrade)
+  if (older === undefined) return undefined
+  const { state, host } = owner
+  for (const hash of state.restricted?.toReversed() ?? []) {
+    const version = host.log.get(hash)?.version ?? 0
+    if (version <= older) continue
+    const server = findServer(host.log.schemaOf(hash).at(state.object, version)?.upgrade)
+    if (server?.undo === 'never') return `the author of version ${version} has ruled out a downgrade`
+    if (state.finished === hash) return `version ${version} is finished`
+    const isGivenUp = server?.finish === true && host.statements.approved(finishTarget(hash))
+    if (server?.undo !== 'while-mixed' && !isGivenUp) continue
+    if (host.fellowMembers(state.object).some((member) => isWitness(owner, member, version, target.version))) continue
+    const rule = isGivenUp
+      ? `"upstart finish ${version}" has been run`
+      : `version ${version} can be undone only while the cluster runs mixed versions`
+    return `${rule}, and no member is known to run the older version`
+  }
+  return undefined
+}
+
+function isWitness({ state }: Owner, { record, annex }: FellowMember, undone: number, rollback: number): boolean {
+  const runs = record?.objects[state.object]?.version ?? 0
+  if (runs === 0 || record!.head.version < rollback) return false
+  // A member that joined after the rollback was signed also runs the rollback, but that says nothing about which versions the
+  // cluster ran earlier.
+  return runs < undone || annex.rolledBack?.[state.object] === rollback
+}

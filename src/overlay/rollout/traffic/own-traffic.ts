@@ -1,0 +1,434 @@
+/**
+ * Keeps the traffic history of one object, stores it, and decides when the peer publishes it (SPEC S52). Every publication
+ * is sent to all peers, so a report is replaced only for one of these reasons:
+ *
+ * - The number of calls served has reached its next step, which happens a bounded number of times for each version.
+ * - A guard or an operator would judge the object differently.
+ * - The request rate, the failure rate or the latency has changed.
+ *
+ * The last two are rate-limited. Steady traffic, or no traffic, causes no publication.
+ */
+import { conditionsOf, type Slower, type Worse } from '../../../schedule/schedule.ts'
+import {
+  DEFAULT_SLOWER,
+  DEFAULT_WORSE,
+  deviation,
+  exceedsLimits,
+  type Figures,
+  failsMore,
+  failureRate,
+  isConclusive,
+  isMuchSlower,
+  isSlower,
+  LEAST_BASELINE_CALLS,
+  latencyLimitMs,
+  MOST_WEIGHT,
+  mostlyFails
+} from '../../../schedule/traffic-comparison.ts'
+import { shortened } from '../../../waiting-times.ts'
+import type { JudgedPeers } from '../../gossip/judged-peers.ts'
+import { changedFields } from '../../protocol/annex.ts'
+import { WINDOW_MS } from '../../protocol/call-sample.ts'
+import type { EventOf } from '../../protocol/events.ts'
+import type { ObjectState } from '../../protocol/lifecycle.ts'
+import type { PeerContext } from '../../protocol/peer-context.ts'
+import type { ObjectRecord } from '../../protocol/record.ts'
+import { entriesUnder, TRAFFIC_KEYS } from '../../protocol/snapshot.ts'
+import type { Baseline, TrafficReport } from '../../protocol/traffic-report.ts'
+import { addResponses, describeJump } from './client-errors.ts'
+import { addWindow, emptyHistory, figuresIn, nextBaseline, roundRate, type TrafficHistory } from './traffic-history.ts'
+
+const MINUTE_MS = 60_000
+const NEVER = Number.POSITIVE_INFINITY
+/** A history that has had calls is stored at least this often, so a crash loses at most this much of the history. */
+const STORE_MS = 15 * MINUTE_MS
+/**
+ * A peer publishes a report each time the number of calls served reaches one of these values. A canary also publishes whenever
+ * the number doubles, up to the last value.
+ */
+const STEPS = [1, 16, 128, 1024, 8192]
+/** The factor by which the number of calls grows between two publications while other peers wait for a minimum number of calls. */
+const AWAITED_GROWTH = 1.25
+/** A rate or a latency is published again when it has changed by this factor. */
+const MOVED = 1.5
+/** An alarm is withdrawn when its cause has been absent for this long. */
+const CALM_MS = 30_000
+/**
+ * A peer that has not upgraded yet keeps its alarms for longer. Otherwise the canary would appear to be the last peer to
+ * recover from a shared outage, and would be blamed for it.
+ */
+const CALM_BEHIND_MS = 2 * MINUTE_MS
+/** If at least this fraction of calls fails, the record includes the error. */
+const MANY_FAILED = 0.1
+
+/** Allows a burst of publications, and then one in each interval. */
+class Budget {
+  readonly #burstMs: number
+  readonly #intervalMs: number
+  #refilledAt = Number.NEGATIVE_INFINITY
+
+  constructor(burst: number, intervalMs: number) {
+    this.#burstMs = (burst - 1) * intervalMs
+    this.#intervalMs = intervalMs
+  }
+  get availableAt(): number {
+    return this.#refilledAt - this.#burstMs
+  }
+  spend(now: number): void {
+    this.#refilledAt = Math.max(this.#refilledAt, now) + this.#intervalMs
+  }
+}
+
+/** The request rate over the last seven windows, which is half a minute for an object with steady traffic. */
+class RequestRate {
+  #windows: { at: number; calls: number }[] = []
+
+  /** Adds a window, and returns the duration that it represents. */
+  add(calls: number, now: number): number {
+    const gapMs = now - (this.#windows.at(-1)?.at ?? Number.NEGATIVE_INFINITY)
+    // A burst after an idle period says nothing about the rate during that period, so the measurement starts afresh. Isolated
+    // calls do not restart it, because they reflect the real rate of a quiet service.
+    const isFresh = gapMs > STORE_MS || (now >= this.idleAt && calls > 2)
+    this.#windows = [...(isFresh ? [] : this.#windows.slice(-6)), { at: now, calls }]
+    return isFresh ? WINDOW_MS : Math.max(1, gapMs)
+  }
+
+  /** The object counts as idle once ten calls are overdue. */
+  get idleAt(): number {
+    const last = this.#windows.at(-1)
+    return last === undefined ? 0 : last.at + Math.max(6 * WINDOW_MS, Math.ceil(10_000 / this.#perSecond))
+  }
+
+  at(now: number): number {
+    return now >= this.idleAt ? 0 : roundRate(this.#perSecond)
+  }
+
+  get #perSecond(): number {
+    const [first, ...later] = this.#windows
+    if (later.length === 0) return (1000 * first!.calls) / WINDOW_MS
+    const calls = later.reduce((sum, one) => sum + one.calls, 0)
+    return (1000 * calls) / Math.max(WINDOW_MS, later.at(-1)!.at - first!.at)
+  }
+}
+
+/** The requirements that the schedule of the running version places on its calls. */
+interface Demands {
+  readonly worse: Worse | undefined
+  readonly slower: Slower | undefined
+  readonly minimumCalls: number
+  readonly soakMs: number
+}
+
+export class ObjectTraffic {
+  readonly #owner: { readonly state: ObjectState }
+  readonly #context: PeerContext
+  readonly #judged: JudgedPeers
+  readonly #withdrawals = new Budget(8, 5 * MINUTE_MS)
+  readonly #moves = new Budget(6, 10 * MINUTE_MS)
+  #rate = new RequestRate()
+  #history: TrafficHistory
+  #stored = { served: 0, at: 0 }
+  #published: TrafficReport | undefined
+  /** The time at which the figures stopped justifying the published alarms, and whether one of those alarms halts the rollout. */
+  #calm: { since: number; isLifting: boolean } | undefined
+  /** The time of the next check of the figures. Only a new window, a commit or the passage of time can change them. */
+  #dueAt = 0
+  #countsFrom = 0
+
+  /** @param stored the history that an earlier process stored, which may be for another version */
+  constructor(
+    owner: { readonly state: ObjectState },
+    context: PeerContext,
+    judged: JudgedPeers,
+    stored?: TrafficHistory
+  ) {
+    this.#owner = owner
+    this.#context = context
+    this.#judged = judged
+    const entry = owner.state.current?.entry ?? ''
+    this.#history = stored?.entry === entry ? stored : emptyHistory(entry)
+    this.#stored = { served: this.#history.served, at: context.time }
+  }
+
+  get #baseline(): Baseline | undefined {
+    const { before, baseline } = this.#owner.state
+    return (baseline?.calls === before?.calls && baseline?.failed === before?.failed ? baseline : before) ?? undefined
+  }
+
+  get #demands(): Demands {
+    const { current, object } = this.#owner.state
+    const found = current === null ? undefined : this.#context.log.schemaOf(current.entry).at(object, current.version)
+    const { when = { kind: 'never' }, constraints = [] } = found?.upgrade.schedule ?? {}
+    const guards = constraints.filter((one) => one.kind === 'guard')
+    const minimums = [...conditionsOf(when)].map((one) => ('minimumCalls' in one ? (one.minimumCalls ?? 0) : 0))
+    const soaks = [...conditionsOf(when)].map((one) =>
+      'soakMs' in one ? one.soakMs : 'everyMs' in one ? one.everyMs : 0
+    )
+    return {
+      worse: guards.find((one) => one.worse !== undefined)?.worse,
+      slower: guards.find((one) => one.slower !== undefined)?.slower,
+      minimumCalls: Math.max(...minimums),
+      soakMs: Math.max(...soaks)
+    }
+  }
+
+  onMeasured(measured: EventOf<'measured'>, now: number): void {
+    const { calls, probes = 0, durations = [] } = measured
+    if (calls === 0 || now < this.#countsFrom) return
+    const ms = this.#rate.add(calls, now)
+    const { failed, fault } = this.#countClientErrors(measured, ms)
+    this.#history = addWindow(this.#history, { calls, failed, durations }, ms, fault)
+    if (probes > 0) this.#history = { ...this.#history, probes: (this.#history.probes ?? 0) + probes }
+    this.#dueAt = now
+    const { served } = this.#history
+    const hasDoubled = this.#stored.served < MOST_WEIGHT && served >= 2 * this.#stored.served
+    if (hasDoubled || now - this.#stored.at >= STORE_MS) this.#store(now)
+  }
+
+  /** Returns the failures of a window, which include its 4xx responses if those have jumped with the upgrade. */
+  #countClientErrors(measured: EventOf<'measured'>, ms: number): Pick<EventOf<'measured'>, 'failed' | 'fault'> {
+    const { calls, failed, probes = 0, rejected } = measured
+    if (rejected === undefined) return measured
+    const before = this.#baseline?.clientErrors
+    const window = { calls: calls - probes, failed: rejected, ms }
+    const clientErrors = addResponses(this.#history.clientErrors, window, before, this.#demands.soakMs)
+    this.#history = { ...this.#history, clientErrors }
+    return clientErrors.hasJumped ? { failed: failed + rejected, fault: describeJump(before!) } : measured
+  }
+
+  /** A server has become ready after its upgrade. The window that is open may still contain the failures of its downtime. */
+  onFirstReady(now: number): void {
+    this.#countsFrom = now + WINDOW_MS
+  }
+
+  /** The baseline of the version that is about to be committed. It is stored in the same write as the commit. */
+  nextBaseline(): Baseline | undefined {
+    const { current } = this.#owner.state
+    if (current === null) return undefined
+    const isReplaced = this.#context.log.schema.replaced.has(current.entry)
+    return nextBaseline(this.#history, this.#baseline, { version: current.version, isReplaced })
+  }
+
+  /** Resets the history, because the object now runs another version or none. */
+  onVersion(): void {
+    const now = this.#context.time
+    this.#history = emptyHistory(this.#owner.state.current?.entry ?? '')
+    this.#rate = new RequestRate()
+    this.#calm = undefined
+    this.#stored = { served: 0, at: now }
+    this.#context.outbox.forget(TRAFFIC_KEYS + this.#owner.state.object)
+    this.#publish(this.report(now), false)
+  }
+
+  /** Returns the figures as of the last window, or undefined for an object without state. */
+  report(now: number): TrafficReport | undefined {
+    const { current } = this.#owner.state
+    if (current === null) return undefined
+    const baseline = this.#baseline
+    const { served, probes = 0 } = this.#history
+    return {
+      version: current.version,
+      served: served - probes,
+      ...(probes === 0 ? {} : { probes }),
+      perSecond: this.#rate.at(now),
+      ...figuresIn(this.#history, baseline),
+      ...(baseline === undefined ? {} : { baseline })
+    }
+  }
+
+  /** The figures that other peers know. */
+  get published(): TrafficReport | undefined {
+    return this.#published
+  }
+
+  /**
+   * The call counts in the record, which guards of every release read. Changes to them cause messages, so they are present only
+   * if a guard uses them.
+   */
+  get compared(): ObjectRecord['calls'] {
+    const { recent, baseline } = this.#published ?? {}
+    if (recent === undefined || baseline === undefined || baseline.calls < LEAST_BASELINE_CALLS) return undefined
+    const { worse } = this.#demands
+    if (worse === undefined) return undefined
+    if (recent.calls < Math.min(worse.calls, DEFAULT_WORSE.calls) && !failsMore(recent, baseline)) return undefined
+    return { now: pickCounts(recent), before: pickCounts(baseline) }
+  }
+
+  /** A description of the failures if many calls fail, or if more fail than before the upgrade. Otherwise it is an empty string. */
+  get failures(): string {
+    const { recent, baseline } = this.#published ?? {}
+    if (recent === undefined || this.#history.fault === '') return ''
+    const isBad = manyFail(recent) || (baseline !== undefined && failsMore(recent, baseline))
+    return isBad ? `calls fail: ${this.#history.fault}` : ''
+  }
+
+  /** Publishes the figures if that is due. Returns the time of the next run. */
+  tick(now: number): number {
+    if (now < this.#dueAt) return this.#dueAt
+    const report = this.report(now)
+    const deferredAt = report === undefined ? NEVER : this.#consider(report, now)
+    this.#dueAt = Math.min(deferredAt, this.#rate.idleAt > now ? this.#rate.idleAt : NEVER)
+    return this.#dueAt
+  }
+
+  /** Publishes a report if it is due. Returns the time at which a deferred change can be published. */
+  #consider(measured: TrafficReport, now: number): number {
+    const last = this.#published
+    const demands = this.#demands
+    if (last === undefined) {
+      this.#publish(
+        measured,
+        alarmsOf(measured, demands) !== 0 || this.#stepBetween(0, measured.served, demands) === 'awaited'
+      )
+      return NEVER
+    }
+    const heldUntil = this.#holdAlarms(last, measured, demands, now)
+    const report = heldUntil === undefined ? measured : withAlarmsOf(last, measured)
+    const nextAt = heldUntil ?? NEVER
+    // A new alarm is never delayed. The rate of alarms is still bounded, because an alarm can recur only after it has been
+    // withdrawn.
+    if (alarmsOf(report, demands) !== alarmsOf(last, demands)) {
+      this.#store(now)
+      this.#publish(report, true)
+      return nextAt
+    }
+    // Health checks take steps of their own, so that a waiting peer can say how many it has left out.
+    const steps = [
+      this.#stepBetween(last.served, report.served, demands),
+      this.#stepBetween(last.probes ?? 0, report.probes ?? 0, { ...demands, minimumCalls: 0 })
+    ]
+    const step = steps.includes('awaited') ? 'awaited' : (steps[0] ?? steps[1])
+    if (step === undefined) {
+      if (!hasMoved(last, report)) return nextAt
+      if (this.#moves.availableAt > now) return Math.min(nextAt, this.#moves.availableAt)
+      this.#moves.spend(now)
+    }
+    this.#publish(report, step === 'awaited')
+    return nextAt
+  }
+
+  /**
+   * Delays the withdrawal of alarms, because every waiting peer upgrades if a halt is lifted even briefly. An alarm is
+   * withdrawn only after its cause has been absent for a while. A halting alarm also stays while the figures exceed the limits,
+   * even if there are too few calls to raise it again. Returns the time until which the published alarms stay, or undefined if
+   * no alarm has to stay.
+   */
+  #holdAlarms(last: TrafficReport, measured: TrafficReport, demands: Demands, now: number): number | undefined {
+    const isCalmer = (alarmsOf(last, demands) & ~alarmsOf(measured, demands)) !== 0
+    const isLifting = halts(last, demands) && !halts(measured, demands)
+    const isInDoubt = isLifting && isAboveLimits(measured, demands)
+    if (!isCalmer || isInDoubt) {
+      this.#calm = undefined
+      return isInDoubt ? NEVER : undefined
+    }
+    const since = this.#calm === undefined || (isLifting && !this.#calm.isLifting) ? now : this.#calm.since
+    this.#calm = { since, isLifting }
+    const calmAt = since + (this.#owner.state.phase.name === 'idle' ? shortened(CALM_MS) : shortened(CALM_BEHIND_MS))
+    if (now >= calmAt && this.#withdrawals.availableAt <= now) {
+      this.#withdrawals.spend(now)
+      this.#calm = undefined
+      return undefined
+    }
+    return Math.max(calmAt, this.#withdrawals.availableAt)
+  }
+
+  /** Whether the number of calls has passed a step. The step is `awaited` if other peers wait for it or an operator is watching it. */
+  #stepBetween(from: number, to: number, { minimumCalls }: Demands): 'awaited' | 'plain' | undefined {
+    const { self, fleet } = this.#context
+    if (to > from && this.#judged.isAwaited(self)) {
+      if (from < minimumCalls && to >= Math.min(minimumCalls, AWAITED_GROWTH * from)) return 'awaited'
+      if (fleet.awaitsEveryChange && from < STEPS.at(-1)! && to >= 2 * from) return 'awaited'
+    }
+    return STEPS.some((step) => from < step && to >= step) ? 'plain' : undefined
+  }
+
+  #store(now: number): void {
+    if (this.#history.served === this.#stored.served) return
+    this.#stored = { served: this.#history.served, at: now }
+    this.#context.outbox.persist(TRAFFIC_KEYS + this.#owner.state.object, this.#history)
+  }
+
+  #publish(report: TrafficReport | undefined, isUrgent: boolean): void {
+    this.#published = report
+    const { annex, hosted } = this.#context
+    const reports = hosted.flatMap(({ state, publishedTraffic: one }): [string, TrafficReport][] =>
+      one === undefined || (one.served === 0 && one.probes === undefined && one.baseline === undefined)
+        ? []
+        : [[state.object, one]]
+    )
+    this.#context.annex = changedFields(annex, {
+      traffic: reports.length === 0 ? undefined : Object.fromEntries(reports),
+      ...(annex.countsTraffic === undefined ? {} : { countsTraffic: true }),
+      ...(isUrgent ? { trafficRevision: (annex.trafficRevision ?? 0) + 1 } : {})
+    })
+  }
+}
+
+/** Returns the stored histories by object, or undefined if there are none, as on most simulated peers. */
+export function storedHistories(snapshot: ReadonlyMap<string, unknown>): Map<string, TrafficHistory> | undefined {
+  const entries = entriesUnder(snapshot, TRAFFIC_KEYS)
+  if (entries.length === 0) return undefined
+  return new Map(entries.map(([key, value]) => [key.slice(TRAFFIC_KEYS.length), value as TrafficHistory]))
+}
+
+const pickCounts = ({ calls, failed }: Figures) => ({ calls, failed })
+
+/** Returns the fields of an object's state that hold its baseline. */
+export const storedBaseline = (baseline: Baseline | undefined): Pick<ObjectState, 'before' | 'baseline'> =>
+  baseline === undefined ? { before: null } : { before: pickCounts(baseline), baseline }
+
+const manyFail = (recent: Figures): boolean => isConclusive(recent) && failureRate(recent) >= MANY_FAILED
+
+/** Whether this report from a single canary would trigger a guard with these limits. */
+function halts({ recent, baseline }: TrafficReport, { worse, slower }: Demands): boolean {
+  if (baseline === undefined) return false
+  const areEnough = worse !== undefined && (recent.calls >= worse.calls || mostlyFails(recent))
+  return (
+    (areEnough && failsMore(recent, baseline, worse)) || (slower !== undefined && isSlower(recent, baseline, slower))
+  )
+}
+
+function isAboveLimits({ recent, baseline }: TrafficReport, { worse, slower }: Demands): boolean {
+  if (baseline === undefined) return false
+  const limitMs = slower === undefined || baseline.p99Ms === undefined ? NEVER : latencyLimitMs(baseline.p99Ms, slower)
+  return (worse !== undefined && exceedsLimits(recent, baseline, worse)) || (recent.p99Ms ?? 0) > limitMs
+}
+
+/** Returns one bit for each conclusion that a guard or the status output draws from a report. */
+function alarmsOf(report: TrafficReport, demands: Demands): number {
+  const { recent, usual, baseline } = report
+  const findings = [
+    manyFail(recent),
+    mostlyFails(recent),
+    halts(report, demands),
+    baseline !== undefined && failsMore(recent, baseline),
+    baseline !== undefined && isSlower(recent, baseline),
+    baseline !== undefined && isMuchSlower(recent, baseline),
+    usual !== undefined,
+    usual !== undefined && isMuchSlower(recent, usual),
+    usual !== undefined && failsMore(recent, usual)
+  ]
+  return findings.reduce((bits, isFound) => 2 * bits + Number(isFound), 0)
+}
+
+/** Returns the new report, but keeps the figures that raised the previous alarms unless the new figures are even worse. */
+function withAlarmsOf(last: TrafficReport, measured: TrafficReport): TrafficReport {
+  const isWorse = mostlyFails(measured.recent) && !mostlyFails(last.recent)
+  const usual = last.usual ?? measured.usual
+  return { ...measured, recent: isWorse ? measured.recent : last.recent, ...(usual === undefined ? {} : { usual }) }
+}
+
+function hasMoved(last: TrafficReport, next: TrafficReport): boolean {
+  const differ = (a = 0, b = 0, factor = MOVED): boolean => Math.max(a, b) > factor * Math.min(a, b)
+  const [before, now] = [last.recent, next.recent]
+  // The first figures after a change are based on few calls, so publish again when there are many more.
+  const isFirmer = before.calls < MOST_WEIGHT && now.calls >= 8 * Math.max(1, before.calls)
+  const isTimed = now.calls >= DEFAULT_SLOWER.calls
+  return (
+    isFirmer ||
+    (Math.abs(failureRate(before) - failureRate(now)) > 0.01 && Math.abs(deviation(before, now)) > 5) ||
+    // The rate of a quiet service is based on a few calls and fluctuates constantly, so it gets a wider tolerance.
+    differ(last.perSecond, next.perSecond, Math.min(last.perSecond, next.perSecond) < 1 ? 4 : MOVED) ||
+    (isTimed && (differ(before.p50Ms, now.p50Ms) || differ(before.p99Ms, now.p99Ms)))
+  )
+}

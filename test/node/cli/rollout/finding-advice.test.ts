@@ -1,0 +1,76 @@
+/** The advice after a rehearsal has halted a version. It should lead to a corrected version that has a rollback. */
+
+import assert from 'node:assert/strict'
+import { failureNotes } from '../../../../node/cli/authoring/init-history.ts'
+import { narrowIds } from '../../../../node/cli/rollout/accept.ts'
+import { REHEARSAL_KINDS } from '../../../../node/operator/problems/rehearsal-kinds.ts'
+import type { Status } from '../../../../node/operator/status.ts'
+import { formatRemedy } from '../../../../src/remedy.ts'
+import { FakeFleet } from '../fake-fleet.ts'
+
+describe('the advice after a finding', () => {
+  /** @param rollbacks whether version 2 and each later version has a rollback */
+  function haltedStatus(...rollbacks: boolean[]): Status {
+    const { status } = new FakeFleet()
+    const [first] = status.log
+    status.log = [first!, ...rollbacks.map((rollback, at) => ({ ...first!, version: at + 2, rollback }))]
+    status.peers[0]!.rehearsals = {
+      IntSet: { version: 2, scope: 'all', level: 'data', findings: ['rows went missing'], notes: [], skipped: [] }
+    }
+    return status
+  }
+
+  function adviceFor(status: Status): string {
+    const row = REHEARSAL_KINDS['rehearsal-finding']
+    const surroundings = { status: { ...status, health: [] }, findHostFix: () => undefined }
+    const [problem] = row.find(surroundings) as Parameters<typeof row.remedy>[0][]
+    return formatRemedy(row.remedy(problem!, { ...surroundings, alike: [problem!], peers: problem!.peers! }))
+  }
+
+  it('is to ship a corrected copy of the version, and "init --running" says so too', () => {
+    const status = haltedStatus(true)
+    for (const text of [adviceFor(status), ...failureNotes(status)])
+      assert.match(text, /^(?!.*upstart undo).*upstart init --again 2.*upstart deploy/)
+    assert.equal(failureNotes(status).length, 1)
+  })
+
+  it('never accepts lost data or a failing request together with anything else', () => {
+    const status = haltedStatus(true)
+    const [earlier] = status.peers
+    const commands = () => adviceFor(status).match(/(?<=upstart accept 2 )[^;]+/g)
+    assert.deepEqual(commands(), ['--wait'])
+    const ranks = ['values', 'failures', 'data', 'data', 'values', 'failures'] as const
+    const [ranked, totals] = [
+      ranks.map((rank, at) => ({ id: `${rank}:${at}`, rank })),
+      { open: 6, accepted: 0, notCompared: 0 }
+    ]
+    const current = {
+      ...earlier!,
+      peer: 'other',
+      rehearsals: { IntSet: { ...earlier!.rehearsals!['IntSet']!, ranked, totals } }
+    }
+    const alone = ['--only data:2', '--only data:3', '--only failures:1', '--only failures:5']
+    status.peers = [current]
+    assert.deepEqual(commands(), [...alone, '--only values:0 values:4 --wait'])
+    status.peers = [earlier!, current]
+    assert.deepEqual(commands(), [...alone, '--only values:0 values:4'])
+  })
+
+  it('L24: an id of release 0.4.0 stands for the findings that are reported about its route', () => {
+    const status = haltedStatus(true)
+    const reported = ['A:response:get@11111111', 'A:response:getAll@22222222', 'A:fails:put', 'A:fails:put@33333333']
+    Object.assign(status.peers[0]!.rehearsals!['IntSet']!, { ranked: reported.map((id) => ({ id, rank: 'values' })) })
+    assert.deepEqual(narrowIds(status, 2, ['A:response:get', reported[0]!, 'A:fails:put', 'A:response']), [
+      reported[0],
+      'A:fails:put',
+      'A:response'
+    ])
+  })
+
+  it('is to replace the version if it has no rollback, or if "undo" would act on a later version', () => {
+    for (const status of [haltedStatus(false), haltedStatus(true, true)]) {
+      assert.match(adviceFor(status), /upstart abort 2.*upstart init --running/)
+      assert.doesNotMatch([adviceFor(status), ...failureNotes(status)].join('\n'), /upstart undo/)
+    }
+  })
+})

@@ -1,0 +1,75 @@
+/** What `wait`, `status` and `deploy` say about the minimum ready time and about killed servers (SPEC X4). */
+import assert from 'node:assert/strict'
+import { readFinish } from '../../../../node/cli/rollout/finish.ts'
+import { describeMinReadyGaps } from '../../../../node/cli/rollout/server-summary.ts'
+import { readOutcome } from '../../../../node/cli/watching/wait.ts'
+import { readableObjects } from '../../../../node/operator/peer-status.ts'
+import { withProblems } from '../../../../node/operator/problems/earlier-releases.ts'
+import type { Status } from '../../../../node/operator/status.ts'
+import type { ObjectRecord } from '../../../../src/overlay/protocol/record.ts'
+import { defineUpgrade } from '../../../../src/upgrade/define.ts'
+import { FakeFleet } from '../fake-fleet.ts'
+
+/** Builds the status of two members that run version 1. */
+function statusOf(second: Partial<ObjectRecord> = {}): Status {
+  const { status } = new FakeFleet()
+  for (const [at, peer] of status.peers.entries()) {
+    const record = { ...peer.objects['IntSet']!, version: 1, phase: 'idle' as const, target: 0, reason: '' }
+    peer.objects = readableObjects({ IntSet: { ...record, ...(at === 1 ? second : {}) } })
+    peer.group = 'db'
+  }
+  return status
+}
+
+describe('commands and the safeguards of servers', () => {
+  it('X4: wait continues while a member is within its minimum ready time', () => {
+    const reading = readOutcome(statusOf({ reason: 'has to stay ready', why: { kind: 'minReady', peers: [] } }), '1')
+    assert.deepEqual([reading.outcome, reading.done], [undefined, 1])
+    assert.match(reading.text, /has to stay ready$/)
+  })
+
+  it('X4: a kill needs the operator even if every member has upgraded, and does not look like crashes', () => {
+    const failed = [{ version: 1, reason: 'it did not stop' }]
+    const status = statusOf({ failed, crashes: 2, why: { kind: 'killed', peers: [] } })
+    assert.equal(status.peers[1]!.objects['IntSet']!.crashes, undefined)
+    const { outcome, text } = readOutcome(status, '1')
+    assert.equal(outcome, 'waits for you')
+    assert.match(text, /it did not stop.*upstart retry 1$/)
+    const halt = withProblems(status).concerns!.find(({ kind }) => kind === 'halt')
+    assert.deepEqual([halt?.grade, halt?.cause, halt?.peers], ['bad', 'it did not stop', [status.peers[1]!.peer]])
+  })
+
+  it('X9: finish --wait needs the operator exactly if the status says that the hook is blocked', () => {
+    const read = (kind: string, ageSeconds: number) => {
+      const since = Date.parse(new FakeFleet().status.at) / 1000 - ageSeconds
+      const status = statusOf({ reason: 'the hook says no', why: { kind, peers: [] }, since })
+      status.log[0]!.servers = [{ object: 'IntSet', finish: true, downgradeTo: null }] as never
+      status.peers[1]!.finish = { IntSet: { version: 1, step: 'agreed' } }
+      return readFinish(status, status.log[0]!)
+    }
+    assert.equal(read('finish', 0).outcome, undefined)
+    for (const { outcome, text, remedy } of [read('hook', 0), read('finish', 3600)]) {
+      assert.equal(outcome, 'waits for you')
+      assert.match(text, /is blocked on .*the hook says no/)
+      assert.equal(remedy![0]!.action, 'inspect')
+    }
+  })
+
+  it('X4: deploy names the members that run an earlier release, unless the version has no minimum ready time', () => {
+    const status = statusOf()
+    const notesFor = (fields: object) => {
+      const server = { command: ['./db'], ready: 'true', ...fields }
+      return describeMinReadyGaps(
+        defineUpgrade({ version: 2, description: '', classes: { IntSet: { server } } }),
+        status
+      )
+    }
+    assert.match(notesFor({}).join(), /the queried peer runs an earlier release/)
+    const [own, other] = [true, false].map((isSelf) => status.peers.find(({ self }) => self === isSelf)!)
+    own!.appliesMinReady = true
+    assert.match(notesFor({}).join(), new RegExp(`will be ignored on [^,]*${other!.peer.slice(-6)}, because`))
+    assert.deepEqual(notesFor({ minReady: '0s' }), [])
+    other!.appliesMinReady = true
+    assert.deepEqual(notesFor({}), [])
+  })
+})

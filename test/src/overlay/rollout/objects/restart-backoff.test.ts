@@ -1,0 +1,51 @@
+import assert from 'node:assert/strict'
+import { RestartBackoff } from '../../../../../src/overlay/rollout/objects/restart-backoff.ts'
+
+describe('crashes of an object (SPEC L4, L14, L20)', () => {
+  it('the first restart is immediate, and the delay doubles up to half a minute while the object keeps exiting early', () => {
+    const deaths = new RestartBackoff()
+    const waits = Array.from({ length: 12 }, (_, at) => {
+      deaths.served(at * 1_000)
+      return deaths.add(true, 'own', at * 1_000 + 500)
+    })
+    assert.deepEqual(waits.slice(0, 5), [0, 200, 400, 800, 1_600])
+    assert.equal(waits.at(-1), 30_000)
+    deaths.served(100_000)
+    assert.equal(deaths.add(true, 'own', 111_000), 0)
+  })
+
+  it('an object that fails to start backs off too', () => {
+    const deaths = new RestartBackoff()
+    assert.deepEqual(
+      [deaths.add(true, 'own', 1), deaths.add(false, 'own', 99_999), deaths.add(false, 'own', 999_999)],
+      [0, 200, 400]
+    )
+  })
+
+  it('L14: three consecutive crashes are blamed on future SOs, and serving for a minute resets the count', () => {
+    const deaths = new RestartBackoff()
+    const dies = (servedMs: number): boolean => {
+      deaths.served(0)
+      deaths.add(true, 'own', servedMs)
+      return deaths.blameFutures
+    }
+    assert.deepEqual([dies(5), dies(20_000), dies(20_000)], [false, false, true])
+    assert.equal(dies(61_000), false)
+  })
+
+  it('L20: external kills are not blamed on future SOs before the tenth exit', () => {
+    const deaths = new RestartBackoff()
+    const blamed = Array.from({ length: 10 }, () => {
+      deaths.add(true, 'kill', 0)
+      return deaths.blameFutures
+    })
+    assert.deepEqual([blamed.indexOf(true), deaths.count], [9, 10])
+  })
+
+  it('L20: exits for lack of disk space are never blamed on future SOs, but back off like other exits', () => {
+    const deaths = new RestartBackoff()
+    const waits = Array.from({ length: 20 }, () => deaths.add(true, 'space', 0))
+    assert.deepEqual([deaths.blameFutures, deaths.crashes, deaths.count], [false, 0, 0])
+    assert.deepEqual([waits[0], waits[1], waits.at(-1)], [0, 200, 30_000])
+  })
+})

@@ -1,0 +1,333 @@
+import assert from 'node:assert/strict'
+import { annexSchema } from '../../../../../src/overlay/protocol/annex.ts'
+import type { Effect } from '../../../../../src/overlay/protocol/events.ts'
+import { type ObjectRecord, recordSchema } from '../../../../../src/overlay/protocol/record.ts'
+import { statusIn } from '../../../../../src/overlay/protocol/version-status.ts'
+import type { Condition, Schedule } from '../../../../../src/schedule/schedule.ts'
+import type { Entry } from '../../../../../src/upgrade/manifest.ts'
+import {
+  acceptanceTarget,
+  type FindingLevel,
+  type HaltingFinding,
+  haltedBy,
+  type RehearsalResult,
+  type RehearsalWish
+} from '../../../../../src/upgrade/peer-rehearsal.ts'
+import { LonePeer, OBJECT } from '../../lone-peer.ts'
+
+type Asked = Extract<Effect, { type: 'rehearsal' }>
+
+const LIMIT_MS = 300_000
+const WISH: RehearsalWish = { peers: 'canaries', limitMs: LIMIT_MS, hasForm: false }
+const scheduled = (when: Condition): Schedule => ({ when, constraints: [] })
+const FREELY = scheduled({ kind: 'immediately' })
+/** Peers with another label go first, but this peer goes ahead at once, as if a deadline had passed. */
+const LATE = scheduled({
+  kind: 'any',
+  of: [{ kind: 'domains', by: 'ring', order: [['first']], everyMs: 0, success: 1_000_000 }, { kind: 'immediately' }]
+})
+
+/** A peer that serves version 1. The test plays its daemon. */
+class RehearsingPeer extends LonePeer {
+  readonly asked: Asked[]
+  #counter = 0
+
+  constructor() {
+    const asked: Asked[] = []
+    const onStep = (_: unknown, effects: readonly Effect[]) =>
+      void asked.push(...effects.filter((one) => one.type === 'rehearsal'))
+    super({ rehearses: true, annex: { takesAcceptances: true } }, undefined, { onStep })
+    this.asked = asked
+    this.installed()
+  }
+
+  get shown(): ObjectRecord {
+    return this.peer.objectRecords[OBJECT]!
+  }
+  get pending(): string[] {
+    const requests = this.asked.map(({ request }) => (request.step === 'run' ? request.scope : request.step))
+    return [...requests, ...this.commands.map(({ command }) => command)]
+  }
+
+  /** Injects the next version, and responds with the wish of its bundle. */
+  release(schedule = FREELY, wish: RehearsalWish | null = WISH, replaces?: Entry[]): Entry {
+    const entry = this.inject(schedule, replaces)
+    this.read(wish)
+    return entry
+  }
+
+  read(wish: RehearsalWish | null = WISH): void {
+    const { request, number } = this.asked.shift()!
+    assert.equal(request.step, 'read')
+    this.step({ type: 'rehearsal', object: OBJECT, number, wish: wish ?? undefined })
+  }
+
+  finish(level?: FindingLevel): void {
+    const { number } = this.asked.shift()!
+    const found = level === undefined ? { findings: [] } : { level, findings: ['2 of 9 responses differ'] }
+    const result = { version: this.shown.target, scope: 'all' as const, notes: [], skipped: [], ...found }
+    this.step({ type: 'rehearsal', object: OBJECT, number, result })
+  }
+
+  find(...findings: HaltingFinding[]): void {
+    const { number } = this.asked.shift()!
+    const counts = { data: 0, failures: 0, values: 0, presentation: 0 }
+    for (const { rank } of findings) if (rank !== 'unknown') counts[rank] += 1
+    const result = { version: 2, scope: 'all' as const, notes: [], skipped: [], counts, ...haltedBy(findings) }
+    this.step({ type: 'rehearsal', object: OBJECT, number, result, lists: { findings, notCompared: [] } })
+  }
+
+  accept({ hash }: Entry, level: FindingLevel): void {
+    this.state({ what: 'approve', target: acceptanceTarget(hash, level) })
+  }
+
+  acceptOnly(entry: string, ...ids: string[]): void {
+    assert.match(this.submit('acceptance', this.world.makeAcceptance(entry, ids)), /is accepted/)
+  }
+
+  other(said: Partial<ObjectRecord>): void {
+    const { version = 1 } = said
+    const entry = this.world.entries[version - 1]?.hash.slice(0, 16) ?? ''
+    const idle = { entry, lowest: 1, highest: 1, phase: 'idle' as const, target: 0, reason: '', failed: [] }
+    const objects = { [OBJECT]: { ...idle, version, serving: true, ...said } }
+    this.hear('peer-b', { counter: ++this.#counter, objects })
+  }
+
+  otherHasRehearsed(version: number, differences: Partial<RehearsalResult> = {}): void {
+    const result = { version, scope: 'all' as const, compared: '9 entries', findings: [], notes: [], skipped: [] }
+    const rehearsals = { [OBJECT]: JSON.parse(JSON.stringify({ ...result, ...differences })) }
+    const annex = this.world
+      .authorityOf(() => undefined)
+      .sealAnnex({ peer: 'peer-b', incarnation: 1, counter: ++this.#counter, rehearsals })
+    const message = { kind: 'delta' as const, entries: [], statements: [], records: [], annexes: [annex], more: false }
+    this.step({ type: 'message', from: 'peer-n', message })
+  }
+}
+
+const REHEARSES: Partial<ObjectRecord> = { phase: 'waiting', target: 2, why: { kind: 'rehearsal', peers: [] } }
+
+describe('a peer that rehearses before it upgrades', () => {
+  it('serves the old version until the rehearsal has passed', () => {
+    const peer = new RehearsingPeer()
+    peer.release()
+    assert.deepEqual([peer.pending, peer.shown.why?.kind, peer.shown.serving], [['all'], 'rehearsal', true])
+    peer.finish()
+    assert.deepEqual(peer.pending, ['warm'])
+  })
+
+  it('does not rehearse a version whose bundle does not ask for it, or a server', () => {
+    const peer = new RehearsingPeer()
+    peer.release(FREELY, null)
+    assert.deepEqual(peer.pending, ['warm'])
+    const server = new RehearsingPeer()
+    server.inject({ ...FREELY, constraints: [{ kind: 'server' }] })
+    assert.deepEqual(server.asked, [])
+  })
+
+  it('publishes a finding as a failed attempt, in a record that every release reads, also after a restart', () => {
+    const peer = new RehearsingPeer()
+    const entry = peer.release()
+    peer.finish('responses')
+    peer.restart()
+    peer.answerAll('clean', 'start')
+    const record = { head: peer.peer.log.head, objects: { [OBJECT]: peer.shown } }
+    assert.equal(statusIn(record, OBJECT, entry).state, 'failed')
+    recordSchema.shape.objects.parse(record.objects)
+    assert.deepEqual([peer.pending, peer.shown.version], [[], 1])
+    assert.equal(peer.peer.annexOf('peer-a').rehearsals?.[OBJECT]?.level, 'responses')
+  })
+
+  it('upgrades without another rehearsal once the finding is accepted', () => {
+    const peer = new RehearsingPeer()
+    const entry = peer.release()
+    peer.finish('responses')
+    peer.accept(entry, 'responses')
+    peer.read()
+    assert.deepEqual([peer.pending, peer.shown.failed], [['warm'], []])
+    assert.equal(peer.peer.annexOf('peer-a').rehearsals?.[OBJECT]?.level, undefined)
+  })
+
+  it('is not released from lost data by the acceptance of changed responses', () => {
+    const peer = new RehearsingPeer()
+    const entry = peer.inject(scheduled({ kind: 'manual' }))
+    peer.accept(entry, 'responses')
+    peer.state({ what: 'approve', target: entry.hash })
+    peer.read()
+    assert.deepEqual(peer.pending, ['data'])
+    peer.finish('data')
+    assert.deepEqual([peer.pending, peer.shown.failed.length], [[], 1])
+    peer.accept(entry, 'data')
+    assert.deepEqual(peer.pending, ['warm'])
+  })
+
+  it('is not released from a failed upgrade by an acceptance', () => {
+    const peer = new RehearsingPeer()
+    const entry = peer.release()
+    peer.finish('data')
+    peer.accept(entry, 'data')
+    peer.answer('warm', { ok: false, reason: 'it threw' })
+    peer.answer('abandon')
+    assert.deepEqual([peer.pending, peer.shown.failed.length], [[], 1])
+  })
+
+  it('rehearses again after a retry, and after a restart in the middle of a rehearsal', () => {
+    const peer = new RehearsingPeer()
+    const entry = peer.release()
+    peer.finish('data')
+    peer.state({ what: 'retry', target: entry.hash, peer: null })
+    peer.read()
+    assert.deepEqual(peer.pending, ['all'])
+    peer.asked.length = 0
+    peer.restart()
+    peer.answerAll('clean', 'start')
+    peer.read()
+    assert.deepEqual(peer.pending, ['all'])
+  })
+
+  for (const [what, after] of [
+    ['hasten', ['warm']],
+    ['abort', []]
+  ] as const)
+    it(`cancels the rehearsal on ${what}, and ignores its late finding`, () => {
+      const peer = new RehearsingPeer()
+      peer.state({ what, target: peer.release().hash })
+      assert.deepEqual(peer.pending, ['all', 'cancel', ...after])
+      peer.finish('data')
+      assert.deepEqual(peer.shown.failed, [])
+    })
+
+  it('tests the replacement of the version that it runs only for lost data', () => {
+    const peer = new RehearsingPeer()
+    peer.release(FREELY, WISH, [peer.world.entries[0]!])
+    assert.deepEqual(peer.pending, ['data'])
+  })
+
+  it('does not go ahead while the first canary rehearses, and then tests only the conversions of a form', () => {
+    for (const [hasForm, next] of [
+      [true, 'conversions'],
+      [false, 'warm']
+    ] as const) {
+      const peer = new RehearsingPeer()
+      peer.other(REHEARSES)
+      peer.release(LATE, { ...WISH, hasForm })
+      peer.passes(LIMIT_MS)
+      assert.deepEqual([peer.pending, peer.shown.why], [[], { kind: 'otherRehearsal', peers: ['peer-b'] }])
+      peer.otherHasRehearsed(2)
+      peer.other({ version: 2 })
+      assert.deepEqual(peer.pending, [next])
+    }
+  })
+
+  it('rehearses in the place of a canary that had no data to migrate', () => {
+    const peer = new RehearsingPeer()
+    peer.inject(LATE)
+    peer.other({ version: 2 })
+    peer.read()
+    assert.deepEqual(peer.pending, ['all'])
+  })
+
+  for (const [what, result] of [
+    ['has no sandbox', { scope: 'conversions' }],
+    ['has compared nothing', { compared: undefined }]
+  ] as const)
+    it(`rehearses in the place of a canary that ${what}`, () => {
+      const peer = new RehearsingPeer()
+      peer.inject(LATE)
+      peer.other({ version: 2 })
+      peer.otherHasRehearsed(2, result)
+      peer.read()
+      assert.deepEqual(peer.pending, ['all'])
+    })
+
+  it('rehearses its data if the other peers are known to have rehearsed only a later version', () => {
+    const peer = new RehearsingPeer()
+    peer.inject(LATE)
+    peer.other({ version: 2 })
+    peer.otherHasRehearsed(3)
+    peer.read()
+    assert.deepEqual(peer.pending, ['data'])
+  })
+
+  it('rehearses in the place of a canary that has died during its rehearsal', () => {
+    const peer = new RehearsingPeer()
+    peer.other(REHEARSES)
+    peer.release(LATE)
+    peer.passes(2 * LIMIT_MS)
+    assert.deepEqual(peer.pending, ['all'])
+  })
+
+  it('waits for the other rehearsals before it is the first to commit', () => {
+    const peer = new RehearsingPeer()
+    peer.other(REHEARSES)
+    peer.release()
+    peer.finish()
+    assert.deepEqual(peer.pending, [])
+    peer.other({})
+    assert.deepEqual(peer.pending, ['warm'])
+  })
+
+  it('rehearses in full after the canaries if the author asks for all peers', () => {
+    const peer = new RehearsingPeer()
+    peer.inject(LATE)
+    peer.other({ version: 2 })
+    peer.otherHasRehearsed(2)
+    peer.read({ ...WISH, peers: 'all' })
+    assert.deepEqual(peer.pending, ['all'])
+  })
+})
+
+describe('L24: the acceptance of single findings', () => {
+  const LOST: HaltingFinding = { id: 'Shop:lost:table:orders', rank: 'data', level: 'data', text: 'rows are lost' }
+  const FOOTER: HaltingFinding = { id: 'Shop:response:GET:/', rank: 'values', level: 'responses', text: 'it differs' }
+
+  it('halts until the last finding is accepted, also across a restart', () => {
+    const peer = new RehearsingPeer()
+    const { hash } = peer.release()
+    peer.find(LOST, FOOTER)
+    peer.acceptOnly(hash, LOST.id)
+    const { level, findings, counts } = peer.peer.annexOf('peer-a').rehearsals![OBJECT]!
+    assert.deepEqual([level, findings, counts!.data, counts!.values], ['responses', [FOOTER.text], 0, 1])
+    peer.restart()
+    peer.answerAll('clean', 'start')
+    assert.deepEqual([peer.pending, peer.shown.failed.length], [[], 1])
+    peer.acceptOnly(hash, FOOTER.id)
+    peer.read()
+    assert.deepEqual([peer.pending, peer.shown.failed], [['warm'], []])
+  })
+
+  it('leaves a later peer to rehearse in full, and to halt only for another finding', () => {
+    for (const found of [[LOST], [LOST, FOOTER]]) {
+      const peer = new RehearsingPeer()
+      peer.acceptOnly(peer.inject(FREELY).hash, LOST.id)
+      peer.read()
+      assert.deepEqual(peer.pending, ['all'])
+      peer.find(...found)
+      assert.deepEqual(peer.pending, found.length === 1 ? ['warm'] : [])
+    }
+  })
+
+  it('applies to one version, and adds to the acceptance of all responses', () => {
+    const peer = new RehearsingPeer()
+    const entry = peer.release()
+    peer.find(LOST, FOOTER)
+    peer.accept(entry, 'responses')
+    peer.acceptOnly(peer.world.entries[0]!.hash, LOST.id)
+    assert.deepEqual(peer.pending, [])
+    peer.acceptOnly(entry.hash, LOST.id)
+    assert.deepEqual(peer.pending, ['read'])
+  })
+
+  it('halts for the findings that do not fit into the annex, and publishes them as others are accepted', () => {
+    const peer = new RehearsingPeer()
+    const { hash } = peer.release()
+    peer.find(LOST, ...Array.from({ length: 99 }, (_, at) => ({ ...FOOTER, id: `${FOOTER.id}page${at}` })))
+    const listOpen = () =>
+      annexSchema.shape.findings.parse(peer.peer.annexOf('peer-a').findings)!.filter(({ accepted }) => !accepted)
+    assert.deepEqual([listOpen()[0]!.text, listOpen().length < 100], [LOST.text, true])
+    for (let left = 100; left > 0; left -= 2) {
+      assert.deepEqual([peer.pending, peer.peer.annexOf('peer-a').rehearsals![OBJECT]!.totals!.open], [[], left])
+      peer.acceptOnly(hash, listOpen()[0]!.id, listOpen()[1]!.id)
+    }
+    assert.deepEqual(peer.pending, ['read'])
+  })
+})

@@ -1,0 +1,115 @@
+/** What follows when a server has to be killed at the stop for its upgrade. */
+import assert from 'node:assert/strict'
+import { recordSchema } from '../../../../../src/overlay/protocol/record.ts'
+import { statusIn } from '../../../../../src/overlay/protocol/version-status.ts'
+import { OBJECT } from '../../lone-peer.ts'
+import { B, ClusterMember } from '../cluster-member.ts'
+
+const KILLED = { ok: true, reason: '', killed: 'it did not stop in time' }
+
+/** Takes the released version, for which the old server has to be killed. */
+function installWithKill(member: ClusterMember): void {
+  member.prepare()
+  member.answer('warm')
+  member.answer('drain', KILLED)
+  assert.deepEqual(member.shown.failed, [])
+  member.answerAll('transform', 'prove', 'serve', 'clean')
+  member.probe(true)
+}
+
+describe('overlay/rollout: a server that is killed at a planned stop', () => {
+  it('X4: the member completes its upgrade, and halts its group until a retry, also across a restart', () => {
+    const member = new ClusterMember()
+    const entry = member.release()
+    member.state({ what: 'retry', target: entry.hash, peer: null })
+    installWithKill(member)
+    member.reboot()
+    member.probe(true)
+    member.assertWaits('killed')
+    assert.deepEqual([member.shown.version, member.shown.serving, member.holdsPermit], [2, true, true])
+    member.state({ what: 'retry', target: entry.hash, peer: null })
+    const { failed, reason, crashes } = member.shown
+    assert.deepEqual([failed, reason, crashes, member.holdsPermit], [[], '', undefined, false])
+  })
+
+  it('X35: a kill of a unit that is reported just before the commit halts the group too', () => {
+    const member = new ClusterMember()
+    member.release()
+    member.prepare()
+    member.answerAll('warm', 'drain', 'transform')
+    member.answer('prove', KILLED)
+    member.answerAll('serve', 'clean')
+    member.probe(true)
+    member.assertWaits('killed')
+  })
+
+  it('X4: the kill is remembered if the peer crashes before the commit', () => {
+    const member = new ClusterMember()
+    member.release()
+    member.prepare()
+    member.answer('warm')
+    member.answer('drain', KILLED)
+    member.restart()
+    assert.equal(member.peer.objects.get(OBJECT)!.state.failures[0]?.reason, KILLED.killed)
+  })
+
+  it('X4: a later failure of the upgrade does not hide the kill', () => {
+    const member = new ClusterMember()
+    member.release()
+    member.prepare()
+    member.answer('warm')
+    member.answer('drain', KILLED)
+    member.answer('transform', { ok: false, reason: 'unclean data' })
+    assert.match(member.shown.failed[0]!.reason, /did not stop in time; then: unclean data/)
+  })
+
+  it('X4: after an abort, the member keeps no permit and does not ask for a retry', () => {
+    const member = new ClusterMember()
+    const entry = member.release()
+    installWithKill(member)
+    member.state({ what: 'abort', target: entry.hash })
+    assert.deepEqual([member.shown.why, member.holdsPermit], [undefined, false])
+  })
+
+  it('X4: the record halts the guards of release 0.2.0 with a count of crashes, which this release ignores', () => {
+    const member = new ClusterMember()
+    const entry = member.release()
+    installWithKill(member)
+    recordSchema.shape.objects.parse({ Av1: member.shown })
+    assert.equal(member.shown.crashes, 2)
+    assert.equal(statusIn({ head: entry, objects: { [OBJECT]: member.shown } }, OBJECT, entry).state, 'runs')
+  })
+
+  it('X4: a kill on another peer halts this member, even without a guard and a held permit', () => {
+    const member = new ClusterMember()
+    member.fellows({ version: 2, failed: [{ version: 2, reason: 'killed' }] }, [B])
+    const entry = member.release()
+    member.assertWaits('guard', [B])
+    member.release({}, [entry])
+    assert.deepEqual(member.pending, ['copy'])
+  })
+
+  it('X4: the kill of the last member halts the next version, but keeps no permit', () => {
+    const member = new ClusterMember()
+    member.release()
+    member.fellows({ version: 2 })
+    installWithKill(member)
+    member.release()
+    member.assertWaits('killed')
+    assert.equal(member.holdsPermit, false)
+  })
+
+  it('X4: it never halts a rollback, and a kill for that rollback only raises an alarm', () => {
+    const member = new ClusterMember()
+    const entry = member.release()
+    installWithKill(member)
+    member.release({}, [entry], 1)
+    member.prepare()
+    member.answer('warm')
+    member.answer('drain', KILLED)
+    member.answerAll('transform', 'prove', 'serve', 'clean')
+    member.probe(true)
+    assert.deepEqual([member.shown.version, member.shown.reason, member.holdsPermit], [3, '', false])
+    assert.deepEqual(member.alarms, ['ServerKilled'])
+  })
+})
