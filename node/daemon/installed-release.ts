@@ -125,7 +125,7 @@ export class InstalledRelease {
    * Wraps a host so that it refuses to start processes once the files have been replaced. This is used for code that can wait
    * for a restart: custom schedules and caller-side simulation objects.
    */
-  guarded(host: Host): Pick<Host, 'ask' | 'warmGuest'> {
+  guarded(host: Host): Pick<Host, 'ask' | 'warmCallerSide'> {
     const unlessReplaced = (): void => {
       const reason = this.replaced()
       if (reason !== undefined) throw new NotStarted(reason)
@@ -135,9 +135,9 @@ export class InstalledRelease {
         unlessReplaced()
         return await host.ask(module, facts)
       },
-      warmGuest: async (plan, outward) => {
+      warmCallerSide: async (plan, outward) => {
         unlessReplaced()
-        return await host.warmGuest(plan, outward)
+        return await host.warmCallerSide(plan, outward)
       }
     }
   }

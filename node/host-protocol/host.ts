@@ -93,8 +93,8 @@ export type HostCall = Pick<
   continues?: boolean
 }
 
-/** Describes a guest: simulation objects that run on this node for an object on another node (SPEC G). */
-export interface GuestPlan {
+/** Describes the simulation objects that run on this node for an object on another node (SPEC G). */
+export interface CallerSidePlan {
   object: string
   peer: string
   /** The links, starting with the link closest to the delegate and ending with the version being called. */
@@ -102,22 +102,22 @@ export interface GuestPlan {
   delegate: { version: number; className: string; interface: Interface }
 }
 
-/** A call to a guest. The guest includes `run` in its delegate call to identify the original call. */
-export type GuestVisit = Omit<HostCall, 'version' | 'simulates'> & { run: number }
+/** A call to a caller-side adapter, which includes `run` in its delegate call to identify the original call. */
+export type CallerSideInvocation = Omit<HostCall, 'version' | 'simulates'> & { run: number }
 
-/** A delegate call in the form in which the guest's process sends it. */
+/** A delegate call in the form in which the process of a caller-side adapter sends it. */
 export type PassedDelegateCall = Omit<DelegateCall, 'args'> & { args: Encoded }
 
-/** The daemon's services that a guest's process can use. */
-export interface GuestOutward {
-  /** Forwards the guest's call to its delegate. */
+/** The daemon's services that the process of a caller-side adapter can use. */
+export interface CallerSideOutward {
+  /** Forwards the adapter's call to its delegate. */
   delegate(call: PassedDelegateCall): Promise<Encoded>
   log(message: string, fields: Record<string, Value>): void
 }
 
-export interface GuestProcess {
+export interface CallerSideProcess {
   /** Rejects with CallError. */
-  call(visit: GuestVisit): Promise<Encoded>
+  call(call: CallerSideInvocation): Promise<Encoded>
   kill(): Promise<void>
   /** Resolves with the reason when the process has exited, whatever the cause. */
   readonly ended: Promise<string>
@@ -188,7 +188,7 @@ export interface ObjectProcess {
    * Imports the simulation objects of a remote object that this object calls, so that they run in this process.
    * Hosts without processes omit this method.
    */
-  place?(plan: GuestPlan): Promise<void>
+  place?(plan: CallerSidePlan): Promise<void>
   /** Removes simulation objects and their state from the running object. Only the versions at either end of the chain can be removed. */
   remove(versions: number[]): Promise<void>
   /** Whether the object accepts HTTP connections. This is known after `start`. */
@@ -298,8 +298,8 @@ export interface Host {
     plan: TransformPlan,
     log?: (message: string, fields: Record<string, Value>) => void
   ): Promise<TransformProcess>
-  /** Starts a process in which the guest's simulation objects are constructed and ready for calls. */
-  warmGuest(plan: GuestPlan, outward: GuestOutward): Promise<GuestProcess>
+  /** Starts a process in which the plan's simulation objects are constructed and ready for calls. */
+  warmCallerSide(plan: CallerSidePlan, outward: CallerSideOutward): Promise<CallerSideProcess>
   /** Runs a custom schedule in a separate process with a timeout. Rethrows any error from the schedule. */
   ask(module: string, facts: ScheduleFacts): Promise<unknown>
   /** Imports a module in a separate process. Rethrows any error from the import. */

@@ -17,10 +17,10 @@ import { Encoded } from '../encoding/encoded-value.ts'
 import { makeDurableDirectory } from '../files/state-files.ts'
 import { within } from '../host-protocol/deadlines.ts'
 import type {
+  CallerSideOutward,
+  CallerSidePlan,
+  CallerSideProcess,
   FollowingCopy,
-  GuestOutward,
-  GuestPlan,
-  GuestProcess,
   HostCall,
   LinkPlan,
   ObjectPlan,
@@ -322,7 +322,7 @@ export class ProcessHost implements ServerHost {
     return { ...this.#settings, maxResidentBytes: this.#settings.maxServerResidentBytes }
   }
 
-  async warmGuest(plan: GuestPlan, outward: GuestOutward): Promise<GuestProcess> {
+  async warmCallerSide(plan: CallerSidePlan, outward: CallerSideOutward): Promise<CallerSideProcess> {
     const by = `${titleOf(plan.links.at(-1))} for callers`
     const log = this.#logOf(plan.object, by, (message, fields) => outward.log(message, fields))
     const role = ['guest', plan.object, String(plan.links.at(-1)?.version)]
@@ -683,7 +683,7 @@ class ChildObject implements ObjectProcess {
     return link?.interface.methods[method]?.concurrent === true
   }
 
-  async place(plan: GuestPlan): Promise<void> {
+  async place(plan: CallerSidePlan): Promise<void> {
     await this.#ask(this.#settings.warmTimeoutMs, 'place', plan)
   }
 

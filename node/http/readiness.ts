@@ -100,13 +100,13 @@ export function serviceReadiness(peer: Judged, className: string): Readiness {
 
   const own = conditionOf(core, core.id, object, record)
   const group = core.view.get(core.id)?.group ?? null
-  const hasEntrance = hasListener(core, core.id, object) === true
+  const hasOwnListener = hasListener(core, core.id, object) === true
   const alternatives = others
     .filter((one) => isHost(one, object))
     // A peer of another group may hold other data, and a peer without a listener cannot be behind the same load balancer.
     .filter(
       (one) =>
-        (group === null || one.group === group) && !(hasEntrance && hasListener(core, one.peer, object) === false)
+        (group === null || one.group === group) && !(hasOwnListener && hasListener(core, one.peer, object) === false)
     )
     .map((one) => conditionOf(core, one.peer, object, one.objects[object]!))
     .filter(({ isUp }) => isUp)

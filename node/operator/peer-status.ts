@@ -52,16 +52,16 @@ export function waitOf({ objects, waits }: Pick<PeerStatus, 'objects' | 'waits'>
 
 /**
  * Returns the roster members of which the queried peer has no record.
- * @param fellow limits the search to this peer's group. The queried peer is certain to keep only the records of its own group.
+ * @param inGroupOf limits the search to this peer's group. The queried peer is certain to keep only the records of its own group.
  */
 export function listUnseenMembers(
   { peers, rosters }: Pick<Status, 'peers' | 'rosters'>,
-  fellow?: PeerStatus
+  inGroupOf?: PeerStatus
 ): string[] {
   const ownGroup = peers.find(({ self }) => self)?.group
   const known = new Set(peers.map(({ peer }) => peer))
   return rosters
-    .filter(({ group }) => fellow === undefined || (group === fellow.group && group === ownGroup))
+    .filter(({ group }) => inGroupOf === undefined || (group === inGroupOf.group && group === ownGroup))
     .flatMap(({ members, excluded = [] }) =>
       members.filter((member) => !known.has(member) && !excluded.includes(member))
     )

@@ -56,8 +56,8 @@ const awaitsReplacement = ({ log }: Fleet, { objects }: PeerStatus, object: stri
 export function listUncorrected(status: Fleet, stalled: PeerStatus, object: string): PeerStatus[] {
   const record = stalled.objects[object]!
   if (stalled.conditions?.[object] !== 'stalled' || !isStayingReady(record) || stalled.group === null) return []
-  const fellows = status.peers.filter((one) => one.group === stalled.group && !isGone(one) && !one.missed)
-  return fellows.filter(
+  const members = status.peers.filter((one) => one.group === stalled.group && !isGone(one) && !one.missed)
+  return members.filter(
     (one) => one.objects[object]?.target === record.version && awaitsReplacement(status, one, object)
   )
 }

@@ -17,7 +17,7 @@ import { canRollBack } from '../bundles/rollback.ts'
 import type { Sandbox } from '../host/sandbox.ts'
 import { type FailedAddress, mostTelling } from '../network/dial-failure.ts'
 import type { RelaysReport } from '../network/relays.ts'
-import { entranceOf } from './entrances.ts'
+import { accessPathOf } from './access-paths.ts'
 import { forecastFields } from './forecast.ts'
 import { headlineOf } from './headline.ts'
 import { signedIn } from './history.ts'
@@ -148,7 +148,7 @@ function plainStatus(init: StatusInit): Status {
     objects[name] = {
       ...record,
       className,
-      entrance: entranceOf(peer, name, record.version, [...(init.proxies ?? []), ...(init.gateways ?? [])]),
+      entrance: accessPathOf(peer, name, record.version, [...(init.proxies ?? []), ...(init.gateways ?? [])]),
       futures,
       futureReason: object.futureSos.reason,
       progress,

@@ -39,7 +39,7 @@ export interface AnsweredCount {
 }
 
 /** The number of calls to other nodes' objects that this node translated with local adapters. */
-export interface GuestCount {
+export interface CallerSideCount {
   object: string
   class: string
   version: number
@@ -62,12 +62,12 @@ export interface Alarm {
  * - `calls`: only through other peers or a client library.
  * - `none`: not at all, because it is an HTTP service and nothing forwards requests to it.
  */
-export type Entrance = 'listener' | 'server' | 'calls' | 'none'
+export type AccessPath = 'listener' | 'server' | 'calls' | 'none'
 
 export interface ObjectStatus extends ObjectRecord {
   className: string
   /** How clients reach the object. Peers of earlier releases omit this field. */
-  entrance?: Entrance
+  entrance?: AccessPath
   futures: number[]
   /** The reason why the next scheduled adapter for a newer version has not started, or an empty string if none is scheduled. */
   futureReason: string
@@ -653,7 +653,7 @@ export interface Status {
    */
   served?: (ServedCount & { p50Ms: number | null; p99Ms: number | null })[]
   /** The calls from this node that local adapters translated, because the other node does not serve the version. */
-  guests: GuestCount[]
+  guests: CallerSideCount[]
   /** The objects whose peers are not known to share their data. Releases up to 0.3.0 omit this field. */
   separateData?: string[]
   /** How hosted code is confined: `bwrap` or `none`. */

@@ -42,7 +42,7 @@ export function findUnreadyGroups(status: Pick<Status, 'peers' | 'log' | 'at'>):
  * Returns the member whose stop or start may be why a merely unready server is blamed. A `ready` hook that asks about the whole
  * cluster fails on the leader during every planned stop, so such a lapse is no evidence against a version.
  */
-export function findStoppedFellow(
+export function findStoppedMember(
   { peers, log }: Pick<Status, 'peers' | 'log'>,
   member: PeerStatus,
   object: string

@@ -119,7 +119,7 @@ export function findVersionObstacles(status: Status, pending: readonly Installat
   )
   const groups = new Set(rolling.flatMap(({ peer }) => peer.group ?? []))
   const behind = new Set(pending.map(({ peer }) => peer))
-  const fellows = status.peers.filter(({ group }) => group !== null && groups.has(group))
+  const members = status.peers.filter(({ group }) => group !== null && groups.has(group))
   const conditional = pending.filter(({ upgrade }) => upgrade.ordered?.includes('hasten') !== true)
   const unapproved = conditional.filter((one) => {
     const when = scheduleOf(one)?.when
@@ -128,7 +128,7 @@ export function findVersionObstacles(status: Status, pending: readonly Installat
   const labels = status.peers.filter((one) => !isGone(one)).map(withPeerLabel)
   return [
     ...status.pauses.flatMap((pause) => describePause(status, pause, pending)),
-    ...findFailures(status, pending, fellows),
+    ...findFailures(status, pending, members),
     ...findUnfinished(status, pending),
     ...[...Map.groupBy(unapproved, ({ upgrade }) => upgrade.version)].map(([version, some]) => ({
       kind: 'approval',
@@ -146,10 +146,10 @@ export function findVersionObstacles(status: Status, pending: readonly Installat
       }))
     ),
     ...findRosterObstacles(status, [...new Set(rolling.map(({ peer }) => peer))]),
-    ...findUnreachable(status, fellows, 'which counts as down in a group that upgrades member by member'),
+    ...findUnreachable(status, members, 'which counts as down in a group that upgrades member by member'),
     ...findUnreachable(
       status,
-      [...behind].filter((one) => !fellows.includes(one)),
+      [...behind].filter((one) => !members.includes(one)),
       'so the roll-out cannot be completed'
     )
   ]
@@ -203,11 +203,11 @@ function findUnfinished(status: Status, pending: readonly Installation[]): Obsta
 const STOPPING = new Set(['halted', 'blocked', 'postponed', 'lost-bundle'])
 const FAILURES = new Set(['rolled-back', 'rehearsal-finding', 'rehearsal-incomplete'])
 
-/** @param fellows the members of the groups whose permits the installations need */
-function findFailures(status: Status, pending: readonly Installation[], fellows: readonly PeerStatus[]): Obstacle[] {
+/** @param members the members of the groups whose permits the installations need */
+function findFailures(status: Status, pending: readonly Installation[], members: readonly PeerStatus[]): Obstacle[] {
   const stops = ({ kind, subject: { peer, object, version }, facts, peers }: DescribedProblem): boolean => {
     const ofObject = pending.filter((one) => (object ?? one.object) === one.object)
-    if (kind === 'overdue-turn') return fellows.some((one) => one.peer === peer)
+    if (kind === 'overdue-turn') return members.some((one) => one.peer === peer)
     if (kind === 'adoption') return ofObject.some((one) => one.peer.peer === peer)
     if (kind === 'disk') return facts['full'] === true && ofObject.some((one) => one.peer.peer === peer)
     if (kind === 'killed') return ofObject.some(({ upgrade }) => upgrade.replaces.length === 0)

@@ -106,9 +106,9 @@ export class WaitGraph {
   }
 
   #hasMemberOutOfService(peer: PeerStatus): boolean {
-    const isFellow = (one: PeerStatus): boolean => one !== peer && one.group === peer.group && !isGone(one)
+    const isOtherMember = (one: PeerStatus): boolean => one !== peer && one.group === peer.group && !isGone(one)
     if (listUnseenMembers(this.#status, peer).length > 0) return true
-    return peer.group !== null && this.#status.peers.some((one) => isFellow(one) && this.#isOutOfService(one))
+    return peer.group !== null && this.#status.peers.some((one) => isOtherMember(one) && this.#isOutOfService(one))
   }
 
   /** Whether a member will hold up its group until an operator acts. */

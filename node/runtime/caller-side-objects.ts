@@ -10,8 +10,8 @@ import type { CallerSideLinks, DelegateCall } from '../../src/versions/caller-si
 import type { OutwardCall } from '../../src/versions/chain-interface.ts'
 import { APPLICATION_ERRORS } from '../../src/versions/placement.ts'
 import { countdown, within } from '../host-protocol/deadlines.ts'
-import type { GuestPlan } from '../host-protocol/host.ts'
-import { makeGuest, type RuntimeOutward } from './object-runtime.ts'
+import type { CallerSidePlan } from '../host-protocol/host.ts'
+import { makeCallerSideLinks, type RuntimeOutward } from './object-runtime.ts'
 
 /** How long to bypass the simulation objects for a callee that serves the requested version itself, in milliseconds. */
 const DIRECT_MS = 10_000
@@ -19,13 +19,13 @@ const DIRECT_MS = 10_000
 const MAX_DIRECT = 1_000
 
 interface Placed {
-  readonly plan: GuestPlan
+  readonly plan: CallerSidePlan
   readonly links: CallerSideLinks
 }
 
 interface Run {
   readonly call: OutwardCall
-  readonly delegate: GuestPlan['delegate']
+  readonly delegate: CallerSidePlan['delegate']
   sent: boolean
   /** The error of the delegate call, if that error also fails the original call. */
   failure: CallError | undefined
@@ -53,9 +53,9 @@ export class CallerSideObjects {
   }
 
   /** Imports and constructs the simulation objects. */
-  async add(plan: GuestPlan): Promise<void> {
+  async add(plan: CallerSidePlan): Promise<void> {
     const { log } = this.#outward
-    const links = await makeGuest(plan, { log, delegate: (call) => this.#delegate(call) })
+    const links = await makeCallerSideLinks(plan, { log, delegate: (call) => this.#delegate(call) })
     const { className, version } = plan.links.at(-1)!
     this.#placed.set(keyOf(className, version), { plan, links })
   }
@@ -130,7 +130,7 @@ export class CallerSideObjects {
 const keyOf = (className: string, version: number): string => `${className} ${version}`
 
 /** Returns whether the method is stateless. A link without code only forwards calls, so all of its methods are stateless. */
-function isStateless({ links }: GuestPlan, method: string): boolean {
+function isStateless({ links }: CallerSidePlan, method: string): boolean {
   const { module, interface: type } = links.at(-1)!
   return module === null ? Object.hasOwn(type.methods, method) : type.methods[method]?.stateless === true
 }

@@ -13,7 +13,7 @@ import { Encoded } from '../encoding/encoded-value.ts'
 import { logChangedValues } from '../encoding/value-codec.ts'
 import { countdown } from '../host-protocol/deadlines.ts'
 import {
-  type GuestPlan,
+  type CallerSidePlan,
   type LinkPlan,
   LOG_ARGUMENTS,
   NotStarted,
@@ -28,7 +28,7 @@ import {
   callHandlers,
   type FailedCall,
   importDefault,
-  makeGuest,
+  makeCallerSideLinks,
   ObjectRuntime,
   type RuntimeOutward,
   runSchedule
@@ -55,7 +55,7 @@ const showsValues = process.argv.includes(LOG_ARGUMENTS)
 let members: GroupMember[] = []
 let object: ObjectRuntime | null = null
 let transform: Transform | null = null
-let guest: CallerSideLinks | null = null
+let callerSideLinks: CallerSideLinks | null = null
 /** The simulation objects that run in this process for this object's calls to other objects. */
 let callerSide: CallerSideObjects | null = null
 const modules: Pick<LinkPlan, 'module'>[] = []
@@ -110,23 +110,23 @@ const conversation = new IpcChannel(new Socket({ fd: PIPE, readable: true, writa
     members: ([list]: [GroupMember[]]) => {
       members = list
     },
-    place: async ([plan]: [GuestPlan]) => {
+    place: async ([plan]: [CallerSidePlan]) => {
       const { CallerSideObjects } = await import('./caller-side-objects.ts')
       callerSide ??= new CallerSideObjects({ log: outward.log, call: passOn })
       await callerSide.add(plan)
     },
-    'warm-guest': async ([plan]: [GuestPlan]) => {
+    'warm-guest': async ([plan]: [CallerSidePlan]) => {
       modules.push(...plan.links)
-      guest = await makeGuest(plan, {
+      callerSideLinks = await makeCallerSideLinks(plan, {
         delegate: ({ args, ...call }) => ask('delegate', call, args),
         log: outward.log
       })
       flushCompileCache()
     },
     visit: async ([run, method, callId, held, timeoutMs, passed]: VisitArguments) => {
-      if (guest === null) throw new Error('no adapter has been loaded in this process')
+      if (callerSideLinks === null) throw new Error('no adapter has been loaded in this process')
       const args = passed.value as Value[]
-      const answer = guest.call({ run, method, args, callId, held, leftMs: countdown(timeoutMs) })
+      const answer = callerSideLinks.call({ run, method, args, callId, held, leftMs: countdown(timeoutMs) })
       return encoded(await reported(`${method} threw`, answer, { callId, args }))
     },
     'warm-transform': async ([plan]: [TransformPlan]) => {

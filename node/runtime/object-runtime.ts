@@ -39,7 +39,7 @@ import { makeDirectories } from '../files/directories.ts'
 import { syncNow } from '../files/file-sync.ts'
 import { removeFile, removeTreeSync } from '../files/removed-trees.ts'
 import { countdown, within } from '../host-protocol/deadlines.ts'
-import type { GuestPlan, LinkPlan, ObjectPlan, Started } from '../host-protocol/host.ts'
+import type { CallerSidePlan, LinkPlan, ObjectPlan, Started } from '../host-protocol/host.ts'
 import { InFlight } from '../host-protocol/in-flight.ts'
 import { encoded, type Handlers } from '../host-protocol/ipc.ts'
 import { connectFailure, connectTo, type ServiceAddress } from '../http1/service-address.ts'
@@ -449,8 +449,8 @@ function checkAnswer(answer: Value): void {
 }
 
 /** Constructs the simulation objects that run on behalf of callers on this peer. */
-export async function makeGuest(
-  { peer, links, delegate }: GuestPlan,
+export async function makeCallerSideLinks(
+  { peer, links, delegate }: CallerSidePlan,
   outward: { delegate(call: DelegateCall): Promise<Value>; log: RuntimeOutward['log'] }
 ): Promise<CallerSideLinks> {
   const made: CallerSideLink[] = []

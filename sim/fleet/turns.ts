@@ -70,8 +70,8 @@ export class Turns {
   #order({ node, lineage, ...flags }: FaultOf<'restart'>, index: number): void {
     const { world, machines, scenario, kernel } = this.#fleet
     const { id: peer, record } = machines[node]!
-    const entrance = machines.find((one, at) => at >= index % machines.length && one.up)
-    if (record === undefined || entrance === undefined) return
+    const contacted = machines.find((one, at) => at >= index % machines.length && one.up)
+    if (record === undefined || contacted === undefined) return
     const { isReload, unlessLeader, onlyIfDown } = flags
     const order = { run: index + 1, incarnation: record.incarnation, isReload, unlessLeader, onlyIfDown, isLast: false }
     const target = encodeRestartOrder(objectName(scenario.lineages[lineage % scenario.lineages.length]!), order)
@@ -79,7 +79,7 @@ export class Turns {
       { format: 1, fleet: world.fleet, sequence: FIRST_SEQUENCE + index, note: '', what: 'retry', target, peer },
       scenario.startsAtMs + kernel.now + ORDER_MS
     )
-    entrance.step({ type: 'inject', request: -1, topic: 'statement', bytes })
+    contacted.step({ type: 'inject', request: -1, topic: 'statement', bytes })
   }
 
   #begin(fault: FaultOf<'maintain'>, index: number): void {

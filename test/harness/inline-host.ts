@@ -9,9 +9,9 @@ import { makeDurableDirectory } from '../../node/files/state-files.ts'
 import { HOST_DEFAULTS, type HostOptions } from '../../node/host/options.ts'
 import { type Awaited, checkAwaited, countdown, onDeadline, within } from '../../node/host-protocol/deadlines.ts'
 import type {
-  GuestOutward,
-  GuestPlan,
-  GuestProcess,
+  CallerSideOutward,
+  CallerSidePlan,
+  CallerSideProcess,
   Host,
   HostCall,
   LinkPlan,
@@ -23,7 +23,7 @@ import type {
   TransformProcess
 } from '../../node/host-protocol/host.ts'
 import { asCallError, encoded } from '../../node/host-protocol/ipc.ts'
-import { importDefault, makeGuest, ObjectRuntime, runSchedule } from '../../node/runtime/object-runtime.ts'
+import { importDefault, makeCallerSideLinks, ObjectRuntime, runSchedule } from '../../node/runtime/object-runtime.ts'
 import { Transform } from '../../node/runtime/transform.ts'
 import { CallError } from '../../src/errors.ts'
 import type { ScheduleFacts } from '../../src/schedule/custom-api.ts'
@@ -68,9 +68,9 @@ export class InlineHost implements Host {
     }
   }
 
-  async warmGuest(plan: GuestPlan, outward: GuestOutward): Promise<GuestProcess> {
+  async warmCallerSide(plan: CallerSidePlan, outward: CallerSideOutward): Promise<CallerSideProcess> {
     const { maxFrameBytes } = this.#settings
-    const guest = await makeGuest(plan, {
+    const links = await makeCallerSideLinks(plan, {
       delegate: async (call) => {
         const answer = await outward.delegate({ ...call, args: passed(call.args, maxFrameBytes) })
         return answer.value
@@ -83,12 +83,12 @@ export class InlineHost implements Host {
       ended,
       call: async (visit) => {
         checkAwaited(visit)
-        if (over) throw new CallError('Unavailable', "the guest's process ended", { retryAfterMs: 500 })
+        if (over) throw new CallError('Unavailable', "the adapter's process ended", { retryAfterMs: 500 })
         const { run, method, callId, held, timeoutMs } = visit
         const args = bounded(visit.args, maxFrameBytes).value as Value[]
-        const answer = guest.call({ run, method, args, callId, held, leftMs: countdown(timeoutMs) })
+        const answer = links.call({ run, method, args, callId, held, leftMs: countdown(timeoutMs) })
         const gone = ended.then((reason) => {
-          throw new CallError('OutcomeUnknown', `the guest's process ended during the call: ${reason}`)
+          throw new CallError('OutcomeUnknown', `the adapter's process ended during the call: ${reason}`)
         })
         // After the race this rejection has no other handler.
         gone.catch(() => undefined)

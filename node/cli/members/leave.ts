@@ -54,7 +54,7 @@ function requireMajority(status: Status, roster: RosterStatus, leaving: string, 
 
 /**
  * The connections of a frozen member stay open for a while, so each member has to respond by itself. This machine may have no route
- * to a member, which therefore also counts if its connection to a fellow member outlasts that while.
+ * to a member, which therefore also counts if its connection to another member outlasts that while.
  */
 async function confirmMajority(
   connect: Connect,

@@ -79,8 +79,9 @@ export function describeMinReadyGaps(
     const object = status.log.flatMap((one) => one.classes).findLast(({ name }) => name === from)?.object
     if (object === undefined || durations.every((text) => parseDuration(text) === 0)) return []
     const members = findMembers(status, object).filter(({ group }) => group !== null)
-    const hasFellows = (peer: PeerStatus): boolean => members.some((one) => one !== peer && one.group === peer.group)
-    const earlier = members.filter((peer) => peer.appliesMinReady !== true && hasFellows(peer))
+    const hasOtherMembers = (peer: PeerStatus): boolean =>
+      members.some((one) => one !== peer && one.group === peer.group)
+    const earlier = members.filter((peer) => peer.appliesMinReady !== true && hasOtherMembers(peer))
     if (earlier.length === 0) return []
     const names = formatSome(earlier.map(nameOf))
     const gap = isKnown

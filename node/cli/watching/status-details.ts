@@ -64,7 +64,7 @@ function canaryLines({ canaries = [], tally }: Status): string[] {
 }
 
 function headLines(status: Status): string[] {
-  const { fleet, http, log, leaving, guests, alarms } = status
+  const { fleet, http, log, leaving, alarms } = status
   const lines = [
     `fleet ${shortHash(fleet)}…  asked ${nameOf(status)}${http ? `  dashboard ${dashboardUrl(http, status)}` : ''}`
   ]
@@ -81,7 +81,7 @@ function headLines(status: Status): string[] {
   if (retirement !== undefined) lines.push(retirement)
   lines.push(...log.filter((one) => isPending(one, status)).flatMap(rehearsedLines))
   lines.push(...relayLines(status))
-  for (const { class: name, version, delegate, count } of guests)
+  for (const { class: name, version, delegate, count } of status.guests)
     lines.push(`${name} ${version} was simulated here for ${count} calls at peers that serve ${delegate}`)
   // Alarms remain until the process exits, so their age is shown.
   for (const alike of [...Map.groupBy(alarms, ({ name, text }) => `${name} ${text}`).values()].slice(-5)) {

@@ -15,8 +15,8 @@ import type { Candidate } from '../../calls/router.ts'
 import { type Call, checkCall, nameOf } from '../../encoding/call.ts'
 import type { Encoded } from '../../encoding/encoded-value.ts'
 import type { BundlePath } from '../../host/chain-plan.ts'
-import type { GuestPlan, Host, PassedDelegateCall } from '../../host-protocol/host.ts'
-import type { GuestCount } from '../../operator/status.ts'
+import type { CallerSidePlan, Host, PassedDelegateCall } from '../../host-protocol/host.ts'
+import type { CallerSideCount } from '../../operator/status.ts'
 import { type CallerPlacement, CallerSideProcesses, type ProcessLease } from './caller-side-processes.ts'
 
 /** How many times one call may be placed in total. It is placed again whenever the callee changes the versions that it serves. */
@@ -35,7 +35,7 @@ interface KnownVersions {
 
 export interface CallerSideCallsInit {
   peer: string
-  host: Pick<Host, 'warmGuest'>
+  host: Pick<Host, 'warmCallerSide'>
   calls: Pick<Calls, 'call'>
   /** Returns the object that a class and version refer to, with all its versions on that branch of the upgrade log. */
   versions(className: string, version: number): KnownVersions | undefined
@@ -45,7 +45,7 @@ export interface CallerSideCallsInit {
   /** Returns true unless a retirement forbids callers to run the SOs of this version. */
   mayHost(versions: readonly LineageVersion[], version: number): boolean
   /** Moves these SOs into the process of the calling object, if that is allowed. @default SOs are never moved */
-  place?(object: string, plan: GuestPlan, needs: readonly (Needs | undefined)[]): Promise<void>
+  place?(object: string, plan: CallerSidePlan, needs: readonly (Needs | undefined)[]): Promise<void>
   log: Logger
   /** A process is stopped after it has been idle for this many milliseconds. @default 60000 */
   idleMs?: number
@@ -81,7 +81,7 @@ export class CallerSideCalls {
   readonly #init: CallerSideCallsInit
   readonly #processes: CallerSideProcesses
   readonly #runs = new Map<number, Run>()
-  readonly #counted = new Map<string, GuestCount>()
+  readonly #counted = new Map<string, CallerSideCount>()
   /** Caches the range of versions that a callee serves instead of the requested version, keyed by callee, object and requested version. */
   readonly #servedInstead = new Map<string, ServedRange>()
   /** SO methods that were declared stateless but turned out to use state, keyed by log entry and method. */
@@ -97,7 +97,7 @@ export class CallerSideCalls {
     this.#processes = new CallerSideProcesses({ peer, host, bundlePath, log, delegate, idleMs })
   }
 
-  counts(): GuestCount[] {
+  counts(): CallerSideCount[] {
     return [...this.#counted.values()].map((one) => ({ ...one }))
   }
 

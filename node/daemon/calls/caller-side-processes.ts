@@ -14,8 +14,8 @@ import type { BundlePath } from '../../host/chain-plan.ts'
 import { Interrupted } from '../../host/hosted-process.ts'
 import { within } from '../../host-protocol/deadlines.ts'
 import {
-  type GuestPlan,
-  type GuestProcess,
+  type CallerSidePlan,
+  type CallerSideProcess,
   type Host,
   NotStarted,
   type PassedDelegateCall
@@ -29,7 +29,7 @@ const RESTART_MS = 30_000
 
 export interface CallerSideProcessesInit {
   peer: string
-  host: Pick<Host, 'warmGuest'>
+  host: Pick<Host, 'warmCallerSide'>
   bundlePath: BundlePath
   log: Logger
   /** Forwards a simulation object's call to its delegate. */
@@ -39,15 +39,15 @@ export interface CallerSideProcessesInit {
 
 /** A lease that a call holds on a pooled process. The call must release the lease when it is done. */
 export interface ProcessLease {
-  readonly process: GuestProcess
-  readonly plan: GuestPlan
+  readonly process: CallerSideProcess
+  readonly plan: CallerSidePlan
   release(): void
 }
 
 interface PooledProcess {
   readonly ready: Promise<ProcessLease>
   /** Undefined while the process is starting. */
-  process: GuestProcess | undefined
+  process: CallerSideProcess | undefined
   calls: number
   idleSince: number
 }
@@ -125,13 +125,13 @@ export class CallerSideProcesses {
 
   async #warm(key: string, object: string, { links, delegate }: CallerPlacement): Promise<ProcessLease> {
     const { peer, host, bundlePath, log } = this.#init
-    const plan: GuestPlan = {
+    const plan: CallerSidePlan = {
       object,
       peer,
       links: await Promise.all(links.map((link) => planLink(link, bundlePath))),
       delegate: { version: delegate.version, className: delegate.className, interface: delegate.upgrade.interface }
     }
-    const process = await host.warmGuest(plan, {
+    const process = await host.warmCallerSide(plan, {
       delegate: (call) => this.#init.delegate(lease, call),
       log: (message, fields) => log.info({ guest: object, fields }, message)
     })
@@ -174,7 +174,7 @@ export class CallerSideProcesses {
   }
 }
 
-async function planLink(link: PlacedLink, path: BundlePath): Promise<GuestPlan['links'][number]> {
+async function planLink(link: PlacedLink, path: BundlePath): Promise<CallerSidePlan['links'][number]> {
   const { version, className, role, simulation, interface: type, entry } = link
   if (simulation === 'subtype') return { version, className, role, module: null, interface: type, intercepts: [] }
   const module = join(await path(entry.manifest.bundle.sha256), simulation.module)

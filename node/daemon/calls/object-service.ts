@@ -138,7 +138,7 @@ export interface Running {
   /** The HTTP requests that are being passed directly to the process. */
   readonly requests: PassedRequests
   /** Whether the process also runs simulation objects of other objects. */
-  hasGuests?: boolean
+  hasCallerSideLinks?: boolean
 }
 
 /** `since` is the `performance.now()` time at which the object stopped accepting calls. */

@@ -27,7 +27,7 @@ import { type BundlePath, chainLinks, futureLink, transformPlan } from '../../ho
 import { Interrupted } from '../../host/hosted-process.ts'
 import { HOST_DEFAULTS } from '../../host/options.ts'
 import {
-  type GuestPlan,
+  type CallerSidePlan,
   type Host,
   type HostCall,
   NotStarted,
@@ -320,13 +320,13 @@ export class ObjectSupervisor {
    * Moves the simulation objects that an object calls into the calling object's process, if they need the same permissions as
    * that object.
    */
-  async place(object: string, plan: GuestPlan, needs: readonly (Needs | undefined)[]): Promise<void> {
+  async place(object: string, plan: CallerSidePlan, needs: readonly (Needs | undefined)[]): Promise<void> {
     const running = this.serving(object)
     if (running === undefined || running.version === this.#hosted(object).aloneAt) return
     const { version, process } = running
     const own = listNeeds(this.#upgradeTo(object, version)?.needs)
     if (!needs.every((one) => isDeepStrictEqual(listNeeds(one), own))) return
-    running.hasGuests = true
+    running.hasCallerSideLinks = true
     await process.place?.(plan)
   }
 
@@ -641,7 +641,7 @@ export class ObjectSupervisor {
       if (replaced !== undefined) this.#mustEnd(replaced)
       if (this.#closing) return
       const { interrupted = false, lackedSpace: again = false } = running.process
-      if (running.hasGuests === true && !interrupted) hosted.aloneAt = running.version
+      if (running.hasCallerSideLinks === true && !interrupted) hosted.aloneAt = running.version
       const cause = evidence.causeOf(running.process, hosted.server?.unit !== undefined)
       this.#init.post({
         type: 'died',

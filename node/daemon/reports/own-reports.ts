@@ -9,8 +9,8 @@ import { targetOf } from '../../../src/overlay/protocol/lifecycle.ts'
 import { advise } from '../../../src/remedy.ts'
 import { shortened } from '../../../src/waiting-times.ts'
 import type { ServerHost } from '../../host/server-host.ts'
+import { accessPathOf } from '../../operator/access-paths.ts'
 import { findBackupProblem, readBackupRecord } from '../../operator/backup-record.ts'
-import { entranceOf } from '../../operator/entrances.ts'
 import type { OwnProblem } from '../../operator/problems/kinds.ts'
 import { findMissingListeners } from '../../operator/problems/missing-listeners.ts'
 import { findRebootNeed } from '../../os/reboot-need.ts'
@@ -168,7 +168,7 @@ function watchObjects({ snapshot, host, core, upcalls, now, annex, problems, obj
       const { version = 0, className = name } = core.log.schema.at(name, state.current?.version ?? 0) ?? {}
       return version === 0
         ? []
-        : [[name, { className, version, entrance: entranceOf(core, name, version, configured) }] as const]
+        : [[name, { className, version, entrance: accessPathOf(core, name, version, configured) }] as const]
     })
     return findMissingListeners(Object.fromEntries(installed))
   })

@@ -52,8 +52,8 @@ function missing(statuses: readonly Status[], member: string): string[] {
     const seen = peers.find((one) => one.peer === member)
     if (seen === undefined || peer === member || seen.connected) return false
     // Members of one group should always be connected. A member without an address is not even dialled.
-    const isFellow = seen.group !== null && seen.group === peers.find((one) => one.self)?.group
-    return seen.missed || (isFellow && !seen.left && (seen.addresses.length === 0 || seen.unreached != null))
+    const isInOwnGroup = seen.group !== null && seen.group === peers.find((one) => one.self)?.group
+    return seen.missed || (isInOwnGroup && !seen.left && (seen.addresses.length === 0 || seen.unreached != null))
   })
   return [...new Set(missers.map(({ peer }) => peer))]
 }
@@ -158,8 +158,8 @@ function neverSeen(statuses: readonly Status[], known: ReadonlyMap<string, PeerS
   const waits = statuses.flatMap(({ peers, rosters }) => {
     const group = peers.find(({ self }) => self)?.group
     const unseen = rosters.find((one) => one.group === group)?.members.filter((member) => !known.has(member)) ?? []
-    const fellows = peers.filter((one) => one.group === group)
-    return fellows.flatMap((waiting) =>
+    const members = peers.filter((one) => one.group === group)
+    return members.flatMap((waiting) =>
       listAwaited(waiting).flatMap((peer) => (unseen.includes(peer) ? { peer, waiting } : []))
     )
   })

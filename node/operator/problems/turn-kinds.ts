@@ -8,7 +8,7 @@ import { isDown, isGone, nameIn, nameOf, namesIn } from '../peer-status.ts'
 import { awaitsRepair, findRepairObstacle, forceMember, forceRestart, hasFailed, listUncorrected } from '../repairs.ts'
 import type { PeerStatus, Status } from '../status.ts'
 import { isAwayAsPlanned, isOverdue } from '../turns.ts'
-import { describeUnreadyGroup, findStoppedFellow, findUnreadyGroups } from '../unready-groups.ts'
+import { describeUnreadyGroup, findStoppedMember, findUnreadyGroups } from '../unready-groups.ts'
 import { leaveVersion } from '../version-remedies.ts'
 import { derivedKind } from './kind-definition.ts'
 import type { Problem } from './problem.ts'
@@ -59,7 +59,7 @@ export const TURN_KINDS = {
     concern: 'held',
     find: ({ status }) =>
       listConditions(status).flatMap(({ host, object, record }) => {
-        const other = findStoppedFellow(status, host, object)?.peer
+        const other = findStoppedMember(status, host, object)?.peer
         if (other === undefined) return []
         return [{ subject: { peer: host.peer, object }, severity: 'bad', facts: { other }, detail: record.reason }]
       }),
@@ -217,6 +217,6 @@ export function isPlanned(
   if (kind !== 'unreachable' && (kind !== 'unhealthy' || facts['symptom'] !== 'down')) return false
   const host = peers.find(({ peer }) => peer === subject.peer)
   if (host === undefined) return false
-  if (kind === 'unhealthy' && findStoppedFellow({ peers, log }, host, subject.object!) !== undefined) return true
+  if (kind === 'unhealthy' && findStoppedMember({ peers, log }, host, subject.object!) !== undefined) return true
   return isAwayAsPlanned(host, at) && (kind === 'unreachable' || host.turn?.basis !== 'down')
 }

@@ -61,14 +61,14 @@ export class Commands {
   }
 
   /** The peer that commands connect to, or undefined if no member's peer is running. */
-  get entrance(): Machine | undefined {
+  get contacted(): Machine | undefined {
     const { cluster, fleet, episode } = this.#site
     const running = cluster.listed.map(({ node }) => fleet.machines[node]!).filter(({ up }) => up)
     return running[episode.seed % running.length]
   }
 
   status(): Status | undefined {
-    return (this.entrance?.peer as SimulatedDaemon | undefined)?.status()
+    return (this.contacted?.peer as SimulatedDaemon | undefined)?.status()
   }
 
   /** Runs an `upstart` command. @throws Error if the simulator does not know the command or one of its options */
@@ -107,24 +107,24 @@ export class Commands {
   deploy(code: Code): void {
     const { log = [] } = this.status() ?? {}
     const { entries } = this.#site.fleet.world
-    if (this.entrance === undefined || log.length < entries.length) return this.resend()
+    if (this.contacted === undefined || log.length < entries.length) return this.resend()
     const first = log.findIndex(({ aborted, hash }) => aborted && !log.some(({ replaces }) => replaces.includes(hash)))
     const schedule: Schedule =
       log.length === 0 ? { when: { kind: 'immediately' }, constraints: [] } : defaultSchedule(first >= 0)
     this.#ship(code, schedule, first < 0 ? [] : entries.slice(first))
   }
 
-  /** Injects the versions that the entrance lacks, as an operator repeats a `deploy` that was interrupted. */
+  /** Injects the versions that the contacted peer lacks, as an operator repeats a `deploy` that was interrupted. */
   resend(): void {
-    const { entrance } = this
+    const { contacted } = this
     for (const { manifest, bytes, version } of this.#site.fleet.world.entries) {
       if (
-        entrance === undefined ||
-        (entrance.knownVersion >= version && entrance.disk.isUnpacked(manifest.bundle.sha256))
+        contacted === undefined ||
+        (contacted.knownVersion >= version && contacted.disk.isUnpacked(manifest.bundle.sha256))
       )
         continue
-      entrance.storePiece(manifest.bundle.sha256, 0)
-      entrance.step({ type: 'inject', request: -1, topic: 'entry', bytes })
+      contacted.storePiece(manifest.bundle.sha256, 0)
+      contacted.step({ type: 'inject', request: -1, topic: 'entry', bytes })
     }
   }
 
@@ -283,7 +283,7 @@ export class Commands {
     if (!this.status()?.log.length) return false
     const common = { format: 1, fleet: world.fleet, sequence: ++this.#sequence, note: '' } as const
     const bytes = world.makeDocument({ ...common, what: 'remove', role: 'operator', object: OBJECT })
-    this.entrance!.step({ type: 'inject', request: -1, topic: 'directive', bytes })
+    this.contacted!.step({ type: 'inject', request: -1, topic: 'directive', bytes })
     return true
   }
 
@@ -291,13 +291,13 @@ export class Commands {
     const { world } = this.#site.fleet
     const common = { format: 1, fleet: world.fleet, sequence: ++this.#sequence, note: '' } as const
     const bytes = world.makeDocument({ ...common, what: 'accept', target, ids })
-    this.entrance?.step({ type: 'inject', request: -1, topic: 'acceptance', bytes })
+    this.contacted?.step({ type: 'inject', request: -1, topic: 'acceptance', bytes })
   }
 
   #sign(said: Said, lastsMs = Number.POSITIVE_INFINITY): void {
     const { world, scenario, kernel } = this.#site.fleet
     const body = { format: 1, fleet: world.fleet, sequence: ++this.#sequence, note: '', ...said } as const
     const { bytes } = world.makeStatement(body, scenario.startsAtMs + Math.floor(kernel.now) + lastsMs)
-    this.entrance?.step({ type: 'inject', request: -1, topic: 'statement', bytes })
+    this.contacted?.step({ type: 'inject', request: -1, topic: 'statement', bytes })
   }
 }

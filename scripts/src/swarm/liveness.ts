@@ -42,7 +42,7 @@ function heal(site: Site, commands: Commands, follower: RemedyFollower): boolean
   let alarming: Status | undefined
   while (site.journal.breaches.length === 0) {
     // A command that reaches no peer advises starting one. The cluster itself reports a bootstrap that is the product's fault.
-    if (commands.entrance === undefined) for (const { node } of cluster.listed) hosts.start(node)
+    if (commands.contacted === undefined) for (const { node } of cluster.listed) hosts.start(node)
     cluster.bootstrap()
     commands.resend()
     site.wait(LOOK_MS)

@@ -150,8 +150,8 @@ function deploy(site: Site, commands: Commands, deed: Extract<Deed, { what: 'dep
   if (deed.replaces) commands.run('abort')
   site.wait(100)
   commands.deploy(deed.code)
-  const { entrance } = commands
+  const { contacted } = commands
   // Within these milliseconds, the peer stores the version and begins to pass it on.
-  if (deed.isInterrupted && entrance !== undefined)
-    site.hosts.after(site.now % 20, () => site.hosts.killPeer(entrance.index, JOINING_MS))
+  if (deed.isInterrupted && contacted !== undefined)
+    site.hosts.after(site.now % 20, () => site.hosts.killPeer(contacted.index, JOINING_MS))
 }

@@ -38,7 +38,7 @@ import { ObjectTraffic, storedHistories } from './traffic/own-traffic.ts'
 import type { TrafficHistory } from './traffic/traffic-history.ts'
 
 /** Another member of the cluster that a server of this peer belongs to. */
-export interface FellowMember {
+export interface OtherMember {
   readonly peer: string
   /** This is undefined if the member's record is not known. */
   readonly record: PeerRecord | undefined
@@ -181,13 +181,13 @@ export class ObjectHost {
    * Returns the other members of the newest roster that are not excluded. Without a roster, it returns the known peers of the
    * same group that host the object.
    */
-  fellowMembers(object: string): FellowMember[] {
+  otherMembers(object: string): OtherMember[] {
     const { self, group, statements } = this.context
     const { view } = this.#observing().#gossip
-    const isFellow = (record: PeerRecord): boolean =>
+    const isOtherMember = (record: PeerRecord): boolean =>
       record.group === group && object in record.objects && !isWrittenOff(record, statements)
     const peers =
-      this.permit.listOthers() ?? view.all().flatMap(({ record }) => (isFellow(record) ? [record.peer] : []))
+      this.permit.listOthers() ?? view.all().flatMap(({ record }) => (isOtherMember(record) ? [record.peer] : []))
     return peers
       .filter((peer) => peer !== self)
       .map((peer) => ({

@@ -4,7 +4,7 @@ import { pino } from 'pino'
 import { CallerSideCalls, type CallerSideCallsInit } from '../../../node/daemon/calls/caller-side-calls.ts'
 import type { Call } from '../../../node/encoding/call.ts'
 import { Encoded } from '../../../node/encoding/encoded-value.ts'
-import type { GuestOutward, GuestPlan, GuestProcess } from '../../../node/host-protocol/host.ts'
+import type { CallerSideOutward, CallerSidePlan, CallerSideProcess } from '../../../node/host-protocol/host.ts'
 import { CallError, type CallErrorName, type ServedRange } from '../../../src/errors.ts'
 import type { ClassUpgrade, Entry, Simulation } from '../../../src/upgrade/manifest.ts'
 import type { LineageVersion } from '../../../src/upgrade/version-schema.ts'
@@ -76,19 +76,19 @@ class Played {
 }
 
 describe('calls whose SOs run at the caller (SPEC G)', () => {
-  let guests: CallerSideCalls
-  let started: GuestPlan[]
+  let callerSide: CallerSideCalls
+  let started: CallerSidePlan[]
   let ready: Set<string>
-  let processes: GuestProcess[]
+  let processes: CallerSideProcess[]
 
   const make = (callee: Played, options: Partial<CallerSideCallsInit> = {}): CallerSideCalls => {
     const host = new InlineHost()
-    guests = new CallerSideCalls({
+    callerSide = new CallerSideCalls({
       peer: 'me',
       host: {
-        warmGuest: async (plan, outward) => {
+        warmCallerSide: async (plan, outward) => {
           started.push(plan)
-          const process = await host.warmGuest(plan, outward)
+          const process = await host.warmCallerSide(plan, outward)
           processes.push(process)
           return process
         }
@@ -104,14 +104,14 @@ describe('calls whose SOs run at the caller (SPEC G)', () => {
       log: pino({ level: 'silent' }),
       ...options
     })
-    return guests
+    return callerSide
   }
   beforeEach(() => {
     started = []
     processes = []
     ready = new Set(['bundle-2', 'bundle-3'])
   })
-  afterEach(async () => await guests.close())
+  afterEach(async () => await callerSide.close())
 
   const message = (version: number, method: string, ...args: Value[]): Call => ({
     class: version === 1 ? 'IntSet' : 'ColorSet',
@@ -126,7 +126,7 @@ describe('calls whose SOs run at the caller (SPEC G)', () => {
   })
   const peer = { peer: 'other', addresses: [], serving: true, serves: [0, 0] as const }
   const call = async (version: number, method: string, ...args: Value[]) =>
-    (await guests.call(peer, message(version, method, ...args))).value
+    (await callerSide.call(peer, message(version, method, ...args))).value
 
   it('G5: a future SO runs here; the delegate call names the simulated version, and has the id of the call', async () => {
     const callee = new Played(1, 1)
@@ -135,7 +135,7 @@ describe('calls whose SOs run at the caller (SPEC G)', () => {
     assert.deepEqual(callee.ways, ['getColor@2', 'contains@1 for 2'])
     const { callId, entry, class: className, object } = callee.asked[1]!
     assert.deepEqual([callId, entry, className, object], ['call-1', '1'.repeat(16), 'IntSet', 'Sets'])
-    assert.deepEqual(guests.counts(), [{ object: 'Sets', class: 'ColorSet', version: 2, delegate: 1, count: 1 }])
+    assert.deepEqual(callerSide.counts(), [{ object: 'Sets', class: 'ColorSet', version: 2, delegate: 1, count: 1 }])
   })
 
   it('the served versions of a callee are stored, and the next call uses the SO at once', async () => {
@@ -144,7 +144,7 @@ describe('calls whose SOs run at the caller (SPEC G)', () => {
     for (let count = 0; count < 3; count++) await call(2, 'contains', 7)
     assert.deepEqual(callee.ways.slice(2), ['contains@1 for 2', 'contains@1 for 2'])
     assert.equal(started.length, 1)
-    assert.equal(guests.counts()[0]!.count, 3)
+    assert.equal(callerSide.counts()[0]!.count, 3)
   })
 
   it('G5: a callee that has started to serve the version is called directly, with the same id', async () => {
@@ -157,7 +157,7 @@ describe('calls whose SOs run at the caller (SPEC G)', () => {
     assert.equal(await call(2, 'contains', 9), 2)
     assert.deepEqual(callee.ways.slice(2), ['contains@1 for 2', 'contains@2', 'contains@2'])
     assert.equal(new Set(callee.asked.map(({ callId }) => callId)).size, 1)
-    assert.equal(guests.counts()[0]!.count, 1)
+    assert.equal(callerSide.counts()[0]!.count, 1)
   })
 
   it('a past SO that the callee no longer hosts runs here, across a subtype that has no code', async () => {
@@ -190,7 +190,7 @@ describe('calls whose SOs run at the caller (SPEC G)', () => {
     await assert.rejects(call(2, 'contains', 1), { name: 'Unavailable', message: /bundle .*version 2/ })
     callee.serves = [2, 2]
     await assert.rejects(call(1, 'contains', 1), { name: 'Unavailable', message: /bundle .*version 1/ })
-    await guests.close()
+    await callerSide.close()
     make(callee, { mayHost: () => false })
     await assert.rejects(call(1, 'contains', 1), { name: 'Retired' })
     assert.deepEqual(started, [])
@@ -210,7 +210,7 @@ describe('calls whose SOs run at the caller (SPEC G)', () => {
       callee.asked.slice(-2).map(({ object }) => object),
       [undefined, undefined]
     )
-    assert.deepEqual(guests.counts(), [])
+    assert.deepEqual(callerSide.counts(), [])
   })
 
   it('G7: the error of a delegate call ends the call, unless the delegate’s code threw it', async () => {
@@ -235,7 +235,7 @@ describe('calls whose SOs run at the caller (SPEC G)', () => {
       throw new CallError('Retired', 'as played')
     }
     await assert.rejects(call(2, 'contains', 1), { name: 'Unavailable' })
-    assert.equal(guests.counts()[0]!.count, 2, 'answers of code are answers')
+    assert.equal(callerSide.counts()[0]!.count, 2, 'answers of code are answers')
   })
 
   it('G5: deadline, cancellation and marks travel with the delegate call', async () => {
@@ -250,17 +250,17 @@ describe('calls whose SOs run at the caller (SPEC G)', () => {
     }
     const controller = new AbortController()
     const marked = { ...message(2, 'contains', 1), observersOnly: true, signal: controller.signal }
-    const cancelled = guests.call(peer, marked)
+    const cancelled = callerSide.call(peer, marked)
     const { timeoutMs, signal } = await reached.promise
     assert.ok(timeoutMs <= 5_000)
     assert.equal(callee.asked.at(-1)!.observersOnly, true)
     controller.abort()
     await assert.rejects(cancelled, { name: 'Cancelled' })
     assert.equal(signal!.aborted, true)
-    await assert.rejects(guests.call(peer, { ...message(2, 'contains', 1), timeoutMs: 30 }), {
+    await assert.rejects(callerSide.call(peer, { ...message(2, 'contains', 1), timeoutMs: 30 }), {
       name: 'DeadlineExceeded'
     })
-    await assert.rejects(guests.call(peer, { ...message(2, 'contains', 1), held: true, timeoutMs: 30 }), {
+    await assert.rejects(callerSide.call(peer, { ...message(2, 'contains', 1), held: true, timeoutMs: 30 }), {
       name: 'WouldBlock'
     })
   })
@@ -286,13 +286,13 @@ describe('calls whose SOs run at the caller (SPEC G)', () => {
     await processes[0]!.ended
     assert.equal(await call(2, 'contains', 1), true)
     assert.equal(started.length, 2)
-    await guests.close()
+    await callerSide.close()
     let starts = 0
     const failing = async () => {
       starts += 1
       throw new Error('no such luck')
     }
-    make(callee, { host: { warmGuest: failing } })
+    make(callee, { host: { warmCallerSide: failing } })
     for (let count = 0; count < 2; count++)
       await assert.rejects(call(2, 'contains', 1), { name: 'Unavailable', message: /no such luck/ })
     assert.equal(starts, 1)
@@ -332,7 +332,7 @@ describe('calls whose SOs run at the caller (SPEC G)', () => {
         () => 'ok',
         (error: CallError) => error.name
       )
-    const lying = async (_: GuestPlan, outward: GuestOutward): Promise<GuestProcess> => ({
+    const lying = async (_: CallerSidePlan, outward: CallerSideOutward): Promise<CallerSideProcess> => ({
       ended: new Promise(() => undefined),
       kill: async () => undefined,
       call: async ({ run }) => {
@@ -348,7 +348,7 @@ describe('calls whose SOs run at the caller (SPEC G)', () => {
         return Encoded.of(true)
       }
     })
-    make(callee, { host: { warmGuest: lying } })
+    make(callee, { host: { warmCallerSide: lying } })
     assert.equal(await call(2, 'contains', 1), true)
     await until('the late one is answered', () => told.length === 5)
     assert.deepEqual(told, ['Cancelled', 'ApplicationError', 'ok', 'NotStateless', 'Cancelled'])

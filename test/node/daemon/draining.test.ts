@@ -199,7 +199,7 @@ describe('calls while their object stops, transforms and starts (real peers)', f
     assert.ok(new Set(ended.values()).size >= 3, 'nothing was given up')
   })
 
-  it("G5: a guest's delegate call that waits while the callee upgrades is not executed, and the call is sent directly", async () => {
+  it("G5: a caller-side adapter's delegate call that waits while the callee upgrades is not executed, and the call is sent directly", async () => {
     await begin(1_000)
     const other = await fleet.embed('p1')
     await until('the other serves v1', () => other.status().objects['Slow']?.serving === true)
@@ -207,11 +207,11 @@ describe('calls while their object stops, transforms and starts (real peers)', f
     await inPhase('transforming')
     await until('the other serves v2', () => other.status().objects['Slow']!.version === 2)
     const which = other.call({
-      ...request('which', [file('guest')], { to: { peer: peer.id } }),
+      ...request('which', [file('delegated')], { to: { peer: peer.id } }),
       class: 'Slower',
       version: 2
     })
-    await reached('guest')
+    await reached('delegated')
     await open('transform')
     await open('start')
     assert.equal(await which, 'v2')

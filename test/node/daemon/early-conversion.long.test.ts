@@ -60,7 +60,7 @@ describe('a member of a group that cannot get its permit yet', function () {
     const fleet = await LiveFleet.create()
     try {
       const daemon = await fleet.spawn('p0', 'g0', [])
-      const fellow = await fleet.spawn('p1', 'g0')
+      const otherMember = await fleet.spawn('p1', 'g0')
       const client = await fleet.client(daemon.addresses)
       const call = (method: string, ...args: number[]) =>
         client.call({ class: 'Heap', version: 1, method, args, to: { peer: daemon.peer }, timeoutMs: 60_000 })
@@ -69,7 +69,7 @@ describe('a member of a group that cannot get its permit yet', function () {
       await client.injectUpgrade(await fleet.pack('', join(SOURCES, 'v1')))
       await until('both serve', async () => allAt(await client.status(), 'Heap', 1, 2), 60_000)
       await call('store', 0, AT_ONCE)
-      await fleet.processes.stop(fellow, 'SIGTERM')
+      await fleet.processes.stop(otherMember, 'SIGTERM')
 
       const source = join(fleet.directory, 'rolling')
       mkdirSync(source)

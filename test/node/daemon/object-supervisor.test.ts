@@ -131,7 +131,7 @@ class Stage {
           }
         }
       },
-      warmGuest: () => Promise.reject(new Error('no guests here')),
+      warmCallerSide: () => Promise.reject(new Error('no caller-side adapters here')),
       ask: () => Promise.reject(new Error('no schedules here')),
       probe: async () => undefined,
       endSurvivors: async () => 0,

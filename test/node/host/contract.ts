@@ -6,15 +6,15 @@ import { text } from 'node:stream/consumers'
 import { Encoded } from '../../../node/encoding/encoded-value.ts'
 import type { HostOptions } from '../../../node/host/options.ts'
 import type { Host, LinkPlan, ObjectProcess } from '../../../node/host-protocol/host.ts'
+import { callerSideContract } from './caller-side-contract.ts'
 import { caller, links, moduleOf, Place, scheduleFacts, until, World } from './fixture.ts'
-import { guests } from './guests.ts'
 
 /** A healthy process responds within this time, even on a busy machine. */
 export const HEALTH_MS = 1_000
 
 export type MakeHost = (options: HostOptions) => Host
 
-/** @param isWhole Whether to test migrations and guests as well. */
+/** @param isWhole Whether to test migrations and caller-side adapters as well. */
 export function hostContract(name: string, make: MakeHost, isWhole = true): void {
   describe(`host, ${name}`, () => {
     let place: Place
@@ -52,7 +52,7 @@ export function hostContract(name: string, make: MakeHost, isWhole = true): void
     calls(() => ({ place, world, host, scarce, serve }))
     if (!isWhole) return
     transforms(() => ({ place, world, host, scarce, serve, transform }))
-    guests(() => ({ place, world, host, scarce, serve }))
+    callerSideContract(() => ({ place, world, host, scarce, serve }))
   })
 }
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { fileURLToPath } from 'node:url'
-import type { GuestPlan } from '../../../node/host-protocol/host.ts'
+import type { CallerSidePlan } from '../../../node/host-protocol/host.ts'
 import { CallerSideObjects } from '../../../node/runtime/caller-side-objects.ts'
 import { CallError } from '../../../src/errors.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
@@ -10,7 +10,7 @@ import IntSet from '../../fixtures/sets/int-set.ts'
 import { interfaceOf } from '../../fixtures/sets/links.ts'
 
 const module = fileURLToPath(new URL('../../fixtures/sets/direct-color-set.ts', import.meta.url))
-const plan: GuestPlan = {
+const plan: CallerSidePlan = {
   object: 'IntSet',
   peer: 'caller',
   links: [

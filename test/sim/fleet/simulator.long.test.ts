@@ -24,7 +24,7 @@ describe('sim/fleet/simulator, in long runs', () => {
   it('M11: seeds that once revealed a defect are safe at every event, and converge once faults stop', () => {
     // 128, 171: a lost announcement was never repeated. 184: pieces later than their time-out were thrown away.
     // 239, 255: a small view dropped a member of the own group. 51: two dials at once.
-    // 807: a member that had crashed never heard what a fellow, which left meanwhile, had given back.
+    // 807: a member that had crashed never heard what another member, which left meanwhile, had given back.
     // 930106: an object that looked at two old upgrades in turn never took either's canaries for settled.
     // 71: who was excluded was waited for again once a roster without it was known.
     // 834: few heard a farewell, and forgot it. 20111: an empty object gives up and begins anew in one step.

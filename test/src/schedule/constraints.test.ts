@@ -16,28 +16,28 @@ const known = (counts: Partial<Evidence>): Partial<ConstraintFacts> => {
   const none = { of: 'known peers', ...peers, calls, culprits: [] }
   return { evidence: () => [{ ...none, ...counts }] }
 }
-const fellows = (serving: number, down: number): Partial<ConstraintFacts> => ({
+const members = (serving: number, down: number): Partial<ConstraintFacts> => ({
   groupMembers: () => ({ group: 'g', serving, down })
 })
 
 describe('constraints (SPEC S5, S20 to S22)', () => {
   it('S5: an empty list never blocks, and plain `rolling` needs only its permit', () => {
     assert.ok(judge([]).go)
-    assert.ok(judge([rolling({ by: 'group', unavailable: 1 })], fellows(0, 2)).go)
+    assert.ok(judge([rolling({ by: 'group', unavailable: 1 })], members(0, 2)).go)
   })
 
   it('S20: `minimumAlive` counts the other serving members, minus those that may stop at the same time', () => {
     const least = (unavailable: number, minimumAlive: number) => [rolling({ by: 'group', unavailable, minimumAlive })]
-    assert.ok(judge(least(1, 2), fellows(2, 0)).go)
-    const verdict = judge(least(1, 2), fellows(1, 1))
+    assert.ok(judge(least(1, 2), members(2, 0)).go)
+    const verdict = judge(least(1, 2), members(1, 1))
     assert.ok(!verdict.go && verdict.reason.kind === 'rolling' && verdict.inMs === undefined)
     assert.equal(sentence(verdict), 'waits until 2 other members of group g are serving: currently 1')
     // With k = 3, two other peers may stop concurrently; peers already down count towards that.
-    assert.ok(!judge(least(3, 2), fellows(3, 0)).go)
-    assert.ok(judge(least(3, 2), fellows(4, 0)).go)
-    assert.ok(judge(least(3, 2), fellows(3, 1)).go)
-    assert.ok(judge(least(3, 2), fellows(2, 2)).go)
-    assert.ok(judge(least(1, 9), fellows(0, 2), false).go, 'who serves nobody costs no service')
+    assert.ok(!judge(least(3, 2), members(3, 0)).go)
+    assert.ok(judge(least(3, 2), members(4, 0)).go)
+    assert.ok(judge(least(3, 2), members(3, 1)).go)
+    assert.ok(judge(least(3, 2), members(2, 2)).go)
+    assert.ok(judge(least(1, 9), members(0, 2), false).go, 'who serves nobody costs no service')
     assert.ok(judge(least(1, 9)).go, 'without a group it is the permit that says so')
   })
 

@@ -18,7 +18,7 @@ export class Onlooker {
   settledMs: number | undefined = SETTLE_MS
   /** Whether a peer set that is empty now had members earlier. */
   wasKnown = true
-  fellows = { known: 100, run: 0 }
+  counted = { known: 100, run: 0 }
   signals = { known: 10, ready: 0 }
   /** The peers that cannot upgrade before this peer has. */
   blocked: string[] = []
@@ -62,7 +62,7 @@ export class Onlooker {
         settledMs: this.settledMs,
         wasKnown: this.wasKnown
       }),
-      countBetween: () => this.fellows,
+      countBetween: () => this.counted,
       countReady: () => ({ ...this.signals, settledMs: this.settledMs })
     }
     const facts: Facts = {

@@ -99,9 +99,9 @@ describe('domains', () => {
 
   it('S47: a peer that joins after most have upgraded does not wait for a domain that no longer exists', () => {
     const peer = onlooker(canary({ where: { role: 'canary' }, soak: '1h' }))
-    Object.assign(peer, { wasKnown: false, fellows: { known: 10, run: 5 } })
+    Object.assign(peer, { wasKnown: false, counted: { known: 10, run: 5 } })
     assert.ok(!peer.goes(0))
-    peer.fellows.run = 6
+    peer.counted.run = 6
     assert.ok(peer.goes(0))
   })
 

@@ -141,9 +141,9 @@ describe('canary schedules (SPEC S7, S8)', () => {
 
   it('S8: a peer skips the soak if most others have upgraded, but a failure still blocks it', () => {
     const peer = tenth().see('runs')
-    peer.fellows = { known: 10, run: 5 }
+    peer.counted = { known: 10, run: 5 }
     assert.ok(!peer.goes(0))
-    peer.fellows = { known: 10, run: 6 }
+    peer.counted = { known: 10, run: 6 }
     assert.ok(peer.goes(0))
     assert.ok(!peer.see('failed').goes(0))
   })

@@ -29,11 +29,11 @@ function lodged(links: CallerSideLink[], answer: (call: DelegateCall) => Promise
     },
     log: () => undefined
   }
-  const guest = new CallerSideLinks(components, links, DELEGATE)
+  const callerSide = new CallerSideLinks(components, links, DELEGATE)
   let runs = 0
   const call = (method: string, ...args: Value[]) =>
-    guest.call({ run: ++runs, method, args, callId: 'c', held: false, leftMs: () => 1000 })
-  return { guest, asked, call }
+    callerSide.call({ run: ++runs, method, args, callId: 'c', held: false, leftMs: () => 1000 })
+  return { callerSide, asked, call }
 }
 
 /** Builds a class with a single method that runs `does` with its context. */
@@ -178,16 +178,16 @@ describe("simulation objects on the caller's node (SPEC G3, G4)", () => {
     const refusing = (name: 'Disallowed' | 'Unavailable') => () => {
       throw new CallError(name, 'no')
     }
-    const { guest } = lodged([linkOf(DirectColorSet, 2)])
+    const { callerSide } = lodged([linkOf(DirectColorSet, 2)])
     const held = { run: 1, method: 'contains', args: [1], callId: 'c', held: true, leftMs: () => 1 }
-    await assert.rejects(guest.call(held), { name: 'WouldBlock' })
+    await assert.rejects(callerSide.call(held), { name: 'WouldBlock' })
     await assert.rejects(lodged([linkOf(DirectColorSet, 2)], refusing('Disallowed')).call('contains', 1), {
       name: 'Disallowed'
     })
     await assert.rejects(lodged([linkOf(DirectColorSet, 2)], refusing('Unavailable')).call('contains', 1), {
       name: 'ApplicationError'
     })
-    await assert.rejects(guest.call({ ...held, method: 'none', held: false }), { name: 'NoSuchMethod' })
+    await assert.rejects(callerSide.call({ ...held, method: 'none', held: false }), { name: 'NoSuchMethod' })
   })
 
   it('the simulation object is constructed but not started', async () => {
@@ -221,7 +221,7 @@ describe("simulation objects on the caller's node (SPEC G3, G4)", () => {
 })
 
 describe('delegate calls from simulation objects on other nodes (SPEC G5)', () => {
-  const asGuest = (version: number, simulates: number, method: string, ...args: Value[]) => ({
+  const delegated = (version: number, simulates: number, method: string, ...args: Value[]) => ({
     version,
     simulates,
     method,
@@ -232,12 +232,12 @@ describe('delegate calls from simulation objects on other nodes (SPEC G5)', () =
 
   it('G5: a call that simulates a version is executed only until the chain serves that version itself', async () => {
     const { chain, call } = await world([link(IntSet, 1, 'current')])
-    await chain.call(asGuest(1, 2, 'insert', 1))
+    await chain.call(delegated(1, 2, 'insert', 1))
     await chain.add(link(FutureColorSet, 2, 'future'))
-    await assert.rejects(chain.call(asGuest(1, 2, 'insert', 2)), { name: 'Misplaced', serves: [1, 2] })
-    await assert.rejects(chain.call(asGuest(1, 3, 'insert', 2)), { name: 'Misplaced', serves: [1, 2] })
+    await assert.rejects(chain.call(delegated(1, 2, 'insert', 2)), { name: 'Misplaced', serves: [1, 2] })
+    await assert.rejects(chain.call(delegated(1, 3, 'insert', 2)), { name: 'Misplaced', serves: [1, 2] })
     assert.deepEqual(await call(1, 'all'), [1])
-    await chain.call(asGuest(2, 3, 'insertColor', 3, 'red'))
+    await chain.call(delegated(2, 3, 'insertColor', 3, 'red'))
     assert.equal(await call(2, 'getColor', 3), 'red')
   })
 
@@ -251,8 +251,8 @@ describe('delegate calls from simulation objects on other nodes (SPEC G5)', () =
       }
     }
     const { chain, call } = await world([link(Free, 1, 'current')])
-    assert.deepEqual(await chain.call(asGuest(1, 2, 'look', false)), [])
-    const looking = chain.call(asGuest(1, 2, 'look', true))
+    assert.deepEqual(await chain.call(delegated(1, 2, 'look', false)), [])
+    const looking = chain.call(delegated(1, 2, 'look', true))
     await chain.add(link(FutureColorSet, 2, 'future'))
     await call(2, 'insertColor', 1, 'red')
     slow.open()
@@ -268,7 +268,7 @@ describe('delegate calls from simulation objects on other nodes (SPEC G5)', () =
     }
     const { chain } = await world([link(IntSet, 1, 'current')])
     const adding = chain.add(link(Slow, 2, 'future'))
-    const called = chain.call(asGuest(1, 2, 'contains', 1))
+    const called = chain.call(delegated(1, 2, 'contains', 1))
     slow.open()
     await adding
     await assert.rejects(called, { name: 'Misplaced' })

@@ -151,7 +151,7 @@ export class Decision {
     const isRepair = this.#isRepair(target, now)
     const facts = host.facts(target.entry, state.object)
     if (isRepair || this.#isInTheWay(target))
-      facts.isBlocking = (peer) => host.fellowMembers(state.object).some((one) => one.peer === peer)
+      facts.isBlocking = (peer) => host.otherMembers(state.object).some((one) => one.peer === peer)
     const { when, constraints } = target.upgrade.schedule
     const isHastened = host.statements.hastened(target.entry.hash)
     let verdict!: Verdict

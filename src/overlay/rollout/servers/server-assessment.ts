@@ -46,7 +46,7 @@ export class ServerAssessment {
 
   #isReadyElsewhere(version: number): boolean {
     const { host, state } = this.#owner
-    return host.fellowMembers(state.object).some(({ record }) => {
+    return host.otherMembers(state.object).some(({ record }) => {
       const other = record?.objects[state.object]
       return other?.serving === true && other.version >= version
     })

@@ -12,7 +12,7 @@ import { findDowngrade, findServer, finishTarget } from '../../../upgrade/server
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import type { ObjectState } from '../../protocol/lifecycle.ts'
 import type { FutureSosOwner } from '../objects/future-sos.ts'
-import type { FellowMember } from '../rollout-components.ts'
+import type { OtherMember } from '../rollout-components.ts'
 
 /** The maximum length of the stored list. A rollback spans a few versions at most. */
 const MAX_RESTRICTED = 32
@@ -44,7 +44,7 @@ export function forbidDowngrade(owner: Owner, target: LineageVersion): string | 
     if (state.finished === hash) return `version ${version} is finished`
     const isGivenUp = server?.finish === true && host.statements.approved(finishTarget(hash))
     if (server?.undo !== 'while-mixed' && !isGivenUp) continue
-    if (host.fellowMembers(state.object).some((member) => isWitness(owner, member, version, target.version))) continue
+    if (host.otherMembers(state.object).some((member) => isWitness(owner, member, version, target.version))) continue
     const rule = isGivenUp
       ? `"upstart finish ${version}" has been run`
       : `version ${version} can be undone only while the cluster runs mixed versions`
@@ -53,7 +53,7 @@ export function forbidDowngrade(owner: Owner, target: LineageVersion): string | 
   return undefined
 }
 
-function isWitness({ state }: Owner, { record, annex }: FellowMember, undone: number, rollback: number): boolean {
+function isWitness({ state }: Owner, { record, annex }: OtherMember, undone: number, rollback: number): boolean {
   const runs = record?.objects[state.object]?.version ?? 0
   if (runs === 0 || record!.head.version < rollback) return false
   // A member that joined after the rollback was signed also runs the rollback, but that says nothing about which versions the

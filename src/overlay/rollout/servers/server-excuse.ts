@@ -60,7 +60,7 @@ export class ServerExcuse {
   /** Whether another member is down for a planned stop that has neither failed nor become overdue. */
   #isOtherStopped(): boolean {
     const { host, state } = this.#owner
-    return host.fellowMembers(state.object).some(({ record, annex: { turn, conditions }, isConnected }) => {
+    return host.otherMembers(state.object).some(({ record, annex: { turn, conditions }, isConnected }) => {
       const [other, unixMs] = [record?.objects[state.object], host.context.unixTime()]
       if (other === undefined || isTurnOverdue(turn, unixMs) || conditions?.[state.object] === 'stalled') return false
       const holdsPermit = record!.permit?.holding === true

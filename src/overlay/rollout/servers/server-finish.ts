@@ -14,7 +14,7 @@ import type { FinishStep } from '../../protocol/annex.ts'
 import type { Done } from '../../protocol/events.ts'
 import type { FutureSosOwner } from '../objects/future-sos.ts'
 import { BROKEN_MS, NOT_YET_MS } from '../outages/outage.ts'
-import type { FellowMember } from '../rollout-components.ts'
+import type { OtherMember } from '../rollout-components.ts'
 
 /** One version of a server on this member. A new instance is made for each version with a `finish` hook that the member commits. */
 export class ServerFinish {
@@ -59,7 +59,7 @@ export class ServerFinish {
     if (this.#isFinished || this.#isRunning) return never
     if (now < this.#retryAt) return this.#retryAt
     const isReplaced = host.log.schema.replaced.has(entry.hash)
-    const peers = host.fellowMembers(state.object).flatMap((one) => (this.#hasAgreed(one, isReplaced) ? [] : one.peer))
+    const peers = host.otherMembers(state.object).flatMap((one) => (this.#hasAgreed(one, isReplaced) ? [] : one.peer))
     if (host.lacksRoster) {
       this.reason = { kind: 'finish', sentence: 'runs "finish" once its group has a roster; sign one: upstart roster' }
     } else if (peers.length > 0) {
@@ -73,7 +73,7 @@ export class ServerFinish {
     return never
   }
 
-  #hasAgreed({ record, annex }: FellowMember, isReplaced: boolean): boolean {
+  #hasAgreed({ record, annex }: OtherMember, isReplaced: boolean): boolean {
     const { object } = this.#owner.state
     const { version } = this.#current
     const state = record?.objects[object]

@@ -15,7 +15,7 @@ import type { Unreadiness } from '../../protocol/turn.ts'
 import type { FutureSosOwner } from '../objects/future-sos.ts'
 import type { Trial } from '../outages/outage-record.ts'
 import type { OutageObject } from '../outages/outage-work.ts'
-import type { FellowMember } from '../rollout-components.ts'
+import type { OtherMember } from '../rollout-components.ts'
 import { ServerAssessment } from './server-assessment.ts'
 import { forbidDowngrade, listRestricted } from './server-downgrade.ts'
 import { ServerExcuse } from './server-excuse.ts'
@@ -123,12 +123,12 @@ export class ServerMember {
    */
   get #trialMs(): number {
     const [{ host, state }, { firstMs = 0, othersMs = 0 } = {}] = [this.#owner, this.readiness?.last?.minReady]
-    const fellows = host.context.group === null ? [] : host.fellowMembers(state.object)
+    const others = host.context.group === null ? [] : host.otherMembers(state.object)
     const { version } = state.current!
-    if (fellows.length === 0) return 0
+    if (others.length === 0) return 0
     if (state.rolledBack === version) return othersMs
     if (this.trial?.hasCrashed === true) return Math.max(firstMs, othersMs)
-    return fellows.some(({ annex }) => annex.stayedReady?.[state.object] === version) ? othersMs : firstMs
+    return others.some(({ annex }) => annex.stayedReady?.[state.object] === version) ? othersMs : firstMs
   }
 
   get trial(): Trial | undefined {
@@ -263,11 +263,11 @@ export class ServerMember {
     const { host, state } = this.#owner
     const { version } = state.current!
     if (this.recipe === undefined || this.#owner.isReplaced) return []
-    const isBehind = ({ record }: FellowMember): boolean => {
+    const isBehind = ({ record }: OtherMember): boolean => {
       const { version: runs = 0, why } = record?.objects[state.object] ?? {}
       return runs > 0 && runs < version && propertiesOf(why).member !== 'exempt'
     }
-    return host.fellowMembers(state.object).flatMap((member) => (isBehind(member) ? [member.peer] : []))
+    return host.otherMembers(state.object).flatMap((member) => (isBehind(member) ? [member.peer] : []))
   }
 
   /** Returns undefined if no hook applies. A server that is not running has nothing to hand over. */

@@ -15,7 +15,7 @@ import { shortened } from '../../../waiting-times.ts'
 import type { Done, HookCommand } from '../../protocol/events.ts'
 import type { FutureSosOwner } from '../objects/future-sos.ts'
 import type { OutageObject } from '../outages/outage-work.ts'
-import type { FellowMember } from '../rollout-components.ts'
+import type { OtherMember } from '../rollout-components.ts'
 
 /** How often a waiting leader checks whether it is still the leader. */
 const LEADER_POLL_MS = 1_000
@@ -73,9 +73,9 @@ export class ServerOrder {
     this.#preparedSince ??= now
     const leftMs = this.#preparedSince + shortened(PATIENCE_MS) - now
     if (leftMs <= 0 || this.#blocksOthers) return undefined
-    const members = host.fellowMembers(object)
+    const members = host.otherMembers(object)
     if (members.some(({ record }) => (record?.objects[object]?.version ?? 0) >= version)) return undefined
-    const isPreparing = ({ record, isConnected }: FellowMember): boolean => {
+    const isPreparing = ({ record, isConnected }: OtherMember): boolean => {
       const state = record?.objects[object]
       if (record === undefined || state === undefined || state.version === 0 || !isConnected) return false
       const isUnderWay = state.phase === 'fetching' || state.why?.kind === 'check'
@@ -114,10 +114,10 @@ export class ServerOrder {
     // A member must not wait for the members that it blocks.
     if (findServer(this.target.upgrade)!.leader !== true || this.#blocksOthers) return []
     const isPatient = now < (this.#deferringSince ?? now) + shortened(PATIENCE_MS)
-    return host.fellowMembers(object).flatMap((member) => (this.#goesEarlier(member, isPatient) ? [member.peer] : []))
+    return host.otherMembers(object).flatMap((member) => (this.#goesEarlier(member, isPatient) ? [member.peer] : []))
   }
 
-  #goesEarlier({ peer, record, isConnected }: FellowMember, isPatient: boolean): boolean {
+  #goesEarlier({ peer, record, isConnected }: OtherMember, isPatient: boolean): boolean {
     const [{ host }, { object }, { version }] = [this.#owner, this.#owner.state, this.target]
     const state = record?.objects[object]
     // Unreachable members are not waited for here, because the permit protocol already counts them as down.

@@ -16,7 +16,7 @@ type Recipe = Omit<ServerConstraint, 'kind'> & { afterAbort?: true }
  * `head` is the newest version that the member knows. It defaults to the newest one that exists. With `holds` the member holds a
  * permit of the first roster, and with `denies` it gives no grant.
  */
-type Fellow = Partial<ObjectRecord> &
+type MemberReport = Partial<ObjectRecord> &
   Pick<Annex, 'finish' | 'rolledBack' | 'stayedReady' | 'turn' | 'conditions' | 'unreadiness'> & {
     head?: number
     holds?: true
@@ -28,12 +28,12 @@ export const LAPSED = {
   serving: false,
   conditions: { [OBJECT]: 'unready' },
   unreadiness: { [OBJECT]: 'lapsed' }
-} satisfies Fellow
+} satisfies MemberReport
 
-export const because = (kind: string): Fellow => ({ phase: 'waiting', why: { kind, peers: [] } })
+export const because = (kind: string): MemberReport => ({ phase: 'waiting', why: { kind, peers: [] } })
 
 export class ClusterMember extends LonePeer {
-  readonly #fellows = new Map<string, Fellow>([B, C].map((peer) => [peer, { version: 1 }]))
+  readonly #others = new Map<string, MemberReport>([B, C].map((peer) => [peer, { version: 1 }]))
   #counter = 0
   #roster = 1
   /** The minimum ready time that the host reports with each probe. */
@@ -130,8 +130,8 @@ export class ClusterMember extends LonePeer {
   }
 
   /** Replaces what these members say of themselves. */
-  fellows(said: Fellow, peers = [B, C]): void {
-    for (const peer of peers) this.#fellows.set(peer, said)
+  others(said: MemberReport, peers = [B, C]): void {
+    for (const peer of peers) this.#others.set(peer, said)
     this.exchange()
   }
 
@@ -147,7 +147,7 @@ export class ClusterMember extends LonePeer {
     for (const [
       peer,
       { head: known, finish, rolledBack, stayedReady, turn, conditions, unreadiness, holds, denies, ...said }
-    ] of this.#fellows) {
+    ] of this.#others) {
       const { asking, askedUnder } = this.peer.permit
       const grant = { holder: 'peer-a', attempt: asking, roster: askedUnder, unavailable: 1, own: true }
       const idle = { asking: 0, askedUnder: holds ? 1 : 0, unavailable: 1, holding: holds === true, released: 0 }
@@ -182,7 +182,7 @@ export class ClusterMember extends LonePeer {
   }
 
   connect(): void {
-    for (const peer of this.#fellows.keys()) this.step({ type: 'connected', peer })
+    for (const peer of this.#others.keys()) this.step({ type: 'connected', peer })
     this.exchange()
   }
 }

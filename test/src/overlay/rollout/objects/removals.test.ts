@@ -182,7 +182,7 @@ describe('L30: the removal of a service', () => {
 
     it('does not count a member as down because it has yet to end the service', () => {
       const member = new ClusterMember()
-      member.fellows({ serving: false })
+      member.others({ serving: false })
       request(member)
       assert.equal(member.peer.outage, undefined)
       remove(member)

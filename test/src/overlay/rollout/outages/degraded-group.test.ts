@@ -53,8 +53,8 @@ describe('a degraded group: the member that has failed goes first (SPEC X5)', ()
           if (hasFailed) crashAndStart(member)
           else lapse(member)
           report(member)
-          member.fellows(LAPSED, [B])
-          member.fellows(other, [C])
+          member.others(LAPSED, [B])
+          member.others(other, [C])
           begin()
           assert.equal(member.holdsPermit, mayStop)
         })
@@ -64,17 +64,17 @@ describe('a degraded group: the member that has failed goes first (SPEC X5)', ()
     const member = new ClusterMember()
     lapse(member)
     assert.deepEqual([unreadinessOf(member), conditionOf(member)], ['lapsed', 'unready'])
-    member.fellows({ ...saying('failed'), denies: true })
+    member.others({ ...saying('failed'), denies: true })
     report(member, { hang: 'no response' })
     // Release 0.4.0 would stop a merely unready member next to one that says "unready".
     assert.deepEqual([unreadinessOf(member), conditionOf(member)], ['failed', undefined])
-    member.fellows(saying('failed'))
+    member.others(saying('failed'))
     assert.deepEqual(member.pending, ['drain'])
   })
 
   it('X5: a server that has failed "alive" stays failed until it is ready again', () => {
     const member = new ClusterMember()
-    member.fellows({ denies: true })
+    member.others({ denies: true })
     lapse(member)
     report(member, { hang: 'no response' })
     report(member)
@@ -103,7 +103,7 @@ describe('a degraded group: the member that has failed goes first (SPEC X5)', ()
     const member = new ClusterMember()
     const faulty = member.release()
     member.install()
-    member.fellows(saying('failed'), [B])
+    member.others(saying('failed'), [B])
     assert.equal(unreadinessOf(member), undefined)
     member.release({}, [faulty])
     assert.deepEqual(member.pending, ['warm'])
@@ -154,9 +154,9 @@ describe('a degraded group: a member that may no longer stop (SPEC X7)', () => {
   }
 
   for (const [what, fail] of Object.entries<(member: ClusterMember) => unknown>({
-    'has failed': (one) => one.fellows(saying('failed'), [B]),
-    'runs release 0.4.0 and is unready': (one) => one.fellows(OTHERS['runs release 0.4.0 and is unready'], [B]),
-    'has no process': (one) => one.fellows({ serving: false, conditions: { [OBJECT]: 'stopped' } }, [B]),
+    'has failed': (one) => one.others(saying('failed'), [B]),
+    'runs release 0.4.0 and is unready': (one) => one.others(OTHERS['runs release 0.4.0 and is unready'], [B]),
+    'has no process': (one) => one.others({ serving: false, conditions: { [OBJECT]: 'stopped' } }, [B]),
     'cannot be reached': (one) => one.step({ type: 'disconnected', peer: B })
   }))
     it(`X7: it reverses its drain at once if another member ${what}, and releases the permit`, () => {
@@ -169,22 +169,22 @@ describe('a degraded group: a member that may no longer stop (SPEC X7)', () => {
   it('X7: it releases the permit although the failure has made it unready too, and continues when the group is whole', () => {
     const member = draining()
     member.probe(false)
-    member.fellows(saying('failed'), [B])
+    member.others(saying('failed'), [B])
     member.answer('after-abort')
     assert.equal(member.peer.permit.asking, 0)
     member.probe(true)
-    member.fellows({}, [B])
+    member.others({}, [B])
     member.exchange()
     assert.deepEqual(member.pending, ['hand-over'])
   })
 
   it('X7: it sits out an election, but not a lapse that lasts', () => {
     const member = draining()
-    member.fellows({ serving: false }, [B])
+    member.others({ serving: false }, [B])
     member.passes(DOWN_MS - 1_000)
-    member.fellows({}, [B])
+    member.others({}, [B])
     member.decline('hand-over')
-    member.fellows({ serving: false }, [B])
+    member.others({ serving: false }, [B])
     member.passes(DOWN_MS - 1_000)
     assert.deepEqual(member.pending, [])
     member.passes(1_000)
@@ -193,7 +193,7 @@ describe('a degraded group: a member that may no longer stop (SPEC X7)', () => {
 
   it('X7: it does not give way at once to a member that says that it is merely unready', () => {
     const member = draining()
-    member.fellows(LAPSED, [B])
+    member.others(LAPSED, [B])
     assert.deepEqual([stageOf(member), member.holdsPermit], ['handing over', true])
   })
 
@@ -205,12 +205,12 @@ describe('a degraded group: a member that may no longer stop (SPEC X7)', () => {
         member.answer(member.pending[0]!)
         member.exchange()
       }
-      member.fellows({ serving: false })
+      member.others({ serving: false })
       member.answer('hand-over')
       member.passes(DOWN_MS)
       while (member.pending.length > 0) member.answer(member.pending[0]!)
       const kind = member.shown.why?.kind
-      member.fellows({})
+      member.others({})
       member.exchange()
       return kind
     })
@@ -219,10 +219,10 @@ describe('a degraded group: a member that may no longer stop (SPEC X7)', () => {
 
   it('X7: without "afterAbort" it needs an operator at once, and continues when the other member is back', () => {
     const member = draining({ beforeStop: true })
-    member.fellows(saying('failed'), [B])
+    member.others(saying('failed'), [B])
     assert.deepEqual([conditionOf(member), member.holdsPermit], ['stalled', true])
     member.passes(1_000)
-    member.fellows({}, [B])
+    member.others({}, [B])
     assert.deepEqual([conditionOf(member), member.pending], [undefined, ['hand-over']])
   })
 })
@@ -232,7 +232,7 @@ describe('a degraded group: who is excused (SPEC X4)', () => {
   const isBlamed = ({ shown }: ClusterMember): boolean => !shown.serving && shown.why === undefined
 
   function lapseDuringStop(member = new ClusterMember(), more = {}): ClusterMember {
-    member.fellows(STARTING, [B])
+    member.others(STARTING, [B])
     lapse(member)
     report(member, more)
     member.passes(1_000)
@@ -256,9 +256,9 @@ describe('a degraded group: who is excused (SPEC X4)', () => {
 
   it('X4: the leader gets no time to catch up with a follower whose stop ends just after the lapse has begun', () => {
     const member = new ClusterMember({ leader: true })
-    member.fellows(STARTING, [B])
+    member.others(STARTING, [B])
     report(member, { overdue: false, startMs: 600_000 })
-    member.fellows({}, [B])
+    member.others({}, [B])
     member.passes(DOWN_MS)
     report(member, { startMs: 600_000 })
     member.answer('leader')
@@ -291,7 +291,7 @@ describe('a degraded group: who is excused (SPEC X4)', () => {
 
   it("X4: after the other member has returned, a member gets the recipe's time for a start to catch up", () => {
     const member = lapseDuringStop(undefined, { startMs: 120_000 })
-    member.fellows({}, [B])
+    member.others({}, [B])
     member.passes(119_000)
     assert.equal(isBlamed(member), false)
     member.passes(1_000)

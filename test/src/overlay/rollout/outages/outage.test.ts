@@ -49,10 +49,10 @@ const reportOverdue = (member: ClusterMember, more = {}) =>
 describe('an outage: running is not down (SPEC X5, X23)', () => {
   it('X5: a repair gets the permit although others are merely unready, runs no hook, and keeps the permit until it is ready', () => {
     const member = unready()
-    member.fellows({ ...LAPSED, denies: true })
+    member.others({ ...LAPSED, denies: true })
     orderChecked(member, { onlyIfDown: true, unlessLeader: true })
     assert.deepEqual([member.pending, conditionOf(member)], [[], 'unready'])
-    member.fellows(LAPSED)
+    member.others(LAPSED)
     member.answerAll('drain', 'start')
     member.passes(3_600_000)
     assert.deepEqual([member.holdsPermit, conditionOf(member)], [true, undefined])
@@ -61,15 +61,15 @@ describe('an outage: running is not down (SPEC X5, X23)', () => {
   })
 
   for (const [what, prepare] of Object.entries<(member: ClusterMember) => unknown>({
-    'does not say that it runs': (one) => one.fellows({ serving: false }, [B]),
-    'has no process': (one) => one.fellows({ serving: false, conditions: { [OBJECT]: 'stopped' } }, [B]),
-    'is in an outage': (one) => one.fellows({ serving: false, conditions: { [OBJECT]: 'stalled' } }, [B]),
-    'has begun to stop': (one) => one.fellows({ ...LAPSED, phase: 'draining' }, [B]),
+    'does not say that it runs': (one) => one.others({ serving: false }, [B]),
+    'has no process': (one) => one.others({ serving: false, conditions: { [OBJECT]: 'stopped' } }, [B]),
+    'is in an outage': (one) => one.others({ serving: false, conditions: { [OBJECT]: 'stalled' } }, [B]),
+    'has begun to stop': (one) => one.others({ ...LAPSED, phase: 'draining' }, [B]),
     'is not connected': (one) => one.step({ type: 'disconnected', peer: B })
   }))
     it(`X5: a repair waits for a member that ${what}`, () => {
       const member = unready()
-      member.fellows(LAPSED)
+      member.others(LAPSED)
       prepare(member)
       orderChecked(member)
       assert.deepEqual([member.pending, member.peer.permit.asking], [[], 0])
@@ -87,7 +87,7 @@ describe('an outage: running is not down (SPEC X5, X23)', () => {
 
   it('X5: maintenance and the restart of a ready member are no repairs', () => {
     const [maintained, ready] = [unready(), new ClusterMember()]
-    for (const member of [maintained, ready]) member.fellows(LAPSED)
+    for (const member of [maintained, ready]) member.others(LAPSED)
     request(maintained)
     orderChecked(ready)
     assert.deepEqual([maintained, ready].map(stageOf), ['waiting', 'waiting'])
@@ -95,7 +95,7 @@ describe('an outage: running is not down (SPEC X5, X23)', () => {
 
   it('X5: a server skips the permit between two crashes, and then counts as down until its outage is over', () => {
     const member = new ClusterMember()
-    member.fellows({ serving: false, denies: true })
+    member.others({ serving: false, denies: true })
     crashRepeatedly(member)
     assert.equal(conditionOf(member), 'stopped')
     orderChecked(member)
@@ -108,7 +108,7 @@ describe('an outage: running is not down (SPEC X5, X23)', () => {
   it('X5: a server that has crashed takes its pending replacement instead of starting the faulty version again', () => {
     const member = new ClusterMember()
     const faulty = member.upgrade()
-    member.fellows({ denies: true })
+    member.others({ denies: true })
     member.release({}, [faulty])
     member.prepare()
     crash(member)
@@ -130,7 +130,7 @@ describe('an outage: running is not down (SPEC X5, X23)', () => {
       return member.shown.serving
     }
     assert.deepEqual([servesAfterCrash(), servesAfterCrash()], [true, true])
-    member.fellows({ denies: true })
+    member.others({ denies: true })
     member.release({}, [faulty])
     assert.deepEqual([member.shown.serving, servesAfterCrash()], [true, false])
     member.passes(61_000)
@@ -139,7 +139,7 @@ describe('an outage: running is not down (SPEC X5, X23)', () => {
 
   it('X5: a server that has crashed also takes the replacement for a version that it has never run', () => {
     const member = new ClusterMember()
-    member.fellows({ denies: true })
+    member.others({ denies: true })
     const faulty = member.release()
     member.prepare()
     member.release({}, [faulty])
@@ -152,7 +152,7 @@ describe('an outage: running is not down (SPEC X5, X23)', () => {
 
   it('X5: a unit skips the permit only once its control group is known to be empty', () => {
     const member = new ClusterMember({}, UNIT)
-    member.fellows({ denies: true })
+    member.others({ denies: true })
     crashRepeatedly(member)
     request(member)
     member.passes(60_000)
@@ -165,7 +165,7 @@ describe('an outage: running is not down (SPEC X5, X23)', () => {
 
   it('X5: during the back-off, a unit is stopped for as long as its control group is empty', () => {
     const member = new ClusterMember({}, UNIT)
-    member.fellows({ serving: false, denies: true })
+    member.others({ serving: false, denies: true })
     crashRepeatedly(member)
     for (const hasNoProcess of [true, false, true]) {
       reportOverdue(member, { overdue: false, hasNoProcess })
@@ -191,7 +191,7 @@ describe('an outage: running is not down (SPEC X5, X23)', () => {
   it('X23: a forced order installs the pending repair', () => {
     const member = new ClusterMember()
     const faulty = member.upgrade()
-    unready(member).fellows({ serving: false, denies: true })
+    unready(member).others({ serving: false, denies: true })
     member.release(DRAINS, [faulty])
     assert.deepEqual(member.pending, [])
     force(member)
@@ -221,11 +221,11 @@ describe('an outage: a failing "alive" hook (SPEC X2)', () => {
 
   it('X2: a server that hangs restarts as a repair, and only with the permit', () => {
     const member = unready()
-    member.fellows({ ...LAPSED, denies: true })
+    member.others({ ...LAPSED, denies: true })
     hang(member, false)
     member.passes(3_600_000)
     assert.deepEqual([member.pending, turnOf(member)?.stage], [[], 'waiting'])
-    member.fellows(LAPSED)
+    member.others(LAPSED)
     member.answerAll('drain', 'start')
     assert.equal(member.peer.turn?.unordered?.cause, 'hang')
     const { attempt } = member.peer.permit
@@ -236,7 +236,7 @@ describe('an outage: a failing "alive" hook (SPEC X2)', () => {
 
   it('X2: the request ends when the hook succeeds again', () => {
     const member = new ClusterMember()
-    member.fellows({ denies: true })
+    member.others({ denies: true })
     hang(member, true)
     assert.notEqual(member.peer.permit.asking, 0)
     member.probe(true)
@@ -317,12 +317,12 @@ describe('an outage: a drain that takes long (SPEC X7)', () => {
 const STUCK: Record<Stage, Record<string, (member: ClusterMember) => () => void>> = {
   waiting: {
     'a cancelled request': (member) => {
-      member.fellows({ denies: true })
+      member.others({ denies: true })
       request(member)
       return () => request(member, null)
     },
     'a forced restart': (member) => {
-      unready(member).fellows({ denies: true })
+      unready(member).others({ denies: true })
       orderChecked(member)
       return () => {
         force(member)
@@ -543,15 +543,15 @@ describe('an outage: what follows the work (SPEC X21)', () => {
 
   it('X21: of two drained members that hold permits at once, the one with the lower id restarts first', () => {
     const [member, lower] = [new ClusterMember(), 'peer-0']
-    member.fellows({}, [lower])
+    member.others({}, [lower])
     member.changeRoster([lower, 'peer-a', B, C])
     member.connect()
     abortDuringDrain(member, 2)
-    member.fellows({ holds: true }, [lower])
+    member.others({ holds: true }, [lower])
     member.answerAll('hand-over', 'abandon')
-    member.fellows({ holds: true }, [B])
+    member.others({ holds: true }, [B])
     assert.deepEqual([stageOf(member), member.pending], ['reversing', []])
-    member.fellows({}, [lower])
+    member.others({}, [lower])
     assert.deepEqual(member.pending, ['drain'])
   })
 

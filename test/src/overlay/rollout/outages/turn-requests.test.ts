@@ -47,16 +47,16 @@ describe("a member's turn: restart (SPEC X21, X22)", () => {
     assert.equal(member.holdsPermit, true)
     member.passes(1_000)
     member.exchange()
-    member.fellows({ serving: false }, [B])
+    member.others({ serving: false }, [B])
     member.answer('hand-over')
     assert.deepEqual([member.pending, turnOf(member)?.stage], [[], 'handing over'])
-    member.fellows({})
+    member.others({})
     member.answerAll('hand-over', 'drain')
   })
 
   it('X22: an order lapses if it does not get the permit', () => {
     const member = new ClusterMember()
-    member.fellows({ denies: true })
+    member.others({ denies: true })
     orderChecked(member)
     member.passes(300_000)
     assert.deepEqual([outcomeOf(member), member.peer.permit.asking], ['lapsed', 0])
@@ -97,7 +97,7 @@ describe("a member's turn: restart (SPEC X21, X22)", () => {
   it('X22: it restarts while a version is unfinished, and the next version keeps waiting', () => {
     const member = new ClusterMember()
     member.upgrade({ finish: true })
-    member.fellows({ version: 2 })
+    member.others({ version: 2 })
     member.release()
     orderChecked(member)
     member.answerAll('drain', 'start')
@@ -143,7 +143,7 @@ describe("a member's turn: a broken cluster (SPEC X23)", () => {
   it('X23: the holder of a turn takes a rollback under its permit once its command is done, but no ordinary upgrade', () => {
     const member = new ClusterMember()
     const faulty = member.upgrade()
-    member.fellows({ version: 2 })
+    member.others({ version: 2 })
     request(member)
     const { asking } = member.peer.permit
     const next = member.release({ leader: true })
@@ -166,7 +166,7 @@ describe("a member's turn: maintenance (SPEC X21, X24)", () => {
     const member = new ClusterMember()
     request(member, { purpose: 'reboot' })
     const { asking } = member.peer.permit
-    member.fellows({ denies: true })
+    member.others({ denies: true })
     member.reboot()
     member.probe(true)
     member.passes(86_400_000)
@@ -183,7 +183,7 @@ describe("a member's turn: maintenance (SPEC X21, X24)", () => {
     const member = new ClusterMember()
     const faulty = member.upgrade()
     request(member)
-    member.fellows({ version: 2, denies: true })
+    member.others({ version: 2, denies: true })
     member.reboot()
     request(member, null)
     member.release({}, [faulty])
@@ -236,7 +236,7 @@ describe("a member's turn: maintenance (SPEC X21, X24)", () => {
 
   it('X24: a forced turn has no permit, so its record shows the member as down', () => {
     const member = new ClusterMember({ beforeStop: true })
-    member.fellows({ denies: true })
+    member.others({ denies: true })
     request(member, { isForced: true })
     assert.deepEqual([member.pending, turnOf(member)?.basis, member.shown.serving], [[], 'forced', false])
   })

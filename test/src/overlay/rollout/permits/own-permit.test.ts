@@ -68,13 +68,13 @@ describe('a member that is excluded while it holds the permit (SPEC P10)', () =>
       // A server that does not stay ready lets the next work take over the outage.
       member.probe(false)
       member.probe(true)
-      member.fellows({ holds: true, denies: true })
+      member.others({ holds: true, denies: true })
       if (isListedFirst) member.changeRoster()
       exclude(member)
       if (!isListedFirst) member.changeRoster()
       request(member, { id: 'second' })
       assert.deepEqual([stageOf(member), member.holdsPermit], ['recovering', false])
-      member.fellows({})
+      member.others({})
       member.exchange()
       assert.deepEqual([stageOf(member), member.holdsPermit], ['working', true])
       assert.ok(member.peer.permit.asking > old)
@@ -105,7 +105,7 @@ describe('a member that is excluded while it holds the permit (SPEC P10)', () =>
   it('P10: it does not stop a server whose hand-over had begun', () => {
     const member = new ClusterMember({ beforeStop: true, afterAbort: true })
     orderChecked(member)
-    member.fellows({ denies: true })
+    member.others({ denies: true })
     exclude(member)
     member.changeRoster()
     member.answer('hand-over')
@@ -125,12 +125,12 @@ describe('a member that is excluded while it holds the permit (SPEC P10)', () =>
 
   it('P10: the others count it as down until it has released that permit, which earlier releases do only after the work', () => {
     const member = new ClusterMember()
-    member.fellows({ holds: true }, [B])
+    member.others({ holds: true }, [B])
     member.state({ what: 'exclude', group: 'cluster', peer: B, roster: 1 })
     member.changeRoster()
     request(member)
     assert.equal(stageOf(member), 'waiting')
-    member.fellows({}, [B])
+    member.others({}, [B])
     assert.equal(stageOf(member), 'working')
   })
 

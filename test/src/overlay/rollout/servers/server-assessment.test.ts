@@ -25,7 +25,7 @@ describe('the assessment of a version of a server', () => {
   }
 
   it('X26: a kept process needs no permit and no hand-over, and never counts as down', () => {
-    member.fellows({ serving: false, denies: true })
+    member.others({ serving: false, denies: true })
     commit()
     assert.deepEqual([member.shown.serving, member.peer.permit.asking], [true, 0])
     member.answerAll('serve', 'clean')
@@ -43,12 +43,12 @@ describe('the assessment of a version of a server', () => {
     })
 
   it('X26: a member whose host has changed since the first look stops only with the permit', () => {
-    member.fellows({ denies: true })
+    member.others({ denies: true })
     member.release()
     report('copy', KEPT)
     report('warm', {})
     member.assertWaits('permit')
-    member.fellows({})
+    member.others({})
     report('warm', {})
     assert.deepEqual([member.pending, member.holdsPermit], [['drain'], true])
   })
@@ -85,7 +85,7 @@ describe('the assessment of a version of a server', () => {
 
   it('X25: only a retry lets a member follow a version that fails its trial but is ready on another member', () => {
     const { hash } = member.release()
-    member.fellows({ version: 2 }, [B])
+    member.others({ version: 2 }, [B])
     report('copy', FAILED)
     member.answer('abandon')
     member.state({ what: 'retry', target: hash, peer: null })

@@ -82,7 +82,7 @@ describe('overlay/rollout: a server that is killed at a planned stop', () => {
 
   it('X4: a kill on another peer halts this member, even without a guard and a held permit', () => {
     const member = new ClusterMember()
-    member.fellows({ version: 2, failed: [{ version: 2, reason: 'killed' }] }, [B])
+    member.others({ version: 2, failed: [{ version: 2, reason: 'killed' }] }, [B])
     const entry = member.release()
     member.assertWaits('guard', [B])
     member.release({}, [entry])
@@ -92,7 +92,7 @@ describe('overlay/rollout: a server that is killed at a planned stop', () => {
   it('X4: the kill of the last member halts the next version, but keeps no permit', () => {
     const member = new ClusterMember()
     member.release()
-    member.fellows({ version: 2 })
+    member.others({ version: 2 })
     installWithKill(member)
     member.release()
     member.assertWaits('killed')

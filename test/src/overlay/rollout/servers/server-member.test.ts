@@ -16,16 +16,20 @@ describe('overlay/rollout: a server is down until it is ready', () => {
   })
 
   describe('X4: a lapse that lasts', () => {
-    type Fellow = Parameters<ClusterMember['fellows']>[0]
-    const STARTING: Fellow = { serving: false, holds: true, why: { kind: 'ready', peers: [] } }
+    type MemberReport = Parameters<ClusterMember['others']>[0]
+    const STARTING: MemberReport = { serving: false, holds: true, why: { kind: 'ready', peers: [] } }
     const turn = { purpose: 'reboot', stage: 'working', since: Date.UTC(2027, 0) / 1000 } as const
     const disconnect = (member: ClusterMember): void => void member.step({ type: 'disconnected', peer: B })
     const isFaulty = ({ shown }: ClusterMember): boolean => !shown.serving && shown.why === undefined
     const overrun = (member: ClusterMember, more = {}) =>
       member.step({ type: 'readiness', object: OBJECT, version: 1, ready: false, overdue: true, reason: 'no', ...more })
-    const lapse = (other: Fellow, more = {}, before = (_: ClusterMember): unknown => undefined): ClusterMember => {
+    const lapse = (
+      other: MemberReport,
+      more = {},
+      before = (_: ClusterMember): unknown => undefined
+    ): ClusterMember => {
       const member = new ClusterMember({}, 'db.service')
-      member.fellows(other, [B])
+      member.others(other, [B])
       before(member)
       member.step({ type: 'readiness', object: OBJECT, version: 1, ready: false, overdue: false, reason: 'no' })
       member.passes(9_000)
@@ -42,7 +46,7 @@ describe('overlay/rollout: a server is down until it is ready', () => {
       ['serves under its permit', { holds: true }, true],
       ['has a fault under its permit', { serving: false, holds: true, reason: 'it has exited' }, true],
       ['is unready without a permit', { serving: false, why: { kind: 'ready', peers: [] } }, true]
-    ] satisfies [string, Fellow, boolean][])
+    ] satisfies [string, MemberReport, boolean][])
       it(`is ${isFault ? 'a' : 'no'} fault while another member ${what}`, () => {
         const member = lapse(other)
         assert.deepEqual([member.shown.serving, isFaulty(member)], [false, isFault])
@@ -51,7 +55,7 @@ describe('overlay/rollout: a server is down until it is ready', () => {
     for (const [what, other, before] of [
       ['reboot', { turn }, disconnect],
       ['maintenance', { ...STARTING, turn: { ...turn, purpose: 'maintenance' } }, undefined]
-    ] satisfies [string, Fellow, unknown][])
+    ] satisfies [string, MemberReport, unknown][])
       it(`is no fault until the ${what} of another member is overdue`, () => {
         const member = lapse(other, {}, before)
         member.passes(29 * 60_000)
@@ -61,7 +65,7 @@ describe('overlay/rollout: a server is down until it is ready', () => {
       })
 
     it('is a fault if the other member has become unreachable during its upgrade or its backup', () => {
-      for (const other of [STARTING, { turn: { ...turn, purpose: 'backup' } }] satisfies Fellow[])
+      for (const other of [STARTING, { turn: { ...turn, purpose: 'backup' } }] satisfies MemberReport[])
         assert.equal(isFaulty(lapse(other, {}, disconnect)), true)
     })
 
@@ -81,12 +85,12 @@ describe('overlay/rollout: a server is down until it is ready', () => {
     it('becomes a fault 10 seconds after the other member is back, and stays one during the next stop', () => {
       const member = lapse(STARTING)
       member.passes(600_000)
-      member.fellows({}, [B])
+      member.others({}, [B])
       member.passes(9_000)
       assert.equal(isFaulty(member), false)
       member.passes(1_000)
       assert.equal(isFaulty(member), true)
-      member.fellows(STARTING, [B])
+      member.others(STARTING, [B])
       member.passes(1_000)
       overrun(member)
       assert.equal(isFaulty(member), true)
@@ -124,7 +128,7 @@ describe('overlay/rollout: a server is down until it is ready', () => {
 
   it('X4: it does not stop while another member is running but not ready', () => {
     const member = new ClusterMember()
-    member.fellows({ serving: false }, [B])
+    member.others({ serving: false }, [B])
     member.release()
     member.prepare()
     member.assertWaits('permit', [B])
@@ -134,7 +138,7 @@ describe('overlay/rollout: a server is down until it is ready', () => {
     const member = new ClusterMember()
     member.release()
     member.install()
-    member.fellows({ version: 2 })
+    member.others({ version: 2 })
     member.release()
     member.passes(60_000)
     member.assertWaits('ready')
@@ -156,10 +160,10 @@ describe('overlay/rollout: a server is down until it is ready', () => {
   it('X4: it does not take a third version into the cluster', () => {
     const member = new ClusterMember()
     member.upgrade()
-    member.fellows({ version: 2 }, [B])
+    member.others({ version: 2 }, [B])
     member.release()
     member.assertWaits('turn', [C])
-    member.fellows({ version: 2 })
+    member.others({ version: 2 })
     assert.deepEqual(member.pending, ['copy'])
   })
 })
@@ -168,7 +172,7 @@ describe('overlay/rollout: the repair of a server', () => {
   it('X5: it takes a replacing version with the permit but without hooks, once it has not been ready for 10 s', () => {
     const member = new ClusterMember()
     const bad = member.upgrade()
-    member.fellows({ version: 2, ...LAPSED })
+    member.others({ version: 2, ...LAPSED })
     member.probe(false)
     member.release({ leader: true, beforeStop: true }, [bad])
     member.prepare()
@@ -197,7 +201,7 @@ describe('overlay/rollout: the repair of a server', () => {
     const member = new ClusterMember()
     const bad = member.release()
     member.install()
-    member.fellows(LAPSED, [B])
+    member.others(LAPSED, [B])
     member.release({}, [bad])
     member.probe(true)
     member.answer('warm')
@@ -206,7 +210,7 @@ describe('overlay/rollout: the repair of a server', () => {
 
   it('X5: it needs a permit for a version that replaces nothing', () => {
     const member = new ClusterMember()
-    member.fellows({ serving: false })
+    member.others({ serving: false })
     member.probe(false)
     member.release()
     member.prepare()
@@ -237,7 +241,7 @@ describe('overlay/rollout: the leader goes last', () => {
     const member = leading()
     member.assertWaits('leader', [B, C])
     assert.equal(member.peer.permit.asking, 0)
-    member.fellows({ version: 2 })
+    member.others({ version: 2 })
     member.exchange()
     member.answerAll('warm', 'drain')
   })
@@ -252,9 +256,9 @@ describe('overlay/rollout: the leader goes last', () => {
 
   it('X6: it does not wait for a member that is held, or on which the version has failed', () => {
     const member = leading()
-    member.fellows(because('pause'), [B])
+    member.others(because('pause'), [B])
     member.assertWaits('leader', [C])
-    member.fellows({ target: 0 }, [C])
+    member.others({ target: 0 }, [C])
     member.exchange()
     member.answerAll('warm', 'drain')
   })
@@ -267,14 +271,14 @@ describe('overlay/rollout: the leader goes last', () => {
 
   it('X6: of two members that believe they lead, the one with the lower id goes first', () => {
     const member = leading()
-    member.fellows(because('leader'))
+    member.others(because('leader'))
     member.exchange()
     member.answerAll('warm', 'drain')
   })
 
   it('X6: it waits only for a minute for members that may be waiting for it', () => {
     const member = leading()
-    member.fellows(because('canary'))
+    member.others(because('canary'))
     member.assertWaits('leader', [B, C])
     member.passes(60_000)
     member.exchange()
@@ -284,7 +288,7 @@ describe('overlay/rollout: the leader goes last', () => {
   it('X6: it wakes up when that minute ends, even if its "leader" hook hangs', () => {
     const member = leading()
     const endsAt = member.now + 60_000
-    member.fellows(because('canary'))
+    member.others(because('canary'))
     member.passes(1_000)
     assert.deepEqual([member.pending, member.peer.plannedRuns['objects']], [['leader'], endsAt])
   })
@@ -295,11 +299,11 @@ describe('overlay/rollout: the first member', () => {
     it(`X6: it waits for a member that is ${preparing.phase} before its check, but not for ever`, () => {
       for (const isDone of [true, false]) {
         const member = new ClusterMember()
-        member.fellows(structuredClone(preparing) as never, [B])
+        member.others(structuredClone(preparing) as never, [B])
         member.release()
         member.prepare()
         member.assertWaits('turn', [B])
-        if (isDone) member.fellows({}, [B])
+        if (isDone) member.others({}, [B])
         else member.passes(60_000)
         member.exchange()
         assert.deepEqual(member.pending, ['warm'])
@@ -335,7 +339,7 @@ describe('overlay/rollout: beforeStop', () => {
 
   it('X7: the member does not stop if the hand-over has left another member not ready', () => {
     const member = handingOver()
-    member.fellows({ serving: false }, [B])
+    member.others({ serving: false }, [B])
     member.answer('hand-over')
     member.assertWaits('permit', [B])
   })
@@ -345,7 +349,7 @@ describe('overlay/rollout: beforeStop', () => {
     member.release({ leader: true, beforeStop: true })
     member.prepare()
     const [slow] = member.commands.splice(0)
-    member.fellows({ version: 2 })
+    member.others({ version: 2 })
     member.exchange()
     member.answer('warm')
     member.commands.unshift(slow!)

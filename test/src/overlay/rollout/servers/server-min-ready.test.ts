@@ -42,10 +42,10 @@ describe('overlay/rollout: the minimum ready time of a server', () => {
   })
 
   it('X4: the shorter time applies once the version has stayed ready on another member, and not because it merely runs there', () => {
-    const { member } = upgraded((one) => one.fellows({ version: 2, stayedReady: { [OBJECT]: 1 } }, [B]))
+    const { member } = upgraded((one) => one.others({ version: 2, stayedReady: { [OBJECT]: 1 } }, [B]))
     member.probe(true, OTHERS_MS)
     assert.equal(member.holdsPermit, true)
-    member.fellows({ version: 2, stayedReady: { [OBJECT]: 2 } }, [B])
+    member.others({ version: 2, stayedReady: { [OBJECT]: 2 } }, [B])
     assert.equal(member.holdsPermit, false)
   })
 
@@ -66,7 +66,7 @@ describe('overlay/rollout: the minimum ready time of a server', () => {
     })
 
   it('X4: a member that has crashed needs the longer time, and does not shorten the time of the others', () => {
-    const { member } = upgraded((one) => one.fellows({ version: 2, stayedReady: { [OBJECT]: 2 } }, [B]))
+    const { member } = upgraded((one) => one.others({ version: 2, stayedReady: { [OBJECT]: 2 } }, [B]))
     crash(member)
     member.probe(true, OTHERS_MS)
     assert.equal(member.holdsPermit, true)
@@ -99,7 +99,7 @@ describe('overlay/rollout: the minimum ready time of a server', () => {
   })
 
   it('X4: the next version waits for the time to end', () => {
-    const { member } = upgraded((one) => one.fellows({ version: 2 }))
+    const { member } = upgraded((one) => one.others({ version: 2 }))
     member.release()
     member.assertWaits('minReady')
     member.probe(true, FIRST_MS)
@@ -120,14 +120,14 @@ describe('overlay/rollout: the minimum ready time of a server', () => {
 
   it('X4: it does not use that permit while another member is down', () => {
     const { member, entry } = upgraded()
-    member.fellows({ serving: false }, [B])
+    member.others({ serving: false }, [B])
     member.release({}, [entry])
     member.prepare()
     member.assertWaits('permit', [B])
     assert.equal(member.holdsPermit, true)
-    member.fellows({ version: 3, why: { kind: 'minReady', peers: [] } }, [B])
+    member.others({ version: 3, why: { kind: 'minReady', peers: [] } }, [B])
     member.assertWaits('permit', [B])
-    member.fellows({}, [B])
+    member.others({}, [B])
     assert.deepEqual(member.pending, ['warm'])
   })
 
@@ -141,7 +141,7 @@ describe('overlay/rollout: the minimum ready time of a server', () => {
 
   it('X5: a member that loses its quorum within the time is repaired like any other', () => {
     const { member, entry } = upgraded()
-    member.fellows(LAPSED)
+    member.others(LAPSED)
     member.probe(false)
     member.release({}, [entry])
     member.prepare()
@@ -166,7 +166,7 @@ describe('overlay/rollout: the minimum ready time of a server', () => {
 
   it('X4: a member counts as down within its time, even if it holds no permit', () => {
     const member = new ClusterMember()
-    member.fellows({ version: 2, why: { kind: 'minReady', peers: [] } }, [B])
+    member.others({ version: 2, why: { kind: 'minReady', peers: [] } }, [B])
     member.release()
     member.prepare()
     member.assertWaits('permit', [B])

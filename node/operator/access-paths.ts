@@ -3,10 +3,10 @@ import { HTTP_METHOD } from '../../src/http-method.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
 import { findServer } from '../../src/upgrade/server.ts'
 import { pinnedOf } from '../config/http-address.ts'
-import type { Entrance } from './status.ts'
+import type { AccessPath } from './status.ts'
 
 /** @param listeners the values of this peer's `--proxy` and `--gateway` */
-export function entranceOf(peer: Peer, object: string, version: number, listeners: readonly string[]): Entrance {
+export function accessPathOf(peer: Peer, object: string, version: number, listeners: readonly string[]): AccessPath {
   const { schema } = peer.log
   const isOfObject = (className: string): boolean => schema.lineageOf(className) === object
   const upgrade = schema.at(object, version)?.upgrade
