@@ -99,6 +99,8 @@ export interface ObjectState {
   progress: Progress
   /** The hash of the entry that `progress` belongs to. Progress survives a rollback that was not the version's fault. */
   progressOf?: string
+  /** The hash of the current version's entry while its process keeps crashing. A restart of the peer does not make it stable (L4). */
+  crashing?: string | undefined
   /** The last version of a server that has stayed ready for its minimum time without a crash. */
   stayedReady?: number
   /**

@@ -31,7 +31,7 @@ export const NO_VERSIONS: readonly number[] = []
 export class CurrentObject {
   readonly #owner: FutureSosOwner
   readonly #futures: FutureSos
-  #deaths = new RestartBackoff()
+  #deaths: RestartBackoff
   #state = NONE
   /** The past versions that the object's process hosts. */
   #hostedPast = NO_VERSIONS
@@ -39,6 +39,8 @@ export class CurrentObject {
   constructor(owner: FutureSosOwner, futures: FutureSos) {
     this.#owner = owner
     this.#futures = futures
+    const { crashing, current } = owner.state
+    this.#deaths = new RestartBackoff(current !== null && crashing === current.entry)
   }
 
   get service(): Service {
@@ -63,7 +65,11 @@ export class CurrentObject {
   /** Restarts the object if that is due. Returns the time at which it will count as stable. */
   tick(now: number): number {
     if (this.restartAt <= now) this.start()
-    return this.#deaths.tick(this.service === 'serving', now)
+    const steadyAt = this.#deaths.tick(this.service === 'serving', now)
+    const { state } = this.#owner
+    const crashing = this.crashes > 0 ? state.current?.entry : undefined
+    if (crashing !== state.crashing) this.#owner.persistState({ ...state, crashing })
+    return steadyAt
   }
 
   start(): void {

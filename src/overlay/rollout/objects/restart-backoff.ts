@@ -32,6 +32,11 @@ export class RestartBackoff {
   #kills = 0
   #servingSince = 0
 
+  /** @param wasUnstable whether the object was unstable when its peer stopped */
+  constructor(wasUnstable = false) {
+    if (wasUnstable) this.count = UNSTEADY
+  }
+
   served(now: number): void {
     this.#servingSince = now
   }

@@ -139,7 +139,16 @@ describe('constraints cannot be overridden (SPEC S5, S22)', () => {
     assert.equal(crashes(), undefined, 'a kill from outside says nothing of the version')
     dies(false)
     assert.equal(crashes(), 2)
+    const restartPeer = () => {
+      peer.restart()
+      peer.answer('start')
+      peer.passes(5000)
+    }
+    restartPeer()
+    assert.equal(crashes(), 2, 'a restart of the peer does not make it healthy')
     peer.passes(60_001)
+    assert.equal(crashes(), undefined)
+    restartPeer()
     assert.equal(crashes(), undefined)
   })
 
