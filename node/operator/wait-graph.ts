@@ -115,8 +115,12 @@ export class WaitGraph {
   #isOutOfService(peer: PeerStatus): boolean {
     if (peer.missed) return !isAwayAsPlanned(peer, this.#status.at)
     if (Object.entries(peer.objects).some(([name, one]) => isFailing(one) && this.findBlocker(peer, name))) return true
-    const isRepairing = Object.values(peer.objects).some(isSwitching)
-    return !isRepairing && (peer.turn?.hasFailed === true || this.findProblem(peer.peer) !== undefined)
+    if (Object.values(peer.objects).some(isSwitching)) return false
+    // A turn that has failed ends with the repair of the object that did not return from it.
+    const isRepairDue = Object.entries(peer.objects).some(
+      ([name, one]) => isFailing(one) && awaitsRepair(this.#status, peer, name)
+    )
+    return (peer.turn?.hasFailed === true && !isRepairDue) || this.findProblem(peer.peer) !== undefined
   }
 
   #judge(peer: PeerStatus, object: string, record: ObjectRecord): Blocker | 'blocked' | undefined {

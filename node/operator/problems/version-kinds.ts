@@ -13,6 +13,7 @@ import { isHaltedByRehearsal } from '../rehearsal-status.ts'
 import { IF_FAULTY, remedyForKill } from '../remedies.ts'
 import type { Symptom, VersionHealth } from '../status.ts'
 import type { HaltStatus } from '../traffic-status.ts'
+import { isAwayAsPlanned } from '../turns.ts'
 import { leaveVersion, replaceVersion } from '../version-remedies.ts'
 import { derivedKind, type Known } from './kind-definition.ts'
 import type { Problem, Subject } from './problem.ts'
@@ -39,6 +40,21 @@ function withTimeoutAdvice(
   if (setting === undefined) return remedy
   return [
     option('repair', 'if the hook needs more time', step(`ship a version with a higher "${setting}" in its recipe`)),
+    ...remedy.with(0, { ...remedy[0]!, when: remedy[0]!.when ?? 'otherwise' })
+  ]
+}
+
+/** A server that runs may be unready only because its cluster lacks members, and no other version would change that. */
+function withAbsentMembers(remedy: Remedy, { subject }: Pick<Problem, 'subject'>, status: Known): Remedy {
+  const { group = null, conditions } = status.peers.find(({ peer }) => peer === subject.peer) ?? {}
+  if (group === null || (conditions?.[subject.object!] ?? 'stopped') === 'stopped') return remedy
+  const absent = status.peers.filter(
+    (one) => one.group === group && one.missed && !isGone(one) && !isAwayAsPlanned(one, status.at)
+  )
+  if (absent.length === 0) return remedy
+  const steps = absent.map(({ peer }) => step('bring that member back', null, hostOf(status, peer)))
+  return [
+    option('repair', 'since the server may need the members that cannot be reached', ...steps),
     ...remedy.with(0, { ...remedy[0]!, when: remedy[0]!.when ?? 'otherwise' })
   ]
 }
@@ -94,12 +110,10 @@ export const VERSION_KINDS = {
           return `${nameIn(status, first!)} ${some[0]!.detail}${likewise}`
         })
         .join('; '),
-    remedy: (problem, { status, peers }) =>
-      withTimeoutAdvice(
-        chooseRemedy(status, versionIn(problem), peers, !OF_CALLS.has(problem.facts.symptom)),
-        problem,
-        status
-      ),
+    remedy: (problem, { status, peers }) => {
+      const remedy = chooseRemedy(status, versionIn(problem), peers, !OF_CALLS.has(problem.facts.symptom))
+      return withAbsentMembers(withTimeoutAdvice(remedy, problem, status), problem, status)
+    },
     affectsClients: () => true,
     example: {
       subject: { peer: 'PEER', object: 'Cart', version: 2 },

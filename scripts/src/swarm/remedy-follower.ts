@@ -99,8 +99,9 @@ export class RemedyFollower {
 
   /** A step without a command has only words, so the kind of the problem says what the operator does. */
   #workByHand(kind: string, node: number): void {
-    const { hosts, cluster, episode } = this.#site
+    const { hosts, cluster, episode, fleet } = this.#site
     if (kind === 'unreversed') return cluster.reverseDrain(node)
+    if (kind === 'unhealthy' && !fleet.machines[node]!.up) return hosts.start(node)
     if (['unhealthy', 'rolled-back', 'restart-withheld'].includes(kind)) cluster.members[node]!.wrongHooks = []
     if (kind === 'postponed') hosts.startUnit(node)
     else if (kind !== 'unhealthy') hosts.start(node)
