@@ -141,6 +141,7 @@ describe('constraints cannot be overridden (SPEC S5, S22)', () => {
     assert.equal(crashes(), 2)
     const restartPeer = () => {
       peer.restart()
+      peer.answer('clean')
       peer.answer('start')
       peer.passes(5000)
     }
