@@ -27,6 +27,7 @@ import { makeTemporaryDirectory, type TemporaryDirectory } from '../files/tempor
 import { upgradeDirectories } from '../files/upgrade-directories.ts'
 import { encoded } from '../host-protocol/ipc.ts'
 import { formNumberOf } from '../library/forms/form.ts'
+import { forwardingIfCompatible } from '../library/forms/forwarding.ts'
 import { linkedClass } from '../library/forms/linked-class.ts'
 import { RESERVED } from '../library/forms/side-rows.ts'
 import { futureOf, pastOf } from '../library/forms/simulation.ts'
@@ -47,8 +48,7 @@ export interface TestUpgrade {
   /** The future adapter. @default derived from the form, if there is one */
   future?: SimulationClass
   /**
-   * The past adapter. A test cannot see types, so write `'subtype'` if a version changes neither the data nor the signatures.
-   * Its old callers then run the new code, as they do in a fleet.
+   * The past adapter. A test cannot see types, so remove `static servesOldClients` from a class that changes only those.
    * @default derived from the form, if there is one
    */
   past?: SimulationClass | 'subtype'
@@ -122,11 +122,18 @@ interface Lineage {
   state: Readonly<Record<string, Value>>
 }
 
-/** Derives the migration and the adapters from the new class's form, unless they are given explicitly (SPEC V15). */
+/** Derives the migration and the adapters from the new class's form, unless they are given explicitly (SPEC V15, V16). */
 function withForm(given: TestUpgrade, before: ObjectClass): TestUpgrade {
-  const { object } = given
+  const { object, past } = given
+  const forward = (Past: SimulationClass) =>
+    given.transform === undefined ? (forwardingIfCompatible(Past, object, before) as SimulationClass) : Past
+  if (typeof past === 'function' && 'replicaVote' in past.methods) return { ...given, past: forward(past) }
   if (formNumberOf(object) <= formNumberOf(before)) return given
-  const derived = { transform: transformBy([stepTo(object)]), future: futureOf(object), past: pastOf(object, before) }
+  const derived = {
+    transform: transformBy([stepTo(object)]),
+    future: futureOf(object),
+    past: forward(pastOf(object, before))
+  }
   return { ...derived, ...given } as TestUpgrade
 }
 

@@ -20,6 +20,12 @@ export interface ObjectStatics {
    * @default false
    */
   interchangeable?: boolean
+  /**
+   * Lets the clients of the previous version run this class instead of their own, so that a bug fix reaches them. It has no
+   * effect if this version changes the data or a signature.
+   * @default false
+   */
+  servesOldClients?: boolean
   /** Counters for `context.metrics`, by name. @default none */
   metrics?: Record<string, MetricDeclaration>
 }
@@ -128,7 +134,10 @@ export type Declared<Class> = 0 extends 1 & Class
  * The previous version of a class as the base class of the next one, as in `extends (Former as Extendable<typeof Former>)`. The
  * subclass can then leave methods out of `static methods`, which TypeScript does not otherwise allow.
  */
-export type Extendable<Class extends new (...args: any[]) => object> = Omit<Class, 'methods' | 'prototype'> & {
+export type Extendable<Class extends new (...args: any[]) => object> = Omit<
+  Class,
+  'methods' | 'servesOldClients' | 'prototype'
+> & {
   methods: object
   new (...args: ConstructorParameters<Class>): InstanceType<Class>
 }

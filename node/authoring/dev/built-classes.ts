@@ -5,14 +5,21 @@ import { basename, dirname, join, resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import type { ClassDefinition, UpgradeDefinition } from '../../../src/upgrade/define.ts'
 import type { LinkPlan } from '../../host-protocol/host.ts'
-import { findUpgrade, modulesOf, readDeclarations, readDefinition, writeModules } from '../pack/author-modules.ts'
+import {
+  findUpgrade,
+  isModule,
+  modulesOf,
+  readDeclarations,
+  readDefinition,
+  writeModules
+} from '../pack/author-modules.ts'
 import { buildFiles, bundledPath } from '../pack/build.ts'
 import { type BuiltUpgrade, buildUpgrade } from '../pack/built-upgrade.ts'
 import { linkedObjectText, withExactValues } from '../pack/derived.ts'
 import { type ClassInForce, classesInForce } from '../pack/former-code.ts'
 import { readParents } from '../pack/parent-files.ts'
 import { refuseServersInDev } from '../pack/server-checks.ts'
-import { olderLinks, sourcePastText } from './past-links.ts'
+import { olderLinks, replicatedPastText, sourcePastText } from './past-links.ts'
 
 export interface BuiltClass {
   name: string
@@ -48,12 +55,14 @@ type Build = Pick<BuiltUpgrade, 'classes' | 'declared' | 'modules'>
 async function buildAlone({ classes: defined, programs }: UpgradeDefinition, directory: string): Promise<Build> {
   const texts: Record<string, string> = {}
   const classes = defined.map((one) => {
-    const { from, to, object, past } = one
+    const { from, to, object, past, transform, access } = one
     if (programs[object] !== undefined) return one
     texts[object] = withExactValues(object, linkedObjectText(object))
+    if (isModule(past) && past !== object && access?.['replicaVote'] !== undefined)
+      texts[past] = replicatedPastText(object, past)
     if (from === null || (past !== null && past !== 'form')) return one
     const derived = `./${to}.past.js`
-    texts[derived] = sourcePastText(object)
+    texts[derived] = sourcePastText(object, transform === null)
     return { ...one, past: derived }
   })
   const built = await buildFiles(directory, modulesOf(classes), 'copied', programs, { texts })

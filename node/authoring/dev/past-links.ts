@@ -9,13 +9,22 @@ import { buildLog, type Parent, unpackUpgrade } from '../pack/parent-files.ts'
 /**
  * Returns the source of the past adapter that is used when no upgrade files are given. The adapter runs the previous version's
  * class, which it takes from the form. An inherited form is ignored, because it does not describe the previous version.
+ * @param keepsData false if the version has a hand-written migration
  */
-export const sourcePastText = (object: string): string => `import Class from '${object}'
+export const sourcePastText = (object: string, keepsData: boolean): string => `import Class from '${object}'
 import { pastOf } from 'upstart-peer/forms'
+import { forwardingIfCompatible } from 'upstart-peer/forms/linked'
 const hasForm = Object.hasOwn(Class, 'form') && typeof Class.form?.former === 'function'
 // pastOf refuses a class whose callers can use "start" or "stop".
 const isServed = hasForm && !['start', 'stop'].some((name) => Object.hasOwn(Class.form.former.methods ?? {}, name))
-export default isServed ? pastOf(Class) : class { static methods = {} }
+export default isServed ? ${keepsData ? 'forwardingIfCompatible(pastOf(Class), Class, Class.form.former)' : 'pastOf(Class)'} : class { static methods = {} }
+`
+
+/** Returns the source that wraps the past adapter of a replicated class. That adapter extends the previous version's class. */
+export const replicatedPastText = (object: string, past: string): string => `import Class from '${object}'
+import Past from '${past}'
+import { forwardingIfCompatible } from 'upstart-peer/forms/linked'
+export default forwardingIfCompatible(Past, Class, Object.getPrototypeOf(Past))
 `
 
 /**

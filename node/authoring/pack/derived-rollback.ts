@@ -201,11 +201,11 @@ export default ${text}
  */
 function forwardBack(past: string, { upgrade, replaced, built }: ChangedClass, { texts }: Parts): string {
   const { object } = built.classes.find(({ to }) => to === upgrade.to)!
-  const hasEmptyForm =
-    built.former.has(upgrade.from!) && built.declared.get(object)!.statics.form!.prefixes.length === 0
+  const { form, servesOldClients } = built.declared.get(object)!.statics
+  const hasEmptyForm = built.former.has(upgrade.from!) && form!.prefixes.length === 0
   const runsClass = hasEmptyForm || 'replicaVote' in upgrade.interface.methods
   const wasPassed = upgrade.past === 'subtype' || upgrade.past?.module.endsWith(FORWARDING_PAST) === true
-  if (!runsClass || !wasPassed || built.convertedByHand.has(upgrade.to)) return past
+  if (!servesOldClients || !runsClass || !wasPassed || built.convertedByHand.has(upgrade.to)) return past
   const name = `./${upgrade.from}${FORWARDING_PAST}`
   texts[name] = forwardingText(past, listOwnMethods(replaced.upgrade.interface.methods))
   return name

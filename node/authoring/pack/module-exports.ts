@@ -29,6 +29,7 @@ export interface Statics {
   intercepts: unknown
   /** The value of `static interchangeable`. */
   interchangeable?: boolean | 'invalid'
+  servesOldClients?: boolean
   /** Why `static metrics` is invalid, if it is. The child validates the field, because its value may not be serializable. */
   metricsFault?: string | undefined
   /** The methods that the class implements or inherits. */
@@ -221,6 +222,7 @@ export function staticsOf(exported: any): Statics {
     calls,
     intercepts,
     interchangeable: typeof interchangeable === 'boolean' ? interchangeable : 'invalid',
+    servesOldClients: exported.servesOldClients === true,
     metricsFault: metricsFault(metrics),
     implemented,
     code: Object.fromEntries(implemented.map((name) => [name, hashMethod(exported.prototype, name)])),

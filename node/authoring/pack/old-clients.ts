@@ -1,7 +1,8 @@
 /**
  * Decides which code the clients of older versions run after an upgrade (SPEC V16). The past adapter of a form, and that of a
  * replicated class, runs the old class, with its bugs. If a version changes neither the data nor a signature, the adapter
- * forwards its calls to the new class instead. Whatever cannot be shown to be unchanged counts as changed.
+ * forwards its calls to the new class instead. Whatever cannot be shown to be unchanged counts as changed. The class has to ask
+ * for this, because sources that were written for release 0.4.0 may rely on their old clients keeping the old code.
  */
 import { isDeepStrictEqual } from 'node:util'
 import { formatSome } from '../../../src/format.ts'
@@ -52,11 +53,10 @@ function findMethodChange({ old, next, untyped }: ClassChange, method: string): 
 
 /** Returns why the clients of the previous version cannot run the new class, or undefined if they can. */
 export function findObstacle(change: ClassChange): string | undefined {
-  if (change.definition.past === 'form') return "its definition has past: 'form'"
   if (changesData(change)) return 'this version changes the data'
-  return listOwnMethods(change.old.interface.methods)
-    .map((method) => findMethodChange(change, method))
-    .find((one) => one !== undefined)
+  const changed = listOwnMethods(change.old.interface.methods).flatMap((one) => findMethodChange(change, one) ?? [])
+  if (changed.length > 0) return changed[0]
+  return change.next.statics.servesOldClients ? undefined : 'the class does not set "static servesOldClients = true"'
 }
 
 /** Whether a hand-written adapter is the old replicated class itself, as `init` generates it. */

@@ -15,6 +15,7 @@ import {
   modelSources,
   permissionFields,
   type Running,
+  SERVES_OLD_CLIENTS,
   type Sources,
   scheduleField,
   upgradeFile,
@@ -63,10 +64,11 @@ ${formerImports(code)}
 export default class ${name} extends ${FORMER_BASE} {
   /**
    * Describes how the entries of \`context.state\` differ from the previous version's. The adapters, the migration and the rollback
-   * are derived from it. While it is empty and no signature changes, existing clients run this class. See docs/tasks/migrations.md.
+   * are derived from it. See docs/tasks/migrations.md.
    */
   static ${form?.hasForm === true ? 'override ' : ''}form = nextForm(Former, {})
   static override methods = { ...Former.methods } as const
+${SERVES_OLD_CLIENTS}
 }
 `
 

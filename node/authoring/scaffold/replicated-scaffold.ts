@@ -12,6 +12,7 @@ import {
   literal,
   permissionFields,
   type Running,
+  SERVES_OLD_CLIENTS,
   type Sources,
   scheduleField,
   specification,
@@ -104,6 +105,7 @@ export default class ${name} extends ${FORMER_BASE} {
   static override methods = { ...Former.methods }
   /** Keep this at the oldest version that any member may run. A later version can raise it once all members run version ${version}. */
   static override calls = ${literal(calls)}
+${SERVES_OLD_CLIENTS}
 }
 `
 

@@ -282,6 +282,8 @@ export const formerImports = (code: string): string =>
 export const FORMER_BASE = '(Former as Extendable<typeof Former>)'
 export const INHERITS =
   'Inherits every method of the previous version. Override the methods that change, and add, rename or remove methods in `static methods`.'
+export const SERVES_OLD_CLIENTS = `  /** Existing clients run this class, and so get its bug fixes, unless it changes the data or a signature. */
+  static servesOldClients = true`
 /** The clients of earlier versions run the new code, so the check refuses a change of behaviour that is not declared. */
 export const CHANGES_FIELD = `      // List the methods whose behaviour changes on purpose, as in a bug fix:
       // changes: ['METHOD'],`

@@ -19,6 +19,7 @@ export type AnyClass = (new (
   calls?: Record<string, number>
   metrics?: unknown
   form?: unknown
+  servesOldClients?: boolean
 }
 
 /** The key under which a wrapper stores the author's class. Bundles of other releases use this symbol, so it must not change. */

@@ -7,6 +7,7 @@ import ColorSet from '../../../examples/sets/v2/color-set.ts'
 import FutureColorSet from '../../../examples/sets/v2/future-color-set.ts'
 import PastIntSet from '../../../examples/sets/v2/past-int-set.ts'
 import transform from '../../../examples/sets/v2/transform.ts'
+import { nextForm } from '../../../node/library/forms/form.ts'
 import { createTestGroup, runTransform, scheduleContext, type TestGroup } from '../../../node/testing/index.ts'
 import { CallError } from '../../../src/errors.ts'
 import type { ObjectContext } from '../../../src/versions/author-api.ts'
@@ -75,6 +76,28 @@ describe('upstart-peer/testing', () => {
       message: /only 4, 5; write "version: 6"/
     })
     await assert.rejects(createTestGroup({ classes: classes({ version: 4 }) }), RangeError)
+  })
+
+  it('V16: old callers run a bug fix, unless the class keeps them out or changes its data or its methods', async () => {
+    const converting = { '': { from: (value: unknown) => value, to: (value: unknown) => value } }
+    for (const [statics, expected] of [
+      [{}, true],
+      [{ servesOldClients: false }, false],
+      [{ form: nextForm(IntSet, converting) }, false],
+      [{ methods: { contains: 'observer' } }, false]
+    ] as const) {
+      class Fixed extends IntSet {
+        static form = nextForm(IntSet, {})
+        static servesOldClients = true
+        override contains(): boolean {
+          return true
+        }
+      }
+      const upgrades = [{ object: Object.assign(Fixed, statics) as typeof Fixed }]
+      await using own = await createTestGroup({ classes: { IntSet: { object: IntSet, upgrades } } })
+      await own.peers[0]!.upgrade('IntSet')
+      assert.equal(await own.peers[0]!.object('IntSet', 1).contains(1), expected, Object.keys(statics).join())
+    }
   })
 
   it('WouldBlock says how to avoid it', async () => {

@@ -147,11 +147,23 @@ describe('the check without a specification', function () {
       await project.release({ code })
       const report = await project.check({ code: formed(1, '{}') }, '--strict')
       assert.deepEqual([report.ok, report.findings], [true, []])
-      assert.ok(gaps(report).includes('id@2'), gaps(report).join())
+      assert.ok(gaps(report).includes('id@1'))
+      const forwarded = await project.check({ code: formed(1, '{}', 'static servesOldClients = true') }, '--strict')
+      assert.deepEqual([forwarded.ok, forwarded.findings], [true, []])
+      assert.ok(gaps(forwarded).includes('id@2'), gaps(forwarded).join())
     })
   })
 
   describe('wrong upgrades', () => {
+    it('V16: a change of behaviour has to be declared only if the class serves the old clients', async () => {
+      await project.release({ code: LINES })
+      const reversed =
+        'lines(): string[] { return super.lines().toReversed() }\n  add(text: string): void { this.state.put("lines", [...super.lines(), text]) }'
+      assert.deepEqual(kinds(await project.check({ code: formed(1, '{}', reversed) }, '--strict')), [])
+      const code = formed(1, '{}', `static servesOldClients = true\n  ${reversed}`)
+      assert.deepEqual(kinds(await project.check({ code }, '--strict')), ['different response'])
+    })
+
     it('pack refuses a forgotten form by the declared types, and writes no file', async () => {
       await project.release({ code: PARCELS })
       await project.write({ code: formed(1, '{}', IN_GRAMS) })
@@ -166,13 +178,13 @@ describe('the check without a specification', function () {
       const untyped = (code: string) => code.replaceAll(/\): \{ city.*?\| null/g, ')')
       await project.release({ code: untyped(PARCELS) })
       const report = await project.check({ code: formed(1, '{}', untyped(IN_GRAMS)) }, '--strict')
-      assert.deepEqual([report.ok, kinds(report)], [false, ['different response', 'different stored']])
+      assert.deepEqual([report.ok, kinds(report)], [false, ['different stored']])
     })
 
     it('an index that old callers bypass, with and without a migration that builds it', async () => {
       await project.release({ code: PARCELS })
       const code = formed(1, '{}', INDEXED)
-      assert.deepEqual(kinds(await project.check({ code })), ['different response', 'different stored'])
+      assert.deepEqual(kinds(await project.check({ code })), ['different stored'])
       const transform = `export default ({ old, new: next }) => {
         for (const [key, parcel] of old.state.entries({ prefix: 'parcel/' })) {
           next.state.put(key, parcel)

@@ -6,8 +6,11 @@ import { mkdirSync, mkdtempSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { createInterface } from 'node:readline'
+import { firstReplicated, replicatedClasses } from '../../../../node/authoring/scaffold/replicated-scaffold.ts'
+import { upgradeFile } from '../../../../node/authoring/scaffold/scaffold.ts'
 import { removeDirectory } from '../../../harness/removal.ts'
 import { packVersions } from '../../library/forms/packed-versions.ts'
+import { writeSources } from '../pack/sets.ts'
 
 const ROOT = resolve(import.meta.dirname, '../../../..')
 const exampleAt = (version: number) => join(ROOT, `examples/box-office/v${version}`)
@@ -73,6 +76,31 @@ export default defineUpgrade({ version: 2, description: 'next', classes: { BoxOf
       await call(2, 'sell', 'A2', 250, 'box')
       assert.equal(await call(1, 'revenue'), 4)
     })
+  })
+
+  it('V16: the previous version runs a bug fix', async () => {
+    const code = `import { nextForm } from 'upstart-peer/forms'
+import Former from '${exampleAt(1)}/box-office.ts'
+export default class BoxOffice extends Former {
+  static form = nextForm(Former, {})
+  static servesOldClients = true
+  revenue(): number { return 7 }
+}`
+    await withDev([secondVersion('fix', code)], [2, 1], async (call) => assert.equal(await call(1, 'revenue'), 7))
+  })
+
+  it('V16: the previous version of a replicated class runs a bug fix', async () => {
+    const running = { name: 'BoxOffice', code: '../r1/box-office.ts', models: null, ways: [] }
+    const { classes, sources } = replicatedClasses(2, [
+      { ...running, interface: { methods: {}, calls: { BoxOffice: 1 } } }
+    ])
+    await writeSources(join(directory, 'r1'), firstReplicated(['BoxOffice']))
+    const source = await writeSources(join(directory, 'r2'), {
+      ...sources,
+      'upgrade.ts': upgradeFile(2, 'next', classes),
+      'box-office.ts': sources['box-office.ts']!.replace(/^}/m, "  async get(): Promise<string> { return 'fixed' }\n}")
+    })
+    await withDev([source], [2, 1], async (call) => assert.equal(await call(1, 'get', 'a'), 'fixed'))
   })
 
   it('with a subtype, the previous version gets a port too', async () => {

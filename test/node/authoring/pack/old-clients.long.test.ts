@@ -18,12 +18,13 @@ const WRAPPING = "{ 'text/': { from: (text: any) => ({ text }), to: (note: any) 
 const marking = (mark: string): string =>
   `get(name: string): string | null { return '${mark}' + String(super.get(name)) }`
 
-const next = (version: number, members: string, { form = '{}', fields = '', base = version - 1 } = {}): Sources => ({
-  'upgrade.ts': upgradeFile(version, 'next', [`Cart: { object: './cart.ts', ${fields} }`]),
+const next = (version: number, members: string, { form = '{}', serves = true, base = version - 1 } = {}): Sources => ({
+  'upgrade.ts': upgradeFile(version, 'next', [`Cart: { object: './cart.ts' }`]),
   'cart.ts': `import { nextForm } from 'upstart-peer/forms'
 import Former from '../v${base}/cart.ts'
 export default class Cart extends Former {
   static form = nextForm(Former, ${form})
+  ${serves ? 'static servesOldClients = true' : ''}
   ${members}
 }`
 })
@@ -96,7 +97,7 @@ describe('the clients of older versions', function () {
       [next(2, 'get(name: string) { return super.get(name) }'), /types are not known.*'subtype'/],
       [next(2, "static methods = { put: 'mutator', get: 'observer' }"), /has no remove\(\)/],
       [next(2, 'valid(): boolean { return true }'), /changes the data/],
-      [next(2, '', { fields: "past: 'form'" }), /past: 'form'/],
+      [next(2, marking('a'), { serves: false }), /servesOldClients/],
       [next(2, 'get(renamed: string): null | string { return super.get(renamed) }'), /^$/]
     ] as const) {
       assert.match(await pack(sources), why)

@@ -65,9 +65,7 @@ const HERE = import.meta.dirname
 /** Returns the source files of a version, by file name. */
 export function sourcesOf({ version, how, type, again }: Step, lineage: Lineage): Record<string, string> {
   const planned = lineage.plan.find((one) => one.version === type)!
-  // The model expects `valid` to check the callers of the previous version, even if their calls could be forwarded.
-  const derived = planned.refuses && how !== 'first' ? ", past: 'form'" : ''
-  const parts = how === 'by hand' ? ", transform: './transform.ts', future: './future.ts', past: './past.ts'" : derived
+  const parts = how === 'by hand' ? ", transform: './transform.ts', future: './future.ts', past: './past.ts'" : ''
   return {
     'upgrade.ts': `import { defineUpgrade } from 'upstart-peer'
 export default defineUpgrade({ version: ${version}, ${again === undefined ? '' : `again: ${again},`} description: 'rows',
