@@ -35,12 +35,15 @@ export const hasFailed = (status: Known, upgrade: LoggedUpgrade): boolean =>
     (one) => (one.phase === 'idle' || one.phase === 'returning') && findFailure(one, upgrade.version) !== undefined
   )
 
+const hasHalt = ({ halts = [] }: Known, upgrade: LoggedUpgrade): boolean =>
+  halts.some(({ version }) => version === upgrade.version)
+
 /** Whether a version has halted, failed or been aborted. */
 export const isFaulty = (status: Known, upgrade: LoggedUpgrade): boolean =>
   upgrade.aborted ||
   hasFailed(status, upgrade) ||
   listHalting(status, upgrade.version).length > 0 ||
-  (status.halts ?? []).some(({ version }) => version === upgrade.version)
+  hasHalt(status, upgrade)
 
 /** Whether a version is the rollback of a server, and the rules of the undone version keep members from installing it. */
 export function isRefusedRollback(status: Known, { servers = [], replaces, version }: LoggedUpgrade): boolean {
@@ -209,6 +212,18 @@ export function appendRollback(status: Known, upgrade: LoggedUpgrade, name: stri
   return option('roll-back', when, ...stop, append, skip, stepToDeploy(status, upgrade, 'deploy it unchanged'))
 }
 
+/**
+ * A correction needs no rollback, but it takes time to write, and meanwhile the peers that run the release may serve errors. A
+ * fault that a peer has found before its commit has reached no client.
+ */
+function offerRelief(status: Known, release: LoggedUpgrade): Remedy {
+  const { version } = release
+  const isRunning = listRecords(status, release).some((one) => one.version === version)
+  const isContained = hasFailed(status, release) || listHalting(status, version).length > 0
+  if (!isRunning || (isContained && !hasHalt(status, release)) || !mayUndo(status, release)) return []
+  return [option('roll-back', 'if clients cannot wait for that', stepToUndo(status, release))]
+}
+
 /** Returns the ways on from a faulty version: its successor if that is on its way, or else a rollback where that is possible, and a correction. */
 export function leaveVersion(status: Known, version: number, when: string | null): Remedy {
   const faulty = status.log.find((one) => one.version === version)
@@ -220,8 +235,9 @@ export function leaveVersion(status: Known, version: number, when: string | null
     if (isStopped(status, last)) return leaveVersion(status, last.version, when)
     return advise('wait', `wait for version ${last.version}, which replaces it`, upstart`wait ${last.version}`)
   }
-  // In these cases a rollback would only be a detour.
-  const isDirect = isRelease || ((faulty.servers ?? []).length === 0 && isWithdrawable(status, faulty))
+  if (isRelease) return [replaceVersion(status, version, when), ...offerRelief(status, faulty)]
+  // The rollback of a version that no peer has installed would only be a detour.
+  const isDirect = (faulty.servers ?? []).length === 0 && isWithdrawable(status, faulty)
   if (isDirect && isFaulty(status, faulty)) return [replaceVersion(status, version, when)]
   const instead = replaceVersion(status, version, 'to ship a correction')
   if (mayUndo(status, faulty)) return [option('roll-back', when, stepToUndo(status, faulty)), instead]

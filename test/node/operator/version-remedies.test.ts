@@ -34,13 +34,27 @@ describe('the ways on from a faulty version', () => {
 
   it('generate nothing for a release from a service file, unless another service has to be replaced too', () => {
     const release = { fromServiceFile: true as const }
-    assert.deepEqual(listWays(release), ['undo', 'deploy'])
-    assert.deepEqual(listWays({ ...release, aborted: true }), ['deploy'])
+    assert.deepEqual(listWays(release), ['deploy', 'undo'])
+    assert.deepEqual(listWays({ ...release, aborted: true }), ['deploy', 'undo'])
     assert.deepEqual(listWays({ ...release, rollback: false }), ['deploy'])
     assert.deepEqual(listWays(release, release), ['wait 3'])
     assert.deepEqual(listWays({ ...release, aborted: true }, { ...ROLLBACK, aborted: true }), ['deploy'])
     const other = { classes: [{ name: 'Db', object: 'Db', calls: {} }] }
     assert.match(listWays({ ...release, aborted: true }, other).at(-1)!, /^init --running; deploy/)
+  })
+
+  it('offer the rollback of a release only if its fault may reach clients', () => {
+    const { status } = new FakeFleet()
+    status.log.push({ ...status.log[0]!, version: 2, hash: 'h2', rollback: true, fromServiceFile: true })
+    const [peer] = status.peers
+    const listActions = (...records: object[]): string[] => {
+      status.peers = records.map((one) => ({ ...peer!, objects: { IntSet: { ...peer!.objects['IntSet']!, ...one } } }))
+      return leaveVersion(status, 2, null).map(({ action }) => action)
+    }
+    const failed = { version: 1, phase: 'idle', failed: [{ version: 2, reason: 'no such column' }] }
+    assert.deepEqual([listActions({ version: 1 }), listActions(failed, { version: 2 })], [['replace'], ['replace']])
+    status.halts = [{ object: 'IntSet', version: 2 }] as never
+    assert.deepEqual(listActions(failed, { version: 2 }), ['replace', 'roll-back'])
   })
 
   it('generate the replacement of a version with several services, even if that version has replaced a release', () => {

@@ -171,12 +171,16 @@ class Row {
     return { ...sources, 'upgrade.ts': sources['upgrade.ts']!.replace('new: true, ', schedule) }
   }
 
-  /** Checks that the only way on from a faulty release is to correct it and deploy again, and corrects it. */
-  #correctRelease({ fleetProblems = [] }: Status, chosen: RemedyOption): void {
+  /**
+   * Checks that the only way on from a faulty release is to correct it and deploy again, and corrects it. Where a peer runs the
+   * newest release, its rollback may be offered as a relief.
+   */
+  #correctRelease({ fleetProblems = [], peers, head }: Status, chosen: RemedyOption): void {
     if (this.#service !== RELEASE || chosen.action !== 'replace') return
+    const isRunning = peers.some(({ objects }) => objects[RELEASE.name]?.version === head.version)
     const ways = fleetProblems
       .flatMap(({ remedy = [] }) => remedy)
-      .filter(({ action }) => action === 'replace' || action === 'roll-back' || action === 'abort')
+      .filter(({ action }) => action === 'replace' || action === 'abort' || (action === 'roll-back' && !isRunning))
     for (const { steps } of ways)
       assert.deepEqual(
         steps.map(({ command }) => command?.argv),
