@@ -24,6 +24,8 @@ interface Need {
   fix: string
 }
 
+const UPDATE = advise('repair', 'update upstart-peer first', upstart`host update`, ITS_HOST)
+
 const listPresent = ({ peers }: Status): PeerStatus[] => peers.filter((one) => !isGone(one))
 const idsOf = (peers: readonly PeerStatus[]): string[] => peers.map(({ peer }) => peer)
 
@@ -100,11 +102,13 @@ function listStopped(status: Status, object: string): Need[] {
 export function checkRemoval(status: Status, object: string, isForced: boolean): string[] {
   const names = listNames(status, object)
   if (names.length === 0) findObject(status, object)
-  const earlier = listPresent(status).filter(({ obeys }) => obeys?.includes('remove') !== true)
+  const lacking = listPresent(status).filter(({ obeys }) => obeys?.includes('remove') !== true)
+  // A peer of an earlier release does not report what the other peers obey.
+  const earlier = lacking.some(({ self }) => self) ? lacking.filter(({ self }) => self) : lacking
   if (earlier.length > 0) {
     const who = `${namesIn(status, idsOf(earlier))} ${earlier.length === 1 ? 'runs' : 'run'}`
     throw new Refusal('Usage', `${who} a release before 0.5.0, which cannot remove a service`, {
-      fix: advise('repair', 'update upstart-peer first', upstart`host update`, ITS_HOST)
+      fix: UPDATE
     })
   }
   const needs = [...listCallers(status, object), ...listClients(status, object), ...listStopped(status, object)]
@@ -140,16 +144,19 @@ export function readRemoval(status: Status, object: string): Reading & { pending
   const present = listPresent(status)
   const removal = status.directives?.findLast((one) => one.object === object)
   const pending = removal === undefined ? idsOf(present) : [...removal.pending, ...removal.cannotObey]
-  const absent = idsOf(present.filter(({ peer, missed }) => missed && pending.includes(peer)))
-  const awaited = pending.filter((peer) => !absent.includes(peer))
+  const unable = removal?.cannotObey ?? []
+  const absent = idsOf(present.filter(({ peer, missed }) => missed && pending.includes(peer) && !unable.includes(peer)))
+  const awaited = pending.filter((peer) => !absent.includes(peer) && !unable.includes(peer))
   const done = present.length - pending.length
   const parts = [
     `${object} has ended on ${done} of ${formatCount(present.length, 'peer')}`,
     ...(awaited.length === 0 ? [] : [`it has yet to end on ${namesIn(status, awaited)}`]),
-    ...(absent.length === 0 ? [] : [`${namesIn(status, absent)} cannot be reached, and will end it on returning`])
+    ...(absent.length === 0 ? [] : [`${namesIn(status, absent)} cannot be reached, and will end it on returning`]),
+    ...(unable.length === 0 ? [] : [`it cannot end on ${namesIn(status, unable)} without release 0.5.0`])
   ]
+  const outcome = unable.length === 0 ? 'done' : 'waits for you'
   return {
-    outcome: awaited.length === 0 ? 'done' : undefined,
+    outcome: awaited.length === 0 ? outcome : undefined,
     text: parts.join('; '),
     done,
     of: present.length,
@@ -182,7 +189,9 @@ export async function remove(
   const remedy =
     outcome === 'done'
       ? advise('repair', 'its data stays until you delete it on each host', upstart`discard ${object} --data DIR`)
-      : advise('wait', 'the removal goes on; to wait for it again, run', upstart`remove ${object}`)
+      : outcome === 'waits for you'
+        ? UPDATE
+        : advise('wait', 'the removal goes on; to wait for it again, run', upstart`remove ${object}`)
   return {
     json: { ...json, outcome, pending, remedy },
     next: [formatRemedy(remedy)],

@@ -230,11 +230,12 @@ export const forgetCommand = defineStatement<StatementOptions & { force?: boolea
 export const removeCommand = defineStatement<RemoveOptions>({
   name: 'remove',
   summary: 'end a service on all peers',
-  description: 'end a service permanently on all peers; its data and its name stay. Exit codes: 0 done, 6 time is over',
+  description:
+    'end a service permanently on all peers; its data and its name stay. Exit codes: 0 done, 5 a peer needs an update, 6 time is over',
   examples: { 'remove Cart --sign operator': 'end Cart; this is refused while another service or a client uses it' },
   answer: {
     object: 'the service',
-    'outcome?': '`done` or `time is over`',
+    'outcome?': '`done`, `waits for you` or `time is over`',
     'pending?': 'the peers that have yet to end the service'
   },
   options: (command) =>

@@ -60,8 +60,9 @@ function newestLines(status: Status): string[] {
 function removedLines(status: Status): string[] {
   const removals = (status.directives ?? []).filter(({ object }) => object !== undefined)
   const names = [...Map.groupBy(removals, ({ object }) => object!)].map(([object, some]) => {
-    const { pending } = some.at(-1)!
-    return pending.length === 0 ? object : `${object} (not yet on ${namesIn(status, pending)})`
+    const { pending, cannotObey } = some.at(-1)!
+    const others = [...pending, ...cannotObey]
+    return others.length === 0 ? object : `${object} (not yet on ${namesIn(status, others)})`
   })
   return names.length === 0 ? [] : [`removed: ${names.join(', ')}`]
 }

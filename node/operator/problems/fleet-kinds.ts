@@ -105,8 +105,10 @@ export const FLEET_KINDS = {
           }))
         ),
     groupBy: ({ subject }) => subject.name!,
-    text: ({ facts }, { status, peers }) =>
-      `${namesIn(status, peers)} cannot obey ${describeDirective(facts)}, which needs a later release of upstart-peer`,
+    text: ({ facts }, { status, peers }) => {
+      const effect = facts.object === undefined ? '' : `, so ${facts.object} may be running there`
+      return `${namesIn(status, peers)} cannot obey ${describeDirective(facts)} without a later release of upstart-peer${effect}`
+    },
     remedy: () => advise('repair', 'update upstart-peer', upstart`host update`, ITS_HOST),
     example: {
       subject: { peer: 'PEER', name: 'remove Cart' },

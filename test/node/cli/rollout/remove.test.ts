@@ -4,6 +4,7 @@ import { createPublicKey } from 'node:crypto'
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { checkRemoval, readRemoval } from '../../../../node/cli/rollout/remove.ts'
 import type { AnnexFields } from '../../../../src/overlay/protocol/annex.ts'
 import { MAX_DIRECTIVES } from '../../../../src/statements/statement.ts'
 import { privateKeyFromSeed } from '../../../../src/trust/keys.ts'
@@ -89,6 +90,13 @@ describe('upstart remove', function () {
     assert.equal(core.peer.objects.size, 0)
   })
 
+  it('blames only the queried peer if that peer runs an earlier release, and so reports nothing about the others', () => {
+    hear(UPDATED)
+    const status = core.status()
+    const peers = status.peers.map(({ obeys: _, ...one }) => one)
+    assert.throws(() => checkRemoval({ ...status, peers }, 'IntSet', false), { message: /^\S+ runs a release before/ })
+  })
+
   it('refuses while another service calls it, until that service has stopped calling or is removed', async () => {
     addService('Caller', { IntSet: 1 })
     addService('Other', { IntSet: 1 })
@@ -144,7 +152,12 @@ describe('upstart remove', function () {
     await upstart('remove IntSet')
     const other = hear(EARLIER)
     assert.deepEqual([listProblems(), core.status().concerns![0]!.peers], [['cannot-obey'], [other]])
-    assert.match(await upstart('status', 0), /cannot obey the removal of IntSet.*upstart host update/)
+    assert.match(
+      await upstart('status', 0),
+      /cannot obey the removal of IntSet.*may be running there.*upstart host update/
+    )
+    assert.match(await upstart('status'), /removed: IntSet \(not yet on /)
+    assert.equal(readRemoval(core.status(), 'IntSet').outcome, 'waits for you')
     await writeFile(at('later.json'), signLater(1))
     assert.match(await upstart('inject later.json'), /does not know the kind "later"/)
     assert.deepEqual(core.status().directives![0]!.cannotObey.toSorted(), [core.peer.id, other].sort())
