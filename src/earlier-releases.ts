@@ -40,7 +40,6 @@ const PATTERNS = {
   noSuchVersion: new RegExp(PHRASES.noSuchVersion),
   adoptionFailed: new RegExp(PHRASES.adoptionFailed),
   notAllowed: new RegExp(PHRASES.notAllowed),
-  alreadyKnown: new RegExp(PHRASES.alreadyKnown),
   // A bundle that release 779d497 packed prints this text as its last line when its program is killed, and then exits with code
   // 1.
   programKiller: /(?<=^the program of the object ended: .*? was killed by )(?:SIGKILL|SIGTERM)\b/,

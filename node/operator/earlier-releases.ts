@@ -5,7 +5,7 @@ import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
 import { advise, type Remedy } from '../../src/remedy.ts'
 import { readReasonFacts, withoutDeadline } from '../../src/schedule/earlier-releases.ts'
 import type { ReasonFacts } from '../../src/schedule/verdict.ts'
-import type { Concern } from './status.ts'
+import type { Concern, RolloutStep } from './status.ts'
 
 /** Reads a wait from the sentence of a peer that publishes no facts. The oldest releases give no kind for a missing `--allow` (SPEC H11). */
 export function readEarlierWait({ why, reason }: ObjectRecord): ReasonFacts & { kind?: string } {
@@ -29,6 +29,13 @@ export const readTimeoutSetting = (reason = ''): string | undefined => findPhras
 
 /** Returns the version whose bundle a peer is fetching, from its reason. */
 export const readFetchedVersion = (reason: string): number => Number(findPhrase(reason, 'fetchedVersion'))
+
+/** Releases up to 0.4.0 report a step only as one text. */
+export function partsOf({ text, title, constraints = [] }: RolloutStep): { title: string; constraints: string[] } {
+  if (title !== undefined) return { title, constraints }
+  const [first = '', ...others] = text.split('; ')
+  return { title: first, constraints: others }
+}
 
 /** Releases up to 0.3.0 report a fix only as a sentence. */
 export const remedyOf = ({ fix, remedy }: { fix: string; remedy?: Remedy | undefined }): Remedy =>

@@ -57,7 +57,7 @@ const SERVER_PHASES: typeof PHASES = {
   activating: 'installing and starting the new version'
 }
 
-/** The kinds of waits that need no details. For any other kind, including those of later releases, the peer's reason is shortened. */
+/** The kinds of waits that need no details. For any other kind, including those of later releases, the peer's reason is shown. */
 const WAITS: ReadonlyMap<string, string> = new Map<WaitKind, string>([
   ['after', 'waiting for its scheduled time'],
   ['at', 'waiting for its scheduled time'],
@@ -65,6 +65,12 @@ const WAITS: ReadonlyMap<string, string> = new Map<WaitKind, string>([
   ['random', 'waiting for its scheduled time'],
   ['window', 'waiting for its maintenance window'],
   ['quiet', 'waiting for its traffic to drop'],
+  ['lock', 'waiting for a program on its host to release a lock'],
+  ['afterClass', 'waiting for another service to upgrade'],
+  ['signalled', 'waiting for more peers to be ready'],
+  ['any', 'waiting for a condition of its schedule'],
+  ['not', 'waiting for a condition of its schedule'],
+  ['notWhile', 'waiting for a condition of its schedule'],
   ['manual', 'waiting for approval'],
   ['pause', 'paused by an operator'],
   ['label', 'waiting for a label that no peer has'],
@@ -193,7 +199,8 @@ export class Activities {
       return { text: this.#describeCohortWait(object, record, until), until }
     if (kind === 'otherRehearsal') return { text: `waiting for the rehearsal on ${this.#names(peers)}` }
     if (kind === 'permit') return { text: this.#describePermitWait(peer, peers) }
-    return { text: WAITS.get(kind) ?? shorten(reason), until }
+    // The reason of a timed wait repeats the time, which the countdown already shows.
+    return { text: WAITS.get(kind) ?? (until === undefined ? reason : 'waiting'), until }
   }
 
   #isHalted(object: string, version: number): boolean {
@@ -227,7 +234,3 @@ export class Activities {
 }
 
 export const compareNames = (a: string, b: string): number => a.localeCompare(b, 'en', { numeric: true })
-
-/** Keeps the first clause of a reason, and drops its timestamps. The text then stays the same while the peer waits. */
-const shorten = (reason: string): string =>
-  reason.split('; ')[0]!.replace(/,? (?:until|at) \d{4}-\d\d-\d\dT[\d:]+Z(?: \(in \w+\))?(?: at the latest)?/g, '')

@@ -9,7 +9,7 @@ import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
 import { exactDuration, formatTime } from '../../src/schedule/duration.ts'
 import type { Candidate } from '../../src/schedule/peer-sample.ts'
 import { MILLION } from '../../src/schedule/schedule.ts'
-import { type Cohort, type ScheduleStep, stepsOf } from '../../src/schedule/schedule-steps.ts'
+import { type Cohort, formatStep, type ScheduleStep, stepsOf } from '../../src/schedule/schedule-steps.ts'
 import { isGone, isSwitching, type ObjectWait, waitOf } from './peer-status.ts'
 import type { RolloutStep, RolloutSteps, Status } from './status.ts'
 
@@ -30,6 +30,8 @@ interface Stage extends ScheduleStep {
   members: readonly Candidate[]
   minimumCalls: number
 }
+
+type Described = Pick<ScheduleStep, 'text' | 'constraints'> & Pick<RolloutStep, 'peers'>
 
 /** The kinds of waits that begin only after all conditions of the schedule are met. */
 const AFTER_CONDITIONS: ReadonlySet<string> = new Set([
@@ -121,7 +123,9 @@ function place(stages: readonly Stage[], reports: Reports, all: { known: number;
   )
   let isReached = false
   /** The first step that is not done is the current one. */
-  const placed = (step: Pick<RolloutStep, 'text' | 'peers'>, wait: Reported, isDone: boolean): RolloutStep => {
+  const placed = (given: Described, wait: Reported, isDone: boolean): RolloutStep => {
+    const { text: title, constraints = [], peers } = given
+    const step = { text: formatStep(given), title, constraints, peers }
     if (isReached || isDone) return { ...step, state: isReached ? 'next' : 'done', reason: '', dueAt: null }
     isReached = true
     const { reason, until, endedBy } = wait
@@ -135,7 +139,7 @@ function place(stages: readonly Stage[], reports: Reports, all: { known: number;
     if (kind === 'rest') {
       const run = [...covered].filter((peer) => (records.get(peer)?.version ?? 0) >= version).length
       const peers = { known: all.known - covered.size, run: Math.max(0, all.run - run) }
-      return isLast ? [] : [placed({ text, peers }, rest, false)]
+      return isLast ? [] : [placed({ ...stage, peers }, rest, false)]
     }
     // A pause hides what else the peers are waiting for.
     const isPaused = !reasons.has(kind) && reasons.has('pause')

@@ -489,7 +489,12 @@ export interface Unobserved {
 
 /** One step of a schedule: upgrading a set of peers, their soak time, or another condition. */
 export interface RolloutStep {
+  /** The title and the constraints together. */
   text: string
+  /** The peers or the condition of the step. Releases up to 0.4.0 omit this field. */
+  title?: string
+  /** The limits that apply while its peers upgrade. Releases up to 0.4.0 omit this field. */
+  constraints?: string[]
   /** `halted` means that the roll-out will not continue by itself. */
   state: 'done' | 'now' | 'halted' | 'next'
   /** The number of known peers in this step and how many of them run the version, or null if the step does not upgrade peers. */

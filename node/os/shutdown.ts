@@ -12,6 +12,8 @@ const STAYS_UP = ['initializing', 'starting', 'running', 'degraded', 'maintenanc
 
 export interface Shutdown {
   readonly state: 'scheduled' | 'begun' | 'unknown'
+  /** For a scheduled shutdown, its time in Unix milliseconds, if that is known. */
+  readonly atMs?: number
   /** A sentence that says what was observed. */
   readonly text: string
 }
@@ -41,6 +43,10 @@ function readSchedule({ root }: QueriedSystem): Shutdown | undefined {
   if (text === undefined || /^MODE=dry-/m.test(text)) return undefined
   const kind = /^MODE=(reboot|kexec)$/m.test(text) ? 'reboot' : 'shutdown'
   const at = new Date(Number(/^USEC=(\d+)$/m.exec(text)?.[1]) / 1000)
-  const time = Number.isNaN(at.getTime()) ? '' : ` for ${at.toISOString().slice(0, 19)}Z`
-  return { state: 'scheduled', text: `a ${kind} is scheduled${time}` }
+  if (Number.isNaN(at.getTime())) return { state: 'scheduled', text: `a ${kind} is scheduled` }
+  return {
+    state: 'scheduled',
+    atMs: at.getTime(),
+    text: `a ${kind} is scheduled for ${at.toISOString().slice(0, 19)}Z`
+  }
 }

@@ -20,6 +20,8 @@ export interface ScheduleStep {
   /** The kind of the condition, as it appears in the records of waiting peers. `rest` stands for all peers that no earlier step covers. */
   kind: Condition['kind'] | 'rest'
   text: string
+  /** Describes the constraints, which only the step `rest` has. */
+  constraints?: string[]
   /** The peers that upgrade in this step, which the next step waits for. It is null if the step is not a set of peers. */
   cohort: Cohort | null
   /** How long those peers must run the version before the next step. */
@@ -44,10 +46,12 @@ const atMost = (fitting: readonly Candidate[]): readonly Candidate[] => fitting.
 export function stepsOf({ when, constraints }: Schedule, classes: readonly string[]): ScheduleStep[] {
   const steps = stepsIn(when, classes)
   const isFirst = steps.every(({ cohort }) => cohort === null)
-  const always = constraints.map(constraintText)
-  const text = [isFirst ? 'all peers' : 'all other peers', ...always].join('; ')
-  return [...steps, { kind: 'rest', text, cohort: null, soakMs: 0 }]
+  const text = isFirst ? 'all peers' : 'all other peers'
+  return [...steps, { kind: 'rest', text, constraints: constraints.map(constraintText), cohort: null, soakMs: 0 }]
 }
+
+export const formatStep = ({ text, constraints = [] }: Pick<ScheduleStep, 'text' | 'constraints'>): string =>
+  [text, ...constraints].join('; ')
 
 function stepsIn(condition: Condition, classes: readonly string[]): ScheduleStep[] {
   const { kind } = condition

@@ -6,7 +6,7 @@
 import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { formatSome } from '../../../src/format.ts'
-import { stepsOf } from '../../../src/schedule/schedule-steps.ts'
+import { formatStep, stepsOf } from '../../../src/schedule/schedule-steps.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import { installingModule } from '../../../src/upgrade/application.ts'
 import type { ClassUpgrade, Manifest } from '../../../src/upgrade/manifest.ts'
@@ -115,7 +115,7 @@ class ServicePlanner {
       class: upgrade.to,
       kind: server !== undefined ? 'server' : isProgram(upgrade) ? 'program' : 'class',
       members,
-      order: steps.map(({ text }) => namer(this.#input.status.peers)(text)),
+      order: steps.map((step) => namer(this.#input.status.peers)(formatStep(step))),
       rehearsal,
       rollback: hasRollback && upgrade.from !== null && !isNowhere ? limit : 'no',
       noRollbackOn,

@@ -3,7 +3,6 @@
  * downloads an upgrade file.
  */
 
-import { findPhrase } from '../../../src/earlier-releases.ts'
 import { attempt, Refusal, toRefusal } from '../../../src/errors.ts'
 import { renewRoot } from '../../../src/overlay/protocol/alarms.ts'
 import { advise, upstart } from '../../../src/remedy.ts'
@@ -167,8 +166,10 @@ async function injectDocument(connect: Connect, path: string, options: InjectOpt
       const { checkRemoval } = await import('./remove.ts')
       checkRemoval(status, content.object, options.force === true)
     }
+    const known = await connection.signed().catch(toRefusal)
     const answer = await connection[INJECTORS[kind]](bytes)
-    const already = findPhrase(answer, 'alreadyKnown') ? { already: true } : {}
+    const wasKnown = !(known instanceof Refusal) && known.some((one) => one.hash === hash)
+    const already = wasKnown ? { already: true } : {}
     const finished = status instanceof Refusal ? undefined : findFinished(content, status)
     const sent = {
       json: { kind, what: content.what, hash, answer, ...already },

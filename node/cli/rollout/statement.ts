@@ -149,12 +149,6 @@ export function defineStatement<Options extends StatementOptions>(definition: St
  */
 export const sequenceAt = (now: number): number => now * 1000 + randomInt(1000)
 
-/**
- * A peer's response starts with the statement's kind and hash. This replaces them with the word "it", because the output shows
- * both elsewhere.
- */
-const withoutHash = (answer: string): string => answer.replace(/^[a-z]+ [0-9a-f]{12} /, 'it ')
-
 /** Clock differences below this threshold are ignored. */
 const SAME_TIME_MS = 60_000
 
@@ -311,7 +305,7 @@ export async function makeStatement(
     await checkSignatures(trust, signed)
     const answer = await connection![INJECTORS[signed.kind]](bytes)
     const what = describeBody(body, said, await ask())
-    const parts = [withoutHash(answer), ...remarks.consequences, `statement ${shortHash(hash)}`]
+    const parts = ['it is accepted and being distributed', ...remarks.consequences, `statement ${shortHash(hash)}`]
     const text = remarks.description ?? `${what}: ${parts.join('; ')}`
     return await warn(remarks.addTo({ json: { ...json, injected: true, answer }, text }))
   }

@@ -1,4 +1,5 @@
 /** Formats the roll-out sections of `upstart status`: the steps of each schedule, and the traffic per version. */
+import { partsOf } from '../../operator/earlier-releases.ts'
 import { byUrgency, describeDue, formatFigures, formatTraffic, trafficOf } from '../../operator/service-summary.ts'
 import type { RolloutSteps, Status } from '../../operator/status.ts'
 import { wrappedTable } from '../../os/text-layout.ts'
@@ -14,7 +15,7 @@ function stepsText(
     const run = peers === null ? '' : ` (${peers.run} of ${peers.known} run it)`
     // The problems and the rows of the peers already say why a step waits.
     const detail = describeDue(step, Date.parse(status.at)) ?? (verbose ? reason : '')
-    return [`  ${state}`, `${verbose ? text : text.split('; ')[0]}${run}${detail === '' ? '' : `: ${detail}`}`]
+    return [`  ${state}`, `${verbose ? text : partsOf(step).title}${run}${detail === '' ? '' : `: ${detail}`}`]
   })
   return `${className}: steps to version ${version}\n${wrappedTable(rows, columns)}`
 }

@@ -1,6 +1,7 @@
 /** Turns a status into the lines that `wait` shows before the outcome: what each peer is doing, and other problems. */
 
 import { formatDuration } from '../../../src/schedule/duration.ts'
+import { partsOf } from '../../operator/earlier-releases.ts'
 import { Activities, compareNames, figureOf } from '../../operator/rollout-activity.ts'
 import type { Concern, LoggedUpgrade, Status } from '../../operator/status.ts'
 import { listHosted } from '../../operator/version-obstacles.ts'
@@ -41,9 +42,7 @@ export function describeStage(status: Status, { version, classes }: LoggedUpgrad
       .map((one) => one.leftMs ?? 0)
   )
   return [
-    ...(step === undefined || steps.length === 1
-      ? []
-      : [`step ${at + 1} of ${steps.length}, ${step.text.split('; ')[0]}`]),
+    ...(step === undefined || steps.length === 1 ? [] : [`step ${at + 1} of ${steps.length}, ${partsOf(step).title}`]),
     ...(leftMs >= 1000 ? [`about ${formatDuration(leftMs)} left`] : [])
   ]
 }

@@ -2,6 +2,7 @@
  * The steps of the running schedule: which are done, which is current, and when the next one is due. The reason for a halt is in
  * the headline, and the reasons for waits are in the table of peers.
  */
+import { partsOf } from '../../operator/earlier-releases.ts'
 import { describeDue } from '../../operator/service-summary.ts'
 import type { Status } from '../../operator/status.ts'
 import { Card, sentence } from './parts.tsx'
@@ -22,7 +23,7 @@ export function Steps({ status, object, now }: { status: Status; object: string;
       <ol class="steps">
         {steps.map((step, at) => {
           const { state, peers } = step
-          const [title = '', ...constraints] = step.text.split('; ')
+          const { title, constraints } = partsOf(step)
           const due = describeDue(step, now)
           return (
             <li key={at} class={state} aria-current={state === 'now' || state === 'halted' ? 'step' : undefined}>

@@ -57,9 +57,10 @@ describe('what a peer is doing during a roll-out', () => {
     ])
   })
 
-  it('a wait of an unknown kind keeps the first clause of its reason, without times', () => {
+  it('a wait of an unknown kind shows its reason, or else its countdown', () => {
     const reason = 'waits for the tide, until 2030-01-01T12:00:30Z (in 30s); it is high'
-    assert.equal(shown(statusOf(UPGRADED, waits('tide', reason)))[1], 'waiting | waits for the tide | 30s left')
+    assert.equal(shown(statusOf(UPGRADED, waits('tide', reason)))[1], 'waiting | waiting | 30s left')
+    assert.equal(shown(statusOf(UPGRADED, waits('tide', 'waits for the tide')))[1], 'waiting | waits for the tide')
   })
 
   it('names a fault without its cause', () => {

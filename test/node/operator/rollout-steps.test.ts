@@ -20,10 +20,10 @@ import {
 } from '../../../src/schedule/dsl.ts'
 import type { Candidate, VersionState } from '../../../src/schedule/peer-sample.ts'
 import type { Filter, Schedule } from '../../../src/schedule/schedule.ts'
-import { stepsOf } from '../../../src/schedule/schedule-steps.ts'
+import { formatStep, stepsOf } from '../../../src/schedule/schedule-steps.ts'
 
 const textsOf = (when: Schedule['when'], constraints: Schedule['constraints'] = []): string[] =>
-  stepsOf({ when, constraints }, ['Cart', 'Shop']).map(({ text }) => text)
+  stepsOf({ when, constraints }, ['Cart', 'Shop']).map(formatStep)
 
 interface Seen {
   /** The states of the peers that match a cohort, in the order in which they are chosen. */

@@ -570,12 +570,15 @@ describe('status and explain', () => {
     const answer = async (...args: string[]) => (await upstart(...args, '--sign', join(directory, 'key'))).out
     assert.match(
       await answer('approve', '2'),
-      /^upgrade 2 is approved: accepted; 1 peer is waiting for this approval, and starts when /
+      /^upgrade 2 is approved: it is accepted and being distributed; 1 peer is waiting for this approval, and starts when /
     )
-    assert.match(await answer('abort', '2'), /^upgrade 2 is aborted: accepted; 2 peers stay at an earlier version; st/)
+    assert.match(
+      await answer('abort', '2'),
+      /^upgrade 2 is aborted: it is accepted and being distributed; 2 peers stay at an earlier version; st/
+    )
     assert.match(
       await answer('retry', '2'),
-      /: accepted; 1 peer tries version 2 again when .*; statement [0-9a-f]{16}\n/
+      /: it is accepted and being distributed; 1 peer tries version 2 again when .*; statement [0-9a-f]{16}\n/
     )
     second().version = 2
     assert.match(await answer('abort', '2'), /; 1 peer runs it and keeps it, 1 peer stays at an earlier version; /)
