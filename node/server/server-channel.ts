@@ -10,7 +10,7 @@ import { MAX_ERROR_LENGTH } from '../host-protocol/ipc.ts'
 import type { Log } from '../host-protocol/log-throttle.ts'
 import { EXIT_CAUSES, hasRun } from '../os/exit.ts'
 import { familyOf, readProcessFile } from '../os/processes.ts'
-import type { HookExit, HookResult } from '../runtime/server/hook.ts'
+import type { HookExit, HookFacts, HookResult } from '../runtime/server/hook.ts'
 import type { ServerFacts } from '../runtime/server/server-facts.ts'
 import type { StagedFiles } from '../runtime/server/server-files.ts'
 import type { NextStart, ServerPlan, StartVariables } from '../runtime/server/server-runtime.ts'
@@ -199,9 +199,9 @@ export class ServerChannel implements ServerRunner {
   }
 
   /** @param running the variables of the running server, for a hook of the next version that talks to that server */
-  async run(name: HookName, running?: StartVariables): Promise<HookExit & HookResult> {
+  async run(name: HookName, running?: StartVariables, facts: HookFacts = {}): Promise<HookExit & HookResult> {
     const late = () => new Error(`the process that runs the "${name}" hook is not responding`)
-    const request = this.hosted.conversation.request('run', name, running ?? null)
+    const request = this.hosted.conversation.request('run', name, running ?? null, facts)
     const exit = resultSchema.parse(await within(request, this.facts.hookMs[name] + MARGIN_MS, late))
     return { ...exit, hasRun: hasRun(exit.cause) }
   }

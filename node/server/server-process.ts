@@ -11,7 +11,7 @@ import type { HookName } from '../../src/upgrade/server-recipe.ts'
 import { shortened } from '../../src/waiting-times.ts'
 import { NotStarted, type ObjectProcess, type Started, type Stopped } from '../host-protocol/host.ts'
 import { isHostFault } from '../os/exit.ts'
-import type { HookResult } from '../runtime/server/hook.ts'
+import type { HookFacts, HookResult } from '../runtime/server/hook.ts'
 import type { ServerFacts } from '../runtime/server/server-facts.ts'
 import type { StagedFiles } from '../runtime/server/server-files.ts'
 import type { StartVariables } from '../runtime/server/server-runtime.ts'
@@ -309,9 +309,9 @@ export class ServerProcess implements ObjectProcess {
   }
 
   /** Runs a hook of this version against the running server. */
-  runHook(name: HookName): Promise<HookOutcome> {
+  runHook(name: HookName, facts?: HookFacts): Promise<HookOutcome> {
     if (this.#switchFailure !== undefined) return Promise.reject(new Error(this.#switchFailure))
-    return runWithLimit(this.#channel, name)
+    return runWithLimit(this.#channel, name, undefined, facts)
   }
 
   reload(): Promise<void> {

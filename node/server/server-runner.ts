@@ -5,7 +5,7 @@
 
 import type { Crash } from '../../src/errors.ts'
 import type { HookName } from '../../src/upgrade/server-recipe.ts'
-import type { HookExit, HookResult } from '../runtime/server/hook.ts'
+import type { HookExit, HookFacts, HookResult } from '../runtime/server/hook.ts'
 import type { ServerFacts } from '../runtime/server/server-facts.ts'
 import type { StagedFiles } from '../runtime/server/server-files.ts'
 import type { NextStart, StartVariables } from '../runtime/server/server-runtime.ts'
@@ -41,7 +41,7 @@ export interface ServerRunner {
   /** Returns the id under which the host knows the server's main process, or undefined if that process is gone. */
   findPid(): Promise<number | undefined>
   /** @param running the variables of the running server, for a hook of the next version that talks to that server */
-  run(name: HookName, running?: StartVariables): Promise<HookExit & HookResult>
+  run(name: HookName, running?: StartVariables, facts?: HookFacts): Promise<HookExit & HookResult>
   reload(): Promise<void>
   readContents(): Promise<ServerContents>
   /** Whether a server is running that hooks could be tried against, even if this runner has not launched it. */
@@ -73,7 +73,8 @@ export type HookOutcome = HookExit & HookResult & Pick<ServerFacts, 'drainMs'>
 export async function runWithLimit(
   runner: ServerRunner,
   name: HookName,
-  running?: StartVariables
+  running?: StartVariables,
+  facts?: HookFacts
 ): Promise<HookOutcome> {
-  return { ...(await runner.run(name, running)), drainMs: runner.facts.drainMs }
+  return { ...(await runner.run(name, running, facts)), drainMs: runner.facts.drainMs }
 }

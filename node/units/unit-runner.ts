@@ -15,7 +15,7 @@ import type { HookName } from '../../src/upgrade/server-recipe.ts'
 import { within } from '../host-protocol/deadlines.ts'
 import { NotStarted } from '../host-protocol/host.ts'
 import { EXIT_CAUSES, hasRun } from '../os/exit.ts'
-import type { HookExit, HookResult } from '../runtime/server/hook.ts'
+import type { HookExit, HookFacts, HookResult } from '../runtime/server/hook.ts'
 import { factsOf, type ServerFacts } from '../runtime/server/server-facts.ts'
 import type { StagedFiles } from '../runtime/server/server-files.ts'
 import type { OnExited, RunnerLifetime, ServerRunner } from '../server/server-runner.ts'
@@ -377,9 +377,10 @@ export class UnitRunner implements ServerRunner {
     return (await this.#currentState()).MainPID || undefined
   }
 
-  async run(name: HookName): Promise<HookExit & HookResult> {
+  async run(name: HookName, _running?: unknown, facts?: HookFacts): Promise<HookExit & HookResult> {
     try {
-      if (this.#launched === undefined || (name !== 'ready' && name !== 'alive')) return await this.#runHook(name)
+      if (this.#launched === undefined || (name !== 'ready' && name !== 'alive'))
+        return await this.#runHook(name, facts)
       return name === 'ready' ? await this.#probeReady() : await this.#probeAlive()
     } catch (error) {
       const text = `the "${name}" hook could not be run: ${(error as Error).message}`
@@ -417,13 +418,13 @@ export class UnitRunner implements ServerRunner {
     return seen.wasAlive || !result.hasRun || performance.now() >= seen.since + this.facts.startMs ? result : spared
   }
 
-  async #runHook(name: HookName): Promise<HookExit & HookResult> {
+  async #runHook(name: HookName, facts: HookFacts = {}): Promise<HookExit & HookResult> {
     const { recipe, peer, group, version } = this.#version
     const timeoutMs = this.facts.hookMs[name]
     const request = this.#unit.runHook({
       ...{ name, command: recipe[name]!, cwd: await this.#provideDirectory(), timeoutMs },
       ...{ variables: recipe.variables ?? {}, environment: recipe.environment },
-      identity: { UPSTART_PEER: peer, UPSTART_GROUP: group ?? '', UPSTART_VERSION: String(version) }
+      identity: { UPSTART_PEER: peer, UPSTART_GROUP: group ?? '', UPSTART_VERSION: String(version), ...facts }
     })
     const late = () => new Error('the process that runs it is not responding')
     const exit = exitSchema.parse(await within(request, timeoutMs + MARGIN_MS, late))

@@ -118,7 +118,7 @@ function turnOf(data: string, id: string, basis: HostTurn['basis'], lock?: { clo
 
 /** Waits for the turn. If the result is not a turn, the request has been withdrawn. */
 export async function takeHostTurn(wish: TurnWish): Promise<HostTurn | NoTurn> {
-  const { data, purpose, note, unlessLeader, isPeerOnly, isForced } = wish
+  const { data, purpose, note, unlessLeader, isPeerOnly, isForced, done } = wish
   const outer = findWork(data)
   if (outer !== undefined && isWithin(outer)) {
     if (!isForced && hasLostPermit(data, outer.id)) return { outcome: 'failed', reason: LOST_PERMIT }
@@ -129,7 +129,7 @@ export async function takeHostTurn(wish: TurnWish): Promise<HostTurn | NoTurn> {
   const lock = await awaitLock(wish, isOver)
   if ('outcome' in lock) return lock
   const request = {
-    ...{ id: randomUUID(), purpose, note: note.slice(0, MAX_TURN_TEXT), unlessLeader, isPeerOnly, isForced },
+    ...{ id: randomUUID(), purpose, note: note.slice(0, MAX_TURN_TEXT), unlessLeader, isPeerOnly, isForced, done },
     ...{ boot: readBootIdentity(), pid: process.pid, started: startOf(process.pid) }
   }
   let result: TurnBasis | NoTurn | undefined

@@ -2,13 +2,14 @@
  * Runs one object as a server, a program that clients connect to directly (SPEC X). It manages the server's processes, upgrade
  * attempts and hooks, and the ports that the peer holds for it across versions. Peers without servers do not load this module.
  */
-import type { Event, HookCommand } from '../../../src/overlay/protocol/events.ts'
+import type { DoneMember, Event, HookCommand } from '../../../src/overlay/protocol/events.ts'
 import { findDowngrade, findServer, findUnit } from '../../../src/upgrade/server.ts'
 import type { HookName } from '../../../src/upgrade/server-recipe.ts'
 import type { Schema } from '../../../src/upgrade/version-schema.ts'
 import { type BundlePath, currentLink } from '../../host/chain-plan.ts'
 import type { ServerHost } from '../../host/server-host.ts'
 import type { Log } from '../../host-protocol/log-throttle.ts'
+import type { HookFacts } from '../../runtime/server/hook.ts'
 import type { StagedFiles } from '../../runtime/server/server-files.ts'
 import { HeldPorts, type HeldPortsInit } from '../../server/held-ports.ts'
 import { openInspection, type ServerVersion } from '../../server/server-channel.ts'
@@ -44,6 +45,11 @@ const HOOK_OF: Readonly<Record<Exclude<HookCommand['command'], 'check' | 'reload
   finish: ['finish', 75],
   probe: ['ready', 1]
 }
+
+const formatDone = (done: readonly DoneMember[] = []): HookFacts => ({
+  UPSTART_DONE: done.map(({ name }) => name).join(' '),
+  UPSTART_DONE_ADDRESSES: done.flatMap(({ hosts }) => hosts).join(' ')
+})
 
 export class HostedServer {
   readonly ports: HeldPorts
@@ -100,10 +106,11 @@ export class HostedServer {
 
   /** Runs the hook for a command, and returns the fields of the command's `done` event. */
   async runHook(
-    { command, attempt, version }: HookCommand,
+    hook: HookCommand,
     running: Running | undefined,
     next: Attempt | undefined
   ): Promise<{ ok: boolean; declined: boolean; reason: string; drainMs?: number }> {
+    const { command, attempt, version } = hook
     if (command === 'check') {
       const { code, text } = await checkSettings(await this.#describe(version, this.#init.directoryOf(attempt)))
       return { ok: code === 0, declined: false, reason: code === 0 ? '' : text }
@@ -116,10 +123,11 @@ export class HostedServer {
       return { ok: true, declined: false, reason: '' }
     }
     const [name, no] = HOOK_OF[command]
+    const facts = hook.command === 'hand-over' ? formatDone(hook.done) : {}
     const run = () => {
       if (command === 'after-abort') return this.#runAfterAbort(version, running)
-      if (own !== undefined) return own.runHook(name)
-      if (next instanceof ServerAttempt && next.number === attempt) return next.runHook(running, name)
+      if (own !== undefined) return own.runHook(name, facts)
+      if (next instanceof ServerAttempt && next.number === attempt) return next.runHook(running, name, facts)
       throw new Error('the attempt was abandoned')
     }
     const { code, text, drainMs } = await run()

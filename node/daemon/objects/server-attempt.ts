@@ -9,6 +9,7 @@ import { findDowngrade } from '../../../src/upgrade/server.ts'
 import type { HookName } from '../../../src/upgrade/server-recipe.ts'
 import { NotStarted, type ObjectProcess } from '../../host-protocol/host.ts'
 import type { Log } from '../../host-protocol/log-throttle.ts'
+import type { HookFacts } from '../../runtime/server/hook.ts'
 import type { StagedFiles } from '../../runtime/server/server-files.ts'
 import { tryHooks } from '../../server/hook-trial.ts'
 import { ServerProcess } from '../../server/server-process.ts'
@@ -117,9 +118,9 @@ export class ServerAttempt implements Attempt {
   }
 
   /** Runs a hook of the new version against the running old version. */
-  async runHook(old: Running, name: HookName): Promise<HookOutcome> {
+  async runHook(old: Running, name: HookName, facts?: HookFacts): Promise<HookOutcome> {
     const channel = await this.#openHooks(old, await this.#stageInPlace())
-    return await runWithLimit(channel, name, variablesOf(old.process))
+    return await runWithLimit(channel, name, variablesOf(old.process), facts)
   }
 
   async assess(old: Running | undefined): Promise<Assessment> {

@@ -74,11 +74,11 @@ export class LocalTurns {
     const { options, core } = this.#init
     const file = existsSync(join(options.data, TURN_FILES.request)) ? readRequest(options.data) : undefined
     if (file === undefined) return null
-    const { id, purpose, note, unlessLeader, isPeerOnly, isForced } = file
+    const { id, purpose, note, unlessLeader, isPeerOnly, isForced, done } = file
     const hasBegun = isForced || core.turn?.held?.id === id
     const lock = hasBegun && purpose !== 'backup' ? undefined : tryTurnLock(options.data)
     if (lock === undefined)
-      return { id, purpose, note, unlessLeader, isPeerOnly, isForced, hasManagedUnit: existsSync(GRANTS_FILE) }
+      return { id, purpose, note, unlessLeader, isPeerOnly, isForced, done, hasManagedUnit: existsSync(GRANTS_FILE) }
     try {
       if (readRequest(options.data)?.id === id) removeRequest(options.data)
     } finally {

@@ -27,6 +27,7 @@ const requestSchema = z.object({
   purpose: z.enum(['maintenance', 'reboot', 'backup']),
   note: z.string().max(MAX_TURN_TEXT),
   isPeerOnly: z.boolean().optional(),
+  done: z.array(z.string()).optional(),
   unlessLeader: z.boolean(),
   isForced: z.boolean(),
   boot: z.string(),

@@ -20,6 +20,9 @@ export interface HookResult {
 
 export type HookExit = Pick<Exit, 'cause' | 'code'> & Pick<HookResult, 'text'>
 
+/** The variables that the peer sets for one run of a hook. */
+export type HookFacts = Readonly<Record<`UPSTART_${string}`, string>>
+
 export interface HookInit {
   name: HookName
   command: ServerCommand

@@ -7,6 +7,7 @@ import { Socket } from 'node:net'
 import type { HookName, ServerProgram } from '../../../src/upgrade/server-recipe.ts'
 import { IpcChannel } from '../../host-protocol/ipc.ts'
 import { namingFullDisk } from '../../os/system-errors.ts'
+import type { HookFacts } from './hook.ts'
 import type { StagedFiles } from './server-files.ts'
 import {
   type NextStart,
@@ -47,7 +48,7 @@ const conversation: IpcChannel = new IpcChannel(new Socket({ fd: PIPE, readable:
       launched = server.launch(mark).catch(namingFullDisk)
       return launched
     },
-    run: ([name, running]: [HookName, StartVariables | null]) => server.run(name, running),
+    run: ([name, running, facts]: [HookName, StartVariables | null, HookFacts]) => server.run(name, running, facts),
     recipe: () => server.recipe,
     switch: ([version, recipe]: [number, ServerProgram]) => server.switchTo(version, recipe),
     pid: () => server.pid,

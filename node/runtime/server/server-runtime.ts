@@ -22,7 +22,7 @@ import { type PackedFiles, unpackDurably } from '../../library/program/installat
 import { basicEnvironment, nameLoopback } from '../../library/program/process.ts'
 import { classifyFailedStart, isHostFault } from '../../os/exit.ts'
 import { filesOf, ObjectState, STATE_FILE } from '../../sqlite/object-state.ts'
-import { commandWords, type HookExit, runHook } from './hook.ts'
+import { commandWords, type HookExit, type HookFacts, runHook } from './hook.ts'
 import { OutputTail } from './output-tail.ts'
 import { factsOf, PROBES, type ServerFacts } from './server-facts.ts'
 import { makeView, programsOf, ServerFiles, type StagedFiles } from './server-files.ts'
@@ -233,13 +233,13 @@ export class ServerRuntime {
   }
 
   /** @param running the variables of the running server, if the hook belongs to the version that will replace that server */
-  async run(name: HookName, running: StartVariables | null): Promise<HookExit> {
+  async run(name: HookName, running: StartVariables | null, facts: HookFacts = {}): Promise<HookExit> {
     const cwd = this.#hookDirectory
     return await runHook({
       name,
       command: this.#packed.recipe[name]!,
       cwd,
-      environment: () => this.#environment(cwd, this.#startValues ?? this.#valuesFor(running)),
+      environment: () => ({ ...this.#environment(cwd, this.#startValues ?? this.#valuesFor(running)), ...facts }),
       timeoutMs: this.facts.hookMs[name],
       ...(PROBES.has(name) ? {} : { said: (line) => this.#outward.log(line, { hook: name }) })
     })

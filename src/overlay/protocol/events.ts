@@ -135,8 +135,8 @@ export type HostCommand =
    * serves, its own hook runs. Other commands do not wait for it.
    */
   | ({ command: 'leader' } & OfAttempt)
-  /** Like `leader`, but runs the `beforeStop` hook. */
-  | ({ command: 'hand-over' } & OfAttempt)
+  /** Like `leader`, but runs the `beforeStop` hook. `done` lists the members that the same work will not stop again. */
+  | ({ command: 'hand-over'; done?: readonly DoneMember[] } & OfAttempt)
   /** Runs the `afterAbort` hook of `version` against the running server, whose directory is that of `attempt`. Other commands do not wait for it. */
   | ({ command: 'after-abort' } & OfAttempt)
   /** Runs the `finish` hook of the running server. Other commands do not wait for it. */
@@ -190,6 +190,12 @@ export type HostCommandName = HostCommand['command']
 
 const HOOK_NAMES = ['leader', 'hand-over', 'after-abort', 'finish', 'check', 'reload', 'probe'] as const
 /** The commands that run a hook of a server, or signal the server. Other commands do not wait for them. */
+/** A member as a hook can recognize it: by its peer's name, or by the IP addresses and DNS names of its host. */
+export interface DoneMember {
+  readonly name: string
+  readonly hosts: readonly string[]
+}
+
 export type HookCommand = Extract<HostCommand, { command: (typeof HOOK_NAMES)[number] }>
 const HOOK_COMMANDS: ReadonlySet<HostCommandName> = new Set(HOOK_NAMES)
 export const isHook = (command: HostCommand): command is HookCommand => HOOK_COMMANDS.has(command.command)

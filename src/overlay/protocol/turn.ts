@@ -95,6 +95,8 @@ export interface LocalRequest {
   readonly unlessLeader: boolean
   /** The command stops only the peer, so a server that its own unit runs has nothing to hand over. */
   readonly isPeerOnly?: boolean | undefined
+  /** The names or ids of the peers on which the same work needs no further turn. */
+  readonly done?: readonly string[] | undefined
   /** The command has gone ahead without waiting for the turn. */
   readonly isForced: boolean
   /** Whether root has put a unit under the agent. The daemon finds that out, so it is not part of the request's file. */

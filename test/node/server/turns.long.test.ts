@@ -40,7 +40,7 @@ describe('restarts and maintenance of a cluster (SPEC X21 to X24; real peers)', 
       reload: { signal: 'SIGUSR1' },
       check: '! test -e $C/bad-$UPSTART_PEER',
       leader: 'test -e $C/leader-$UPSTART_PEER',
-      beforeStop: note('hand-over')
+      beforeStop: `${note('hand-over')}; echo $UPSTART_DONE | wc -w >> $C/done`
     })
     const { members: order } = await restart('--reload')
     assert.deepEqual([order.length, cluster.journal('stop 1'), cluster.journal('hand-over')], [3, [], []])
@@ -59,6 +59,7 @@ describe('restarts and maintenance of a cluster (SPEC X21 to X24; real peers)', 
     assert.equal((await restart()).outcome, 'done')
     const stops = [order[0], order[1], order[2], order[0]]
     assert.deepEqual([cluster.journal('stop 1'), cluster.journal('hand-over')], [stops, stops])
+    assert.equal(readFileSync(join(fleet.directory, 'control/done'), 'utf8'), '0\n0\n1\n2\n')
   })
 
   it('X24: hosts take turns, nested commands share a turn, and a reboot keeps the turn until the boot id has changed', async () => {

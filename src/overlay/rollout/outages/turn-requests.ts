@@ -7,7 +7,7 @@
 import { decodeRestartOrder, isOrderFor } from '../../../statements/restart-order.ts'
 import { findUnit } from '../../../upgrade/server.ts'
 import { shortened } from '../../../waiting-times.ts'
-import type { Done, EventOf } from '../../protocol/events.ts'
+import type { Done, DoneMember, EventOf, HookCommand } from '../../protocol/events.ts'
 import {
   type LocalRequest,
   type LocalTurnState,
@@ -18,6 +18,7 @@ import {
 } from '../../protocol/turn.ts'
 import type { HostedObject } from '../objects/object-upgrade.ts'
 import type { ObjectHost } from '../rollout-components.ts'
+import { describeDone } from '../servers/done-members.ts'
 import { type Claim, conditionOf, hookOf, needsRepair, type Work } from './outage-work.ts'
 
 /** An order lapses unless its hooks begin within this time, so that nothing restarts long after the operator has interrupted the command. */
@@ -245,10 +246,16 @@ export class TurnRequests {
     // A stop of the peer does not affect a server that systemd runs, unless the peer holds a port for it.
     const isSpared = ({ server }: HostedObject) => isPeerOnly && server?.isUnit && server.recipe?.ports === undefined
     const running = objects.filter((one) => one.isServing && conditionOf(one, now) !== 'stopped' && !isSpared(one))
-    const hooks = (name: 'leader' | 'beforeStop', command: 'leader' | 'hand-over') =>
+    const hooks = (name: 'leader' | 'beforeStop', commandFor: (one: HostedObject) => HookCommand) =>
       running.flatMap((one) =>
-        one.server?.recipe?.[name] ? { hook: hookOf(command, one), entry: one.state.current!.entry } : []
+        one.server?.recipe?.[name] ? { hook: commandFor(one), entry: one.state.current!.entry } : []
       )
+    const askLeader = (one: HostedObject): HookCommand => hookOf('leader', one)
+    const handOver = (one: HostedObject): HookCommand => ({
+      ...hookOf('hand-over', one),
+      command: 'hand-over',
+      done: this.#listDone(request, one.state.object)
+    })
     // A hand-over that does not end gives way to whatever the operator tries next.
     const givesWay = (): boolean =>
       (this.#host.forced?.id ?? id) !== id ||
@@ -257,8 +264,8 @@ export class TurnRequests {
       request,
       hooks: [
         // A member that is in an outage blocks the others, so it cannot let them go first.
-        ...(request.unlessLeader && outage.record === undefined ? hooks('leader', 'leader') : []),
-        ...(purpose === 'reload' || purpose === 'backup' ? [] : hooks('beforeStop', 'hand-over'))
+        ...(request.unlessLeader && outage.record === undefined ? hooks('leader', askLeader) : []),
+        ...(purpose === 'reload' || purpose === 'backup' ? [] : hooks('beforeStop', handOver))
       ],
       claim: (at) => {
         const standing = this.#requests.find((one) => one.id === id)
@@ -280,6 +287,18 @@ export class TurnRequests {
         else if (cause === 'overdue' && object !== undefined) this.#refuse(request, 'lapsed', reason)
       }
     }
+  }
+
+  /** The members report how far a restart has come. Only a command on the host knows that of its own work. */
+  #listDone({ order, done = [] }: TurnRequest, object: string): DoneMember[] {
+    const isOfRun = (one: RestartResult): boolean =>
+      one.object === object && one.run === order?.run && one.outcome === 'done'
+    const members = this.#host
+      .otherMembers(object)
+      .filter(
+        ({ peer, annex }) => done.includes(peer) || done.includes(annex.name ?? peer) || annex.restarts?.some(isOfRun)
+      )
+    return describeDone(members)
   }
 
   #objectsOf({ object: name }: TurnRequest): HostedObject[] {

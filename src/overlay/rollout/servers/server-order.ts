@@ -16,6 +16,7 @@ import type { Done, HookCommand } from '../../protocol/events.ts'
 import type { FutureSosOwner } from '../objects/future-sos.ts'
 import type { OutageObject } from '../outages/outage-work.ts'
 import type { OtherMember } from '../rollout-components.ts'
+import { describeDone } from './done-members.ts'
 
 /** How often a waiting leader checks whether it is still the leader. */
 const LEADER_POLL_MS = 1_000
@@ -92,8 +93,10 @@ export class ServerOrder {
     const hooks: HookCommand[] = []
     // This member may have become the leader while it was waiting for its permit.
     if (this.#findEarlierMembers(now).length > 0) hooks.push({ command: 'leader', object, attempt, version })
-    if (findServer(upgrade)!.beforeStop === true) hooks.push({ command: 'hand-over', object, attempt, version })
-    return hooks
+    if (findServer(upgrade)!.beforeStop !== true) return hooks
+    const members = this.#owner.host.otherMembers(object)
+    const done = describeDone(members.filter(({ record }) => (record?.objects[object]?.version ?? 0) >= version))
+    return [...hooks, { command: 'hand-over', object, attempt, version, done }]
   }
 
   onLeaderHook({ attempt, ok, declined, reason }: Done, now: number): void {

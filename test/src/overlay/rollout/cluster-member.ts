@@ -17,7 +17,7 @@ type Recipe = Omit<ServerConstraint, 'kind'> & { afterAbort?: true }
  * permit of the first roster, and with `denies` it gives no grant.
  */
 type MemberReport = Partial<ObjectRecord> &
-  Pick<Annex, 'finish' | 'rolledBack' | 'stayedReady' | 'turn' | 'conditions' | 'unreadiness'> & {
+  Pick<Annex, 'finish' | 'rolledBack' | 'stayedReady' | 'turn' | 'restarts' | 'conditions' | 'unreadiness'> & {
     head?: number
     holds?: true
     denies?: true
@@ -146,7 +146,7 @@ export class ClusterMember extends LonePeer {
   exchange(): void {
     for (const [
       peer,
-      { head: known, finish, rolledBack, stayedReady, turn, conditions, unreadiness, holds, denies, ...said }
+      { head: known, finish, rolledBack, stayedReady, turn, restarts, conditions, unreadiness, holds, denies, ...said }
     ] of this.#others) {
       const { asking, askedUnder } = this.peer.permit
       const grant = { holder: 'peer-a', attempt: asking, roster: askedUnder, unavailable: 1, own: true }
@@ -169,7 +169,18 @@ export class ClusterMember extends LonePeer {
       this.hear(peer, { group: GROUP, counter, head, permit, objects }, peer)
       const annex = this.world
         .authorityOf(() => undefined)
-        .sealAnnex({ peer, incarnation: 1, counter, finish, rolledBack, stayedReady, turn, conditions, unreadiness })
+        .sealAnnex({
+          peer,
+          incarnation: 1,
+          counter,
+          finish,
+          rolledBack,
+          stayedReady,
+          turn,
+          restarts,
+          conditions,
+          unreadiness
+        })
       const delta = { kind: 'delta' as const, entries: [], statements: [], records: [], annexes: [annex], more: false }
       this.step({ type: 'message', from: peer, message: delta })
     }
