@@ -13,3 +13,28 @@ hooks:
   leader: >-
     case $(/usr/lib/postgresql/<release>/bin/psql -p 5432 -XAtc "select pg_is_in_recovery()")
     in f) exit 0 ;; t) exit 1 ;; *) exit 2 ;; esac
+  # Refuses a stop after which PostgreSQL would not start. Unlike "check", it also runs before maintenance and patches.
+  beforeStop: |
+    refuse() { echo "PostgreSQL would not start again: $*"; exit 1; }
+    home=/usr/lib/postgresql/<release>
+    next() { $home/bin/postgres -D /etc/postgresql/<release>/<cluster> -C "$1"; }
+    data=$(next data_directory) || exit 1
+    cd "$data" && [ -f PG_VERSION ] || refuse "$data is not a data directory"
+    rule=$($home/bin/psql -p 5432 -XAtc "select 'line ' || line_number || ': ' || error from pg_hba_file_rules where error is not null limit 1") || exit 1
+    [ -z "$rule" ] || refuse "pg_hba.conf, $rule"
+    for library in $(next shared_preload_libraries | tr ',"' '  '); do
+      case $library in */*) places=$library ;; *) places=$(next dynamic_library_path | sed "s|:|/$library |g; s|\$|/$library|") ;; esac
+      for place in $(echo "$places" | sed "s|\$libdir|$home/lib|g"); do [ -f "$place" ] || [ -f "$place.so" ] && continue 2; done
+      refuse "shared_preload_libraries names $library, which is not installed"
+    done
+    [ "$(next ssl)" = off ] || for setting in ssl_cert_file ssl_key_file; do
+      [ -r "$(next $setting)" ] || refuse "its $setting $(next $setting) cannot be read"
+    done
+    # A standby needs at least the limits of its primary.
+    [ ! -f standby.signal ] || [ "$(next hot_standby)" = off ] ||
+      for setting in max_connections max_worker_processes max_wal_senders max_prepared_transactions max_locks_per_transaction; do
+        least=$(LC_ALL=C $home/bin/pg_controldata . | sed -n "s/xact/transaction/; s/^$setting setting: *//p")
+        [ "$(next $setting)" -ge "$least" ] || refuse "$setting is $(next $setting), but its primary has $least"
+      done
+  # "beforeStop" leaves nothing to reverse, so a refusal releases the permit at once.
+  afterAbort: 'true'

@@ -7,3 +7,54 @@ hooks:
   ready: redis-cli info | grep -cE "^(loading:0|role:master|master_link_(status:up|down_since_seconds:[0-9]{1,2}[^0-9]))" | grep -qx 2
   # The primary goes last. Exit code 2 means that the role is unknown.
   leader: case $(redis-cli role) in master*) exit 0 ;; slave*) exit 1 ;; *) exit 2 ;; esac
+  # Refuses a stop after which Redis would lack its data, change its role, or not start.
+  # If Redis is a cache that may lose its data, uncomment the next line.
+  # variables: { IS_CACHE: 'yes' },
+  beforeStop: |
+    refuse() { echo "$*"; exit 1; }
+    info=$(redis-cli info | tr -d '\r')
+    field() { echo "$info" | sed -n "s/^$1://p"; }
+    running() { redis-cli config get "$1" | sed -n "1{/^$1\$/!q}; 2p"; }
+    [ -n "$(field role)" ] || refuse "Redis does not report its state: $info"
+    [ "$(field aof_rewrite_in_progress)" = 0 ] || { echo 'Redis is rewriting its append-only file'; exit 75; }
+    save=$(running save)
+    case $(running shutdown-on-sigterm) in *nosave*) save= ;; esac
+    if [ "$(field aof_last_write_status)" != ok ] || { [ -n "$save" ] && [ "$(field rdb_last_bgsave_status)" != ok ]; }; then
+      refuse 'Redis cannot write its data to disk; see its log'
+    fi
+    # A replica gets its data back from the primary.
+    [ "$(field role)" = master ] && [ "$IS_CACHE" != yes ] && must_keep=yes || must_keep=
+    [ "$(field aof_enabled)" = 1 ] && appendonly=yes || appendonly=no
+    if [ -n "$must_keep" ] && [ $appendonly = no ] && [ -z "$save" ]; then
+      refuse "this primary saves nothing, so a restart would lose all keys; turn on appendonly, or add variables: { IS_CACHE: 'yes' } to the recipe"
+    fi
+
+    file=$(field config_file)
+    [ -n "$file" ] || exit 0
+    # Redis cannot test a file. It quotes the first invalid setting and exits, so an invalid option at the end shows how far it got.
+    said=$("$(field executable)" "$file" --port end-of-file 2>&1)
+    case $said in *end-of-file*) ;; *) refuse "Redis would not start with $file:" $(echo "$said" | tail -n 2) ;; esac
+    expand() {
+      grep -v '^ *#' "$1" | tr -d "\"'\r" | while read -r key value; do
+        if [ "$key" = include ]; then for one in $value; do expand "$one"; done; else echo "$key" "$value"; fi
+      done
+    }
+    options=$(systemctl show --property ExecStart '<unit>' 2>/dev/null | sed 's/.*argv\[\]=//; s/ ; .*//; s/ --/\n/g')
+    settings=$(expand "$file"; echo "$options")
+    # compare SETTING RUNNING DEFAULT
+    compare() {
+      next=$(echo "$1 $3
+    $settings" | sed 's/^slaveof /replicaof /I' | sed -n "s/^$1 //Ip" | tail -n 1 | tr -s '\t ' ' ')
+      [ "$1" != dir ] || case $next in /*) next=$(realpath -m "$next") ;; *) next=$2 ;; esac
+      [ -z "$2" ] || [ "$(echo "$next" | tr A-Z a-z)" = "$(echo "$2" | tr A-Z a-z)" ] ||
+        refuse "Redis runs with \"$1 $2\", but would restart with \"$next\"; run CONFIG REWRITE, or correct $file"
+    }
+    [ "$(field role)" = master ] && primary='no one' || primary="$(field master_host) $(field master_port)"
+    [ "$(field cluster_enabled)" = 1 ] || compare replicaof "$primary" 'no one'
+    [ -n "$must_keep" ] || exit 0
+    compare appendonly $appendonly no
+    compare dir "$(running dir)" .
+    compare dbfilename "$(running dbfilename)" dump.rdb
+    compare appenddirname "$(running appenddirname)" appendonlydir
+  # "beforeStop" leaves nothing to reverse, so a refusal releases the permit at once.
+  afterAbort: 'true'

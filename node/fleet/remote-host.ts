@@ -188,6 +188,7 @@ export class RemoteHost {
         installed,
         owner: lines('owner'),
         runners: lines('runners'),
+        listeners: lines('listeners'),
         mapped: lines('mapped'),
         relations: lines('relations')
       })

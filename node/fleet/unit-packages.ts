@@ -8,9 +8,11 @@ export interface PackageReport {
   owner: readonly string[]
   /** The package of the main process's program. If the unit has no main process, these are the packages of all its programs. */
   runners: readonly string[]
+  /** The packages of the programs in the unit that listen on a TCP port. */
+  listeners: readonly string[]
   /** The packages of the unversioned shared objects that the unit's processes have mapped. */
   mapped: readonly string[]
-  /** The name, the section and the dependencies of each package in the last three lists, separated by semicolons. */
+  /** The name, the section and the dependencies of each package in the last four lists, separated by semicolons. */
   relations: readonly string[]
 }
 
@@ -27,7 +29,7 @@ function parseRelations(line: string) {
   return { name, section: section.replace(/.*\//, ''), needs }
 }
 
-/** Returns the installed packages that are built from the same source as the unit's server, or as a plugin that it has loaded. */
+/** Returns the installed packages that are built from the same source as the unit's server, a server that it supervises, or a plugin. */
 export function findOwnPackages(report: PackageReport): string[] {
   const related = report.relations.map(parseRelations)
   const among = (names: readonly string[]) => related.filter(({ name }) => names.includes(name))
@@ -35,13 +37,17 @@ export function findOwnPackages(report: PackageReport): string[] {
   if (owner === undefined) return []
   // The unit of PostgreSQL belongs to a package that all its major versions depend on. An interpreter does not depend on its users.
   const server = among(report.runners).find(({ needs }) => needs.includes(owner.name)) ?? owner
+  // Patroni runs PostgreSQL without depending on it. A program from another section is a tool, like rsync in a state transfer.
+  const supervised = among(report.listeners).filter(
+    ({ name, section }) => section === server.section && !isGeneral(name, section)
+  )
+  const servers = [server, ...supervised]
   // An extension of PostgreSQL depends on its server, whereas MariaDB depends on Galera.
-  const plugins = among(report.mapped).filter(
-    ({ name, section, needs }) =>
-      needs.includes(server.name) || (server.needs.includes(name) && !isGeneral(name, section))
+  const plugins = among(report.mapped).filter(({ name, section, needs }) =>
+    servers.some((one) => needs.includes(one.name) || (one.needs.includes(name) && !isGeneral(name, section)))
   )
   const sourceOf = new Map(report.installed.map((line) => line.split(' ')).map(([, name, , from]) => [name!, from]))
-  const sources = new Set([server, ...plugins].map(({ name }) => sourceOf.get(name)))
+  const sources = new Set([...servers, ...plugins].map(({ name }) => sourceOf.get(name)))
   return [...sourceOf].flatMap(([name, source]) => (sources.has(source) ? [name] : []))
 }
 

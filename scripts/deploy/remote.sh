@@ -201,7 +201,8 @@ inspect_unit() {
   is_harmless() { has_root_shell nobody && has_sudo_rule '[[:space:]](target|root)pw' && ! has_sudo_rule 'NOPASSWD|!authenticate'; }
   if [ -n "$account" ] && has_root_shell "$account" && ! is_harmless; then printf yes | fact sudo; fi
   pids=$(list_processes "$(property ControlGroup)")
-  ss -Hltnp 2>/dev/null | grep -F "$(echo "$pids" | sed 's/.*/pid=&,/')" |
+  sockets=$(ss -Hltnp 2>/dev/null | grep -F "$(echo "$pids" | sed 's/.*/pid=&,/')" || true)
+  echo "$sockets" |
     awk '$4 ~ /^(\*|0\.0\.0\.0|127\.0\.0\.1|\[::ffff:127\.0\.0\.1\]):/ { sub(/.*:/, "", $4); print $4 }' | fact ports
   # A process may exit while it is being examined.
   libraries=$(echo "$pids" | sed 's|.*|/proc/&/maps|' | xargs cat 2>/dev/null | sed -n 's/ (deleted)$//; s|^[^/]*||; /\.so[.0-9]*$/p' | sort -u)
@@ -215,13 +216,15 @@ inspect_unit() {
   main=$(property MainPID)
   [ "$main" != 0 ] || main=$pids
   runners=$(echo "$main" | sed 's|.*|/proc/&/exe|' | xargs readlink | list_owners)
+  listeners=$(echo "$sockets" | grep -o 'pid=[0-9]*' | sed 's|pid=\(.*\)|/proc/\1/exe|' | xargs -r readlink | list_owners)
   # A library that programs link to has a version after ".so", and a plugin has none.
   mapped=$(echo "$libraries" | grep '\.so$' | list_owners)
   echo "$owner" | fact owner
   echo "$runners" | fact runners
+  echo "$listeners" | fact listeners
   echo "$mapped" | fact mapped
   # shellcheck disable=SC2016
-  echo "$owner $runners $mapped" | xargs -r dpkg-query --show --showformat='${Package};${Section};${Depends},${Recommends}\n' | fact relations
+  echo "$owner $runners $listeners $mapped" | xargs -r dpkg-query --show --showformat='${Package};${Section};${Depends},${Recommends}\n' | fact relations
 }
 
 # find_candidates PACKAGE...: refreshes the package lists, and reports what apt would install.

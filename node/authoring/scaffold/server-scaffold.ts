@@ -24,7 +24,7 @@ import {
   waysField
 } from './scaffold.ts'
 import { FILES } from './service-copy.ts'
-import type { TestedRecipe } from './unit-recipes.ts'
+import { findLackingHooks, type TestedRecipe } from './unit-recipes.ts'
 
 export const READY_HOOK = `${FILES}/ready.sh`
 
@@ -101,17 +101,33 @@ function formatUnit(unit: string, packages: Record<string, string> = {}): string
   return `${formatFields({ unit }, OF_RECIPE)}${field}`
 }
 
-export function writeFirstUnit({ version, name, unit, packages, label, ...draft }: FirstUnit): Sources {
-  const hooks = Object.entries(draft.hooks).flatMap(([hook, command]) => [
-    ...(draft.comments[hook] ?? []).map((line) => `${OF_RECIPE}// ${line}\n`),
-    formatFields({ [hook]: command }, OF_RECIPE)
+/** A script keeps its lines, so that it can be read and edited. They are not indented, because that would change the script. */
+function formatCommand(command: ServerCommand): string {
+  if (Array.isArray(command)) return `[${command.map(formatCommand).join(', ')}]`
+  if (!command.includes('\n') || /[^\P{Cc}\n]|[\p{Zl}\p{Zp}\p{Cs}]/u.test(command)) return literal(command)
+  return `\`\\\n${command.replace(/[\\`]|\$\{/g, '\\$&')}\``
+}
+
+function formatHooks(hooks: DraftHooks['hooks'], comments: DraftHooks['comments'] = {}): string {
+  const lines = Object.entries(hooks).flatMap(([hook, command]) => [
+    ...(comments[hook] ?? []).map((line) => `// ${line}`),
+    ...(command === undefined ? [] : [`${hook}: ${formatCommand(command)},`])
   ])
-  const suggested = formatFields(draft.suggested ?? {}, `${OF_RECIPE}// `)
+  return lines.map((line) => `${OF_RECIPE}${line}\n`).join('')
+}
+
+/** Writes hooks as comments. */
+const suggestHooks = (...hooks: Parameters<typeof formatHooks>): string =>
+  formatHooks(...hooks).replace(/( {8})?(.*\n)/g, '$1// $2')
+
+export function writeFirstUnit({ version, name, unit, packages, label, ...draft }: FirstUnit): Sources {
+  const hooks = formatHooks(draft.hooks, draft.comments)
+  const suggested = suggestHooks(draft.suggested ?? {})
   const schedule =
     label === undefined ? '' : `${scheduleField({ hosts: { labels: { [label]: ['yes'] }, areGroups: false } })}\n`
   const server = `    ${name}: {
 ${formatFields({ new: version > 1 || undefined }, OF_CLASS)}      server: {
-${formatUnit(unit, packages)}${hooks.join('')}${suggested}        // docs/reference/server-recipes.md describes all hooks.
+${formatUnit(unit, packages)}${hooks}${suggested}        // docs/reference/server-recipes.md describes all hooks.
       },
 ${schedule}    }`
   return { 'upgrade.ts': upgradeFile(version, `${name}, as ${unit} runs it`, [server]) }
@@ -177,10 +193,10 @@ function writeNextServer(server: NextServer): string {
     environment,
     variables,
     files: unlessEmpty(files),
-    exclude,
-    ...hooks,
-    ...times
+    exclude
   }
+  const lacking = 'unit' in recipe ? findLackingHooks(recipe) : undefined
+  const suggested = lacking === undefined ? '' : suggestHooks(lacking.hooks, lacking.comments)
   const unfinished =
     finish === undefined
       ? ''
@@ -188,7 +204,7 @@ function writeNextServer(server: NextServer): string {
   const schedule = hosts === undefined ? '' : `${scheduleField({ hosts })}\n`
   return `    ${upgrade.to}: {
       server: {
-${unit}${formatFields({ ...fields, ports: unlessEmpty(ports), halfClose }, OF_RECIPE)}${unfinished}      },${waysField(fileNameOf(upgrade.to), ways)}
+${unit}${formatFields(fields, OF_RECIPE)}${formatHooks(hooks)}${suggested}${formatFields({ ...times, ports: unlessEmpty(ports), halfClose }, OF_RECIPE)}${unfinished}      },${waysField(fileNameOf(upgrade.to), ways)}
 ${writeNeeds(upgrade.needs?.files?.filter((file) => file !== environment?.file))}${writeMigration(server)}${schedule}    }`
 }
 

@@ -1,13 +1,20 @@
 /** Implements `upstart init --manage`, which describes a server as it runs under its own systemd unit on the fleet's hosts. */
 
-import { Refusal } from '../../../src/errors.ts'
+import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { advise, formatCommand, upstart } from '../../../src/remedy.ts'
+import { findUnit } from '../../../src/upgrade/server.ts'
 import { PLACEHOLDER_HOOK } from '../../../src/upgrade/server-recipe.ts'
+import { readParents } from '../../authoring/pack/parent-files.ts'
+import { readPackedSources } from '../../authoring/scaffold/packed-sources.ts'
 import { type DraftHooks, writeFirstUnit } from '../../authoring/scaffold/server-scaffold.ts'
-import { findRecipe } from '../../authoring/scaffold/unit-recipes.ts'
+import { describeLack, findLackingHooks, findRecipe } from '../../authoring/scaffold/unit-recipes.ts'
+import { withScratchDirectory } from '../../files/temporary-directories.ts'
 import { parseGrants, parseUnitName } from '../../fleet/managed-units.ts'
 import { RemoteHost, type UnitFacts } from '../../fleet/remote-host.ts'
+import type { Status } from '../../operator/status.ts'
 import { findContext } from '../fleet-selection.ts'
+import { historyOfFleet, type InitRun } from './init-history.ts'
+import { classesAfter } from './previous-sources.ts'
 
 export interface ManagingHost {
   name: string
@@ -40,6 +47,24 @@ export async function inspectHosts(text: string, contextFile: string | undefined
   const inspected: ManagingHost[] = []
   for (const { name, ssh } of hosts) inspected.push({ name, facts: await new RemoteHost(ssh!).inspectUnit(unit) })
   return [unit, inspected]
+}
+
+/** Says which hooks of the tested recipe are missing from the fleet's services of this unit. */
+export async function listLacks(run: InitRun, status: Status | undefined, unit: string): Promise<string[]> {
+  if (status?.log.some(({ servers }) => servers?.some((one) => one.unit === unit)) !== true) return []
+  const lacks = await withScratchDirectory('init', async (directory) => {
+    const { paths } = await historyOfFleet(run, directory)
+    const removed = status.log.flatMap(({ classes }) => classes.filter((one) => one.removed).map(({ name }) => name))
+    const found: string[] = []
+    for (const [name, { entry, upgrade }] of classesAfter(await readParents(paths))) {
+      if (findUnit(upgrade)?.name !== unit || removed.includes(name)) continue
+      const recipe = (await readPackedSources(entry.path, upgrade))?.program
+      const lacking = recipe?.role === 'unit' ? findLackingHooks(recipe) : undefined
+      if (lacking !== undefined) found.push(describeLack(name, lacking))
+    }
+    return found
+  }).catch(toRefusal)
+  return lacks instanceof Refusal ? [`the fleet's hooks for ${unit} could not be read: ${lacks.problem}`] : lacks
 }
 
 const READY_COMMENT =

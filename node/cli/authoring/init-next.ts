@@ -30,6 +30,7 @@ import {
   wayFile
 } from '../../authoring/scaffold/scaffold.ts'
 import { type NextServer, serverClasses, wayScript } from '../../authoring/scaffold/server-scaffold.ts'
+import { describeLack, findLackingHooks } from '../../authoring/scaffold/unit-recipes.ts'
 import { findPaths, type KnownUpgrades, nameEntry, type UpgradePath } from '../../authoring/scaffold/upgrade-paths.ts'
 import type { Status } from '../../operator/status.ts'
 import { hasFailed, isRefusedRollback } from '../../operator/version-remedies.ts'
@@ -335,6 +336,13 @@ export async function planNextVersion(groundwork: Groundwork, options: NextOptio
     const latest = await (await import('./init-latest.ts')).updatePackages(next.servers, options.contextFile)
     next.servers = latest.servers
     notes.push(...latest.notes)
+  }
+  for (const { upgrade, recipe } of next.servers) {
+    const lacking = 'unit' in recipe ? findLackingHooks(recipe) : undefined
+    if (lacking !== undefined)
+      notes.push(
+        `${describeLack(upgrade.to, lacking)}; upgrade.ts has them as comments, for you to review and uncomment`
+      )
   }
   const isRepacked = options.repack === true && next.running.length > 0
   const unlinked = next.running.find(({ form }) => form?.acceptsRequests === false)?.name

@@ -297,38 +297,43 @@ async function placeNewClass(run: InitRun<InitOptions>, upgrades: string, again?
     ...files.flatMap(({ content }) => content.classes.map(({ to }) => to)),
     ...(files.length > 0 ? [] : (status?.log ?? [])).flatMap(({ classes }) => classes.map(({ name }) => name))
   ]
-  const checkName = (name: string): void => {
+  const checkName = (name: string, lacks: readonly string[] = []): void => {
     if (!taken.includes(name)) return
-    throw new Refusal('Usage', `the fleet already has a service ${name}`, {
+    const next = lacks.length === 0 ? 'write its next version' : 'write its next version, which suggests those hooks'
+    throw new Refusal('Usage', [`the fleet already has a service ${name}`, ...lacks].join('. '), {
       fix: [
         option('repair', null, step('give the service another name with --class')),
-        option(
-          'replace',
-          'if it is the same service',
-          step('write its next version', upstart`init --running --class ${name}`)
-        )
+        option('replace', 'if it is the same service', step(next, upstart`init --running --class ${name}`))
       ]
     })
   }
   const place = { directory: join(upgrades, `v${version}`), version }
-  return { place, commands: firstCommands(place.directory, run.options, version, paths), notes, checkName }
+  return { place, commands: firstCommands(place.directory, run.options, version, paths), status, notes, checkName }
 }
 
 /** Writes the first version of a server that stays under its own systemd unit. */
 async function writeManaged(run: InitRun<InitOptions>, upgrades: string): Promise<Answer> {
   const { options } = run
-  const { classNameOf, describeManaged, inspectHosts } = await import('./init-managed.ts')
+  const { classNameOf, describeManaged, inspectHosts, listLacks } = await import('./init-managed.ts')
   if ((options.class ?? []).length > 1)
     throw conflict('--manage generates one service, so --class can be given only once')
   const [unit, hosts] = await inspectHosts(options.manage!, options.contextFile)
   const name = options.class?.[0] ?? classNameOf(unit)
   checkClassName(name)
-  const { place, commands, notes: known, checkName } = await placeNewClass(run, upgrades)
-  checkName(name)
+  const { place, commands, status, notes: known, checkName } = await placeNewClass(run, upgrades)
+  const lacks = await listLacks(run, status, unit)
+  checkName(name, lacks)
   const { sources, notes } = describeManaged(unit, hosts, name, place.version)
   const files = await writeSources(place.directory, sources)
   await ensurePackage(upgrades)
-  return buildAnswer({ ...place, replaces: [], classes: [name], files, notes: [...notes, ...known], next: commands })
+  return buildAnswer({
+    ...place,
+    replaces: [],
+    classes: [name],
+    files,
+    notes: [...notes, ...lacks, ...known],
+    next: commands
+  })
 }
 
 type VersionPlace = Pick<Written, 'directory' | 'version'>

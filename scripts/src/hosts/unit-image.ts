@@ -25,6 +25,8 @@ export const MARIADB_PACKAGES = [
   'mariadb-server-core'
 ]
 export const ZOOKEEPER_PACKAGES = ['libzookeeper-java', 'zookeeper', 'zookeeperd']
+/** The suffix of the version that the repository adds to a package of which Debian has only one. */
+export const REBUILT = '+rebuilt1'
 
 interface ServerLayer {
   name: string
@@ -32,6 +34,8 @@ interface ServerLayer {
   packages: readonly string[]
   /** The packages of which the repository has two versions. */
   updated: readonly string[]
+  /** The packages of which Debian has one version. The repository also has the same files under a higher version. */
+  rebuilt?: readonly string[]
   /** The units, which must not start before a run has configured them. */
   units: string
   addFiles?(target: string, work: string, base: string): Promise<void>
@@ -54,6 +58,17 @@ export const makeClusterImage = (image: Image, say: (line: string) => void): Pro
     packages: ['mariadb-server', 'zookeeperd'],
     updated: [...MARIADB_PACKAGES, ...ZOOKEEPER_PACKAGES],
     units: 'mariadb zookeeper'
+  })
+
+/** The update of `libssl3` is left for `host patch`. */
+export const makePatroniImage = (image: Image, say: (line: string) => void): Promise<Image> =>
+  addServers(image, say, {
+    name: 'patroni',
+    title: 'Patroni, PostgreSQL and etcd',
+    packages: [...POSTGRES_PACKAGES, 'patroni', 'python3-etcd', 'etcd-server', 'etcd-client'],
+    updated: [...POSTGRES_PACKAGES, 'libssl3'],
+    rebuilt: ['etcd-server'],
+    units: 'patroni etcd postgresql'
   })
 
 async function addServers(image: Image, say: (line: string) => void, servers: ServerLayer): Promise<Image> {
@@ -79,11 +94,20 @@ async function addNewerNats(target: string, work: string, base: string): Promise
   await shell(`cd ${newer}`, 'dpkg --extract *.deb .', 'rm *.deb')
 }
 
-async function download({ packages, updated }: ServerLayer, repository: string, work: string, base: string) {
+async function download(servers: ServerLayer, repository: string, work: string, base: string): Promise<void> {
+  const { packages, updated, rebuilt = [] } = servers
   const main = await openArchives('debian bookworm', repository, join(work, 'main'), base)
   await main('install', '--download-only', '--no-install-recommends', ...packages)
+  // The base may already have the newer version.
+  await main('download', ...updated.map((name) => `${name}/bookworm`))
   const security = await openArchives('debian-security bookworm-security', repository, join(work, 'security'), base)
   await security('download', ...updated)
+  for (const name of rebuilt)
+    await shell(
+      `dpkg-deb --raw-extract ${repository}/${name}_*.deb ${work}/${name}`,
+      `sed -i '/^Version:/s/$/${REBUILT}/' ${work}/${name}/DEBIAN/control`,
+      `dpkg-deb -Zgzip -z1 --build ${work}/${name} ${repository}`
+    )
   const stanzas: string[] = []
   for (const name of (await readdir(repository)).filter((one) => one.endsWith('.deb'))) {
     const bytes = await readFile(join(repository, name))
@@ -96,14 +120,15 @@ async function download({ packages, updated }: ServerLayer, repository: string, 
 
 /** Installs the packages without starting any server. */
 async function install(servers: ServerLayer, target: string, work: string, base: string): Promise<void> {
+  const twice = [...servers.updated, ...(servers.rebuilt ?? [])]
   const inside = [
     `echo 'deb [trusted=yes] file:/${REPOSITORY} ./' >/etc/apt/sources.list`,
     `printf '#!/bin/sh\\nexit 101\\n' >/usr/sbin/policy-rc.d`,
     'chmod 755 / /usr/sbin/policy-rc.d',
     'apt-get update -qq',
     // Either archive may have the older version, which apt lists last.
-    `older=$(apt-cache madison ${servers.updated.join(' ')} | awk '{ last[$1] = $3 } END { for (name in last) print name "=" last[name] }')`,
-    `apt-get install -qq --yes --no-install-recommends -o Dpkg::Options::=--force-unsafe-io $older ${servers.packages.filter((name) => !servers.updated.includes(name)).join(' ')}`,
+    `older=$(apt-cache madison ${twice.join(' ')} | awk '{ last[$1] = $3 } END { for (name in last) print name "=" last[name] }')`,
+    `apt-get install -qq --yes --no-install-recommends --allow-downgrades -o Dpkg::Options::=--force-unsafe-io $older ${servers.packages.filter((name) => !twice.includes(name)).join(' ')}`,
     'rm /usr/sbin/policy-rc.d',
     `systemctl disable ${servers.units}`
   ]

@@ -4,13 +4,17 @@ import { spawnSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { nats } from '../../../examples/nats/recipe.ts'
 import { refuseServersInDev } from '../../../node/authoring/pack/server-checks.ts'
-import { findRecipe } from '../../../node/authoring/scaffold/unit-recipes.ts'
+import { upgradeFile } from '../../../node/authoring/scaffold/scaffold.ts'
+import { serverClasses } from '../../../node/authoring/scaffold/server-scaffold.ts'
+import { findLackingHooks, findRecipe } from '../../../node/authoring/scaffold/unit-recipes.ts'
 import { classNameOf, describeManaged } from '../../../node/cli/authoring/init-managed.ts'
 import { parseManaged, planGrant } from '../../../node/fleet/managed-units.ts'
 import type { UnitFacts } from '../../../node/fleet/remote-host.ts'
 import { defineUpgrade, type ReplacingServer } from '../../../src/upgrade/define.ts'
+import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
 import { findServer, findUnit } from '../../../src/upgrade/server.ts'
 import { PLACEHOLDER_HOOK } from '../../../src/upgrade/server-recipe.ts'
+import { unitProgramSchema } from '../../../src/upgrade/unit-recipe.ts'
 
 const UNIT = 'redis-server.service'
 const packages = { 'redis-server': '5:7.0.15-1~deb12u10' }
@@ -119,9 +123,13 @@ describe('the units of a host', () => {
     const listed = JSON.stringify({ [unit]: { packages: [] } })
     const hosts = changes.map((one, at) => ({ name: `db-${at}`, facts: facts({ grants: listed, ...one }) }))
     const source = describeManaged(unit, hosts, 'Db', 1).sources['upgrade.ts']!
+    return { source, server: evaluate(source) }
+  }
+
+  function evaluate(source: string) {
     const written = new Function(`return ${source.split('export default defineUpgrade')[1]}`)()
     defineUpgrade(written)
-    return { source, server: written.classes.Db.server }
+    return written.classes.Db.server
   }
 
   const fitting: [unit: string, found: Partial<UnitFacts>, part: RegExp][] = [
@@ -129,7 +137,9 @@ describe('the units of a host', () => {
     ['postgresql@17-shop.service', { ports: [5432] }, /17\/bin\/postgres -D \/etc\/postgresql\/17\/shop /],
     ['nats-server.service', { ports: [4222, 8222] }, /healthz/],
     ['mariadb.service', { libraries: ['libc.so.6', 'libgalera_smm.so'] }, /wsrep/],
-    ['zookeeper.service', { ports: [2181, 3888] }, /srvr/]
+    ['zookeeper.service', { ports: [2181, 3888] }, /srvr/],
+    ['etcd.service', { ports: [2379] }, /move-leader/],
+    ['patroni.service', { ports: [] }, /^said = run\('patronictl'/m]
   ]
   for (const [unit, found, part] of fitting)
     it(`the first version of ${unit} has the hooks of its tested recipe`, () => {
@@ -168,11 +178,43 @@ describe('the units of a host', () => {
   it('the manual and the NATS example show the tested hooks', () => {
     for (const page of ['README.md', 'docs/tasks/servers.md']) {
       const text = readFileSync(new URL(`../../../${page}`, import.meta.url), 'utf8')
-      for (const [name, hook] of Object.entries(findRecipe(UNIT)!.hooks))
+      const { ready, leader } = findRecipe(UNIT)!.hooks
+      for (const [name, hook] of Object.entries({ ready, leader }))
         assert.ok(text.includes(`${name}: '${hook}'`), `${name} in ${page}`)
     }
-    assert.deepEqual(nats, { unit: nats.unit, ...findRecipe(nats.unit)!.hooks })
+    const { ready, leader } = findRecipe(nats.unit)!.hooks
+    assert.deepEqual(nats, { unit: nats.unit, ready, leader })
   })
+
+  it('one commented line declares a cache', () => {
+    const { source } = generate(UNIT, {})
+    assert.deepEqual(evaluate(source.replace('// variables:', 'variables:')).variables, { IS_CACHE: 'yes' })
+  })
+
+  it('finds the hooks that an existing recipe lacks', () => {
+    const lacks = (unit: string, hooks: object) =>
+      Object.keys(findLackingHooks({ unit, ready: 'true', ...hooks })?.hooks ?? {})
+    assert.deepEqual(lacks(UNIT, { leader: 'true' }), ['beforeStop', 'afterAbort'])
+    assert.deepEqual(lacks(UNIT, { beforeStop: './drain' }), ['leader'])
+    assert.deepEqual(lacks(UNIT, findRecipe(UNIT)!.hooks), [])
+    const { ready } = findRecipe('mariadb.service', ['libgalera_smm.so'])!.hooks
+    assert.deepEqual(lacks('mariadb.service', { ready }), ['beforeStop', 'afterAbort'])
+    assert.deepEqual(lacks('mariadb.service', {}), [])
+  })
+
+  for (const unit of [UNIT, 'patroni.service'])
+    it(`the next version of ${unit} suggests the lacking hooks as comments that can be uncommented`, () => {
+      const { beforeStop, afterAbort, ...kept } = findRecipe(unit)!.hooks
+      const recipe = unitProgramSchema.parse({ unit, ...kept })
+      const upgrade = { to: 'Db' } as ClassUpgrade
+      const source = upgradeFile(2, '', serverClasses([{ upgrade, recipe, hosts: undefined, ways: [] }]).classes)
+      const { start } = recipe
+      assert.deepEqual(evaluate(source), { unit, ...kept, start })
+      const enabled = source.replace(/\/\/ beforeStop:[\s\S]*afterAbort/, (lines) =>
+        lines.replace(/^( {8})?\/\/ /gm, '$1')
+      )
+      assert.deepEqual(evaluate(enabled), { unit, ...kept, start, beforeStop, afterAbort })
+    })
 
   it('the first version is limited to labelled hosts if some hosts do not manage the unit', () => {
     const hosts = [

@@ -12,6 +12,9 @@ const PACKAGES = [
   ['mariadb', 'mariadb-server;database;galera-4 (>= 26.4), debconf (>= 0.5) | debconf-2.0, libc6 (>= 2.34), libssl3,'],
   ['mariadb', 'mariadb-server-core;database;libc6 (>= 2.34), libssl3 (>= 3.0.0),'],
   ['openjdk-17', 'openjdk-17-jre-headless;java;libc6 (>= 2.34),'],
+  ['patroni', 'patroni;database;python3-psycopg2, python3:any,iproute2'],
+  ['python3.11', 'python3.11-minimal;python;libc6 (>= 2.35),'],
+  ['rsync', 'rsync;net;libc6 (>= 2.34),'],
   ['postgresql-15', 'postgresql-15;database;postgresql-common (>= 241~), libc6 (>= 2.35), libssl3 (>= 3.0.0),'],
   ['pg-cron', 'postgresql-15-cron;database;postgresql-15, libc6 (>= 2.14),'],
   ['postgresql-common', 'postgresql-common;database;adduser, perl:any,'],
@@ -24,7 +27,10 @@ const JAVA = 'openjdk-17-jre-headless'
 
 describe('the packages of a server', () => {
   const find = (owner: string, runner: string, ...mapped: string[]): string =>
+    findWith([runner], owner, runner, ...mapped)
+  const findWith = (listeners: string[], owner: string, runner: string, ...mapped: string[]): string =>
     findOwnPackages({
+      listeners,
       installed: PACKAGES.map(([source, line]) => `installed ${line.split(';')[0]} 1 ${source}`),
       owner: [owner],
       runners: [runner],
@@ -39,6 +45,14 @@ describe('the packages of a server', () => {
     )
     assert.equal(find('mariadb-server', 'mariadb-server-core'), 'mariadb-server mariadb-server-core')
     assert.equal(find('postgresql-common', 'postgresql-15', 'postgresql-15-cron'), 'postgresql-15 postgresql-15-cron')
+  })
+
+  it('include a server that the unit supervises, with its plugins, but no tool that happens to listen', () => {
+    const python = 'python3.11-minimal'
+    assert.equal(
+      findWith([python, 'postgresql-15', 'rsync'], 'patroni', python, 'postgresql-15-cron'),
+      'patroni postgresql-15 postgresql-15-cron'
+    )
   })
 
   it('include neither general libraries nor a language runtime', () => {
