@@ -1,5 +1,5 @@
 description: >
-  Compares schedules on a fleet of 300 peers in groups of 3. This scenario produces the figure in docs/reference/schedules.md.
+  Compares schedules on a fleet of 300 peers in groups of 3. This scenario produces the figure in the README.
 peers: 300
 groups: { size: 3, unavailable: 1 }
 start: formed

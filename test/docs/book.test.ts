@@ -7,7 +7,7 @@ import { dirname, join, relative, resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { removeDirectory } from '../harness/removal.ts'
 import { inProcess } from '../node/cli/in-process.ts'
-import { blocksOf, readPage } from './pages.ts'
+import { blocksOf, blocksUnder, commandsOf, indentedUnder, readPage } from './pages.ts'
 
 const ROOT = resolve(import.meta.dirname, '../..')
 
@@ -35,15 +35,12 @@ const anchorsOf = (page: string): string[] =>
       .replaceAll(' ', '-')
   )
 
-/** The pages that messages, generated files and systemd units of earlier releases name. */
-const RELEASED = [
-  'adapters api classes clusters deciding deploying faults forms monitoring operating production programs schedules secrets',
-  'server-connections server-recipes signals simulator specifications systemd-units tutorial writing-programs writing-upgrades'
-].flatMap((names) => names.split(' ').map((name) => `docs/${name}.md`))
-
 const GENERATED = ['api', 'commands', 'configuration', 'dependencies', 'signals'].map(
   (name) => `docs/reference/${name}.md`
 )
+
+/** Counts as `wc -w` does, so code and the bars of tables count too. */
+const wordsIn = (pages: string[]): number => pages.flatMap((page) => readPage(page).match(/\S+/g) ?? []).length
 
 describe('the manual', function () {
   this.timeout(60_000)
@@ -64,13 +61,12 @@ describe('the manual', function () {
     const indexes = ['README.md', 'docs/README.md', 'docs/internals/specification.md']
     const reached = new Set(indexes.flatMap(linksOf).map(({ to }) => to))
     assert.deepEqual(
-      pages.filter((page) => page !== 'README.md' && !reached.has(page) && !RELEASED.includes(page)),
+      pages.filter((page) => page !== 'README.md' && !reached.has(page)),
       []
     )
   })
 
   it('the hand-written user pages have at most 55,000 words, and the internals at most 70,000', () => {
-    const wordsIn = (some: string[]): number => some.flatMap((page) => readPage(page).match(/\S+/g) ?? []).length
     const manual = pages.filter((page) => page.startsWith('docs/') && !GENERATED.includes(page))
     const isInternal = (page: string): boolean => page.startsWith('docs/internals/')
     const words = {
@@ -80,8 +76,27 @@ describe('the manual', function () {
     assert(words.user <= 55_000 && words.internals <= 70_000, JSON.stringify(words))
   })
 
-  it('every page that an earlier release names leads to its subject', () => {
-    for (const page of RELEASED) assert(linksOf(page).length > 0, page)
+  it('the README has at most 1,400 words', () => {
+    assert(wordsIn(['README.md']) <= 1_400, `${wordsIn(['README.md'])} words`)
+  })
+
+  it('the README quotes its form and its commands for a cluster from the guides, whose tests run them', () => {
+    const readme = readPage('README.md')
+    const [form] = blocksUnder(readme, 'Break an API without breaking its clients')
+    assert(readPage('docs/guides/class.md').includes(form!.text))
+    const quoted = indentedUnder(readme, 'Upgrade a cluster').map((line) => line.replace(/ +#.*/, ''))
+    const guide = blocksOf(readPage('docs/guides/cluster.md')).filter(({ language }) => language === 'sh')
+    const commands = guide.flatMap(commandsOf).map(({ command }) => command)
+    assert.equal(quoted.length, 6)
+    assert.deepEqual(
+      commands.filter((command) => quoted.includes(command)),
+      quoted
+    )
+  })
+
+  it('the guides need no export, no background job and no peer id', () => {
+    for (const page of pages.filter((one) => one.startsWith('docs/guides/')))
+      assert.doesNotMatch(readPage(page), /^(\$| {3}) (export |.* &$|.*(peer-id|\/p2p\/))/m, page)
   })
 
   it('the embedding example runs', async () => {

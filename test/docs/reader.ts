@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync } from 'node:fs'
-import { mkdir, mkdtemp, readFile, symlink, writeFile } from 'node:fs/promises'
+import { cp, mkdir, mkdtemp, readFile, symlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { delimiter, dirname, join, resolve } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -15,6 +15,15 @@ import { type Block, blocksOf, commandsOf, type Ended, isAsShown, readPage, shel
 const ROOT = resolve(import.meta.dirname, '../..')
 /** Each command starts a process, so asking again without a pause would take a CPU away from the peers. */
 const PAUSE_MS = 1_500
+/** A practice fleet takes the first free ports, and `deploy` prints them in such URLs. */
+const URL_PORT = /(?<=http:\/\/127\.0\.0\.1:)\d+/g
+const GIT_IDENTITY = {
+  GIT_AUTHOR_NAME: 'Test',
+  GIT_AUTHOR_EMAIL: 'test@example.org',
+  GIT_COMMITTER_NAME: 'Test',
+  GIT_COMMITTER_EMAIL: 'test@example.org',
+  GIT_CONFIG_GLOBAL: '/dev/null'
+}
 
 /** Maps each port that a page uses to a port that is free on this machine. */
 async function freePorts(named: readonly string[]): Promise<Map<string, string>> {
@@ -41,6 +50,8 @@ export class Reader {
   readonly #ports: Map<string, string>
   readonly #started: ChildProcess[] = []
   readonly directory: string
+  /** The directory to which the page has changed with `cd`. */
+  workingDirectory: string
   readonly environment: NodeJS.ProcessEnv
 
   private constructor(page: string, awaited: RegExp, ports: Map<string, string>, directory: string) {
@@ -48,9 +59,10 @@ export class Reader {
     this.#awaited = awaited
     this.#ports = ports
     this.directory = directory
+    this.workingDirectory = directory
     const path = [join(ROOT, 'node_modules/.bin'), dirname(process.execPath), process.env['PATH']].join(delimiter)
     // Without the variable, `upstart` and `upstart-peer` each keep a warm compile cache of their own in the checkout.
-    this.environment = { ...process.env, PATH: path, NODE_COMPILE_CACHE: undefined }
+    this.environment = { ...process.env, ...GIT_IDENTITY, PATH: path, NODE_COMPILE_CACHE: undefined }
   }
 
   static async begin(page: string, { awaited, ports }: { awaited: RegExp; ports: readonly string[] }): Promise<Reader> {
@@ -58,6 +70,12 @@ export class Reader {
     // This replaces the reader's "npm install".
     await symlink(join(ROOT, 'node_modules'), join(directory, 'node_modules'))
     return new Reader(page, awaited, await freePorts(ports), directory)
+  }
+
+  /** Changes to a directory that stands for the reader's clone, and has a copy of the example that the pages use. */
+  async enterClone(): Promise<void> {
+    this.workingDirectory = join(this.directory, 'upstart-peer')
+    await cp(join(ROOT, 'examples/notes'), join(this.workingDirectory, 'examples/notes'), { recursive: true })
   }
 
   /** Stops everything that the page started, in reverse order. */
@@ -68,8 +86,8 @@ export class Reader {
       await once(child, 'exit')
     }
     // A page that failed halfway has not stopped its practice fleet.
-    if (existsSync(join(this.directory, 'upstart-fleet.yaml')))
-      await shell('upstart fleet stop', this.directory, this.environment)
+    if (existsSync(join(this.workingDirectory, 'upstart-fleet.yaml')))
+      await shell('upstart fleet stop', this.workingDirectory, this.environment)
     removeDirectory(this.directory)
   }
 
@@ -89,7 +107,7 @@ export class Reader {
   async write({ language, text, line }: Block): Promise<void> {
     const [, name, rest] = /^ ?(?:#|\/\/) (\S+\.\w+)\n([\s\S]*)$/.exec(text) ?? []
     if (name === undefined) return
-    const path = join(this.directory, name)
+    const path = join(this.workingDirectory, name)
     if (language === 'diff') {
       await writeFile(path, changed(await readFile(path, 'utf8'), rest!))
       return
@@ -102,21 +120,26 @@ export class Reader {
   async run(block: Block): Promise<void> {
     const code = Number(/^exits (\d)$/.exec(block.info)?.[1] ?? 0)
     for (const { command: shown, output } of commandsOf(block)) {
-      const command = [...this.#ports].reduce((text, [named, free]) => text.replaceAll(named, free), shown)
+      const command = this.#withRealPorts(shown)
+      if (command.startsWith('cd ')) {
+        this.workingDirectory = resolve(this.workingDirectory, command.slice(3))
+        continue
+      }
       if (command.endsWith(' &')) {
         this.#start(command.slice(0, -2))
         continue
       }
       const [, name, value] = /^export (\w+)=(.*)$/.exec(command) ?? []
       if (name !== undefined) {
-        const { text } = await shell(`printf %s "${value}"`, this.directory, this.environment)
+        const { text } = await shell(`printf %s "${value}"`, this.workingDirectory, this.environment)
         this.environment[name] = text
         continue
       }
       let ended: Ended | undefined
       const isShown = async (): Promise<boolean> => {
-        ended = await shell(command, this.directory, this.environment)
-        return ended.code === code && isAsShown(output, ended.text)
+        ended = await shell(command, this.workingDirectory, this.environment)
+        this.#learnPorts(output, ended.text)
+        return ended.code === code && isAsShown(this.#withRealPorts(output), ended.text)
       }
       const difference = () =>
         `${this.#page}:${block.line}: $ ${command}\nshown, exit code ${code}:\n${output}\nprinted, exit code ${ended?.code}:\n${ended?.text}`
@@ -126,8 +149,18 @@ export class Reader {
     }
   }
 
+  #withRealPorts(text: string): string {
+    return text.replaceAll(/\d+/g, (number) => this.#ports.get(number) ?? number)
+  }
+
+  #learnPorts(shown: string, printed: string): void {
+    const real = printed.match(URL_PORT) ?? []
+    for (const [at, port] of (shown.match(URL_PORT) ?? []).entries())
+      if (!this.#ports.has(port) && at < real.length) this.#ports.set(port, real[at]!)
+  }
+
   #start(command: string): void {
-    const options = { cwd: this.directory, env: this.environment, stdio: 'ignore', detached: true } as const
+    const options = { cwd: this.workingDirectory, env: this.environment, stdio: 'ignore', detached: true } as const
     this.#started.push(spawn('sh', ['-c', command], options))
   }
 }

@@ -1,44 +1,35 @@
-/** The README's first fleet runs as it is shown, and a stopped practice fleet comes back with its data. */
+/** Follows the README on a practice fleet. book.test.ts compares its excerpts with the guides, whose own tests run them. */
 import assert from 'node:assert/strict'
-import { blocksOf, blocksUnder, commandsOf, readPage, shell } from './pages.ts'
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
+import { blocksOf, blocksUnder, commandsOf, readPage } from './pages.ts'
 import { Reader } from './reader.ts'
 
-describe('README.md', function () {
+const PAGE = 'README.md'
+
+describe(PAGE, function () {
   this.timeout(600_000)
+  const page = readPage(PAGE)
+  const release = blocksUnder(page, 'Release an application')
+  const [simulation] = blocksUnder(page, 'Simulate a large fleet')
   let reader: Reader
-  before(async () => {
-    reader = await Reader.begin('README.md', { awaited: /^upstart call \w+ get\b/, ports: [] })
+  beforeEach(async () => {
+    reader = await Reader.begin(PAGE, { awaited: /^$/, ports: [] })
+    await reader.enterClone()
   })
-  after(() => reader.close())
+  afterEach(() => reader.close())
 
-  it('it and the tutorial need no export, no background job and no peer id', async () => {
-    for (const page of ['README.md', 'docs/guides/class.md']) {
-      const text = readPage(page)
-      assert.doesNotMatch(text, /^(\$| {3}) (export |.* &$|.*(peer-id|\/p2p\/))/m, page)
-      assert.ok(
-        blocksOf(text)
-          .filter(({ language }) => language === 'sh')
-          .flatMap(commandsOf).length > 5,
-        page
-      )
-    }
+  it('its application is released, migrated and rolled back, and the fleet starts again with its data', async () => {
+    assert.equal(blocksOf(page).filter(({ language }) => language === 'sh').length, release.length + 1)
+    await reader.followBlocks(release)
+    const [again] = commandsOf(release.at(-1)!).filter(({ command }) => command.startsWith('curl '))
+    const stopped = { ...release[0]!, info: 'exits 1', text: '$ upstart status\n…' }
+    const started = { ...release[0]!, text: `$ upstart fleet new --local 2\n…\n$ ${again!.command}\n${again!.output}` }
+    await reader.followBlocks([stopped, started])
   })
 
-  it('its commands print what it shows, and the fleet starts again with its data', async () => {
-    // The page shows its examples first, and then how to start and stop the fleet in which they run.
-    const page = readPage('README.md')
-    const [start, stop] = blocksUnder(page, 'Try it on your machine')
-    const examples = ['A breaking change in two files', 'A mistake that `deploy` stops']
-    const blocks = [start!, ...examples.flatMap((title) => blocksUnder(page, title)), stop!]
-    const commands = (all: typeof blocks) => all.filter(({ language }) => language === 'sh')
-    assert.equal(commands(blocks).length, commands(blocksOf(page)).length)
-    await reader.followBlocks(blocks)
-    const run = (command: string) => shell(command, reader.directory, reader.environment)
-    assert.equal((await run('upstart status')).code, 1)
-    const started = await run('upstart fleet new shop --local 3')
-    assert.equal(started.code, 0, started.text)
-    const stored = await run('upstart call Cart get ann --at 2 --to shop-1 --timeout 1m')
-    assert.equal(stored.code, 0, stored.text)
-    assert.deepEqual(JSON.parse(stored.text), { item: 'cheese', quantity: 0.5 })
+  it('its simulation writes the plot that it shows, here for a smaller fleet', async () => {
+    await reader.run({ ...simulation!, text: simulation!.text.replace('\n', ' --peers 12\n') })
+    assert(existsSync(join(reader.workingDirectory, 'report/compared-upgraded.svg')))
   })
 })

@@ -176,12 +176,9 @@ describe('the units of a host', () => {
   })
 
   it('the manual and the NATS example show the tested hooks', () => {
-    for (const page of ['README.md', 'docs/tasks/servers.md']) {
-      const text = readFileSync(new URL(`../../../${page}`, import.meta.url), 'utf8')
-      const { ready, leader } = findRecipe(UNIT)!.hooks
-      for (const [name, hook] of Object.entries({ ready, leader }))
-        assert.ok(text.includes(`${name}: '${hook}'`), `${name} in ${page}`)
-    }
+    const text = readFileSync(new URL('../../../docs/tasks/servers.md', import.meta.url), 'utf8')
+    const shown = findRecipe(UNIT)!.hooks
+    for (const name of ['ready', 'leader'] as const) assert.ok(text.includes(`${name}: '${shown[name]}'`), name)
     const { ready, leader } = findRecipe(nats.unit)!.hooks
     assert.deepEqual(nats, { unit: nats.unit, ready, leader })
   })

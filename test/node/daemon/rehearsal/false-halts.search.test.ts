@@ -24,8 +24,8 @@ const ROLLOUTS = Number(process.env['UPSTART_ROLLOUTS'] ?? 20)
 const PER_PEER = Number(process.env['UPSTART_PER_PEER'] ?? ROLLOUTS)
 /** Peers do not rehearse servers. */
 const SERVERS = ['etcd', 'nats', 'postgres', 'recipes', 'redis']
-/** This example needs Alembic. Its own test deploys it, which includes a rehearsal. */
-const TESTED_ELSEWHERE = ['alembic']
+/** The tests of the manual deploy these examples, which includes a rehearsal. */
+const TESTED_ELSEWHERE = ['alembic', 'notes']
 const ROOT = join(import.meta.dirname, '../../../..')
 
 interface Clients {
