@@ -20,6 +20,7 @@ import type { DescribedProblem } from './problems/problem.ts'
 import { awaitsRepair, findRepairObstacle } from './repairs.ts'
 import type { PeerStatus, Status } from './status.ts'
 import { isAwayAsPlanned, isOverdue } from './turns.ts'
+import { findStoppedMember } from './unready-groups.ts'
 
 /** The id of the peer at which a chain of waits ends, and the object that cannot go on there. */
 export interface Blocker {
@@ -135,8 +136,8 @@ export class WaitGraph {
     if (peer.conditions?.[object] === 'stalled') return 'blocked'
     if (isSwitching(record)) return undefined
     if (isStarting(record)) return record.crashes === undefined ? undefined : 'blocked'
-    if (record.phase === 'idle') return isFailing(record) ? 'blocked' : undefined
-    if (isHeld || isHalted(this.#status, object, record.target)) return 'blocked'
+    if (record.phase === 'idle') return isFailing(record) && !this.#isExcused(peer.peer, object) ? 'blocked' : undefined
+    if (isHeld || this.#staysHalted(object, record.target)) return 'blocked'
     for (const id of wait.peers) {
       const blocker = this.#judgeAwaited(id, object, record.target, wait)
       if (blocker !== undefined) return blocker
@@ -144,6 +145,20 @@ export class WaitGraph {
     // An ordinary version is no repair, so an unready server needs all other members to be up. Its fault hides that wait too.
     const needsAll = peer.conditions?.[object] === 'unready' && !awaitsRepair(this.#status, peer, object)
     return needsAll && this.#hasMemberOutOfService(peer) ? 'blocked' : undefined
+  }
+
+  /** A server that is unready during the stop of another member is expected to recover with that member. */
+  #isExcused(id: string, object: string): boolean {
+    const peer = this.#peers.get(id)
+    return peer !== undefined && findStoppedMember(this.#status, peer, object) !== undefined
+  }
+
+  #staysHalted(object: string, version: number): boolean {
+    const { halts = [], peers, log } = this.#status
+    const lasting = halts.filter(
+      (halt) => halt.cause !== 'unhealthy' || !halt.peers.every((id) => this.#isExcused(id, halt.object))
+    )
+    return isHalted({ halts: lasting, peers, log }, object, version)
   }
 
   #judgeAwaited(id: string, object: string, target: number, wait: ObjectWait): Blocker | undefined {
