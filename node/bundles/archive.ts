@@ -8,9 +8,8 @@ import { createHash } from 'node:crypto'
 import { createReadStream } from 'node:fs'
 import { mkdir, open, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { Readable } from 'node:stream'
-import { pipeline } from 'node:stream/promises'
-import { type Extract, type Header, extract as tarExtract, pack as tarPack } from 'tar-stream'
+import { pipe } from 'it-pipe'
+import { pack as tarPack } from 'tar-stream'
 import { isSystemError, onCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import { pathSchema } from '../../src/names.ts'
@@ -19,6 +18,7 @@ import { moveDurably } from '../files/directories.ts'
 import { syncOne } from '../files/file-sync.ts'
 import { removeTree } from '../files/removed-trees.ts'
 import { PARTIAL } from '../files/whole-file.ts'
+import { type ArchiveEntry, type Chunks, toEntries } from './archive-stages.ts'
 
 /** This limit is far above what real bundles need. It bounds the work that a malicious bundle can cause. */
 export const MAX_FILES = 4096
@@ -99,10 +99,8 @@ async function writeEntry(entry: AsyncIterable<Uint8Array>, path: string): Promi
   return digest.digest('hex')
 }
 
-/** Chunks of an archive. */
-type Chunks = AsyncIterable<Uint8Array> | Iterable<Uint8Array>
-
-async function* measured(source: Chunks, table: BundleTable): AsyncGenerator<Uint8Array> {
+/** Passes the chunks on, and fails instead of ending unless they have the length and the hash in `table`. */
+async function* verify(source: Chunks, table: BundleTable): AsyncGenerator<Uint8Array> {
   const digest = createHash('sha256')
   let length = 0
   for await (const chunk of source) {
@@ -144,13 +142,16 @@ interface Written {
 }
 
 /** Writes the archive's files under `directory`. */
-async function writeFiles(extract: Extract, directory: string, table: BundleTable): Promise<Written> {
+async function writeFiles(
+  entries: AsyncIterable<ArchiveEntry>,
+  directory: string,
+  table: BundleTable
+): Promise<Written> {
   const names = new Names()
   const directories = new Set<string>([directory])
   const files = new Map<string, WrittenFile>()
-  for await (const entry of extract) {
-    // The library provides `byteOffset`, but its types do not declare it.
-    const { name, type, size = 0, byteOffset } = entry.header as Header & { byteOffset: number }
+  for await (const entry of entries) {
+    const { name, type, size = 0, byteOffset } = entry.header
     if (type !== 'file') {
       throw new Refusal('UnsafePath', `bundle: ${JSON.stringify(name)} is a ${type}; only files are allowed`)
     }
@@ -159,27 +160,25 @@ async function writeFiles(extract: Extract, directory: string, table: BundleTabl
       throw new Refusal('Malformed', `bundle: ${name} has a declared size that is larger than the whole bundle`)
     }
     for (const one of parents(name)) directories.add(join(directory, one))
-    const sha256 = await writeEntry(entry as AsyncIterable<Uint8Array>, join(directory, name))
+    const sha256 = await writeEntry(entry.contents, join(directory, name))
     files.set(name, { sha256, offset: byteOffset, length: size })
   }
   return { directories, files }
 }
 
-/**
- * Pipes the archive into the extractor. A failure on either side makes the other side fail too, so only the most specific error
- * is thrown.
- */
 async function extractInto(source: Chunks, directory: string, table: BundleTable): Promise<Written> {
-  const extract = tarExtract()
-  // Limit the read-ahead, because by default the stream would buffer sixteen chunks of up to 4 MiB each.
-  const feeding = pipeline(Readable.from(measured(source, table), { highWaterMark: 1 }), extract)
-  const [written, fed] = await Promise.allSettled([writeFiles(extract, directory, table), feeding])
-  if (written.status === 'fulfilled' && fed.status === 'fulfilled') return written.value
-  const errors = [written, fed].flatMap((one) => (one.status === 'rejected' ? [one.reason as Error] : []))
-  const known = errors.find((error) => error instanceof Refusal || isSystemError(error))
-  if (known !== undefined) throw known
-  const text = `bundle: not a readable archive (${errors[0]!.message})`
-  throw new Refusal('Malformed', text, { fix: 'fetch or pack the bundle again', cause: errors[0] })
+  try {
+    return await pipe(
+      source,
+      (chunks) => verify(chunks, table),
+      toEntries,
+      (entries) => writeFiles(entries, directory, table)
+    )
+  } catch (cause) {
+    if (cause instanceof Refusal || isSystemError(cause)) throw cause
+    const text = `bundle: not a readable archive (${(cause as Error).message})`
+    throw new Refusal('Malformed', text, { fix: 'fetch or pack the bundle again', cause })
+  }
 }
 
 /**

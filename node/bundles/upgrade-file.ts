@@ -2,13 +2,14 @@
  * Reads and writes upgrade files, named `NAME.upgrade` (SPEC U8). An upgrade file is a tar archive that contains `entry.json`
  * followed by `bundle.tar`, so any tar tool can list it. The bundle is stored contiguously, so pieces can be read in place
  * however large it is.
+ *
+ * The code for archives is imported lazily, because every command loads this module and few of them open a file.
  */
 
 import { type FileHandle, open, readFile } from 'node:fs/promises'
 import { Readable } from 'node:stream'
 import { buffer as readToBuffer } from 'node:stream/consumers'
 import { pipeline } from 'node:stream/promises'
-import { extract as tarExtract, pack as tarPack } from 'tar-stream'
 import { mistakenFor } from '../../src/canonical-json.ts'
 import { isSystemError } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
@@ -19,7 +20,6 @@ import { pieceRange } from '../../src/upgrade/piece-lookup.ts'
 import { PieceHasher } from '../../src/upgrade/piece-table.ts'
 import { Draft, PARTIAL } from '../files/whole-file.ts'
 import { ofFile, unreadable, unwritable } from '../os/system-errors.ts'
-import { FIXED_HEADER } from './archive.ts'
 
 const BLOCK = 512
 const CHUNK_BYTES = 1024 * 1024
@@ -81,26 +81,20 @@ interface Layout {
 
 /** Reads both headers and the entry, but not the bundle. */
 async function layout(handle: Source, fileLength: number): Promise<Layout> {
+  const { toEntries } = await import('./archive-stages.ts')
   const head = Math.min(fileLength, BLOCK + padded(MAX_ENTRY_BYTES) + BLOCK)
-  const extract = tarExtract()
-  const feeding = pipeline(Readable.from(chunks(handle, 0, head)), extract).catch((error: unknown) => error)
   let entry: Uint8Array | null = null
-  for await (const part of extract) {
+  for await (const part of toEntries(chunks(handle, 0, head))) {
     const { name, type } = part.header
     const size = part.header.size ?? 0
     if (type !== 'file' || name !== (entry === null ? 'entry.json' : 'bundle.tar')) break
-    if (entry !== null) {
-      // Leaving the loop destroys the stream, which makes `feeding` fail. That error is ignored.
-      return { entry, bundleLength: size }
-    }
+    if (entry !== null) return { entry, bundleLength: size }
     if (size > MAX_ENTRY_BYTES)
       throw new Refusal('Oversize', `entry: it is ${size} bytes long, but the limit is ${MAX_ENTRY_BYTES}`)
-    entry = await readAll(part as AsyncIterable<Uint8Array>)
+    entry = await readAll(part.contents)
   }
-  const cause = await feeding
   throw new Refusal('Malformed', 'upgrade file: it must contain entry.json followed by bundle.tar', {
-    fix: advise('repair', 'create the file', upstart`pack DIR`),
-    cause
+    fix: advise('repair', 'create the file', upstart`pack DIR`)
   })
 }
 
@@ -207,6 +201,8 @@ export async function writeUpgradeFile(
   bundle: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
   bundleLength: number
 ): Promise<void> {
+  const { pack: tarPack } = await import('tar-stream')
+  const { FIXED_HEADER } = await import('./archive.ts')
   try {
     using draft = new Draft(path)
     const archive = tarPack()

@@ -2,9 +2,8 @@
 import { createHash } from 'node:crypto'
 import { createReadStream } from 'node:fs'
 import { basename, extname, isAbsolute, join } from 'node:path'
-import { pipeline } from 'node:stream/promises'
-import { extract as tarExtract } from 'tar-stream'
 import type { ServerCommand } from '../../src/upgrade/server-recipe.ts'
+import { toEntries } from '../bundles/archive-stages.ts'
 
 export interface ShippedFile {
   /** It covers the type, the permissions and the contents. */
@@ -25,16 +24,12 @@ export async function readShipped(archive: string | undefined, searched: readonl
   const files = new Map<string, ShippedFile>()
   if (archive === undefined) return files
   const overlap = Math.max(1, ...searched.map((text) => Buffer.byteLength(text)))
-  const extract = tarExtract()
-  const reading = pipeline(createReadStream(archive), extract)
-  // An error also terminates the loop, and is reported by the loop.
-  reading.catch(() => undefined)
-  for await (const entry of extract) {
+  for await (const entry of toEntries(createReadStream(archive))) {
     const { name, type, mode, linkname } = entry.header
     const hash = createHash('sha256').update(JSON.stringify([type, mode, linkname]))
     const mentions = new Set(searched.filter((text) => linkname?.includes(text)))
     let [head, window] = ['', Buffer.alloc(0)]
-    for await (const chunk of entry as AsyncIterable<Buffer>) {
+    for await (const chunk of entry.contents as AsyncIterable<Buffer>) {
       hash.update(chunk)
       head += chunk.toString('latin1', 0, 2 - head.length)
       window = Buffer.concat([window.subarray(-overlap), chunk])
@@ -44,7 +39,6 @@ export async function readShipped(archive: string | undefined, searched: readonl
     const isCode = isScript || ((mode ?? 0) & 0o100) !== 0 || SOURCES.has(extname(name))
     files.set(name, { fingerprint: hash.digest('hex'), isScript, isCode, mentions })
   }
-  await reading
   return files
 }
 

@@ -1,12 +1,11 @@
 /** Reads what one version of a unit's server consists of, and sends its files to the agent (SPEC X30, X32). */
 import { createReadStream, existsSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { pipeline } from 'node:stream/promises'
-import { extract as tarExtract } from 'tar-stream'
 import { z } from 'zod'
 import { pathSchema } from '../../src/names.ts'
 import { type UnitProgram, unitProgramSchema } from '../../src/upgrade/unit-recipe.ts'
 import { CHUNK_BYTES, type Installation } from '../agent/requests.ts'
+import { toEntries } from '../bundles/archive-stages.ts'
 import type { ServerVersion } from '../server/server-channel.ts'
 import { STATE_FILE } from '../sqlite/object-state.ts'
 import type { ManagedUnit } from './managed-unit.ts'
@@ -91,10 +90,6 @@ export async function provideDirectory(unit: ManagedUnit, { installation, archiv
 /** If the agent dies in between, its successor has no open directory, so the upload fails as a whole. */
 async function upload(unit: ManagedUnit, directory: string, archive: string): Promise<void> {
   await unit.request('open-directory', { directory })
-  const extract = tarExtract()
-  const reading = pipeline(createReadStream(archive, { highWaterMark: CHUNK_BYTES }), extract)
-  // An error also terminates the loop, and is reported by the loop.
-  reading.catch(() => undefined)
   const made = new Set(['.'])
   const makeDirectory = async (path: string): Promise<void> => {
     if (made.has(path)) return
@@ -102,14 +97,14 @@ async function upload(unit: ManagedUnit, directory: string, archive: string): Pr
     await makeDirectory(dirname(path))
     await unit.request('add-directory', { path })
   }
-  for await (const entry of extract) {
+  for await (const entry of toEntries(createReadStream(archive, { highWaterMark: CHUNK_BYTES }))) {
     const { name, type, mode = 0, linkname } = entry.header
     const path = name.replace(/\/$/, '')
     await makeDirectory(type === 'directory' ? path : dirname(path))
     if (type === 'symlink') await unit.request('add-symlink', { path, target: linkname! })
     else if (type !== 'directory') await unit.request('add-file', { path, isExecutable: (mode & 0o100) !== 0 })
-    for await (const chunk of entry) await unit.request('append', { base64: (chunk as Buffer).toString('base64') })
+    for await (const chunk of entry.contents)
+      await unit.request('append', { base64: (chunk as Buffer).toString('base64') })
   }
-  await reading
   await unit.request('close-directory', {})
 }

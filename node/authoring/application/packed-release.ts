@@ -2,9 +2,7 @@
  * Reads what `deploy` needs from the bundles of earlier releases. It keeps no files between runs, so it downloads as little as
  * possible: the record of a release is at the start of its bundle, and most of its code is in the new release too.
  */
-import { Readable } from 'node:stream'
-import { text } from 'node:stream/consumers'
-import { extract as tarExtract } from 'tar-stream'
+import { pipe } from 'it-pipe'
 import { z } from 'zod'
 import { Refusal } from '../../../src/errors.ts'
 import { hashSchema, versionSchema } from '../../../src/names.ts'
@@ -12,6 +10,7 @@ import { tryParseJson } from '../../../src/text-decoding.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { cutAndRemember } from '../../../src/upgrade/piece-table.ts'
+import { findText, toEntries } from '../../bundles/archive-stages.ts'
 import { RECORD_FILE } from '../../bundles/release-record.ts'
 
 /** Later releases of upstart-peer may add fields. */
@@ -41,20 +40,23 @@ export interface RemoteUpgrade {
   piece(index: number): Promise<Uint8Array>
 }
 
+async function* download({ envelope, piece }: RemoteUpgrade): AsyncGenerator<Uint8Array> {
+  for (const index of envelope.content.bundle.pieces.keys()) yield await piece(index)
+}
+
+/** Reads one file of a bundle, and downloads the bundle only up to that file. */
+export const readBundledFile = (upgrade: RemoteUpgrade, name: string): Promise<string | undefined> =>
+  pipe(download(upgrade), toEntries, findText(name))
+
 /** Returns the record of a release, or undefined if the version does not come from a service file. */
-export async function readRecord({ envelope, piece }: RemoteUpgrade): Promise<ReleaseRecord | undefined> {
-  const entries = tarExtract()
-  const source = Readable.from([await piece(0)])
-  source.pipe(entries, { end: false })
-  for await (const entry of entries) {
-    if (entry.header.name !== RECORD_FILE) return undefined
-    const record = recordSchema.safeParse(tryParseJson(await text(entry)))
-    if (record.success) return record.data
-    throw new Refusal('Malformed', `${RECORD_FILE} in version ${envelope.content.version} cannot be read`, {
-      fix: 'use the release of upstart that deployed that version'
-    })
-  }
-  return undefined
+export async function readRecord(upgrade: RemoteUpgrade): Promise<ReleaseRecord | undefined> {
+  const text = await readBundledFile(upgrade, RECORD_FILE)
+  if (text === undefined) return undefined
+  const record = recordSchema.safeParse(tryParseJson(text))
+  if (record.success) return record.data
+  throw new Refusal('Malformed', `${RECORD_FILE} in version ${upgrade.envelope.content.version} cannot be read`, {
+    fix: 'use the release of upstart that deployed that version'
+  })
 }
 
 const DOWNLOADS_IN_FLIGHT = 4
@@ -65,9 +67,9 @@ export async function gatherPieces({ envelope, piece }: RemoteUpgrade, similar: 
   const { pieces: hashes } = bundle
   const known = new Map(cutAndRemember(similar, bundle).map(({ sha256, bytes }) => [sha256, bytes]))
   const left = hashes.entries()
-  const download = async (): Promise<void> => {
+  const downloadRest = async (): Promise<void> => {
     for (const [index, one] of left) if (!known.has(one)) known.set(one, await piece(index))
   }
-  await Promise.all(Array.from({ length: DOWNLOADS_IN_FLIGHT }, download))
+  await Promise.all(Array.from({ length: DOWNLOADS_IN_FLIGHT }, downloadRest))
   return hashes.map((one) => known.get(one)!)
 }

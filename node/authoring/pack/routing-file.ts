@@ -1,12 +1,10 @@
 /** Records in a bundle which of its classes any member of a group can serve (SPEC N29). */
-import { Readable } from 'node:stream'
-import { text } from 'node:stream/consumers'
-import { pipeline } from 'node:stream/promises'
-import { extract } from 'tar-stream'
+import { pipe } from 'it-pipe'
 import { Refusal } from '../../../src/errors.ts'
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
 import { findServer } from '../../../src/upgrade/server.ts'
-import { openUpgradeFile, readEntry, type UpgradeFile } from '../../bundles/upgrade-file.ts'
+import { findText, toEntries } from '../../bundles/archive-stages.ts'
+import { openUpgradeFile, readEntry } from '../../bundles/upgrade-file.ts'
 import { ROUTING_FILE, type RoutingFile, readSharing } from '../../calls/sharing.ts'
 import type { BuiltUpgrade } from './built-upgrade.ts'
 import type { ClassInForce } from './former-code.ts'
@@ -49,22 +47,7 @@ async function readRoutingFile(
   for (const path of files) {
     if ((await readEntry(path)).hash !== hash) continue
     await using file = await openUpgradeFile(path)
-    return await extractRoutingFile(file)
+    return (await pipe(file.bundle(), toEntries, findText(ROUTING_FILE))) ?? null
   }
   return undefined
-}
-
-/** Reads the one file without unpacking the bundle, which may be large. */
-async function extractRoutingFile(file: UpgradeFile): Promise<string | null> {
-  const entries = extract()
-  const find = async (): Promise<string | null> => {
-    let found: string | null = null
-    for await (const entry of entries) {
-      if (entry.header.name === ROUTING_FILE) found = await text(entry)
-      else entry.resume()
-    }
-    return found
-  }
-  const [found] = await Promise.all([find(), pipeline(Readable.from(file.bundle()), entries)])
-  return found
 }

@@ -1,11 +1,8 @@
 /** Reads the signature of a method from the fleet, for `upstart call`. Only the start of the class's bundle is downloaded. */
-import { Readable } from 'node:stream'
-import { text } from 'node:stream/consumers'
-import { extract } from 'tar-stream'
 import { type Refusal, toRefusal } from '../../../src/errors.ts'
 import { releaseOf } from '../../../src/upgrade/same-release.ts'
 import type { CallRequest } from '../../../src/versions/author-api.ts'
-import type { RemoteUpgrade } from '../../authoring/application/packed-release.ts'
+import { readBundledFile } from '../../authoring/application/packed-release.ts'
 import { isProgram } from '../../authoring/pack/former-code.ts'
 import { typesFile } from '../../authoring/types/client-plan.ts'
 import { signaturesIn } from '../../authoring/types/method-types.ts'
@@ -14,26 +11,6 @@ import type { Connection } from '../connection.ts'
 import type { DeclaredMethod } from './call-arguments.ts'
 
 type Called = Pick<CallRequest, 'class' | 'version' | 'method'>
-
-/** The files of a bundle are sorted by name, so the search stops at the first later name. */
-async function readBundledFile({ envelope, piece }: RemoteUpgrade, name: string): Promise<string | undefined> {
-  async function* download() {
-    for (const index of envelope.content.bundle.pieces.keys()) yield await piece(index)
-  }
-  const entries = extract()
-  const source = Readable.from(download(), { objectMode: false })
-  source.on('error', (error) => entries.destroy(error)).pipe(entries)
-  try {
-    for await (const entry of entries) {
-      if (entry.header.name === name) return await text(entry)
-      if (entry.header.name > name) break
-      entry.resume()
-    }
-    return undefined
-  } finally {
-    source.destroy()
-  }
-}
 
 async function readMethod(
   source: Pick<Connection, 'upgrade'>,

@@ -3,9 +3,12 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { setImmediate } from 'node:timers/promises'
 import fc from 'fast-check'
+import { pipe } from 'it-pipe'
 import { type Header, pack as tarPack } from 'tar-stream'
 import { createArchive, MAX_FILES, unpackBundle } from '../../../node/bundles/archive.ts'
+import { findText, toEntries } from '../../../node/bundles/archive-stages.ts'
 import { pieceTable } from '../../../src/upgrade/piece-table.ts'
 
 const bytesOf = (text: string): Uint8Array => new TextEncoder().encode(text)
@@ -137,5 +140,40 @@ describe('bundle archives', () => {
     // The hash is correct, but the bytes are not an archive.
     await refuses(bytesOf('y'.repeat(1024)), 'Malformed')
     await refuses(archive.slice(0, 700), 'Malformed')
+  })
+})
+
+describe('the search for one file of a bundle', () => {
+  const PIECE_BYTES = 64 * 1024
+  const large = 'x'.repeat(3 * PIECE_BYTES)
+
+  /** Returns the text and the number of pieces that were read. The piece with the index `failing` cannot be read. */
+  async function find(name: string, failing?: number): Promise<[text: string | undefined, pieces: number]> {
+    const texts = Object.entries({ a: 'first', c: large, d: 'after', e: large })
+    const archive = await createArchive(new Map(texts.map(([name, text]) => [name, bytesOf(text)])))
+    let pieces = 0
+    async function* download(): AsyncGenerator<Uint8Array> {
+      for (let at = 0; at < archive.length; at += PIECE_BYTES) {
+        if (pieces++ === failing) throw new RangeError('the download failed')
+        yield archive.subarray(at, at + PIECE_BYTES)
+      }
+    }
+    const text = await pipe(download(), toEntries, findText(name))
+    await setImmediate()
+    return [text, pieces]
+  }
+
+  it('reads no piece after the file, or after the place where the file would be', async () => {
+    assert.deepEqual(await find('a'), ['first', 1])
+    assert.deepEqual(await find('b'), [undefined, 1])
+    assert.deepEqual(await find('c'), [large, 4])
+    assert.deepEqual(await find('d'), ['after', 4])
+    assert.deepEqual(await find('f'), [undefined, 7])
+  })
+
+  it('fails with the error of the source, at the start, inside the file and inside a skipped file', async () => {
+    await assert.rejects(find('a', 0), { name: 'RangeError' })
+    await assert.rejects(find('c', 2), { name: 'RangeError' })
+    await assert.rejects(find('f', 5), { name: 'RangeError' })
   })
 })

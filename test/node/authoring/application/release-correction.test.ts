@@ -33,8 +33,9 @@ function toUpgrade({ name = 'Desk', transform, replaces, restores, corrects }: S
     interface: { methods: { http: {} } }
   }
   const record = { contents: '0'.repeat(64), commit: null, hasUncommitted: false, adapter: null, corrects }
+  const content = { version, replaces: replaces?.map(hashOf), classes: [upgrade], bundle: { pieces: ['0'.repeat(64)] } }
   return {
-    envelope: { hash: hashOf(version), content: { version, replaces: replaces?.map(hashOf), classes: [upgrade] } },
+    envelope: { hash: hashOf(version), content },
     piece: () => createArchive(new Map([[RECORD_FILE, Buffer.from(JSON.stringify(record))]]))
   }
 }
