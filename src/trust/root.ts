@@ -8,17 +8,19 @@
 
 import { Metadata, MetadataKind, type Root } from '@tufjs/models'
 import { z } from 'zod'
+import { memoize } from '../caches.ts'
 import { canonicalHash, decode, encode, parseAs } from '../canonical-json.ts'
 import { Refusal } from '../errors.ts'
 import { hashSchema } from '../names.ts'
 import { advise, option, step, upstart } from '../remedy.ts'
-import { keyIdOf, type PublicKey, type Signer } from './keys.ts'
+import { keyIdOf, type PublicKey, publicKeyFromRaw, type Signer, verifyEd25519 } from './keys.ts'
 import {
   byKeyId,
   expiresSchema,
   formatTime,
   MAX_SIGNATURES,
   SPECIFICATION,
+  type StoredEntry,
   signaturesSchema,
   signedWith
 } from './signed-metadata.ts'
@@ -216,6 +218,16 @@ export function checkThreshold(root: ParsedRoot, role: RoleName, metadata: Verif
     throw underThreshold(root, role, metadata, what, cause)
   }
   if (found !== threshold) checkSignatures([root], role, metadata, what)
+}
+
+const importKey = memoize((key: Root['keys'][string]) => publicKeyFromRaw(Buffer.from(key.keyVal['public']!, 'hex')))
+
+/** Whether `checkThreshold` would pass for a signed part that consists of exactly these bytes. */
+export function acceptsSignatures(root: ParsedRoot, role: RoleName, { signatures, message }: StoredEntry): boolean {
+  const { keys, roles } = root.metadata.signed
+  if (signatures.length < (roles[role]?.threshold ?? Number.POSITIVE_INFINITY)) return false
+  if (!signatures.every(({ keyid }) => hasRole(root, role, keyid))) return false
+  return signatures.every(({ keyid, sig }) => verifyEd25519(importKey(keys[keyid]!), message, Buffer.from(sig, 'hex')))
 }
 
 function underThreshold(root: ParsedRoot, role: RoleName, metadata: Verifiable, what: string, cause: unknown): Refusal {

@@ -8,8 +8,9 @@
  */
 import { Metadata, MetadataKind, type Root, type Targets } from '@tufjs/models'
 import { z } from 'zod'
+import { getOrInsert } from '../caches.ts'
 import { checkSize, decode, encode, hashedText, parseAs, sha256, signedText } from '../canonical-json.ts'
-import { Refusal } from '../errors.ts'
+import { attempt, Refusal } from '../errors.ts'
 import { hashSchema } from '../names.ts'
 import {
   DIRECTIVE_KINDS,
@@ -152,6 +153,35 @@ export function parseEntry(bytes: Uint8Array): Envelope<Manifest> {
   const document = parseAs(entrySchema, value, 'entry')
   // The hash must cover the value exactly as it was signed, including any parts of schedules that this release does not know.
   return envelope(value as Shape, document.signed[UPGRADE_FIELD], MAX_ENTRY_BYTES, 'entry')
+}
+
+/** An entry from a peer's own store. Nothing in it has been validated, except for the form of its signatures. */
+export interface StoredEntry {
+  readonly signatures: Shape['signatures']
+  /** The bytes of the signed part. For nearly every entry, these are exactly the bytes that were signed and hashed. */
+  readonly message: Uint8Array
+  readonly signed: { expires: string; [UPGRADE_FIELD]?: Manifest }
+}
+
+/** Separates the signatures from the signed part. Returns undefined if the bytes are not laid out as `Envelope.bytes` is. */
+export function splitStoredEntry(bytes: Uint8Array): StoredEntry | undefined {
+  const document = attempt(() => decode(bytes, MAX_ENTRY_BYTES, 'entry') as Partial<StoredEntry> | null)
+  if (document instanceof Refusal || document?.signed == null) return undefined
+  const signatures = signaturesSchema.safeParse(document.signatures).data
+  if (signatures === undefined) return undefined
+  const prefix = Buffer.from(`{"signatures":${JSON.stringify(signatures)},"signed":`)
+  if (!prefix.equals(bytes.subarray(0, prefix.length))) return undefined
+  return { signatures, message: bytes.subarray(prefix.length, -1), signed: document.signed }
+}
+
+/**
+ * Returns the manifest of a stored entry whose signatures have been verified. Its structure was validated before it was stored. Only
+ * the classes are parsed again, because another release may have stored schedules that this release does not know.
+ * @param parsed the classes that have been parsed so far, as JSON. Most releases of a service have the same classes.
+ */
+export function readStoredManifest(manifest: Manifest, parsed: Map<string, string>): Manifest {
+  const parse = (): string => JSON.stringify(parseAs(manifestSchema.shape.classes, manifest.classes, 'entry'))
+  return { ...manifest, classes: JSON.parse(getOrInsert(parsed, JSON.stringify(manifest.classes), parse)) }
 }
 
 /** Validates the structure and encoding of a statement, but not its signatures. */

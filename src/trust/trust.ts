@@ -15,6 +15,7 @@ import type { Directive, Statement, StatementBody } from '../statements/statemen
 import type { Entry } from '../upgrade/manifest.ts'
 import type { Acceptance } from '../upgrade/peer-rehearsal.ts'
 import {
+  acceptsSignatures,
   checkNext,
   checkSignatures,
   checkThreshold,
@@ -35,7 +36,10 @@ import {
   parseDirective,
   parseEntry,
   parseStatement,
-  parseTicket
+  parseTicket,
+  readStoredManifest,
+  splitStoredEntry,
+  UPGRADE_FIELD
 } from './signed-metadata.ts'
 import type { Ticket } from './ticket.ts'
 
@@ -81,6 +85,11 @@ export interface Trust {
   withRoot(bytes: Uint8Array): Trust
   /** Verifies an entry. It is accepted if any root in the chain accepts its signatures, even if it has lapsed since. */
   openEntry(bytes: Uint8Array): Entry
+  /**
+   * Opens the entries in a peer's own store (SPEC T19). It verifies the same signatures as `openEntry`, in a fraction of the time,
+   * because a peer does this for the whole upgrade log whenever it starts.
+   */
+  openStoredEntries(stored: readonly Uint8Array[]): Entry[]
   openStatement(bytes: Uint8Array): Statement
   openAcceptance(text: string): Acceptance
   openDirective(text: string): Directive
@@ -106,16 +115,14 @@ export interface Trust {
  * Caches results by the identity of the byte array. It also caches a limited number by content hash, because several peers send
  * the same document.
  */
-function cacheByContent<Result extends { bytes: Uint8Array }>(
-  open: (bytes: Uint8Array) => Result
-): (bytes: Uint8Array) => Result {
+function cacheByContent<Result extends { bytes: Uint8Array }>(): (bytes: Uint8Array, open: () => Result) => Result {
   const byIdentity = new WeakMap<Uint8Array, Result>()
   const byHash = new Map<string, Result>()
-  return (bytes) => {
+  return (bytes, open) => {
     const known = byIdentity.get(bytes)
     if (known !== undefined) return known
     const name = sha256(bytes)
-    const result = byHash.get(name) ?? open(bytes)
+    const result = byHash.get(name) ?? open()
     setBounded(byHash, name, result, MAX_REMEMBERED)
     byIdentity.set(bytes, result)
     byIdentity.set(result.bytes, result)
@@ -141,8 +148,8 @@ export function encodeRoots({ roots }: Pick<Trust, 'roots'>): Uint8Array {
  */
 class RootChain implements Trust {
   readonly roots: readonly ParsedRoot[]
-  readonly openEntry: (bytes: Uint8Array) => Entry
-  readonly openStatement: (bytes: Uint8Array) => Statement
+  readonly #cachedEntry = cacheByContent<Entry>()
+  readonly #cachedStatement = cacheByContent<Statement>()
   /** Hashes that the roots vouch for. */
   readonly #vouched: ReadonlySet<string>
   readonly #expiries = new WeakMap<Entry, number>()
@@ -155,8 +162,16 @@ class RootChain implements Trust {
     this.#vouched = new Set(
       roots.flatMap(({ rotation }) => [...(rotation?.entries ?? []), ...(rotation?.statements ?? [])])
     )
-    this.openEntry = cacheByContent((bytes) => this.#entry(bytes))
-    this.openStatement = cacheByContent((bytes) => this.#statement(bytes))
+  }
+
+  readonly openEntry = (bytes: Uint8Array): Entry => this.#cachedEntry(bytes, () => this.#entry(bytes))
+  readonly openStatement = (bytes: Uint8Array): Statement => this.#cachedStatement(bytes, () => this.#statement(bytes))
+
+  openStoredEntries(stored: readonly Uint8Array[]): Entry[] {
+    const classes = new Map<string, string>()
+    return stored.map((bytes) =>
+      this.#cachedEntry(bytes, () => this.#storedEntry(bytes, classes) ?? this.#entry(bytes))
+    )
   }
 
   get fleet(): string {
@@ -247,6 +262,21 @@ class RootChain implements Trust {
     const entry = { version, parent, hash: found.hash, manifest: found.content, bytes: found.bytes }
     this.#expiries.set(entry, found.expires)
     if (!isCovered) this.#lapsed.add(entry)
+    return entry
+  }
+
+  /** Verifies the signatures directly over the stored bytes. If that fails, `#entry` decides, and explains any refusal. */
+  #storedEntry(bytes: Uint8Array, classes: Map<string, string>): Entry | undefined {
+    const found = splitStoredEntry(bytes)
+    const content = found?.signed[UPGRADE_FIELD]
+    if (found === undefined || content?.fleet !== this.fleet) return undefined
+    const root = this.roots.findLast((one) => acceptsSignatures(one, 'targets', found))
+    if (root === undefined) return undefined
+    const manifest = readStoredManifest(content, classes)
+    const hash = sha256(found.message)
+    const entry = { version: manifest.version, parent: manifest.parent, hash, manifest, bytes }
+    this.#expiries.set(entry, Date.parse(found.signed.expires))
+    if (root !== this.root && !this.#vouched.has(hash)) this.#lapsed.add(entry)
     return entry
   }
 

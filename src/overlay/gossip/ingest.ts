@@ -55,10 +55,10 @@ export class Ingest {
    * later in the list, so orphans are retried.
    */
   restore(entries: readonly Uint8Array[], statements: Parameters<StatementSet['restore']>[0]): void {
-    let left = [...entries]
+    let left = this.#trust.openStoredEntries?.(entries) ?? entries.map((bytes) => this.#trust.openEntry(bytes))
     for (let before = -1; before !== left.length; ) {
       before = left.length
-      left = left.filter((bytes) => this.#addEntry(this.#trust.openEntry(bytes)).what === 'orphan')
+      left = left.filter((entry) => this.#addEntry(entry).what === 'orphan')
     }
     this.#context.statements.restore(statements, (bytes) => this.#trust.openStatement(bytes))
   }

@@ -53,6 +53,8 @@ export interface Trusted {
   withRoot(bytes: Uint8Array): Trusted
   /** Verifies and parses an entry that any known root covers. Use `covers` to find out whether it is still valid. */
   openEntry(bytes: Uint8Array): Entry
+  /** Opens the entries in this peer's own store (SPEC T19). @default `openEntry` opens each of them */
+  openStoredEntries?(stored: readonly Uint8Array[]): Entry[]
   openStatement(bytes: Uint8Array): Statement
   openAcceptance(text: string): Acceptance
   openDirective(text: string): Directive

@@ -7,7 +7,14 @@ import type { StatementBody } from '../../../src/statements/statement.ts'
 import { MAX_STATEMENT_BYTES } from '../../../src/statements/statement.ts'
 import { peerIdOf, privateKeyFromSeed } from '../../../src/trust/keys.ts'
 import { addRootSignatures, openRoot, signRoot } from '../../../src/trust/root.ts'
-import { addSignature, parseEntry, signEntry, signStatement, signTicket } from '../../../src/trust/signed-metadata.ts'
+import {
+  addSignature,
+  parseEntry,
+  signEntry,
+  signedWith,
+  signStatement,
+  signTicket
+} from '../../../src/trust/signed-metadata.ts'
 import { openTrust } from '../../../src/trust/trust.ts'
 import { MAX_ENTRY_BYTES, type Manifest } from '../../../src/upgrade/manifest.ts'
 import { FAR, testFleet, testManifest, testSigner } from '../upgrade/fleet.ts'
@@ -358,5 +365,46 @@ describe('signers', () => {
     assert.equal(testSigner(9).keyid, testSigner(9).keyid)
     assert.deepEqual(testSigner(9).sign(good), testSigner(9).sign(good))
     assert.notEqual(testSigner(9).keyid, testSigner(8).keyid)
+  })
+})
+
+describe("trust: the entries in a peer's own store", () => {
+  const manifest = testManifest(trust.fleet, { description: 'a "quoted" é' })
+  const stored = signEntry(manifest, FAR, [a, b])
+  const restore = (...all: Uint8Array[]) => openTrust(rootBytes).openStoredEntries(all)
+
+  it('T19: a stored entry opens as a received one does, and has the same expiry', () => {
+    const later = changed(signEntry(manifest, FAR, []), ({ signed }) => {
+      signed['x-upstart-upgrade'].classes[0].schedule.when = { kind: 'tide' }
+    })
+    const all = [stored, signEntry(manifest, 5000, [a, b, c]), good, signedWith(parseEntry(later), [a, b])]
+    const restarted = openTrust(rootBytes)
+    const entries = restarted.openStoredEntries(all)
+    assert.deepEqual(entries, all.map(trust.openEntry))
+    assert.equal(entries[0]!.bytes, stored, 'it was not encoded again')
+    assert.notEqual(entries[0]!.manifest.classes[0], entries[1]!.manifest.classes[0])
+    assert.deepEqual([restarted.expired(all[1]!, 4999), restarted.expired(all[1]!, 5000)], [false, true])
+  })
+
+  it('T19: a change of any byte is refused', () => {
+    const restarted = openTrust(rootBytes)
+    for (let at = 0; at < stored.length; at += 3)
+      assert.throws(() => restarted.openStoredEntries([stored.with(at, stored[at]! ^ 1)]), Refusal, `byte ${at}`)
+  })
+
+  it('T19: a forged entry is refused', () => {
+    refuses('Unsigned', () => restore(signEntry(manifest, FAR, [])))
+    refuses('UnderThreshold', () => restore(stored, signEntry(manifest, FAR, [a])))
+    refuses('UnknownKey', () => restore(signEntry(manifest, FAR, [a, b, outsider])))
+    refuses('WrongSignature', () => restore(signEntry(manifest, FAR, [a, operator])))
+    refuses('WrongFleet', () => restore(signEntry(testManifest('f'.repeat(64), { description: '' }), FAR, [a, b])))
+    const twice = changed(stored, (value) => ({ ...value, signatures: Array(2).fill(value.signatures[0]) }))
+    refuses('Malformed', () => restore(twice))
+  })
+
+  it('T19: signatures do not cover a second signed part that follows the first', () => {
+    const { signed } = JSON.parse(Buffer.from(signEntry({ ...manifest, version: 2 }, FAR, [])).toString())
+    const doubled = Buffer.concat([stored.subarray(0, -1), Buffer.from(`,"signed":${JSON.stringify(signed)}}`)])
+    refuses('WrongSignature', () => restore(doubled))
   })
 })

@@ -176,6 +176,18 @@ describe('trust: the effect of a rotation on earlier signatures', () => {
     refuses('UnknownKey', () => later.openEntry(signEntry(manifest, FAR, [a, b, outsider])))
   })
 
+  it('T19: a stored entry lapses, or stays valid, exactly as a received one does', () => {
+    const stored = signEntry({ ...manifest, description: 'plain' }, FAR, [a, b])
+    const gone = trust.withRoot(next(trust.root, [holder], { roles: { targets: held(...fresh) } }))
+    const vouching = gone.withRoot(next(gone.root, [holder], { entries: [trust.openEntry(stored).hash] }))
+    const covered = [trust, gone, vouching].map((one) => {
+      const restarted = openTrust(encodeRoots(one))
+      restarted.openStoredEntries([stored])
+      return restarted.covers('entry', stored)
+    })
+    assert.deepEqual(covered, [true, false, true])
+  })
+
   it('T14: a root can vouch only for a bounded list', () => {
     const hashes = Array.from({ length: MAX_VOUCHED + 1 }, (_, n) => n.toString(16).padStart(64, '0'))
     refuses('Oversize', () => next(trust.root, [holder], { entries: hashes }))
