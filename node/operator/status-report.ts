@@ -1,6 +1,6 @@
 /** Builds a peer's status from the state of its core and its daemon. */
 
-import { memoize } from '../../src/caches.ts'
+import { getOrInsert, memoize } from '../../src/caches.ts'
 import { attempt, Refusal } from '../../src/errors.ts'
 import { isAllRemoved } from '../../src/overlay/bundles/needed-bundles.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
@@ -21,7 +21,7 @@ import { accessPathOf } from './access-paths.ts'
 import { forecastFields } from './forecast.ts'
 import { headlineOf } from './headline.ts'
 import { signedIn } from './history.ts'
-import { lastCallAt } from './last-calls.ts'
+import { readLastCalls } from './last-calls.ts'
 import { isHalted, isStayingReady, namer, readableObjects, waitOf, waitsIn } from './peer-status.ts'
 import { assess, withFaultFixes } from './problems/assessment.ts'
 import type { Onsets, Problem } from './problems/problem.ts'
@@ -139,6 +139,7 @@ function plainStatus(init: StatusInit): Status {
   const { peer } = init
   const { log } = peer
   const records = ownObjects(peer)
+  const usage = new Usage(peer)
   const objects: Record<string, ObjectStatus> = {}
   for (const [name, object] of peer.objects) {
     const record = records[name]!
@@ -168,7 +169,7 @@ function plainStatus(init: StatusInit): Status {
     head: log.head,
     root: rootStatus(peer),
     log: log.chain.map((entry) => ({
-      ...loggedUpgrade(peer, entry),
+      ...loggedUpgrade(peer, entry, usage),
       ...(isFromServiceFile(entry, init) && { fromServiceFile: true as const }),
       ...(entry.hash === log.head.hash ? rollbackOf(entry, init) : {})
     })),
@@ -237,12 +238,12 @@ function isFromServiceFile({ manifest }: Entry, { recordIn }: StatusInit): boole
   return record === undefined ? manifest.classes.every(isRelease) : record !== null
 }
 
-function loggedUpgrade(peer: Peer, entry: Entry): LoggedUpgrade {
+function loggedUpgrade(peer: Peer, entry: Entry, usage: Usage): LoggedUpgrade {
   const { log, statements } = peer
   const { version, hash, manifest } = entry
   const objectOf = (name: string): string => log.schema.find(name, version)?.object ?? name
   const objects = manifest.classes.map(({ to }) => objectOf(to))
-  const isPending = behind(peer, objects, version - 1).length > 0
+  const isPending = usage.listBehind(objects, version - 1).length > 0
   return {
     version,
     hash,
@@ -255,7 +256,7 @@ function loggedUpgrade(peer: Peer, entry: Entry): LoggedUpgrade {
     migrates: manifest.classes.filter(({ transform }) => transform !== null).map(({ to }) => objectOf(to)),
     ...(isPending && { schedules: schedulesOf(manifest) }),
     rehearsed: manifest.rehearsed ?? [],
-    evidence: version < log.head.version ? versionUsage(peer, entry) : null,
+    evidence: version < log.head.version ? usage.of(objects, version) : null,
     classes: manifest.classes.map(({ to, interface: { calls } }) => ({
       name: to,
       object: objectOf(to),
@@ -425,48 +426,62 @@ const MAX_BEHIND = 8
 
 const presentRecords = (peer: Peer): PeerRecord[] => peer.records().filter((record) => !peer.isGone(record))
 
-export function versionUsage(peer: Peer, entry: Entry): VersionUsage {
-  const { log } = peer
-  const objects = entry.manifest.classes.flatMap(({ to }) => log.schema.find(to, entry.version)?.object ?? [])
-  const lastCall = Math.max(0, ...objects.map((object) => lastCallAt(peer, object, entry.version)))
-  return {
-    behind: behind(peer, objects, entry.version),
-    callers: callers(peer, objects, entry.version),
-    lastCall: lastCall === 0 ? null : new Date(lastCall).toISOString()
+/** What uses the versions of the upgrade log at one moment. It reads the records once, because a status covers every version. */
+export class Usage {
+  readonly #peer: Peer
+  readonly #records: readonly PeerRecord[]
+  readonly #callers: VersionUsage['callers']
+  readonly #lastCalls = new Map<string, (version: number) => number>()
+
+  constructor(peer: Peer) {
+    this.#peer = peer
+    this.#records = presentRecords(peer)
+    this.#callers = listCallers(peer, this.#records)
+  }
+
+  /** Returns what uses this version of the objects, or an older one. */
+  of(objects: readonly string[], version: number): VersionUsage {
+    const { schema } = this.#peer.log
+    const lastCallOf = (object: string): number =>
+      getOrInsert(this.#lastCalls, object, () => readLastCalls(this.#peer, object))(version)
+    const lastCall = Math.max(0, ...objects.map(lastCallOf))
+    return {
+      behind: this.listBehind(objects, version),
+      callers: this.#callers.filter(
+        ({ calls, at }) => at <= version && objects.includes(schema.lineageOf(calls) ?? '')
+      ),
+      lastCall: lastCall === 0 ? null : new Date(lastCall).toISOString()
+    }
+  }
+
+  /** Lists the peers that run this version or an older one. The view always includes the peers that are furthest behind. */
+  listBehind(objects: readonly string[], version: number): VersionUsage['behind'] {
+    const { view, removed } = this.#peer
+    const found = this.#records.flatMap((record) =>
+      objects.flatMap((object) => {
+        const runs = record.objects[object]?.version ?? 0
+        if (runs === 0 || runs > version || removed.has(object)) return []
+        const heardAt = new Date(view.lastSeenAt(record.peer)).toISOString()
+        return [{ peer: record.peer, object, version: runs, heardAt }]
+      })
+    )
+    return found.sort((a, b) => a.version - b.version).slice(0, MAX_BEHIND)
   }
 }
 
-/** Lists the peers that run this version or an older one. The view always includes the peers that are furthest behind. */
-function behind(peer: Peer, objects: readonly string[], version: number): VersionUsage['behind'] {
-  const { view } = peer
-  const found = presentRecords(peer).flatMap((record) =>
-    objects.flatMap((object) => {
-      const runs = record.objects[object]?.version ?? 0
-      if (runs === 0 || runs > version || peer.removed.has(object)) return []
-      const heardAt = new Date(view.lastSeenAt(record.peer)).toISOString()
-      return [{ peer: record.peer, object, version: runs, heardAt }]
-    })
-  )
-  return found.sort((a, b) => a.version - b.version).slice(0, MAX_BEHIND)
-}
-
-/** Lists the classes that call this version or an older one. It considers each class from its oldest running version to its newest. */
-function callers(peer: Peer, objects: readonly string[], version: number): VersionUsage['callers'] {
-  const { log } = peer
-  const records = presentRecords(peer)
+/** Lists the calls that classes declare. It considers each class from its oldest running version to its newest. */
+function listCallers({ log, removed }: Peer, records: readonly PeerRecord[]): VersionUsage['callers'] {
   const found: VersionUsage['callers'] = []
   for (const [object, versions] of log.schema.lineages) {
-    if (peer.removed.has(object)) continue
+    if (removed.has(object)) continue
     const runs = (record: PeerRecord) => record.objects[object]?.version ?? 0
     const oldest = Math.min(...records.map(runs).filter((one) => one > 0))
     for (const one of versions.filter((known) => known.version >= oldest)) {
       const { interface: own, past, future } = one.upgrade
       const sos = [past, future].flatMap((so) => (so === null || so === 'subtype' ? [] : [so.interface]))
-      const calls = [own, ...sos].flatMap((face) => Object.entries(face.calls))
       const runner = records.find((record) => runs(record) === one.version)?.peer ?? null
-      for (const [calledClass, at] of calls)
-        if (at <= version && objects.includes(log.schema.lineageOf(calledClass) ?? ''))
-          found.push({ class: one.className, version: one.version, peer: runner, calls: calledClass, at })
+      for (const [calls, at] of [own, ...sos].flatMap((face) => Object.entries(face.calls)))
+        found.push({ class: one.className, version: one.version, peer: runner, calls, at })
     }
   }
   return found

@@ -33,6 +33,14 @@ export function endOf(status: Pick<Status, 'log'>, upgrade: LoggedUpgrade): Upgr
   return aborted === undefined ? undefined : { by: 'abort', version: aborted.version }
 }
 
+/** Returns the upgrades for which `endOf` is undefined. It takes one pass, because the upgrade log has an entry for each release. */
+export function listOpen({ log }: Pick<Status, 'log'>): LoggedUpgrade[] {
+  const replaced = new Set(log.flatMap(({ replaces }) => replaces))
+  const standing = log.filter(({ hash }) => !replaced.has(hash))
+  const firstAborted = standing.find(({ aborted }) => aborted)?.version ?? Number.POSITIVE_INFINITY
+  return standing.filter((one) => one.version < firstAborted && !isRemoved(one))
+}
+
 /** Returns the first of these class names that belongs to a removed service. */
 export function findRemovedName({ log }: Pick<Status, 'log'>, names: readonly string[]): string | undefined {
   const classes = log.flatMap((one) => one.classes)

@@ -26,7 +26,7 @@ import { isGone, isPlacedElsewhere, namesIn } from './peer-status.ts'
 import type { DescribedProblem } from './problems/problem.ts'
 import { needsFinish } from './server-rollback.ts'
 import type { LoggedUpgrade, PauseStatus, PeerStatus, Status } from './status.ts'
-import { endOf } from './upgrade-end.ts'
+import { endOf, listOpen } from './upgrade-end.ts'
 import { leaveVersion, replaceVersion } from './version-remedies.ts'
 
 /** An upgrade of one object that one peer has yet to install. */
@@ -60,12 +60,12 @@ export function listHosted({ log, peers }: Status, object: string): PeerStatus[]
 
 /** Lists the installations that lead to these upgrades. They include the earlier versions that a peer does not skip. */
 export function listInstallations(status: Status, wanted: readonly LoggedUpgrade[]): Installation[] {
-  const open = status.log.filter((one) => endOf(status, one) === undefined)
+  const open = listOpen(status)
   const goals = open.filter((one) => wanted.includes(one))
   const newest = new Map(goals.flatMap((one) => one.classes.map(({ object }) => [object, one.version] as const)))
   return [...newest].flatMap(([object, goal]) => {
     const lineage = status.log.filter((one) => one.version <= goal && classIn(one, object) !== undefined)
-    const versions = open.filter((one) => lineage.includes(one))
+    const versions = open.filter((one) => one.version <= goal && classIn(one, object) !== undefined)
     return listHosted(status, object).flatMap((peer) => {
       const running = peer.objects[object]?.version ?? 0
       const skipped = new Set(peer.skips?.[object])

@@ -161,7 +161,8 @@ export class UpgradeLog {
     }
     this.#state.entries.set(entry.hash, entry)
     this.#state.children.set(entry.parent, [...siblings, entry])
-    this.#rebuild()
+    if (this.#onlyExtends(entry)) this.#extend([entry])
+    else this.#rebuild()
     return siblings.length > 0 ? 'fork' : 'added'
   }
 
@@ -220,6 +221,19 @@ export class UpgradeLog {
     return path.reduceRight((schema, entry) => schema.after(entry), new Schema())
   }
 
+  /** Whether a new entry follows the head, and neither creates nor resolves a fork. */
+  #onlyExtends(entry: Entry): boolean {
+    const hasRival = ({ parent }: Entry): boolean => this.#state.children.get(parent)!.length > 1
+    const replaced = (entry.manifest.replaces ?? []).map((hash) => this.get(hash)!)
+    return entry.parent === this.head.hash && ![entry, ...replaced].some(hasRival)
+  }
+
+  #extend(entries: readonly Entry[]): void {
+    const state = this.#state
+    state.chain = [...state.chain, ...entries]
+    for (const entry of entries) state.schema = state.schema.after(entry)
+  }
+
   #rebuild(): void {
     const state = this.#state
     // A new entry can create a fork below the head or resolve a fork. In both cases the chain is rebuilt from the start.
@@ -228,10 +242,7 @@ export class UpgradeLog {
       state.chain = []
       state.schema = new Schema()
     }
-    for (let next = this.#next(); next.length > 0; next = this.#next()) {
-      state.chain = [...state.chain, ...next]
-      for (const entry of next) state.schema = state.schema.after(entry)
-    }
+    for (let next = this.#next(); next.length > 0; next = this.#next()) this.#extend(next)
   }
 
   /**

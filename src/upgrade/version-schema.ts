@@ -22,6 +22,18 @@ export interface Step {
   way: { transform: string | null } | undefined
 }
 
+/** Counts the versions below `version` with a binary search, because a service gets hundreds of them. */
+function countBelow(versions: readonly LineageVersion[], version: number): number {
+  let low = 0
+  let high = versions.length
+  while (low < high) {
+    const middle = (low + high) >>> 1
+    if (versions[middle]!.version < version) low = middle + 1
+    else high = middle
+  }
+  return low
+}
+
 /** An immutable snapshot of the classes and their versions as of one entry of the upgrade log. `after` returns the next snapshot. */
 export class Schema {
   /** The versions of each lineage, in ascending order. */
@@ -82,8 +94,8 @@ export class Schema {
   /** Finds the class that has this name at this version. `object` in the result is the name of its lineage. */
   find(className: string, version: number): (LineageVersion & { object: string }) | undefined {
     for (const [object, versions] of this.lineages) {
-      const found = versions.find((one) => one.version === version && one.className === className)
-      if (found !== undefined) return { object, ...found }
+      const found = versions[countBelow(versions, version)]
+      if (found?.version === version && found.className === className) return { object, ...found }
     }
     return undefined
   }
@@ -115,7 +127,8 @@ export class Schema {
   }
 
   at(lineage: string, version: number): LineageVersion | undefined {
-    return this.versions(lineage).find((one) => one.version === version)
+    const found = this.next(lineage, version - 1)
+    return found?.version === version ? found : undefined
   }
 
   /**
@@ -123,7 +136,8 @@ export class Schema {
    * object for `version`.
    */
   next(lineage: string, version: number): LineageVersion | undefined {
-    return this.versions(lineage).find((one) => one.version > version)
+    const versions = this.versions(lineage)
+    return versions[countBelow(versions, version + 1)]
   }
 
   /**
@@ -139,7 +153,8 @@ export class Schema {
 
   /** Returns the upgrade path to `target` from the version that `entry` introduced, or undefined if there is none. */
   wayTo(lineage: string, target: LineageVersion, entry: string): Step['way'] {
-    const before = this.versions(lineage).findLast((one) => one.version < target.version)
+    const versions = this.versions(lineage)
+    const before = versions[countBelow(versions, target.version) - 1]
     if (before?.entry.hash === entry) return { transform: target.upgrade.transform }
     return target.upgrade.ways?.find((one) => one.entry === entry)
   }

@@ -1,7 +1,7 @@
 /** Tests that totals, version usage and estimates agree on which peers are gone permanently. Permits do not use this. */
 import assert from 'node:assert/strict'
 import { RolloutProgress } from '../../../node/operator/rollout-progress.ts'
-import { versionUsage } from '../../../node/operator/status-report.ts'
+import { Usage } from '../../../node/operator/status-report.ts'
 import type { StatementBody } from '../../../src/statements/statement.ts'
 import { PeerNetwork } from '../../src/overlay/peer-network.ts'
 
@@ -33,7 +33,7 @@ describe('a peer that is gone permanently', () => {
     peer.log.add(entry)
     for (const { record } of peer.view.all())
       Object.assign(record, { objects: { Av1: { version: 1, failed: [], phase: 'idle', target: 0, highest: 1 } } })
-    return versionUsage(peer, entry).behind.map((one) => one.peer)
+    return new Usage(peer).of([...peer.log.schema.lineages.keys()], entry.version).behind.map((one) => one.peer)
   }
 
   it('is not counted in totals or in version usage once an operator has removed it', () => {
