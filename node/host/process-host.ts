@@ -187,6 +187,7 @@ export class ProcessHost implements ServerHost {
       modules,
       watchedAs: plan.object
     }
+    if (plan.ahead === true && current?.module != null) await this.#tidyCompiled(current.module, log)
     const hosted = await this.#start(role, places, log, {
       outward: ([request, args]) =>
         outward.call({ ...outwardCallSchema.parse(request), args: encodedSchema.parse(args), signal: gone.signal }),
@@ -474,6 +475,18 @@ export class ProcessHost implements ServerHost {
     if (temporaryOf === undefined) return { reach }
     const temporary = this.#temporaries.acquire(...temporaryOf)
     return { reach: { ...reach, temporaryDirectory: temporary.directory }, temporary }
+  }
+
+  /** Only unsandboxed processes write to the cache. A cache that other programs share is left to its owner. */
+  async #tidyCompiled(module: string, log: Log): Promise<void> {
+    const { sandbox, directory, compiledDirectory } = this.#settings
+    if (dirname(compiledDirectory) !== directory || (await resolveSandbox(sandbox)).bwrap !== null) return
+    try {
+      await (await import('./stale-compiled-code.ts')).dropStaleCompiledCode(compiledDirectory, module)
+    } catch (error) {
+      if (!isSystemError(error)) throw error
+      log('the compile cache could not be tidied', { reason: obstacle(error) })
+    }
   }
 
   async #compile(program: string): Promise<void> {
