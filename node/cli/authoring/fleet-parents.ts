@@ -60,7 +60,7 @@ export interface ParentRequest {
   firstRevised: number
   /** The classes that the new version changes. @default any class may be changed */
   changed?: readonly string[]
-  /** The removed services, whose bundles no peer keeps. @default none */
+  /** The removed services. Their code is needed only to replace an earlier version of another service. @default none */
   removed?: readonly string[]
   /** Provides an upgrade file, if possible at its usual path, and returns its path. */
   provide(hash: string, usual: string): Promise<string | Refusal>
@@ -73,9 +73,11 @@ export function listNeededParents(
 ): Set<string> {
   const { chain, firstRevised, changed, removed = [] } = request
   const { schema } = buildLog(chain[0]?.content.fleet ?? '', chain)
+  const inUse = [...schema.lineages.keys()].filter((object) => !removed.includes(object))
+  const firstRevisedInUse = Math.min(...inUse.flatMap((object) => schema.next(object, firstRevised - 1)?.version ?? []))
   const needed = [...schema.lineages].flatMap(([object, versions]) => {
-    if (removed.includes(object)) return []
     const { className, upgrade, version } = versions.at(-1)!
+    if (removed.includes(object) && version < firstRevisedInUse) return []
     const isOther = changed?.includes(className) === false && version < firstRevised
     return isOther && (isProgram(upgrade) || findServer(upgrade) !== undefined)
       ? []

@@ -33,6 +33,7 @@ import { type NextServer, serverClasses, wayScript } from '../../authoring/scaff
 import { describeLack, findLackingHooks } from '../../authoring/scaffold/unit-recipes.ts'
 import { findPaths, type KnownUpgrades, nameEntry, type UpgradePath } from '../../authoring/scaffold/upgrade-paths.ts'
 import type { Status } from '../../operator/status.ts'
+import { findRemovedName } from '../../operator/upgrade-end.ts'
 import { hasFailed, isRefusedRollback } from '../../operator/version-remedies.ts'
 import type { BranchEntry } from './fleet-upgrades.ts'
 import { selectClasses } from './init-client.ts'
@@ -320,9 +321,15 @@ export async function planNextVersion(groundwork: Groundwork, options: NextOptio
   }
   const paths = findPaths(known, new Set(replaced.map(({ hash }) => hash)))
   const added = [...paths.keys()].filter((name) => !wanted.includes(name))
-  if (added.length > 0)
+  const removed = added.filter((name) => status !== undefined && findRemovedName(status, [name]) !== undefined)
+  const restarted = added.filter((name) => !removed.includes(name))
+  if (restarted.length > 0)
     notes.push(
-      `a replaced version upgrades ${added.join(', ')}, so version ${version} has to upgrade and restart that too`
+      `a replaced version upgrades ${restarted.join(', ')}, so version ${version} has to upgrade and restart that too`
+    )
+  if (removed.length > 0)
+    notes.push(
+      `a replaced version upgrades ${removed.join(', ')}, so version ${version} has to contain that too. It stays removed`
     )
   const previous = new PreviousSources(service, version, directories, known.rivals)
   const next: NextClasses = { running: [], programs: [], servers: [] }

@@ -10,7 +10,7 @@ import { PHRASES } from '../../earlier-releases.ts'
 import { formatTime } from '../../schedule/duration.ts'
 import { isReleaseRollback } from '../../upgrade/application.ts'
 import type { UpgradeLog } from '../../upgrade/log.ts'
-import type { ClassUpgrade, Entry } from '../../upgrade/manifest.ts'
+import { type ClassUpgrade, type Entry, MAX_REPLACED } from '../../upgrade/manifest.ts'
 import { missingPermissions, NETWORK, OUTSIDE_NETWORK } from '../../upgrade/permissions.ts'
 import { releaseOf } from '../../upgrade/same-release.ts'
 import { findServer } from '../../upgrade/server.ts'
@@ -44,6 +44,19 @@ export function isAllRemoved({ log, removed }: Logged, entry: Entry): boolean {
   if (removed.size === 0) return false
   const schema = log.schemaOf(entry.hash)
   return entry.manifest.classes.every(({ to }) => removed.has(schema.find(to, entry.version)?.object ?? ''))
+}
+
+/**
+ * Returns the removed services whose code is of no use any more. The replacement of a version has to replace all later entries, and
+ * to contain their classes (SPEC R2). It therefore needs the code of a removed service that was upgraded after that version.
+ */
+export function listObsolete(logged: Logged): ReadonlySet<string> {
+  const { log, removed } = logged
+  if (removed.size === 0) return removed
+  if (log.fork.length > 0) return new Set()
+  const oldestReplaceable = log.chain.slice(-MAX_REPLACED).find((entry) => !isAllRemoved(logged, entry))
+  if (oldestReplaceable === undefined) return removed
+  return new Set([...removed].filter((object) => log.schema.next(object, oldestReplaceable.version - 1) === undefined))
 }
 
 /** Returns the newest entry that has a service which has not been removed. */

@@ -4,8 +4,9 @@
  * downtime.
  *
  * A peer needs the bundles of the newest upgrade, of the versions that it runs or will install, and of the simulation objects that
- * it hosts or may need for its own calls (`needed-bundles.ts`). Releases that every peer skips, and removed services, have no keepers. Peers of earlier
- * releases need more, so while such a peer is known, this peer deletes none of those bundles.
+ * it hosts or may need for its own calls (`needed-bundles.ts`). Releases that every peer skips have no keepers, and neither
+ * has a removed service that no replacement can involve. Peers of earlier releases need more, so while such a peer is known, this
+ * peer deletes none of those bundles.
  *
  * Any other bundle is deleted once it has been neither needed nor requested for `keepMs` (ten minutes by default). If the disk
  * is full, unneeded bundles are deleted at once, followed by the bundles that are kept for other peers. A needed bundle is
@@ -22,6 +23,7 @@ import { isKeeper } from './keepers.ts'
 import {
   findNewestEntry,
   isAllRemoved,
+  listObsolete,
   neededBundles,
   neededByEarlierReleases,
   pendingVersion
@@ -170,13 +172,14 @@ export class BundleRetention {
     const { pieces } = this
     const needed = neededBundles(this.#context, this.#context.hosted)
     const superseded = listSuperseded(log.schema)
+    const obsolete = { log, removed: listObsolete(this.#context) }
     const kept = new Set<string>()
     this.#hasUnneeded = false
     for (const entry of log.entries()) {
       const { sha256 } = entry.manifest.bundle
       if (needed.has(sha256)) continue
       this.#hasUnneeded = true
-      const isUseless = statements.forgotten(entry.hash) || superseded.has(entry) || isAllRemoved(this.#context, entry)
+      const isUseless = statements.forgotten(entry.hash) || superseded.has(entry) || isAllRemoved(obsolete, entry)
       const mayKeep = !isUseless && !this.#evicted.has(sha256)
       if (mayKeep && this.#isKeeperOf(sha256)) kept.add(sha256)
     }

@@ -43,6 +43,20 @@ describe('the parents that "deploy" and "init" download', () => {
     assert.deepEqual(listNeeded(programs, 7, ['Other']), [])
   })
 
+  it('a removed service is needed only to replace an earlier version of another service', () => {
+    const chain: Envelope<Manifest>[] = []
+    for (const [at, to] of ['Shop', 'Gone', 'Shop', 'Gone'].entries()) {
+      const upgrade = { ...testManifest(FLEET).classes[0]!, from: at < 2 ? null : to, to, object: `${to}.object.js` }
+      const change = { version: at + 1, parent: chain.at(-1)?.hash ?? FLEET, classes: [upgrade] }
+      chain.push(parseEntry(signEntry(testManifest(FLEET, change), FAR, [])))
+    }
+    const listFor = (firstRevised: number): number[] => {
+      const needed = listNeededParents({ chain, firstRevised, removed: ['Gone'] })
+      return chain.filter(({ hash }) => needed.has(hash)).map(({ content }) => content.version)
+    }
+    assert.deepEqual([listFor(5), listFor(4), listFor(3)], [[3], [3], [1, 2, 3, 4]])
+  })
+
   it('a rollback needs the version that it restores', () => {
     assert.deepEqual(listNeeded(chainOf(PROGRAM, PROGRAM, PROGRAM, 'Shop.as-2.object.js')), [2, 4])
   })

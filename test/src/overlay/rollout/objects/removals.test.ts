@@ -3,6 +3,7 @@ import type { HostCommandName } from '../../../../../src/overlay/protocol/events
 import type { ObjectState } from '../../../../../src/overlay/protocol/lifecycle.ts'
 import { endedObjects } from '../../../../../src/overlay/protocol/snapshot.ts'
 import type { Schedule } from '../../../../../src/schedule/schedule.ts'
+import { MAX_REPLACED } from '../../../../../src/upgrade/manifest.ts'
 import { LonePeer, OBJECT } from '../../lone-peer.ts'
 import { ClusterMember } from '../cluster-member.ts'
 import { MOMENTS } from '../outages/outage-moments.ts'
@@ -126,6 +127,34 @@ describe('L30: the removal of a service', () => {
     settle(lone)
     lone.passes(3_600_000)
     assert.ok(lone.world.entries.every(({ manifest }) => !lone.peer.pieces.hasPieces(manifest.bundle.sha256)))
+  })
+
+  it('keeps its bundles for as long as an earlier version of another service can be replaced', () => {
+    const lone = new LonePeer(UPDATED)
+    const release = (lineage: string, from: string | null): void => {
+      const entry = lone.world.makeEntry({
+        lineages: [lineage],
+        schedule: FREELY,
+        pieces: 1,
+        future: false,
+        past: false
+      })
+      entry.manifest.classes[0]!.from = from
+      assert.match(lone.submit('entry', entry.bytes), /is accepted/)
+      settle(lone)
+    }
+    const isStored = (): boolean => {
+      lone.passes(3_600_000)
+      return lone.peer.pieces.hasPieces(lone.world.entries[1]!.manifest.bundle.sha256)
+    }
+    release('B', null)
+    release('A', null)
+    remove(lone, 'Av2')
+    release('B', 'Bv1')
+    for (let version = 3; version < MAX_REPLACED; version++) release('B', `Bv${version}`)
+    assert.equal(isStored(), true)
+    release('B', `Bv${MAX_REPLACED}`)
+    assert.equal(isStored(), false)
   })
 
   it('frees the versions of other services that its abort or its schedule held back', () => {
