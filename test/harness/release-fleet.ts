@@ -3,7 +3,10 @@ import assert from 'node:assert/strict'
 import { existsSync, mkdtempSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { readSigners } from '../../node/cli/options.ts'
 import type { Status } from '../../node/index.ts'
+import { type Envelope, parseEntry, signEntry } from '../../src/trust/signed-metadata.ts'
+import type { Manifest } from '../../src/upgrade/manifest.ts'
 import { inProcess } from '../node/cli/in-process.ts'
 import { type Daemon, LiveFleet, until } from './fleet.ts'
 import { freePort } from './free-port.ts'
@@ -34,16 +37,21 @@ export class ReleaseFleet {
   readonly directory = mkdtempSync(join(tmpdir(), 'upstart-releases-'))
   readonly live = LiveFleet.in(this.directory)
   readonly app = new Repository(this.path('app'))
+  readonly #environment: NodeJS.ProcessEnv
   readonly #ports = new Map<string, { port: number; listen: number }>()
   /** The peer to which the commands connect. */
   first!: Host
 
-  /** @param flags further options of the first peer */
-  static async start(flags: readonly string[] = []): Promise<ReleaseFleet> {
-    const fleet = new ReleaseFleet()
+  private constructor(environment: NodeJS.ProcessEnv) {
+    this.#environment = environment
+  }
+
+  /** @param environment further variables for all peers */
+  static async start(environment: NodeJS.ProcessEnv = {}): Promise<ReleaseFleet> {
+    const fleet = new ReleaseFleet(environment)
     for (const line of ['keygen me', 'root new --open --root me.pub --sign me'])
       assert.equal((await inProcess(fleet.directory, line.split(' '), 'upstart')).code, 0)
-    fleet.first = await fleet.startHost('first', { flags })
+    fleet.first = await fleet.startHost('first')
     return fleet
   }
 
@@ -52,12 +60,12 @@ export class ReleaseFleet {
   }
 
   /** Starts a peer, or starts it again, possibly with the program of another release. */
-  async startHost(name: string, { flags = [], program }: { flags?: readonly string[]; program?: string } = {}) {
+  async startHost(name: string, { keep = '1s', program }: { keep?: string; program?: string } = {}): Promise<Host> {
     const { port, listen } = this.#ports.get(name) ?? { port: await freePort(), listen: await freePort() }
     this.#ports.set(name, { port, listen })
     const own = [
       '--keep',
-      '1s',
+      keep,
       '--listen',
       `/ip4/127.0.0.1/tcp/${listen}`,
       '--proxy',
@@ -65,7 +73,8 @@ export class ReleaseFleet {
     ]
     const bootstrap = name === 'first' ? [] : this.first.addresses
     const daemon = await this.live.spawn(name, name, bootstrap, {
-      flags: [...own, ...flags],
+      flags: own,
+      environment: this.#environment,
       ...(program && { program })
     })
     return Object.assign(daemon, { port })
@@ -109,17 +118,33 @@ export class ReleaseFleet {
     await until(`${host.name} serves release ${release}`, isServed, 180_000, () => host.stderr.slice(-10))
   }
 
+  async listEntries(): Promise<Envelope<Manifest>[]> {
+    const client = await this.live.client(this.first.addresses)
+    const entries: Envelope<Manifest>[] = []
+    for (const { hash } of (await client.status()).log) entries.push((await client.upgrade(hash)).envelope)
+    await client.close()
+    return entries
+  }
+
   /** Returns the versions whose code a peer has on its disk. */
   async listStored({ name }: Host): Promise<number[]> {
-    const { log } = await this.status()
+    return (await this.listEntries())
+      .filter(({ content }) => existsSync(this.path(`${name}/bundles/${content.bundle.sha256}`)))
+      .map(({ content }) => content.version)
+  }
+
+  /** Repeats the newest release under the next version numbers, which takes far less time than building releases. */
+  async injectCopies(count: number): Promise<void> {
     const client = await this.live.client(this.first.addresses)
-    const stored: number[] = []
-    for (const { hash, version } of log) {
-      const { sha256 } = (await client.upgrade(hash)).envelope.content.bundle
-      if (existsSync(this.path(`${name}/bundles/${sha256}`))) stored.push(version)
+    const signers = await readSigners({ sign: [this.path('me')] })
+    const { envelope: original, piece } = await client.upgrade((await client.status()).head.hash)
+    let envelope = original
+    for (let made = 0; made < count; made++) {
+      const manifest = { ...original.content, version: envelope.content.version + 1, parent: envelope.hash }
+      envelope = parseEntry(signEntry(manifest, original.expires, signers))
+      await client.injectUpgrade({ envelope, piece })
     }
     await client.close()
-    return stored
   }
 
   async close(): Promise<void> {

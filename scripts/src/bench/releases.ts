@@ -1,7 +1,7 @@
 /**
  * `scripts/bench releases` deploys many releases of a small program from a service file to one peer, whose clients stay at version
- * 1. It compares the costs after the last release with those after the third. Other programs on the machine distort the elapsed
- * times, but hardly the CPU times and the sizes.
+ * 1. It compares the costs after the last release with those of a second fleet that is at its third release. The two fleets are
+ * measured in turn, so that other programs on the machine slow both down alike.
  */
 import { execFile, execFileSync } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
@@ -9,16 +9,15 @@ import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { parseArgs, promisify } from 'node:util'
-import { readSigners } from '../../../node/cli/options.ts'
 import { aligned } from '../../../sim/runs/statistics.ts'
 import { unlessCode } from '../../../src/error-codes.ts'
-import { parseEntry, signEntry } from '../../../src/trust/signed-metadata.ts'
 import { ReleaseFleet } from '../../../test/harness/release-fleet.ts'
 import { removeDirectory } from '../../../test/harness/removal.ts'
 
 const { values } = parseArgs({
   options: {
     releases: { type: 'string', default: '300' },
+    rounds: { type: 'string', default: '9' },
     mb: { type: 'string', default: '3' },
     /** Only this many releases are built and deployed. Copies of a signed entry, which the peer mostly skips, stand in for the others. */
     deployed: { type: 'string', default: 'Infinity' }
@@ -26,13 +25,16 @@ const { values } = parseArgs({
 })
 const [FIRST_MEASURED, last] = [3, Number(values.releases)]
 const copies = Math.max(0, last - Number(values.deployed))
-/** A release can be deployed only once, so the figures of `deploy` are the median of this many consecutive releases. */
-const ROUNDS = 3
+const ASSETS = randomBytes(Number(values.mb) * 1e6)
+const ROUNDS = Number(values.rounds)
+/** A download has finished once nothing has been sent for this long. */
+const QUIET_MS = 3000
 const REQUESTS = 1000
 const TICK_MS = 10
 const UPSTART = join(import.meta.dirname, '../../../node/bin/upstart.js')
 
 type Figures = Record<string, number>
+type Round = Record<'early' | 'late', Figures>
 
 /** Returns the CPU time of a process and that of its children that have exited, in milliseconds. */
 function readCpuMs(pid: number): { own: number; children: number } {
@@ -48,10 +50,21 @@ function readTreeCpuMs(pid: number): number {
   return (living.match(/\d+/g) ?? []).reduce((sum, child) => sum + readTreeCpuMs(Number(child)), own + children)
 }
 
-const median = (all: readonly Figures[]): Figures =>
-  Object.fromEntries(
-    Object.keys(all[0]!).map((name) => [name, all.map((one) => one[name]!).sort((a, b) => a - b)[all.length >> 1]!])
-  )
+const median = (all: readonly number[]): number => all.toSorted((a, b) => a - b)[all.length >> 1]!
+
+/** The ratio is the median of the rounds' ratios, because the two figures of one round were measured under the same load. */
+function toRows(rounds: readonly Round[]): string[][] {
+  return Object.keys(rounds[0]!.early).map((name) => {
+    const ratios = rounds.map(({ early, late }) => late[name]! / early[name]!)
+    return [
+      name,
+      median(rounds.map(({ early }) => early[name]!)).toFixed(0),
+      median(rounds.map(({ late }) => late[name]!)).toFixed(0),
+      median(ratios).toFixed(2),
+      rounds.length === 1 ? '' : `${Math.min(...ratios).toFixed(2)} to ${Math.max(...ratios).toFixed(2)}`
+    ]
+  })
+}
 
 const sizeKb = (...paths: string[]): number =>
   Number.parseInt(
@@ -62,118 +75,135 @@ const sizeKb = (...paths: string[]): number =>
     10
   )
 
+/** A fleet of one peer, and the number of the release that it runs. */
+class Subject {
+  readonly fleet: ReleaseFleet
+  readonly #signing: string[]
+  release = 0
+
+  constructor(fleet: ReleaseFleet) {
+    this.fleet = fleet
+    this.#signing = ['--sign', fleet.path('me')]
+    fleet.app.write({ 'assets.bin': ASSETS })
+  }
+
+  get #peerCpuMs(): number {
+    return readTreeCpuMs(this.fleet.first.process.pid!)
+  }
+
+  async deployUpTo(last: number): Promise<void> {
+    while (this.release < last) {
+      this.fleet.commit(++this.release)
+      await this.fleet.upstart(['deploy', ...this.#signing], this.fleet.app.directory)
+      if (this.release % 10 === 0) console.error(`${this.release} releases in ${process.uptime().toFixed(0)} s`)
+    }
+  }
+
+  async injectCopies(count: number): Promise<void> {
+    await this.fleet.injectCopies(count)
+    this.release += count
+    await this.fleet.upstart(['wait', String(this.release)])
+  }
+
+  async measureDeploy(): Promise<Figures> {
+    const { fleet } = this
+    const cwd = fleet.path('checkout')
+    fleet.commit(++this.release)
+    fleet.app.git('clone', '--quiet', '.', cwd)
+    const [began, command, peer] = [performance.now(), readCpuMs(process.pid).children, this.#peerCpuMs]
+    await promisify(execFile)(process.execPath, [UPSTART, 'deploy', ...this.#signing, ...fleet.access], { cwd })
+    const commandMs = readCpuMs(process.pid).children - command
+    const figures = {
+      'deploy, elapsed ms': performance.now() - began,
+      'deploy, CPU ms of the command and the peer': commandMs + this.#peerCpuMs - peer,
+      '  of the command': commandMs
+    }
+    removeDirectory(cwd)
+    return figures
+  }
+
+  async measureStart(): Promise<Figures> {
+    const { fleet } = this
+    await fleet.stop(fleet.first)
+    const began = performance.now()
+    fleet.first = await fleet.startHost('first')
+    await fleet.untilServes(fleet.first, this.release)
+    return { 'start, elapsed ms': performance.now() - began, 'start, CPU ms': this.#peerCpuMs }
+  }
+
+  async measureRequests(): Promise<Figures> {
+    const [began, before] = [performance.now(), this.#peerCpuMs]
+    for (let count = 0; count < REQUESTS; count++) await this.fleet.ask(this.fleet.first)
+    const inMicroseconds = (ms: number): number => (1000 * ms) / REQUESTS
+    return {
+      'request, elapsed µs': inMicroseconds(performance.now() - began),
+      'request, CPU µs': inMicroseconds(this.#peerCpuMs - before)
+    }
+  }
+
+  /** The peer is stopped meanwhile, so that its databases have no write-ahead logs. */
+  async measureDisk(): Promise<Figures> {
+    const { fleet } = this
+    const running = (await fleet.listEntries()).at(-1)!.content.bundle.sha256
+    await fleet.stop(fleet.first)
+    const [data, bundles] = [fleet.path('first'), fleet.path('first/bundles')]
+    const own = readdirSync(bundles).filter((name) => name.startsWith(running))
+    const others = sizeKb(bundles) - sizeKb(...own.map((name) => join(bundles, name)))
+    const figures = { 'needed disk space, KiB': sizeKb(data) - others, 'copies for late hosts, KiB': others }
+    fleet.first = await fleet.startHost('first')
+    return figures
+  }
+
+  async measureNewHost(): Promise<Figures> {
+    const { fleet } = this
+    const logBytes = (await fleet.listEntries()).reduce((sum, { bytes }) => sum + bytes.length, 0)
+    const readSent = async (): Promise<number> => (await fleet.status()).bundles.sentBytes
+    const before = await readSent()
+    const host = await fleet.startHost('new')
+    await fleet.untilServes(host, this.release)
+    // The host also fetches the copies that it keeps for others.
+    let after = before
+    for (let earlier = -1; after !== earlier; after = await readSent()) {
+      earlier = after
+      await pause(QUIET_MS)
+    }
+    await fleet.upstart(['leave', host.peer, ...this.#signing])
+    await fleet.stop(host)
+    return { 'download of a new host, KiB': (after - before + logBytes) / 1024, '  of the signed log': logBytes / 1024 }
+  }
+}
+
 process.env['UPSTART_SETTLE'] = '10ms'
-const fleet = await ReleaseFleet.start()
-const signing = ['--sign', fleet.path('me')]
-const peerCpuMs = (): number => readTreeCpuMs(fleet.first.process.pid!)
+const early = new Subject(await ReleaseFleet.start())
+const late = new Subject(await ReleaseFleet.start())
 
-async function measureDeploy(): Promise<Figures> {
-  const cwd = fleet.path('checkout')
-  fleet.app.git('clone', '--quiet', '.', cwd)
-  const [began, command, peer] = [performance.now(), readCpuMs(process.pid).children, peerCpuMs()]
-  await promisify(execFile)(process.execPath, [UPSTART, 'deploy', ...signing, ...fleet.access], { cwd })
-  const figures = {
-    'deploy, elapsed ms': performance.now() - began,
-    'deploy, CPU ms of the command and the peer': readCpuMs(process.pid).children - command + peerCpuMs() - peer,
-    '  of the command': readCpuMs(process.pid).children - command
+/** Measures both fleets in turn, and swaps their order in each round. */
+async function interleave(rounds: number, measure: (subject: Subject) => Promise<Figures>): Promise<Round[]> {
+  const all: Round[] = []
+  for (let round = 0; round < rounds; round++) {
+    if (round % 2 === 0) all.push({ early: await measure(early), late: await measure(late) })
+    else all.push({ late: await measure(late), early: await measure(early) })
   }
-  removeDirectory(cwd)
-  return figures
-}
-
-async function measureStart(release: number): Promise<Figures> {
-  await fleet.stop(fleet.first)
-  const began = performance.now()
-  fleet.first = await fleet.startHost('first')
-  await fleet.untilServes(fleet.first, release)
-  return { 'start, elapsed ms': performance.now() - began, 'start, CPU ms': peerCpuMs() }
-}
-
-async function measureRequests(): Promise<Figures> {
-  const [began, before] = [performance.now(), peerCpuMs()]
-  for (let count = 0; count < REQUESTS; count++) await fleet.ask(fleet.first)
-  const inMicroseconds = (ms: number): number => (1000 * ms) / REQUESTS
-  return {
-    'request, elapsed µs': inMicroseconds(performance.now() - began),
-    'request, CPU µs': inMicroseconds(peerCpuMs() - before)
-  }
-}
-
-/** The peer is stopped meanwhile, so that its databases have no write-ahead logs. */
-async function measureDisk(running: string): Promise<Figures> {
-  await pause(3000)
-  await fleet.stop(fleet.first)
-  const [data, bundles] = [fleet.path('first'), fleet.path('first/bundles')]
-  const own = readdirSync(bundles).filter((name) => name.startsWith(running))
-  const others = sizeKb(bundles) - sizeKb(...own.map((name) => join(bundles, name)))
-  const figures = { 'needed disk space, KiB': sizeKb(data) - others, 'copies for late hosts, KiB': others }
-  fleet.first = await fleet.startHost('first')
-  return figures
-}
-
-async function measureNewHost(release: number, logBytes: number): Promise<Figures> {
-  const before = (await fleet.status()).bundles.sentBytes
-  const host = await fleet.startHost(`new-${release}`)
-  await fleet.untilServes(host, release)
-  // The host also fetches the copies that it keeps for others.
-  await pause(3000)
-  const sentBytes = (await fleet.status()).bundles.sentBytes - before
-  await fleet.upstart(['leave', host.peer, ...signing])
-  await fleet.stop(host)
-  return { 'download of a new host, KiB': (sentBytes + logBytes) / 1024, '  of the signed log': logBytes / 1024 }
-}
-
-async function measurePeer(release: number): Promise<Figures> {
-  const client = await fleet.live.client(fleet.first.addresses)
-  const entries = []
-  for (const { hash } of (await client.status()).log) entries.push((await client.upgrade(hash)).envelope)
-  await client.close()
-  const disk = await measureDisk(entries.at(-1)!.content.bundle.sha256)
-  const [starts, requests]: [Figures[], Figures[]] = [[], []]
-  for (let round = 0; round < ROUNDS; round++) starts.push(await measureStart(release))
-  for (let round = 0; round < ROUNDS; round++) requests.push(await measureRequests())
-  const logBytes = entries.reduce((sum, { bytes }) => sum + bytes.length, 0)
-  return { ...disk, ...median(starts), ...median(requests), ...(await measureNewHost(release, logBytes)) }
-}
-
-async function injectCopies(): Promise<void> {
-  const client = await fleet.live.client(fleet.first.addresses)
-  const signers = await readSigners({ sign: [fleet.path('me')] })
-  const { envelope: original, piece } = await client.upgrade((await client.status()).head.hash)
-  let envelope = original
-  for (let count = 0; count < copies; count++) {
-    const manifest = { ...original.content, version: envelope.content.version + 1, parent: envelope.hash }
-    envelope = parseEntry(signEntry(manifest, original.expires, signers))
-    await client.injectUpgrade({ envelope, piece })
-  }
-  await client.close()
-  await fleet.upstart(['wait', String(envelope.content.version)])
+  return all
 }
 
 try {
-  fleet.app.write({ 'assets.bin': randomBytes(Number(values.mb) * 1e6) })
-  const [early, late]: [Figures[], Figures[]] = [[], []]
-  const peers: Figures[] = []
-  for (let release = 1; release <= last; release++) {
-    if (release === FIRST_MEASURED + ROUNDS && copies > 0) {
-      await injectCopies()
-      release += copies
-    }
-    fleet.commit(release)
-    if (release > last - ROUNDS) late.push(await measureDeploy())
-    else if (release >= FIRST_MEASURED && early.length < ROUNDS) early.push(await measureDeploy())
-    else await fleet.upstart(['deploy', ...signing], fleet.app.directory)
-    if (release === FIRST_MEASURED || release === last) peers.push(await measurePeer(release))
-    if (release % 10 === 0) console.error(`${release} releases in ${process.uptime().toFixed(0)} s`)
+  if (copies > 0) {
+    await late.deployUpTo(FIRST_MEASURED)
+    await late.injectCopies(copies)
   }
-  const [before, after] = [early, late].map((deploys, at): Figures => ({ ...median(deploys), ...peers[at] }))
-  const rows = Object.entries(before!).map(([name, figure]) => [
-    name,
-    figure.toFixed(0),
-    after![name]!.toFixed(0),
-    (after![name]! / figure).toFixed(2)
-  ])
-  console.log(aligned([['', `release ${FIRST_MEASURED}`, `release ${last}`, 'ratio'], ...rows]))
+  await late.deployUpTo(last - 1)
+  await early.deployUpTo(FIRST_MEASURED - 1)
+  const deploys = await interleave(1, (one) => one.measureDeploy())
+  const starts = await interleave(ROUNDS, (one) => one.measureStart())
+  // The first requests run code that has not been optimized yet.
+  const requests = (await interleave(2 + ROUNDS, (one) => one.measureRequests())).slice(2)
+  const disk = await interleave(1, (one) => one.measureDisk())
+  const download = await interleave(1, (one) => one.measureNewHost())
+  // A release can be deployed only once, so the next releases stand in for its repetitions.
+  deploys.push(...(await interleave(ROUNDS - 1, (one) => one.measureDeploy())))
+  const rows = [deploys, disk, starts, requests, download].flatMap(toRows)
+  console.log(aligned([['', `release ${FIRST_MEASURED}`, `release ${last}`, 'ratio', 'range of ratios'], ...rows]))
 } finally {
-  await fleet.close()
+  await Promise.all([early.fleet.close(), late.fleet.close()])
 }
