@@ -209,11 +209,12 @@ export class Commands {
     const nodes = members.map(indexOfPeer).filter((node) => cluster.members[node]!.isListed || mayJoin(node))
     const dropped = cluster.listed.filter(({ node }) => !nodes.includes(node))
     if (dropped.some(({ node }) => !fleet.machines[node]!.departed)) return
+    // The command sends the roster to the peer whose status it has read, and new members change which peer is contacted.
+    const number = (rosters[0]?.number ?? 0) + 1
+    this.#sign({ what: 'roster', group: GROUP, number, members: nodes.map((node) => fleet.machines[node]!.id).sort() })
     for (const { node } of dropped) cluster.remove(node)
     for (const node of nodes) if (!cluster.members[node]!.isListed) cluster.add(node)
     cluster.isGroupOfOne = nodes.length === 1
-    const number = (rosters[0]?.number ?? 0) + 1
-    this.#sign({ what: 'roster', group: GROUP, number, members: nodes.map((node) => fleet.machines[node]!.id).sort() })
   }
 
   #remove(status: Status, what: 'leave' | 'exclude', peer: string): void {
