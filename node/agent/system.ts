@@ -41,13 +41,12 @@ export const ENVIRONMENT = {
 const MAX_OUTPUT_BYTES = 64 * 2 ** 20
 const HOOK_RUNNER = join(import.meta.dirname, `../units/hook-main${extname(import.meta.filename)}`)
 
-export const HOST: System = {
-  root: '/',
-  owner: 0,
-  lockWaitMs: 10_000,
-  run: ([program, ...args], cwd = '/') =>
+/** Returns the function that runs programs with exactly these variables. */
+export const runWith =
+  (env: Readonly<Record<string, string>>): System['run'] =>
+  ([program, ...args], cwd = '/') =>
     new Promise((resolve) => {
-      const options = { cwd, env: ENVIRONMENT, maxBuffer: MAX_OUTPUT_BYTES }
+      const options = { cwd, env, maxBuffer: MAX_OUTPUT_BYTES }
       const child = execFile(program!, args, options, (error, stdout, stderr) => {
         if (typeof error?.code === 'number' || error === null)
           resolve({ code: Number(error?.code ?? 0), stdout, stderr })
@@ -55,7 +54,13 @@ export const HOST: System = {
           resolve({ code: error.code === 'ENOENT' ? NOT_FOUND : NO_EXIT, stdout, stderr: `${stderr}${error.message}` })
       })
       child.stdin?.end()
-    }),
+    })
+
+export const HOST: System = {
+  root: '/',
+  owner: 0,
+  lockWaitMs: 10_000,
+  run: runWith(ENVIRONMENT),
   follow([program, ...args]) {
     const child = spawn(program!, args, { cwd: '/', env: ENVIRONMENT, stdio: ['ignore', 'pipe', 'inherit'] })
     child.once('error', (error) => child.stdout.destroy(error))

@@ -112,6 +112,8 @@ export interface TurnResult {
   exitCode?: number
   /** Why the host was allowed to stop. `down` means that its services were not running. */
   basis?: string
+  /** The server whose leader the host has. */
+  service?: string
   reason?: string
   error?: { name: string; message: string }
 }

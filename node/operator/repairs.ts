@@ -22,14 +22,16 @@ export function forceMember(status: Pick<Status, 'peers'>, object: string, peer:
 export function readConditions({
   conditions,
   unreadiness,
-  probeTimeouts
-}: AnnexFields): Pick<PeerStatus, 'conditions' | 'unreadiness' | 'probeTimeouts'> {
-  if (unreadiness === undefined) return conditions === undefined ? {} : { conditions }
+  probeTimeouts,
+  patch
+}: AnnexFields): Pick<PeerStatus, 'conditions' | 'unreadiness' | 'probeTimeouts' | 'patch'> {
+  if (unreadiness === undefined) return { ...(conditions && { conditions }), ...(patch && { patch }) }
   const failed = Object.keys(unreadiness).filter((object) => unreadiness[object] === 'failed')
   return {
     conditions: { ...Object.fromEntries(failed.map((object) => [object, 'unready'])), ...conditions },
     unreadiness,
-    ...(probeTimeouts && { probeTimeouts })
+    ...(probeTimeouts && { probeTimeouts }),
+    ...(patch && { patch })
   }
 }
 

@@ -1,8 +1,10 @@
-/** Decides which service the dashboard and `status` show first, and formats its traffic by version for both. */
-import { formatPercent } from '../../src/format.ts'
+/** The summaries that the dashboard and `status` share: which service comes first, its traffic by version, and the patches of its hosts. */
+import { formatPercent, formatSome } from '../../src/format.ts'
+import type { PatchTimer } from '../../src/overlay/protocol/annex-reports.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
+import { isGone, nameOf } from './peer-status.ts'
 import type { ObjectTally } from './rollout-timeline.ts'
-import type { Concern, RolloutStep, Status } from './status.ts'
+import type { Concern, PeerStatus, RolloutStep, Status } from './status.ts'
 import type { Figures, VersionTraffic } from './traffic-status.ts'
 
 /** Sorts objects for display: first by the severity of their concerns, then upgrading objects, then the most recently upgraded. */
@@ -58,4 +60,40 @@ export function lacksRollback({ log }: Pick<Status, 'log'>): boolean {
   const newest = log.at(-1)
   const earlier = new Set(log.slice(0, -1).flatMap(({ classes }) => classes.map(({ object }) => object)))
   return newest?.rollback === false && newest.classes.some(({ object, removed }) => earlier.has(object) && !removed)
+}
+
+/** Returns words such as "every Sun 03:00 UTC within 2h". */
+export function describeTimer({ every, withinMs, isSecurity, mayReboot }: PatchTimer): string {
+  const limits = [...(isSecurity ? [', with security updates only'] : []), ...(mayReboot ? [] : [', without reboots'])]
+  return `every ${every.includes(' ') ? '' : 'day '}${every} UTC within ${formatDuration(withinMs)}${limits.join('')}`
+}
+
+const MAX_PATCHED_NAMES = 6
+
+/** Says when each host was last patched, starting with the oldest, and what the timers do. A fleet that was never patched gets no line. */
+export function describePatches({ peers, at }: Pick<Status, 'peers' | 'at'>): string[] {
+  const present = peers.filter((one) => !isGone(one))
+  if (present.every(({ patch }) => (patch?.last ?? patch?.patchedAt ?? patch?.timer) === undefined)) return []
+  const shortName = (one: PeerStatus): string => one.name ?? nameOf(one)
+  const describeAge = ({ patch }: PeerStatus): string => {
+    if (patch?.last?.state === 'working') return 'in progress'
+    if (patch?.last?.state === 'failed') return 'failed'
+    if (patch?.patchedAt === undefined) return patch === undefined ? 'not known' : 'not yet'
+    return `${formatDuration(Math.max(1000, Date.parse(at) - 1000 * patch.patchedAt))} ago`
+  }
+  const ages = present
+    .toSorted((a, b) => (a.patch?.patchedAt ?? 0) - (b.patch?.patchedAt ?? 0))
+    .map((one) => `${shortName(one)} ${describeAge(one)}`)
+  const timers = Map.groupBy(present, ({ patch }) => (patch?.timer === undefined ? 'none' : describeTimer(patch.timer)))
+  const timerLines = [...timers].flatMap(([text, some]) => {
+    if (timers.size === 1) return text === 'none' ? [] : [`patch timers: ${text}`]
+    return [`patch timer of ${formatSome(some.map(shortName))}: ${text}`]
+  })
+  const waiting = present.filter(
+    ({ patch, missed }) => !missed && ['waiting', 'leader'].includes(patch?.run?.state ?? '')
+  )
+  const waitLines = [...Map.groupBy(waiting, ({ patch }) => patch!.run!.reason ?? '')].map(
+    ([reason, some]) => `the patch of ${formatSome(some.map(shortName))} has not begun: ${reason}`
+  )
+  return [`last patched: ${formatSome(ages, MAX_PATCHED_NAMES)}`, ...timerLines, ...waitLines]
 }

@@ -8,6 +8,7 @@ import type {
   ReportedPreviousState
 } from '../../src/overlay/protocol/annex.ts'
 import type {
+  PatchReport,
   ReportedPort,
   ReportedTurn,
   ReportedWait,
@@ -186,6 +187,8 @@ export interface PeerStatus {
   rehearsalNeedsMib?: Record<string, number>
   /** Why the peer's host needs a reboot. Only a peer that runs under systemd reports this. */
   rebootNeed?: string
+  /** The last patch of the peer's host, and its timer. Releases up to 0.4.0 omit this field. */
+  patch?: PatchReport
   /** The states from before hand-written migrations that the peer still keeps. Omitted if there are none. */
   previousStates?: ReportedPreviousState[]
   /** When the peer's last good backup was made, or null if it reports none. Releases up to 0.2.0 omit this field. */

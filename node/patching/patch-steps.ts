@@ -1,11 +1,22 @@
 /**
- * The steps of `host patch` on one host. Each step derives its work from the state of the host, so a run that was
- * interrupted at any instant is continued by the next one.
+ * The steps of `host patch` on one host (SPEC C65). Each step derives its work from the state of the host and from the record of
+ * its last patch, so a run that was interrupted at any instant is continued by the next one.
  */
+import { randomUUID } from 'node:crypto'
+import { errorMessage } from '../../src/error-codes.ts'
 import { listGrants } from '../agent/grants.ts'
+import { output } from '../agent/system.ts'
 import { type Boot, findNewerKernel, findRebootNeed } from '../os/reboot-need.ts'
-import { AptUpdates, type PatchedSystem, type UpdatePlan } from './apt-updates.ts'
-import { findReplacedFiles, PEER_UNIT } from './replaced-files.ts'
+import {
+  AptUpdates,
+  InstallationFailed,
+  type PatchedSystem,
+  type Update,
+  type UpdatePlan,
+  withoutArchitecture
+} from './apt-updates.ts'
+import { isUnfinished, ownProcess, PatchFiles, type PatchRecord } from './patch-files.ts'
+import { findOwners, findReplacedFiles, PEER_UNIT } from './replaced-files.ts'
 
 export interface Survey extends UpdatePlan {
   /** Why the host needs a reboot even without the updates. */
@@ -14,11 +25,20 @@ export interface Survey extends UpdatePlan {
   replaced: Record<string, string[]>
   /** The units outside of the fleet that use replaced files. */
   otherUnits: string[]
+  /** Whether the last patch has failed or was interrupted. Release 0.4.0 omits this field. */
+  isUnfinished?: boolean
 }
+
+export const hasWork = (found: Survey, mayReboot: boolean): boolean =>
+  found.updates.length > 0 ||
+  found.isInterrupted ||
+  found.isUnfinished === true ||
+  Object.keys(found.replaced).length > 0 ||
+  (mayReboot && found.rebootNeed !== null)
 
 /** What a host has done in its turn so far. */
 export interface PatchProgress {
-  stage: 'installing' | 'restarting' | 'rebooting' | 'done'
+  stage: PatchRecord['stage']
   installed: string[]
   restarted: string[]
   /** The reason for the reboot, if it is a kernel. If that reason remains, the reboot has failed. */
@@ -30,6 +50,17 @@ export interface PatchedHost {
   boot: Boot
   /** The packages that recipes name, each as `UNIT=PACKAGE`, or `ALL_GRANTED`. */
   owned: readonly string[]
+  /** Whether to install only security updates. @default false */
+  isSecurity?: boolean
+}
+
+export interface PatchInit {
+  mayReboot: boolean
+  /** Whether the peer has found that the last patch has failed, although all of its steps may have succeeded. */
+  isResumed: boolean
+  isUnattended: boolean
+  /** Whether `upstart maintain` has started this process, so that there is a permit to confirm. */
+  isInTurn: boolean
 }
 
 /** Stands for all packages of the managed units, when the recipes cannot be read. */
@@ -38,13 +69,13 @@ export const ALL_GRANTED = 'all'
 const UPSTART = '/usr/local/bin/upstart'
 
 /** A recipe owns its packages only on the hosts whose peer manages its unit. */
-function openApt({ system, owned }: PatchedHost): AptUpdates {
+function openApt({ system, owned, isSecurity }: PatchedHost): AptUpdates {
   const names = [...listGrants(system)].flatMap(([unit, { packages }]) =>
     owned.flatMap((one) =>
       one === ALL_GRANTED ? packages : one.startsWith(`${unit}=`) ? one.slice(unit.length + 1) : []
     )
   )
-  return new AptUpdates(system, names)
+  return new AptUpdates(system, names, isSecurity)
 }
 
 /** The peer comes last, so that it can watch the other restarts. */
@@ -54,9 +85,16 @@ export async function survey(host: PatchedHost, isRefreshed: boolean): Promise<S
   using apt = openApt(host)
   const plan = await apt.plan(isRefreshed)
   const units = listUnits(host)
+  const record = new PatchFiles(host.system.root).read('record')
   const replaced = findReplacedFiles(units, host.system.root)
   const otherUnits = Object.keys(findReplacedFiles('all', host.system.root)).filter((one) => !units.includes(one))
-  return { ...plan, rebootNeed: findRebootNeed(host.boot) ?? null, replaced, otherUnits: otherUnits.sort() }
+  return {
+    ...plan,
+    rebootNeed: findRebootNeed(host.boot) ?? null,
+    replaced,
+    otherUnits: otherUnits.sort(),
+    isUnfinished: record !== undefined && (record instanceof Error || isUnfinished(record))
+  }
 }
 
 export async function download(host: PatchedHost): Promise<void> {
@@ -64,33 +102,96 @@ export async function download(host: PatchedHost): Promise<void> {
   await apt.download()
 }
 
-/** Does the work of the host's turn. @param record stores the progress durably */
+async function isActive({ system }: PatchedHost, unit: string): Promise<boolean> {
+  const state = await output(system, ['systemctl', 'show', '--value', '--property', 'ActiveState', '--', unit])
+  return ['active', 'reloading'].includes(state.trim())
+}
+
+/** A repair of a failed patch continues its record, so that the versions and the units from before the failure stay known. */
+async function beginRecord(host: PatchedHost, init: PatchInit, files: PatchFiles): Promise<PatchRecord> {
+  const last = files.read('record')
+  const isRepair = last !== undefined && !(last instanceof Error) && (init.isResumed || isUnfinished(last))
+  const { updates = [], suspects = [], running: earlier = [] } = isRepair ? last : {}
+  const running: string[] = []
+  for (const unit of listGrants(host.system).keys())
+    if (earlier.includes(unit) || (await isActive(host, unit))) running.push(unit)
+  const identity = { id: randomUUID(), at: Date.now(), process: ownProcess(), isUnattended: init.isUnattended }
+  return { ...identity, stage: 'installing', updates, suspects, restarted: [], running }
+}
+
+function mergeUpdates(earlier: readonly Update[], later: readonly Update[]): Update[] {
+  const merged = new Map(earlier.map((one) => [one.name, one]))
+  for (const one of later) merged.set(one.name, { ...(merged.get(one.name) ?? one), to: one.to })
+  return [...merged.values()]
+}
+
+/** Does the work of the host's turn. @param report stores the progress for the command that is waiting */
 export async function patch(
   host: PatchedHost,
-  mayReboot: boolean,
-  record: (progress: PatchProgress) => void
+  init: PatchInit,
+  report: (progress: PatchProgress) => void
 ): Promise<void> {
-  const { system, boot } = host
-  using apt = openApt(host)
-  record({ stage: 'installing', installed: [], restarted: [] })
-  const installed = (await apt.install()).map(({ name }) => name)
-  const restarted: string[] = []
-  if (mayReboot && findRebootNeed(boot) !== undefined) {
-    record({ stage: 'rebooting', installed, restarted, newerKernel: findNewerKernel(boot) })
+  const files = new PatchFiles(host.system.root)
+  let record: PatchRecord | undefined
+  let installed: string[] = []
+  try {
+    using apt = openApt(host)
+    const first = await beginRecord(host, init, files)
+    const store = (change: Partial<PatchRecord>): void => {
+      const next = { ...(record ?? first), ...change }
+      files.write('record', next)
+      record = next
+      const newerKernel = next.stage === 'rebooting' ? findNewerKernel(host.boot) : undefined
+      report({ stage: next.stage, installed, restarted: next.restarted, newerKernel })
+    }
+    let planned: Update[] = []
+    await apt.install((updates) => {
+      planned = updates
+      store({ updates: mergeUpdates(first.updates, updates) })
+    })
+    installed = planned.map(({ name }) => name)
+    if (!init.mayReboot || findRebootNeed(host.boot) === undefined)
+      return await restartUnits(host, init, record!, store)
+    store({ stage: 'rebooting', suspects: [] })
     // This shares the present turn, and makes it last through the reboot.
-    if (system.perform([UPSTART, 'maintain', '--reboot'])) return
-    record({ stage: 'restarting', installed, restarted })
+    if (host.system.perform([UPSTART, 'maintain', '--reboot'])) return
+    store({ stage: 'restarting' })
     throw new Error('the reboot was refused')
+  } catch (error) {
+    const culprits = error instanceof InstallationFailed && { suspects: error.packages }
+    if (record === undefined) files.noteCheck(error as Error)
+    else files.write('record', { ...record, ...culprits, failure: errorMessage(error) })
+    throw error
   }
+}
+
+/** Restarts the units that use replaced files, and starts those that this patch or the one that it repairs has left stopped. */
+async function restartUnits(
+  host: PatchedHost,
+  { isInTurn }: PatchInit,
+  record: PatchRecord,
+  store: (change: Partial<PatchRecord>) => void
+): Promise<void> {
+  const { system } = host
+  const updated = record.updates.map(({ name }) => withoutArchitecture(name))
+  const suspects = new Set<string>()
+  const restarted: string[] = []
   // Each unit is examined just before its restart, because systemd may have restarted it together with another one.
   for (const unit of listUnits(host)) {
-    if (findReplacedFiles([unit], system.root)[unit] === undefined) continue
-    record({ stage: 'restarting', installed, restarted })
+    const replaced = findReplacedFiles([unit], system.root)[unit]
+    const isStopped = record.running.includes(unit) && !(await isActive(host, unit))
+    if (replaced === undefined && !isStopped) continue
+    const owners = replaced === undefined ? record.suspects : [...findOwners(replaced, system.root).values()].flat()
+    for (const name of owners) if (updated.includes(name)) suspects.add(name)
+    store({ stage: 'restarting', suspects: [...suspects], restarted: [...restarted] })
     // This fails if the turn has lost its permit during the installation.
-    if (!system.perform([UPSTART, 'maintain', '--for', '1s', '--', 'true']))
+    if (isInTurn && !system.perform([UPSTART, 'maintain', '--for', '1s', '--', 'true']))
       throw new Error(`${unit} was not restarted, because this host no longer has its turn`)
-    if (!system.perform(['systemctl', 'try-restart', '--', unit])) throw new Error(`${unit} did not start again`)
+    // A unit that has failed too often refuses to start.
+    if (isStopped) system.perform(['systemctl', 'reset-failed', '--', unit])
+    if (!system.perform(['systemctl', isStopped ? 'restart' : 'try-restart', '--', unit]))
+      throw new Error(`${unit} did not start again`)
     restarted.push(unit)
   }
-  record({ stage: 'done', installed, restarted })
+  store({ stage: 'done', suspects: [...suspects], restarted })
 }

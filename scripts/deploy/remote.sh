@@ -260,9 +260,9 @@ start_peer() {
   rm -f $restart_mark
 }
 
-# Stops the peer and its backup timer, and disables both at boot. systemd closes the peer's listeners with it.
+# Stops the peer and its timers, and disables them at boot. systemd closes the peer's listeners with it.
 disable_peer() {
-  for unit in upstart-peer-backup.timer upstart-peer.service; do
+  for unit in upstart-peer-backup.timer upstart-autopatch.timer upstart-peer.service; do
     if [ -e /etc/systemd/system/$unit ]; then systemctl disable --quiet --now $unit; fi
   done
 }
@@ -271,6 +271,7 @@ enable_peer() {
   systemctl enable --quiet upstart-peer
   systemctl start upstart-peer 2>/dev/null || fail_with_log
   enable_backups
+  if [ -e /etc/systemd/system/upstart-autopatch.timer ]; then systemctl enable --quiet --now upstart-autopatch.timer; fi
 }
 
 reboot_host() {

@@ -34,6 +34,8 @@ export interface Maintenance {
   purpose: 'maintenance' | 'reboot' | 'backup'
   workMs: number
   isForced: boolean
+  /** The work ends with a restart of the server's unit, as that of `host patch` does. */
+  restartsUnit?: true
 }
 
 /** A command without a version applies to the newest version. With a `downMs` of null, only a remedy ends the downtime. */
@@ -238,7 +240,8 @@ function drawDeed(random: Generator, what: Kind, setting: Setting): Deed {
     case 'maintain': {
       const purpose = random.pick(['maintenance', 'reboot', 'backup'] as const)
       const work = { purpose, workMs: random.pick([0, 3, 40]) * TICK_MS, isForced: random.chance(0.15) }
-      return { what, node: random.chance(0.4) ? null : node, ...work }
+      const isPatch = setting.service === 'unit' && purpose === 'maintenance' && work.workMs === 3 * TICK_MS
+      return { what, node: random.chance(0.4) ? null : node, ...work, ...(isPatch && { restartsUnit: true }) }
     }
     case 'kill-peer':
     case 'cut-power':

@@ -15,12 +15,15 @@ const REBOOT_MS = 20_000
 interface Command {
   readonly request: LocalRequest
   readonly workMs: number
+  readonly restartsUnit: boolean
   /** When the work is done or, before it has begun, when the command gives up. */
   untilMs: number
   isWorking: boolean
 }
 
 export class ToyHosts {
+  /** Whether a command is restarting a unit at this instant, in a turn that its peer holds. */
+  isRestartingAsPlanned = false
   readonly #fleet: Fleet
   readonly #cluster: ToyCluster
   readonly #runner: ToyRunner
@@ -93,10 +96,11 @@ export class ToyHosts {
     Object.assign(this.#cluster.members[node]!, backup)
   }
 
-  maintain(node: number, { purpose, workMs, isForced }: Maintenance): void {
+  maintain(node: number, { purpose, workMs, isForced, restartsUnit }: Maintenance): void {
     if (this.#commands.has(node) || !this.#fleet.machines[node]!.up) return
     const request = { id: `${++this.#requests}`, purpose, note: '', unlessLeader: false, isForced }
-    this.#commands.set(node, { request, workMs, untilMs: this.#fleet.kernel.now + PATIENCE_MS, isWorking: false })
+    const untilMs = this.#fleet.kernel.now + PATIENCE_MS
+    this.#commands.set(node, { request, workMs, restartsUnit: restartsUnit === true, untilMs, isWorking: false })
   }
 
   endCommand(node: number): void {
@@ -123,6 +127,14 @@ export class ToyHosts {
     }
   }
 
+  #restartUnit(node: number, isForced: boolean): void {
+    if (!isForced) this.#cluster.take(node, 'stop', 'maintenance', false)
+    this.isRestartingAsPlanned = true
+    this.#runner.end(node, 'clean', 'a patch has restarted it')
+    this.isRestartingAsPlanned = false
+    this.#runner.startUnit(node)
+  }
+
   /** Like the real command, it goes ahead as soon as its peer reports the turn, whatever entitles the peer to that turn. */
   #advance(machine: Machine, command: Command): void {
     const [{ now }, node] = [this.#fleet.kernel, machine.index]
@@ -139,6 +151,10 @@ export class ToyHosts {
       machine.backUp()
       this.#backedUp.set(node, { version, hasWrites })
     }
+    // The real command confirms its permit first, and leaves a unit alone that is not running.
+    const mayRestart =
+      turn?.held?.id === id && turn.hasLostPermit !== true && this.#cluster.members[node]!.process !== undefined
+    if (command.isWorking && command.restartsUnit && mayRestart) this.#restartUnit(node, isForced)
     if (command.isWorking && purpose === 'reboot') {
       if (!isForced) this.#cluster.take(node, 'stop', purpose, false)
       this.cutPower(node, REBOOT_MS)

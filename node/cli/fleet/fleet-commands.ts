@@ -10,6 +10,7 @@ import { defineCommand } from '../command.ts'
 import { CONTEXT_FILE } from '../fleet-selection.ts'
 import {
   collect,
+  milliseconds,
   outOption,
   rootOption,
   settleOption,
@@ -21,7 +22,7 @@ import {
 import type { DeployOptions } from './deploy-delivery.ts'
 import type { NewFleetOptions } from './fleet-new.ts'
 import type { AddOptions } from './host-add.ts'
-import type { PatchOptions } from './host-patch.ts'
+import type { PatchOptions } from './host-patch-checks.ts'
 import type { RemoveOptions } from './host-remove.ts'
 import type { ReplaceOptions } from './host-replace.ts'
 import type { HostOptions } from './host-setup.ts'
@@ -303,11 +304,12 @@ export const hostPatchCommand = defineCommand<PatchOptions>({
     'install the updates of all apt packages that no recipe names, and reboot or restart services as needed, on one host at a time',
   examples: {
     'host patch': 'patch all hosts, with the leader last',
-    'host patch --dry-run': 'show the updates, and the services that still use replaced libraries'
+    'host patch --dry-run': 'show the updates, and the services that still use replaced libraries',
+    "host patch --security --every 'Sun 03:00' --within 2h": 'let the hosts install their security updates every week'
   },
   answer: {
     hosts:
-      '`name` and `state`; what was done (`installed`, `restarted`, `rebooted`); and what is left (`updates`, `forRecipes`, `keptBack`, `replaced`, `otherUnits`, `rebootNeed`, `isInterrupted`)',
+      '`name` and `state`; what was done (`installed`, `restarted`, `rebooted`); and what is left (`updates`, `forRecipes`, `keptBack`, `replaced`, `otherUnits`, `rebootNeed`, `isInterrupted`), or the `failure` of its download; with `--every`, its `timer` and `nextAt`',
     notes: '',
     remedy: 'the advice in the notes, as a list of options'
   },
@@ -316,7 +318,17 @@ export const hostPatchCommand = defineCommand<PatchOptions>({
     withHosts(command)
       .argument('[host...]', 'names of hosts (default: all)')
       .option('--dry-run', 'only refresh the package lists, and show what each host would get')
-      .option('--no-reboot', 'report the need for a reboot instead of rebooting'),
+      .option('--no-reboot', 'report the need for a reboot instead of rebooting')
+      .option('--security', 'install only the updates from a security archive')
+      .option(
+        '--every <time>',
+        "do not patch now, but install a timer on each host for a time in UTC, such as 'Sun 03:00'; 'never' removes it"
+      )
+      .option(
+        '--within <duration>',
+        'with --every: begin no turn later than this after that time (default: 2h)',
+        milliseconds
+      ),
   run: async (options, names, invocation) => (await import('./host-patch.ts')).patchHosts(invocation, names, options)
 })
 

@@ -3,9 +3,9 @@
 import { basename } from 'node:path'
 import { formatCount, formatSome } from '../../../src/format.ts'
 import { formatRemedy, option, step, upstart } from '../../../src/remedy.ts'
-import { table } from '../../os/text-layout.ts'
+import { oneLine, table } from '../../os/text-layout.ts'
 import type { Update } from '../../patching/apt-updates.ts'
-import type { Survey } from '../../patching/patch-steps.ts'
+import { hasWork, type Survey } from '../../patching/patch-steps.ts'
 import { type Answer, groupByText, noteLines } from '../command-output.ts'
 
 const STATES = {
@@ -24,10 +24,17 @@ export interface HostPatch extends Survey {
   installed: string[]
   restarted: string[]
   rebooted: boolean
+  /** Why its updates could not be found or downloaded. */
+  failure?: string
 }
 
-export const hasWork = ({ updates, isInterrupted, replaced, rebootNeed }: Survey, mayReboot: boolean): boolean =>
-  updates.length > 0 || isInterrupted || Object.keys(replaced).length > 0 || (mayReboot && rebootNeed !== null)
+const OMISSIONS = {
+  hold: 'these updates are on hold',
+  phased: 'these updates are phased, and have not been released to this host yet',
+  'not security': 'these updates are left out, because they are not security updates',
+  dependencies: 'apt keeps back these updates, because they would remove a package or change one that has to stay',
+  unknown: 'apt keeps back these updates'
+} as const
 
 const describeReplaced = ({ replaced }: Survey): string[] =>
   Object.entries(replaced).map(
@@ -39,13 +46,15 @@ const byHosts = (patches: readonly HostPatch[], describe: (patch: HostPatch) => 
 
 export function describePlan(patches: readonly HostPatch[], mayReboot: boolean): string {
   const describe = (patch: HostPatch): string => {
-    const { updates, isInterrupted, rebootNeed } = patch
+    const { updates, isInterrupted, isUnfinished, rebootNeed, failure } = patch
+    if (failure !== undefined) return `its updates are not known, because ${oneLine(failure)}`
     if (!hasWork(patch, mayReboot)) return 'nothing to do'
     const rows = updates.map(({ name, from, to }) => [name, from ?? '(new)', '→', to])
     return [
       formatCount(updates.length, 'update'),
       ...(rows.length === 0 ? [] : table(rows).split('\n')),
       ...(isInterrupted ? ['an interrupted installation has to be completed'] : []),
+      ...(isUnfinished === true && !isInterrupted ? ['its last patch has failed, and has to be completed'] : []),
       ...describeReplaced(patch),
       ...(mayReboot && rebootNeed !== null ? [`a reboot is due, because ${rebootNeed}`] : [])
     ].join('\n  ')
@@ -54,7 +63,8 @@ export function describePlan(patches: readonly HostPatch[], mayReboot: boolean):
 }
 
 export function describeStates(patches: readonly HostPatch[]): string {
-  const lines = patches.map(({ name, state, installed, restarted, rebooted }) => {
+  const lines = patches.map(({ name, state, installed, restarted, rebooted, failure }) => {
+    if (failure !== undefined) return `${name} ${STATES[state]}, because ${oneLine(failure)}`
     const done = [
       ...(installed.length > 0 ? [`installed ${formatCount(installed.length, 'package')}`] : []),
       ...(restarted.length > 0 ? [`restarted ${restarted.join(', ')}`] : []),
@@ -76,8 +86,9 @@ export function describePatch(
     const { updates, forRecipes, keptBack, rebootNeed, otherUnits, aptFailure } = patch
     return [
       forRecipes.length > 0 && `these updates are left to their recipe: ${withVersions(forRecipes)}`,
-      keptBack.length > 0 &&
-        `apt keeps back these updates, because of a hold or of their dependencies: ${withVersions(keptBack)}`,
+      ...[...Map.groupBy(keptBack, ({ reason }) => reason ?? ('unknown' as const))].map(
+        ([reason, some]) => `${OMISSIONS[reason]}: ${withVersions(some)}`
+      ),
       rebootNeed !== null && !(dryRun && reboot) && `a reboot is still needed, because ${rebootNeed}`,
       aptFailure !== undefined && `the updates are unknown until dpkg has been repaired: ${aptFailure}`,
       otherUnits.length > 0 &&
@@ -95,5 +106,6 @@ export function describePatch(
   const remedy = patches.some(({ forRecipes }) => forRecipes.length > 0) ? [deployment] : []
   if (remedy.length > 0) notes.push(formatRemedy(remedy))
   const text = dryRun ? describePlan(patches, reboot) : describeStates(patches)
-  return { json: { hosts: patches, notes, remedy }, text: [text, ...noteLines(notes)].join('\n') }
+  const failed = patches.some(({ failure }) => failure !== undefined)
+  return { json: { hosts: patches, notes, remedy }, text: [text, ...noteLines(notes)].join('\n'), failed }
 }

@@ -8,7 +8,7 @@
 
 import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal, toRefusal } from '../../../src/errors.ts'
-import { advise, option, type RemedyCommand, step, upstart } from '../../../src/remedy.ts'
+import { advise, option, step, upstart } from '../../../src/remedy.ts'
 import { exactDuration } from '../../../src/schedule/duration.ts'
 import type { FleetHost } from '../../fleet/context-file.ts'
 import type { HostState, TurnAction, TurnResult } from '../../fleet/remote-host.ts'
@@ -21,6 +21,15 @@ import { type HostSetup, remoteOf } from './host-setup.ts'
 const PROGRESS_MS = 3_000
 /** The leader may change while it waits, so a host is postponed only this many times. */
 const MAX_POSTPONEMENTS = 2
+
+interface Queued {
+  host: FleetHost
+  postponed: number
+  /** What the host was found to have, such as "the leader of Redis". */
+  leader?: string
+  /** Whether another member has stopped since then. */
+  mayHaveMoved?: boolean
+}
 
 export interface TurnRequest {
   /** What the turn is for, as the status shows it. */
@@ -40,25 +49,38 @@ export function checkEnabled(host: FleetHost, { isActive, isEnabled }: HostState
     })
 }
 
+/** True if a host has had its turn. Otherwise it was postponed, because it has a leader. Release 0.4.0 does not say whose. */
+export type Visit = boolean | { leaderOf: string | undefined }
+
 /**
- * Visits hosts one at a time. Hosts that are down come first, because the others cannot get a turn before these hosts are back.
- * @param visit Returns false if it has postponed the host, which then goes to the end of the queue.
+ * Visits hosts one at a time. Hosts that are down come first, because the others cannot get a turn before these hosts are back. Hosts
+ * with a leader come last, so that each leader has to move only once.
  */
 export async function visitInOrder(
   setup: HostSetup,
   hosts: readonly FleetHost[],
-  visit: (host: FleetHost, mayPostpone: boolean) => Promise<boolean>
+  visit: (host: FleetHost, mayPostpone: boolean) => Promise<Visit>
 ): Promise<void> {
   const down = new Set<FleetHost>()
   if (hosts.length > 1)
     for (const host of hosts) if (isDown(await setup.statusOf(host).catch(toRefusal))) down.add(host)
-  const queue = [...down, ...hosts.filter((host) => !down.has(host))].map((host) => ({ host, postponed: 0 }))
+  const queue: Queued[] = [...down, ...hosts.filter((host) => !down.has(host))].map((host) => ({ host, postponed: 0 }))
   for (let next = queue.shift(); next !== undefined; next = queue.shift()) {
-    const { host, postponed } = next
-    const isLast = !queue.some((one) => one.host.group === host.group)
-    if (await visit(host, !isLast && !down.has(host) && postponed < MAX_POSTPONEMENTS)) continue
-    setup.say(host, 'postponed, because it runs the leader')
-    queue.push({ host, postponed: postponed + 1 })
+    const { host, postponed, leader, mayHaveMoved = true } = next
+    const rest = queue.filter((one) => one.host.group === host.group)
+    const hasMembers = hosts.some((one) => one !== host && one.group === host.group)
+    const isWorthAsking = postponed === 0 ? hasMembers : rest.length > 0 && mayHaveMoved
+    const mayPostpone = isWorthAsking && !down.has(host) && postponed < MAX_POSTPONEMENTS
+    if (leader !== undefined && !mayPostpone && rest.length > 0)
+      setup.say(host, `goes next although it has ${leader}, because each remaining host has a leader too`)
+    const result = await visit(host, mayPostpone)
+    if (result === true) {
+      for (const one of rest) one.mayHaveMoved = true
+      continue
+    }
+    const found = result === false || result.leaderOf === undefined ? 'a leader' : `the leader of ${result.leaderOf}`
+    setup.say(host, `postponed, because it has ${found}`)
+    queue.push({ host, postponed: postponed + 1, leader: found, mayHaveMoved: false })
   }
 }
 
@@ -169,11 +191,11 @@ export async function withProgress<Result>(setup: HostSetup, host: FleetHost, wo
 export const lostTurn = ({ name }: FleetHost, reason: string): Refusal =>
   new Refusal('HostFailed', `${name}: ${reason}`, { fix: advise('inspect', 'check its group', upstart`status`) })
 
-export const notStopped = ({ name }: FleetHost, obstacle: string, forced?: RemedyCommand): Refusal =>
+const notStopped = ({ name }: FleetHost, obstacle: string): Refusal =>
   new Refusal('StillNeeded', `${name} was not stopped, because ${obstacle}`, {
     fix: [
       option('repair', null, step('find the cause', upstart`status`), step('run this command again')),
-      option('force', 'to continue anyway', forced === undefined ? step('pass --force') : step('run', forced))
+      option('force', 'to continue anyway', step('pass --force'))
     ]
   })
 

@@ -71,6 +71,8 @@ export interface HostTurn {
 export interface NoTurn {
   readonly outcome: 'leader' | 'failed' | 'time is over' | 'silent'
   readonly reason: string
+  /** The server that is the leader. A peer of release 0.4.0 does not name it. */
+  readonly service?: string | undefined
 }
 
 const startOf = (pid: number): string | null => (process.platform === 'linux' ? (statusOf(pid)?.started ?? null) : null)
@@ -205,7 +207,11 @@ async function awaitTurn(request: RequestFile, wish: TurnWish, isOver: () => boo
       return (held.basis === 'down' ? await refuseRunning(wish, why, true) : undefined) ?? held.basis
     }
     if (refused?.id === request.id)
-      return { outcome: refused.outcome === 'leader' ? 'leader' : 'failed', reason: refused.reason }
+      return {
+        outcome: refused.outcome === 'leader' ? 'leader' : 'failed',
+        reason: refused.reason,
+        service: refused.object
+      }
     if (now >= lookedAt + PROCESS_POLL_MS) {
       const isVisible = openFilesBelow([storeFile(data)]).length > 0
       wasVisible ||= isVisible

@@ -13,6 +13,7 @@ import { formatDuration } from '../../../src/schedule/duration.ts'
 import { removeRequest } from '../../daemon/turns/turn-files.ts'
 import { pollUntil } from '../../os/polling.ts'
 import { findProgram, nameOf } from '../../os/processes.ts'
+import { repeatWithoutOverlap } from '../../os/repeating.ts'
 import { findShutdown } from '../../os/shutdown.ts'
 import { checkPeerExists } from '../../store/data-directory.ts'
 import { type Answer, EXIT_CODES, printMessage, type Terminal, withNotes } from '../command-output.ts'
@@ -41,6 +42,8 @@ export interface MaintainOptions {
   unlessLeader?: boolean
   peerOnly?: boolean
   json?: boolean
+  /** The request is withdrawn unless this holds throughout the wait, and when the turn is granted. `isMet` must not reject. */
+  condition?: { isMet(): Promise<boolean>; everyMs: number }
 }
 
 /** EX_TEMPFAIL from sysexits.h, with which a `beforeStop` hook also says "not yet". */
@@ -49,6 +52,7 @@ const REBOOT = ['systemctl', 'reboot']
 const PROCESS_POLL_MS = 250
 const LATE_SIGNAL_MS = 1_000
 const MAX_NAMED_PROCESSES = 5
+const LAPSED = 'the condition of its request no longer holds'
 
 const BEGINNINGS: Readonly<Record<HostTurn['basis'], string>> = {
   permit: "this host has its group's permit",
@@ -143,6 +147,11 @@ function chooseCommand(
 async function awaitTurn(waits: Waits, words: readonly string[], options: MaintainOptions): Promise<HostTurn | NoTurn> {
   const interruption = new AbortController()
   using _ = handleSignals(() => interruption.abort())
+  const { condition } = options
+  const check = async (): Promise<void> => {
+    if ((await condition?.isMet()) === false) interruption.abort(LAPSED)
+  }
+  const endChecks = condition && repeatWithoutOverlap(condition.everyMs, check)
   const turn = await takeHostTurn({
     ...waits,
     purpose: options.reboot === true ? 'reboot' : 'maintenance',
@@ -154,12 +163,14 @@ async function awaitTurn(waits: Waits, words: readonly string[], options: Mainta
     // This is no option, because a script may also have to run on hosts of release 0.4.0.
     done: process.env['UPSTART_DONE']?.match(/[^\s,]+/g) ?? undefined,
     signal: interruption.signal
-  })
+  }).finally(endChecks)
+  if (!('outcome' in turn)) await check()
   if (!interruption.signal.aborted) return turn
   if (!('outcome' in turn)) {
     if (turn.basis !== 'nested') turn.setPurpose('maintenance')
     turn.end()
   }
+  if (interruption.signal.reason === LAPSED) return { outcome: 'time is over', reason: LAPSED }
   return { outcome: 'failed', reason: 'the command was interrupted' }
 }
 
@@ -173,7 +184,7 @@ function handleSignals(handle: (signal: NodeJS.Signals) => void): Disposable {
   }
 }
 
-function describeNoTurn({ outcome, reason }: NoTurn, options: MaintainOptions): Answer {
+function describeNoTurn({ outcome, reason, service }: NoTurn, options: MaintainOptions): Answer {
   if (outcome === 'silent') throw refuseSilentPeer(reason)
   if (outcome === 'failed')
     throw new Refusal('HostFailed', `nothing was run, because this host did not get its turn: ${reason}`, {
@@ -182,7 +193,11 @@ function describeNoTurn({ outcome, reason }: NoTurn, options: MaintainOptions): 
   const json = { outcome, ran: false, reason }
   if (outcome === 'leader') {
     const role = reason === '' ? 'is the leader' : `may be the leader (${reason})`
-    return { json, text: `nothing was run, because a server on this host ${role}`, code: LEADER_CODE }
+    return {
+      json: { ...json, service },
+      text: `nothing was run, because a server on this host ${role}`,
+      code: LEADER_CODE
+    }
   }
   const text = `time is over: nothing was run, because this host did not get its turn within ${formatDuration(options.for)} (${reason})`
   return { json, text, code: EXIT_CODES['time is over'] }

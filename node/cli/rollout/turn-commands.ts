@@ -58,6 +58,7 @@ export const maintainCommand = defineCommand<MaintainOptions>({
     'exitCode?': 'exit code of the command',
     'basis?': 'why the host could go ahead: `permit`, `alone`, `down`, `forced` or `nested`',
     'reason?': 'what the host was still waiting for',
+    'service?': 'with `leader`, the server that is the leader',
     'remedy?': '',
     'notes?': ''
   },

@@ -12,7 +12,7 @@ import { describeProgress, findUnlisted, verdictOf } from '../../operator/headli
 import { isGone, nameOf, namesIn } from '../../operator/peer-status.ts'
 import { remedyForPause } from '../../operator/remedies.ts'
 import { Activities, compareNames, figureOf } from '../../operator/rollout-activity.ts'
-import { lacksRollback } from '../../operator/service-summary.ts'
+import { describePatches, lacksRollback } from '../../operator/service-summary.ts'
 import type { Concern, PeerStatus, Status } from '../../operator/status.ts'
 import { describeRebootNeeds, describeTurns } from '../../operator/turns.ts'
 import { unobservedIn } from '../../operator/unobserved.ts'
@@ -96,7 +96,9 @@ function problemLines(status: Status, columns: number, { verbose, names = NO_NAM
       labelled('?   ', one.text),
       ...remedyLines(remedyOf(one), columns, INDENT)
     ]),
-    ...[...describeTurns(status), ...describeRebootNeeds(status)].map((line) => wrapped(line, columns))
+    ...[...describeTurns(status), ...describeRebootNeeds(status), ...describePatches(status)].map((line) =>
+      wrapped(line, columns)
+    )
   ]
 }
 

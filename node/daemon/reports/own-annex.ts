@@ -18,6 +18,7 @@ import {
   type ObjectHealth
 } from '../../../src/overlay/protocol/annex.ts'
 import type { Event } from '../../../src/overlay/protocol/events.ts'
+import { isPlannedExit } from '../../../src/overlay/rollout/outages/outage-record.ts'
 import { shortened } from '../../../src/waiting-times.ts'
 import { truncateText } from '../../operator/problems/published-faults.ts'
 import { repeat } from '../../os/repeating.ts'
@@ -26,7 +27,7 @@ import { failingField } from '../earlier-releases.ts'
 
 /** Store keys. */
 const NAME = 'name'
-const RESTARTS = 'restarts'
+export const RESTARTS = 'restarts'
 
 const HOUR_MS = 3_600_000
 const DAY_HOURS = 24
@@ -98,7 +99,7 @@ export class OwnAnnex {
   readonly #remembered = new Map<string, string>()
   #published: AnnexFields
   #posted = ''
-  #endPolls: (() => void) | undefined
+  readonly #closers: (() => void)[] = []
   /** The name that each peer had at the last poll. */
   readonly #names = new Map<string, string | undefined>()
 
@@ -135,11 +136,16 @@ export class OwnAnnex {
 
   /**
    * Called when an object's process has died. Counts a restart unless the cause was a full disk, which is reported separately.
-   * A process that was killed by another program also counts, because a memory leak may have provoked the kill.
+   * A process that was killed by another program also counts, because a memory leak may have provoked the kill, unless maintenance
+   * has stopped it.
    */
-  onDied({ object, attempt, again, reason, cause }: Extract<Event, { type: 'died' }>): void {
-    const current = this.#init.core.objects.get(object)?.state.current
+  onDied(event: Extract<Event, { type: 'died' }>): void {
+    const { object, attempt, again, reason, cause } = event
+    const { core } = this.#init
+    const hosted = core.objects.get(object)
+    const current = hosted?.state.current
     if (again === true || current == null || current.attempt !== attempt) return
+    if (isPlannedExit(core.outage, event, hosted?.server?.isUnit === true)) return
     const hour = this.#hour()
     const known = this.#restarts.get(object)
     const hours = known?.version === current.version ? known.hours : {}
@@ -167,12 +173,17 @@ export class OwnAnnex {
   }
 
   start(intervalMs: number): void {
-    this.#endPolls = repeat(intervalMs, () => this.publishChanges())
+    this.onClose(repeat(intervalMs, () => this.publishChanges()))
     this.publishChanges()
   }
 
+  /** Lets a source that has a timer of its own stop together with the annex. */
+  onClose(close: () => void): void {
+    this.#closers.push(close)
+  }
+
   close(): void {
-    this.#endPolls?.()
+    for (const close of this.#closers) close()
   }
 
   /** Posts the fields of the annex if they have changed. */

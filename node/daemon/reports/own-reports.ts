@@ -23,6 +23,7 @@ import { type ClientReportsInit, connectClientReports } from './client-reports.t
 import { DeafNeighbours } from './deaf-neighbours.ts'
 import { DiskMarks, type StoredMarks } from './disk-marks.ts'
 import { LostPeers } from './lost-peers.ts'
+import { publishPatches } from './patch-reports.ts'
 import { publishTurns } from './recent-turns.ts'
 import { SERVER_KILLS, type ServerKills, ServerTroubles } from './server-troubles.ts'
 import { findUnitProblems } from './unit-problems.ts'
@@ -66,6 +67,7 @@ export function connectReports(below: Below): LostPeers {
   connectClientReports(below)
   publishTurns(below)
   publishVoting(below)
+  publishPatches(below)
 
   const lostPeers = new LostPeers({ core, stored: (snapshot.get(LOST_PEERS) ?? []) as LostPeer[], now })
   upcalls.on('settled', () => lostPeers.onSettled())

@@ -6,7 +6,7 @@ import { describePauseScope } from '../../../src/statements/describe.ts'
 import { findUnlisted, verdictOf } from '../../operator/headline.ts'
 import { remedyForPause } from '../../operator/remedies.ts'
 import type { ObjectTally } from '../../operator/rollout-timeline.ts'
-import { byUrgency, lacksRollback } from '../../operator/service-summary.ts'
+import { byUrgency, describePatches, lacksRollback } from '../../operator/service-summary.ts'
 import type { Alarm, Concern, Status } from '../../operator/status.ts'
 import { findNewestInUse } from '../../operator/upgrade-end.ts'
 import { colourOf } from './colours.ts'
@@ -158,6 +158,20 @@ export function OtherConcerns({ concerns: all = [] }: Pick<Status, 'concerns'>) 
 export function Unobserved({ status }: { status: Status }) {
   const gaps = (status.unobserved ?? []).map(({ text, remedy }) => ({ text, remedy, cause: null }))
   return <ConcernList id="unobserved" title="Not known here" concerns={gaps} />
+}
+
+/** Says when each host was last patched, and what the timers do. */
+export function Patches({ status }: { status: Status }) {
+  const lines = describePatches(status)
+  if (lines.length === 0) return null
+  return (
+    <section class="card" aria-labelledby="patches">
+      <h2 id="patches">Patches</h2>
+      {lines.map((line) => (
+        <p key={line}>{sentence(line)}</p>
+      ))}
+    </section>
+  )
 }
 
 function ConcernList({

@@ -11,7 +11,7 @@ import { countsOf, type Sample } from '../../operator/rollout-timeline.ts'
 import { byUrgency } from '../../operator/service-summary.ts'
 import type { Status } from '../../operator/status.ts'
 import { Calls } from './calls.tsx'
-import { Alarms, Headline, headlineOf, OtherConcerns, Pauses, Unobserved } from './headline.tsx'
+import { Alarms, Headline, headlineOf, OtherConcerns, Patches, Pauses, Unobserved } from './headline.tsx'
 import { HistoryList } from './history.tsx'
 import { Inject } from './inject.tsx'
 import { FleetMap } from './map.tsx'
@@ -98,6 +98,7 @@ function Fleet({ live: { history, samples }, status }: { live: Live; status: Sta
       </div>
       <Calls calls={calls} answered={answered} />
       {head.version > 1 && <Matrix head={head} calls={calls} />}
+      <Patches status={status} />
       <Alarms alarms={alarms} now={now} />
     </>
   )

@@ -1,7 +1,7 @@
 /** The `upstart doctor` probes of updates that have not taken effect, and of programs that restart servers outside of a turn. */
-import { existsSync } from 'node:fs'
+import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { errorMessage } from '../../../src/error-codes.ts'
+import { errorMessage, unlessMissing } from '../../../src/error-codes.ts'
 import { formatSome } from '../../../src/format.ts'
 import { advise, upstart } from '../../../src/remedy.ts'
 import { GRANTS_FILE, type Grant, listGrants, listUnknownKeys } from '../../agent/grants.ts'
@@ -46,7 +46,11 @@ export function updateFindings(host: CheckedHost): Finding[] {
       ...attempt('needrestart', () => checkNeedrestart(host, grants))
     ]
   }
-  return [...attempt('the kernel', () => checkReboot(host)), ...attempt('the managed units', checkUnits)]
+  return [
+    ...attempt('the packages', () => checkPackages(host)),
+    ...attempt('the kernel', () => checkReboot(host)),
+    ...attempt('the managed units', checkUnits)
+  ]
 }
 
 function attempt(subject: string, check: () => Finding[]): Finding[] {
@@ -71,6 +75,16 @@ function ask(host: CheckedHost, words: readonly [string, ...string[]]): string[]
   const { output, failure } = host.query(words)
   if (failure !== undefined) throw new Error(failure)
   return output.split('\n').filter((line) => line !== '')
+}
+
+/** Any program may have left a package half installed, and no other package can then be upgraded. */
+function checkPackages({ root }: CheckedHost): Finding[] {
+  const stanzas = unlessMissing(() => readFileSync(join(root, 'var/lib/dpkg/status'), 'utf8'), '').split('\n\n')
+  const unfinished = stanzas
+    .filter((one) => /^Status: \S+ \S+ (half-|unpacked)/m.test(one))
+    .flatMap((one) => /^Package: (\S+)/m.exec(one)?.[1] ?? [])
+  if (unfinished.length === 0) return []
+  return [poor(ABOUT, `dpkg has not finished installing ${formatSome(unfinished)}, which blocks other updates`, PATCH)]
 }
 
 function checkReboot({ boot }: CheckedHost): Finding[] {

@@ -10,6 +10,7 @@ import { GROUP_KINDS } from './group-kinds.ts'
 import { HOST_KINDS } from './host-kinds.ts'
 import type { DerivedRow, ReportedRow } from './kind-definition.ts'
 import { OPERATION_KINDS } from './operation-kinds.ts'
+import { PATCH_KINDS } from './patch-kinds.ts'
 import type { Observation } from './problem.ts'
 import { REHEARSAL_KINDS } from './rehearsal-kinds.ts'
 import { STATE_KINDS } from './state-kinds.ts'
@@ -27,6 +28,7 @@ const KINDS = {
   ...OPERATION_KINDS,
   ...STATE_KINDS,
   ...UNIT_KINDS,
+  ...PATCH_KINDS,
   ...CLIENT_KINDS,
   ...DECISION_KINDS
 }

@@ -43,6 +43,7 @@ const USAGE = `scripts/hosts: runs the manual's commands on Debian hosts with sy
       guide        Follow docs/guides/cluster.md: take over a Redis cluster, upgrade it, roll it back and patch its hosts.
       patches      Patch the hosts of a Redis cluster, lose an ssh connection, and kill dpkg.
       virtual      Do the same on emulated machines with a new kernel, and cut the power during dpkg.
+      timers       Let the timers patch the hosts of a Redis cluster, then offer them a broken update, and repair it.
       migration    Cut the power of an emulated machine during a migration, in which an ARM64 machine takes part.
       simulator    Upgrade three hosts with faults, and compare the order and times of events with a simulated fleet.
       containers   Run the peers in containers on one machine, each with a published port.
@@ -76,6 +77,7 @@ const TOOLS_FOR: Readonly<Record<Place, Readonly<Record<string, string>>>> = {
   incidents: { 'systemd-nspawn': 'systemd-container' },
   packages: { 'systemd-nspawn': 'systemd-container' },
   patches: { 'systemd-nspawn': 'systemd-container', ssh: 'openssh-client' },
+  timers: WITH_SSH,
   virtual: WITH_EMULATOR,
   migration: { ...WITH_EMULATOR, cpio: 'cpio', 'qemu-system-aarch64': 'qemu-system-arm' },
   services: { 'systemd-nspawn': 'systemd-container' },
@@ -161,7 +163,7 @@ async function removeGroup(path: string): Promise<void> {
 const say = (line: string): void => void process.stdout.write(`${line}\n`)
 
 async function addServers(on: Place, debian: Image, say: (line: string) => void): Promise<Image> {
-  if (['guide', 'patches', 'virtual', 'migration'].includes(on)) return await makePatchImage(debian, say)
+  if (['guide', 'patches', 'timers', 'virtual', 'migration'].includes(on)) return await makePatchImage(debian, say)
   if (['galera', 'zookeeper', 'locked'].includes(on)) return await makeClusterImage(debian, say)
   return ['units', 'recipes'].includes(on) ? await makeUnitImage(debian, say) : debian
 }

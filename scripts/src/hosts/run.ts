@@ -26,6 +26,7 @@ import { RecipeRun } from './recipe-run.ts'
 import { SimulatorRun } from './simulator-run.ts'
 import { BARE_PLACES, BRIDGE, GROUP, OPERATOR, type Order, type Site } from './site.ts'
 import { SystemdRun } from './systemd-run.ts'
+import { TimerRun } from './timer-run.ts'
 import { UnitRun } from './unit-run.ts'
 import { verdictOf } from './verdict.ts'
 
@@ -152,6 +153,7 @@ function runOf({ on }: Order): { run(): Promise<boolean>; logs(): Promise<string
   if (on === 'galera' || on === 'zookeeper' || on === 'locked') return new ClusterRun(directory, order, say)
   if (on === 'incidents') return new IncidentRun(directory, order, operator, say)
   if (on === 'patches' || on === 'virtual' || on === 'migration') return new PatchRun(directory, order, say)
+  if (on === 'timers') return new TimerRun(directory, order, say)
   if (on === 'guide') return new GuideRun(directory, order, say)
   if (on === 'simulator') return new SimulatorRun(directory, order, say)
   return new UpgradeRun(directory, order, on, operator)

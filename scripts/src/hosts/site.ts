@@ -19,6 +19,7 @@ export const PLACES = [
   'incidents',
   'guide',
   'patches',
+  'timers',
   'virtual',
   'migration',
   'containers',
@@ -42,6 +43,7 @@ export const BARE_PLACES: readonly Place[] = [
   'packages',
   'guide',
   'patches',
+  'timers',
   'virtual',
   'migration'
 ]

@@ -4,7 +4,7 @@
  */
 
 import { pino } from 'pino'
-import { OwnAnnex } from '../../../node/daemon/reports/own-annex.ts'
+import { OwnAnnex, RESTARTS } from '../../../node/daemon/reports/own-annex.ts'
 import { OwnProblems } from '../../../node/daemon/reports/own-problems.ts'
 import { findPostponed } from '../../../node/daemon/reports/own-reports.ts'
 import { findUnreversed } from '../../../node/daemon/reports/server-report.ts'
@@ -50,6 +50,8 @@ export interface DaemonHost {
   losesData(version: number): boolean
   hasRollback(version: number): boolean
   onAlarm(name: string): void
+  /** Called when the peer has counted an exit as a crash, or has raised an alarm for it. */
+  onCrash(): void
 }
 
 export class SimulatedDaemon extends Peer {
@@ -88,8 +90,12 @@ export class SimulatedDaemon extends Peer {
   }
 
   override step(event: Event, now: number): Effect[] {
+    const { disk } = this.#host.machine
+    const counted = disk.get(RESTARTS)
     if (event.type === 'died') this.#annex.onDied(event)
     const effects = super.step(event, now)
+    const isAlarmed = effects.some((effect) => effect.type === 'alarm' && effect.name === 'ObjectFailing')
+    if (isAlarmed || disk.get(RESTARTS) !== counted) this.#host.onCrash()
     for (const effect of effects) if (effect.type === 'rehearsal') this.#rehearse(effect)
     for (const effect of effects) if (effect.type === 'alarm') this.#host.onAlarm(effect.name)
     return effects

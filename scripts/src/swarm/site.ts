@@ -114,6 +114,10 @@ export class Site {
       doHooksDisagree: () => this.runner.doHooksDisagree(node),
       losesData: (version) => this.cluster.codes.get(version)!.losesData === true,
       hasRollback: (version) => !this.rollbacks.has(version),
+      onCrash: () => {
+        if (this.hosts.isRestartingAsPlanned)
+          this.journal.report('X35', 'the restart of a patch has counted as a crash')
+      },
       onAlarm: (name) => (name === 'UnitLeftDown' ? void this.leftDown.add(node) : undefined)
     }
   }

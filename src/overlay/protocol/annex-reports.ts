@@ -134,6 +134,57 @@ const votingSchema = z.object({
   isStuck: z.literal(true).optional()
 })
 
+export const MAX_PATCH_NAMES = 3
+export const MAX_PATCH_NAME = 40
+export const MAX_PATCH_REASON = 120
+export const MAX_PATCH_WINDOW_MS = 23 * 3_600_000
+const unixSecondsSchema = count.max(Date.UTC(9999, 0) / 1000)
+const patchNamesSchema = z.array(z.string().max(MAX_PATCH_NAME)).max(MAX_PATCH_NAMES)
+
+export const patchTimerSchema = z.object({
+  every: z.string().regex(/^((Sun|Mon|Tue|Wed|Thu|Fri|Sat)[, ]){0,7}([01]\d|2[0-3]):[0-5]\d$/),
+  withinMs: z.int().min(1).max(MAX_PATCH_WINDOW_MS),
+  isSecurity: z.boolean(),
+  mayReboot: z.boolean()
+})
+
+/**
+ * The last run of a host's timer:
+ * - `waiting`: It prepares, or something keeps it from asking for its turn.
+ * - `leader`: It lets the other members go first.
+ * - `asking`: It is the next host of the fleet.
+ * - `done`, `skipped`: It needs no further turn in this window.
+ */
+export const patchRunSchema = z.object({
+  /** When its window opened. */
+  window: unixSecondsSchema,
+  state: z.enum(['waiting', 'leader', 'asking', 'done', 'skipped']),
+  reason: z.string().max(MAX_PATCH_REASON).optional()
+})
+
+/** What a host publishes about its patches (SPEC C65). The times are in Unix seconds. */
+export const patchReportSchema = z.object({
+  /** The last patch that has changed the host. It is `working` until the host's services have stayed ready. */
+  last: z
+    .object({
+      at: unixSecondsSchema,
+      state: z.enum(['working', 'patched', 'failed']),
+      /** The number of packages, and the first few of them. */
+      installed: count,
+      packages: patchNamesSchema,
+      restarted: patchNamesSchema,
+      rebooted: z.boolean()
+    })
+    .optional(),
+  /** When the host was last patched successfully, or was found to have nothing to do. */
+  patchedAt: unixSecondsSchema.optional(),
+  timer: patchTimerSchema.optional(),
+  run: patchRunSchema.optional()
+})
+
+export type PatchReport = Readonly<z.infer<typeof patchReportSchema>>
+export type PatchTimer = Readonly<z.infer<typeof patchTimerSchema>>
+export type PatchRun = Readonly<z.infer<typeof patchRunSchema>>
 export type VotingReport = Readonly<z.infer<typeof votingSchema>>
 export type DiskMark = Readonly<z.infer<typeof diskMarkSchema>>
 export type ReportedPreviousState = Readonly<z.infer<typeof previousStateSchema>>

@@ -10,7 +10,7 @@ import { z } from 'zod'
 import { countSchema as count, nameSchema, peerIdSchema, peerNameSchema, versionSchema } from '../../names.ts'
 import { directiveKindSchema, MAX_DIRECTIVE_BYTES, MAX_DIRECTIVES } from '../../statements/statement.ts'
 import { MAX_ACCEPTANCE_BYTES, MAX_ACCEPTANCES } from '../../upgrade/peer-rehearsal.ts'
-import { reportFields } from './annex-reports.ts'
+import { patchReportSchema, reportFields } from './annex-reports.ts'
 import { addressesSchema, byObjectSchema, lenient } from './record.ts'
 import { fitTraffic, trafficSchema } from './traffic-report.ts'
 import { conditionSchema, MAX_RESTART_RESULTS, restartResultSchema, turnSchema, unreadinessSchema } from './turn.ts'
@@ -89,7 +89,9 @@ const peerFields = {
   /** Whether the peer does without the bundles of older versions that have no adapter. Releases up to 0.4.0 lack this field. */
   dropsOldCode: lenient(z.boolean()),
   /** The kinds of directive that the peer obeys. Releases up to 0.4.0 do not read directives, and lack this field. */
-  obeys: lenient(z.array(directiveKindSchema))
+  obeys: lenient(z.array(directiveKindSchema)),
+  /** The patches of its host, on which the timers of other hosts depend. Releases up to 0.4.0 lack this field. */
+  patch: lenient(patchReportSchema)
 }
 
 /** The figures that guards read. If an object's figures are omitted, guards use the counts in the record instead (SPEC S52). */

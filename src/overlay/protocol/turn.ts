@@ -120,8 +120,8 @@ export interface LocalTurnState {
   readonly unordered?: { object: string; cause: 'hang' | 'rescue' }
   /** What the first request in line is waiting for. */
   readonly reason: string
-  /** Why the last request was refused. */
-  readonly refused: { id: string; outcome: RestartResult['outcome']; reason: string } | undefined
+  /** Why the last request was refused. `object` is the server that is the leader. */
+  readonly refused: { id: string; outcome: RestartResult['outcome']; reason: string; object?: string } | undefined
 }
 
 /**

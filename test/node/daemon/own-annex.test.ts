@@ -21,6 +21,7 @@ describe("a peer's own annex", () => {
   let clockProblem: string | undefined
   let problems: SettingProblem[]
   let directory: string
+  let outage: object | undefined
   let own: OwnProblems
   let annex: OwnAnnex
 
@@ -35,6 +36,7 @@ describe("a peer's own annex", () => {
         [
           'Cart',
           {
+            server: { isUnit: true },
             state: {
               current: {
                 attempt: 7,
@@ -47,6 +49,9 @@ describe("a peer's own annex", () => {
         ]
       ]),
       view: { all: () => [], get: () => undefined },
+      get outage() {
+        return outage
+      },
       get clockProblem() {
         return clockProblem
       }
@@ -76,7 +81,7 @@ describe("a peer's own annex", () => {
     stored = new Map()
     told = []
     version = 3
-    clockProblem = undefined
+    clockProblem = outage = undefined
     problems = []
     directory = tmpdir()
     start()
@@ -86,6 +91,20 @@ describe("a peer's own annex", () => {
     die(3, { cause: 'hang' })
     die(1, { cause: 'memory-limit' })
     assert.deepEqual([last()!['Cart']!.restarts, last()!['Cart']!.cause], [4, 'memory-limit'])
+  })
+
+  it('X35: a restart of a unit by maintenance is no crash, even if it is seen only after the work', () => {
+    const commanded = { interrupted: true, cause: 'killed' }
+    for (const stage of ['working', 'reversing', 'recovering']) {
+      outage = { work: 'maintenance', stage }
+      die(3, commanded)
+    }
+    assert.equal(last(), undefined)
+    die(1)
+    die(1, { ...commanded, cause: 'out-of-memory' })
+    outage = undefined
+    die(1, commanded)
+    assert.equal(last()!['Cart']!.restarts, 3)
   })
 
   it('restarts within a day are counted in steps, and the count survives a restart of the daemon', () => {

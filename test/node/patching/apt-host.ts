@@ -20,6 +20,8 @@ export class AptHost {
   readonly performed: string[] = []
   /** The result of the programs that are only recorded. */
   succeeds = true
+  /** The units that are not active. A restart makes a unit active again, if it succeeds. */
+  readonly stopped = new Set<string>()
 
   constructor() {
     for (const one of [...DIRECTORIES, 'var/lib/apt/lists/partial', 'var/cache/apt/archives/partial'])
@@ -37,8 +39,21 @@ export class AptHost {
     writeFileSync(join(this.root, path), text, { mode: 0o755 })
   }
 
-  publish(name: string, version: string, fields = '', files: Record<string, string> = {}): void {
-    const stem = `repository/${name}_${version}`
+  /** Adds a second source, whose name makes it a security archive. */
+  addSecurityArchive(): void {
+    this.write('security/Release', 'Suite: stable-security\n')
+    this.write('security/Packages', '')
+    this.write('etc/apt/sources.list.d/security.list', `deb [trusted=yes] copy:${this.root}/security ./\n`)
+  }
+
+  publish(
+    name: string,
+    version: string,
+    fields = '',
+    files: Record<string, string> = {},
+    archive = 'repository'
+  ): void {
+    const stem = `${archive}/${name}_${version}`
     const control = `Package: ${name}\nVersion: ${version}\nArchitecture: all\nMaintainer: none\nDescription: none\n${fields}`
     for (const [path, text] of Object.entries({ ...files, 'DEBIAN/control': control }))
       this.write(`${stem}/${path}`, text)
@@ -46,7 +61,7 @@ export class AptHost {
     const bytes = readFileSync(join(this.root, `${stem}.deb`))
     const hash = createHash('sha256').update(bytes).digest('hex')
     const stanza = `${control}Filename: ./${name}_${version}.deb\nSize: ${bytes.length}\nSHA256: ${hash}\n\n`
-    appendFileSync(join(this.root, 'repository/Packages'), stanza)
+    appendFileSync(join(this.root, archive, 'Packages'), stanza)
   }
 
   install(name: string, fields = '', files: Record<string, string> = {}): void {
@@ -65,6 +80,8 @@ export class AptHost {
   }
 
   async run(words: readonly string[]) {
+    if (words[0] === 'systemctl')
+      return { code: 0, stdout: this.stopped.has(words.at(-1)!) ? 'failed\n' : 'active\n', stderr: '' }
     return words[0] === 'sync' ? { code: 0, stdout: '', stderr: '' } : this.#spawn(words)
   }
 
@@ -72,6 +89,7 @@ export class AptHost {
     if (words[0] === 'dpkg') return this.#spawn(['dpkg', `--root=${this.root}`, ...words.slice(1)]).code === 0
     if (words[0] === 'apt-get') return this.#spawn(words).code === 0
     this.performed.push(words.slice(1).join(' '))
+    if (words[1]!.endsWith('restart') && this.succeeds) this.stopped.delete(words.at(-1)!)
     return this.succeeds
   }
 

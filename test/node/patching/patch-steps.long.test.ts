@@ -2,7 +2,15 @@
 import assert from 'node:assert/strict'
 import { existsSync, mkdirSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { download, type PatchedHost, type PatchProgress, patch, survey } from '../../../node/patching/patch-steps.ts'
+import { PatchFiles, type PatchRecord } from '../../../node/patching/patch-files.ts'
+import {
+  download,
+  hasWork,
+  type PatchedHost,
+  type PatchProgress,
+  patch,
+  survey
+} from '../../../node/patching/patch-steps.ts'
 import { AptHost } from './apt-host.ts'
 
 const CONFIRM = 'maintain --for 1s -- true'
@@ -13,14 +21,21 @@ describe('patching a host @long', function () {
   let system: AptHost
   let host: PatchedHost
   let progress: PatchProgress
-  const work = (mayReboot = true) =>
-    patch(host, mayReboot, (one) => {
+  const work = (mayReboot = true, isResumed = false, isInTurn = true) =>
+    patch(host, { mayReboot, isResumed, isInTurn, isUnattended: false }, (one) => {
       progress = one
     })
+  const readRecord = () => new PatchFiles(system.root).read('record') as PatchRecord
+  function useLibrary(unit: string): void {
+    system.write('proc/5/cgroup', `0::/system.slice/${unit}\n`)
+    system.write('proc/5/maps', '1-2 r-xp 0 fe:00 7   /usr/lib/libssl.so.3 (deleted)\n')
+    mkdirSync(join(system.root, 'proc/5/fd'))
+  }
 
   beforeEach(function () {
     if (!existsSync('/usr/bin/apt-get')) this.skip() // lacks: apt
     system = new AptHost()
+    system.write('usr/lib/libssl.so.3', '')
     const boot = { root: system.root, kernel: '6.1.0-9-amd64', at: Date.now() }
     system.write('etc/upstart-agent.json', JSON.stringify({ 'db.service': { packages: ['server'] } }))
     host = { system, boot, owned: ['db.service=server', 'elsewhere.service=library'] } as unknown as PatchedHost
@@ -45,6 +60,10 @@ describe('patching a host @long', function () {
       ['server'],
       ['held', 'plugin', 'rival']
     ])
+    assert.deepEqual(
+      keptBack.map(({ reason }) => reason),
+      ['hold', 'dependencies', 'dependencies']
+    )
     assert.deepEqual((await survey({ ...host, owned: ['all'] }, false)).forRecipes, forRecipes)
     await download(host)
     rmSync(join(system.root, 'repository'), { recursive: true })
@@ -76,6 +95,77 @@ describe('patching a host @long', function () {
         ['library 2, server 1, tool 2', false]
       )
     })
+
+  for (const script of ['preinst', 'postinst'])
+    it(`C65: records the package whose ${script} script fails, and installs its correction`, async () => {
+      for (const name of ['library', 'harmless']) system.install(name)
+      system.publish('harmless', '2')
+      system.publish('library', '2', '', { [`DEBIAN/${script}`]: '#!/bin/sh\nexit 1\n' })
+      await survey(host, true)
+      await assert.rejects(work(), /could not install library$/)
+      assert.partialDeepStrictEqual(readRecord(), { stage: 'installing', suspects: ['library'] })
+      system.publish('library', '3')
+      assert.equal((await survey(host, true)).isUnfinished, true)
+      await work()
+      assert.deepEqual([system.versions, hasWork(await survey(host, false), true)], ['harmless 2, library 3', false])
+      assert.partialDeepStrictEqual(readRecord().updates, [{ name: 'library', from: '1', to: '3' }])
+    })
+
+  it('C65: a download that fails in the turn is not recorded as a patch', async () => {
+    system.install('library')
+    system.publish('library', '2')
+    await survey(host, true)
+    rmSync(join(system.root, 'repository'), { recursive: true })
+    await assert.rejects(work(), /apt-get exited/)
+    assert.equal(readRecord(), undefined)
+  })
+
+  it('C65: the next run starts a unit that a patch has left stopped, but not one that was stopped before', async () => {
+    const files = { 'usr/lib/libssl.so.3': '' }
+    system.install('library', '', files)
+    system.install('harmless')
+    system.publish('library', '2', '', files)
+    system.publish('harmless', '2')
+    await survey(host, true)
+    useLibrary('db.service')
+    system.succeeds = false
+    await assert.rejects(work(true, false, false), /db.service did not start again/)
+    assert.deepEqual(readRecord().suspects, ['library'])
+    rmSync(join(system.root, 'proc/5'), { recursive: true })
+    system.succeeds = true
+    const startsIt = async (isResumed: boolean): Promise<boolean> => {
+      system.stopped.add('db.service')
+      await work(true, isResumed)
+      return !system.stopped.has('db.service')
+    }
+    assert.equal(await startsIt(false), true)
+    assert.equal(await startsIt(true), true, 'the unit has crashed after its restart, which only the peer has seen')
+    assert.equal(await startsIt(false), false)
+  })
+
+  it('--security installs only the versions from a security archive, and refuses a host that has none', async () => {
+    for (const name of ['server', 'fixed', 'ordinary', 'superseded', 'dependent']) system.install(name)
+    for (const name of ['ordinary', 'superseded']) system.publish(name, '3')
+    host = { ...host, isSecurity: true }
+    await assert.rejects(survey(host, true), /none of apt's sources is a security archive/)
+    system.addSecurityArchive()
+    for (const name of ['server', 'fixed', 'superseded']) system.publish(name, '2', '', {}, 'security')
+    system.publish('dependent', '2', 'Depends: ordinary (>= 3)\n', {}, 'security')
+    const { keptBack } = await survey(host, true)
+    assert.deepEqual(
+      keptBack.map(({ name, reason }) => `${name} ${reason}`),
+      ['dependent dependencies', 'ordinary not security']
+    )
+    await work()
+    assert.equal(system.versions, 'dependent 1, fixed 2, ordinary 1, server 1, superseded 2')
+  })
+
+  it('a phased update is not blamed on a hold', async () => {
+    system.install('gradual')
+    system.publish('gradual', '2', 'Phased-Update-Percentage: 0\n')
+    system.write('etc/apt/apt.conf.d/phases', 'APT::Get::Never-Include-Phased-Updates "true";\n')
+    assert.deepEqual((await survey(host, true)).keptBack, [{ name: 'gradual', from: '1', to: '2', reason: 'phased' }])
+  })
 
   it('restarts the peer if its root agent uses a replaced library', async () => {
     system.write('proc/9/cgroup', '0::/system.slice/system-upstart\\x2dagent.slice/upstart-agent@0-891-999.service\n')

@@ -100,17 +100,18 @@ export class CurrentObject {
     this.#deaths.served(now)
   }
 
-  /** Schedules a restart with back-off, because there is no automatic rollback after the commit (L4). */
-  onFailed({ reason, interrupted, again, cause: evidence = 'killed' }: Failure, now: number): void {
+  /**
+   * Schedules a restart with back-off, because there is no automatic rollback after the commit (L4).
+   * @param isPlanned whether maintenance has stopped the process
+   */
+  onFailed({ reason, interrupted, again }: Failure, now: number, isPlanned: boolean): void {
     const cause = again === true ? 'space' : interrupted === true ? 'kill' : 'own'
     this.#state = { name: 'failing', restartAt: now + this.#deaths.add(this.service === 'serving', cause, now) }
     this.#futures.onDied(cause !== 'own')
     this.#owner.reason = reason
     if (this.#deaths.blameFutures) this.#futures.withhold(this.#deaths.count)
     const { state, host } = this.#owner
-    // Maintenance is meant to stop and restart servers, but it explains neither a hang nor a lack of memory.
-    if (cause === 'kill' && evidence === 'killed' && host.outage.isHostAtWork && host.outage.record!.work !== 'backup')
-      return
+    if (isPlanned) return
     host.outbox.alarm('ObjectFailing', `${state.object} version ${state.current?.version}: ${reason}`)
   }
 

@@ -26,6 +26,7 @@ import {
 } from '../../protocol/lifecycle.ts'
 import type { ObjectRecord } from '../../protocol/record.ts'
 import type { TrafficReport } from '../../protocol/traffic-report.ts'
+import { isPlannedExit } from '../outages/outage-record.ts'
 import { type Claim, LASTING_MS, type Work } from '../outages/outage-work.ts'
 import { UNCONFIRMED } from '../permits/own-permit.ts'
 import type { ObjectHost } from '../rollout-components.ts'
@@ -189,9 +190,10 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   }
 
   #onFailed(event: Failure, now: number): void {
-    this.#current.onFailed(event, now)
+    const isPlanned = isPlannedExit(this.host.outage.record, event, this.server?.isUnit === true)
+    this.#current.onFailed(event, now, isPlanned)
     this.server?.onStopped(event.reason)
-    this.host.outage.onFault(this, event.reason)
+    if (!isPlanned) this.host.outage.onFault(this, event.reason)
     if (this.server?.isUnit === false) this.host.outage.onProcessEnded(this)
   }
 

@@ -62,6 +62,24 @@ export const BLANK = { objects: [], trials: {}, id: '', note: '' } as const
 
 export const isOnHost = (work: WorkKind): boolean => work === 'maintenance' || work === 'reboot' || work === 'backup'
 
+/**
+ * Whether an exit is the planned effect of maintenance, which is meant to stop and restart servers (SPEC X35). Maintenance explains
+ * neither a crash, nor a hang, nor a lack of memory. The peer polls a unit, so it may see the restart only after the work has ended.
+ */
+export function isPlannedExit(
+  record: OutageRecord | undefined,
+  {
+    interrupted,
+    again,
+    cause = 'killed'
+  }: { interrupted?: boolean | undefined; again?: boolean | undefined; cause?: string | undefined },
+  isUnit: boolean
+): boolean {
+  if (record?.work !== 'maintenance' && record?.work !== 'reboot') return false
+  const isInTime = record.stage === 'working' || (isUnit && record.stage !== 'handing over')
+  return isInTime && interrupted === true && again !== true && cause === 'killed'
+}
+
 /** Releases up to 0.3.0 kept the permit of an upgrade with these flags. */
 type EarlierState = ObjectState & { awaitsReady?: true; isUnproven?: true; minReady?: 'pending' | 'crashed' }
 

@@ -100,7 +100,7 @@ export interface Work {
   claim(now: number): Claim | undefined
   start(now: number): void
   /** Called instead of `start`. */
-  cancel(cause: 'withdrawn' | 'leader' | 'failed' | 'overdue', reason: string): void
+  cancel(cause: 'withdrawn' | 'leader' | 'failed' | 'overdue', reason: string, object?: string): void
 }
 
 /** Returns the command that runs a hook of an object's current version. */

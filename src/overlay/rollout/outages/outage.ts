@@ -391,19 +391,19 @@ export class Outage {
       memory.retryAt = now + NOT_YET_MS
       const deadline = this.#host.context.timeAt(memory.since + (memory.limitMs ?? shortened(DRAIN_MS)))
       memory.reason = { kind: 'beforeStop', sentence: `waits until it is allowed to stop: ${reason}`, deadline }
-    } else if (command === 'leader') this.#cancel('leader', reason)
+    } else if (command === 'leader') this.#cancel('leader', reason, undefined, nameOf(object))
     else this.#cancel('failed', reason, memory.work!.claim(now))
   }
 
-  /** @param refused the claim, if it must not ask again at once */
-  #cancel(cause: Parameters<Work['cancel']>[0], why: string, refused?: Claim): number {
+  /** @param refused the claim, if it must not ask again at once @param object the object whose hook is the cause */
+  #cancel(cause: Parameters<Work['cancel']>[0], why: string, refused?: Claim, object?: string): number {
     const { work, stall } = this.#memory!
     const reason = { kind: 'hook', sentence: `cannot stop, and keeps running: ${why}` } as const
     if (refused !== undefined)
       this.#refused = { id: refused.id, reason, until: this.#host.context.time + shortened(BROKEN_MS) }
     this.#moveTo('reversing')
     if (cause === 'failed') this.#memory!.stall = stall
-    work?.cancel(cause, why)
+    work?.cancel(cause, why, object)
     return NEVER
   }
 

@@ -281,9 +281,9 @@ export class TurnRequests {
         if (order?.isReload && running.length > 0) outage.run(objects[0]!, hookOf('reload', objects[0]!))
         else if (object !== undefined) outage.restart(objects[0]!)
       },
-      cancel: (cause, reason) => {
+      cancel: (cause, reason, leader) => {
         this.#active = undefined
-        if (cause === 'leader' || cause === 'failed') this.#refuse(request, cause, reason)
+        if (cause === 'leader' || cause === 'failed') this.#refuse(request, cause, reason, leader)
         else if (cause === 'overdue' && object !== undefined) this.#refuse(request, 'lapsed', reason)
       }
     }
@@ -312,11 +312,12 @@ export class TurnRequests {
     this.#requests = [{ ...request, since }, ...this.#requests.filter(({ object }) => object !== request.object)]
   }
 
-  #refuse({ id, object, order, isRescue }: TurnRequest, outcome: RestartResult['outcome'], reason: string): void {
+  #refuse(request: TurnRequest, outcome: RestartResult['outcome'], reason: string, leader?: string): void {
+    const { id, object, order, isRescue } = request
     this.#requests = this.#requests.filter((one) => one.id !== id)
     const hang = object === undefined ? undefined : this.#objects.get(object)?.server?.readiness?.hang
     if (order !== undefined) this.#host.outage.report(order, outcome, reason)
-    else if (object === undefined) this.#refused = { id, outcome, reason }
+    else if (object === undefined) this.#refused = { id, outcome, reason, ...(leader && { object: leader }) }
     else if (isRescue) this.#host.deletedFiles!.endRescue(object, id, reason)
     else if (hang !== undefined) hang.isRefused = true
   }

@@ -6,7 +6,7 @@ import { HostSetup } from '../../../../node/cli/fleet/host-setup.ts'
 import { onAllHosts } from '../../../../node/cli/fleet/host-turns.ts'
 import { Steps } from '../../../../node/cli/fleet/steps.ts'
 import { RemoteHost } from '../../../../node/fleet/remote-host.ts'
-import { RemotePatch } from '../../../../node/fleet/remote-patch.ts'
+import { type JobInit, RemotePatch } from '../../../../node/fleet/remote-patch.ts'
 import { Refusal } from '../../../../src/errors.ts'
 
 const UPDATE = { name: 'libssl3', from: '1', to: '2' }
@@ -34,18 +34,25 @@ const newHost = () => ({
     replaced: {},
     otherUnits: []
   },
-  job: { hasApt: true, hasPatcher: true, isRunning: false, hasBooted: true, log: 'dpkg: error' },
+  job: { hasApt: true, hasPatcher: true, hasRecord: true, isRunning: false, hasBooted: true, log: 'dpkg: error' },
   stage: 'rebooting',
   result: undefined as object | undefined,
   isReady: true,
   isServing: true,
   isEnabled: true,
   lostConnections: 0,
-  turn: undefined as object | undefined
+  turn: undefined as object | undefined,
+  report: undefined as object | undefined,
+  /** The step that fails because of a dead repository, and how many surveys find apt locked. */
+  failing: '',
+  locks: 0,
+  isGone: false,
+  given: undefined as JobInit | undefined
 })
 type Name = 'a' | 'b' | 'c'
 let hosts: Record<Name, ReturnType<typeof newHost>>
 let events: string[]
+let said: string
 
 function replace(prototype: object, methods: Record<string, (name: Name, ...args: never[]) => unknown>): void {
   for (const [method, act] of Object.entries(methods))
@@ -59,12 +66,14 @@ function replace(prototype: object, methods: Record<string, (name: Name, ...args
 }
 
 /** The host `a` runs the leader. */
-function start(name: Name, id: string, flags: string[], owned: string[]): void {
+function start(name: Name, init: JobInit): void {
+  const { id, turnFlags: flags, owned } = init
   const host = hosts[name]
+  host.given = init
   assert.deepEqual(owned, ['db=server', 'db=added'])
   const isPostponed = name === 'a' && flags.includes('--unless-leader')
-  Object.assign(host.job, { id, turn: isPostponed ? { outcome: 'leader' } : host.result })
-  if (isPostponed) return
+  Object.assign(host.job, { id, turn: isPostponed ? { outcome: 'leader', service: 'Db' } : host.result })
+  if (isPostponed || Object.values(hosts).some(({ isGone }) => isGone)) return
   events.push(`patch ${name}`)
   Object.assign(host.job, { progress: { stage: host.stage, installed: ['libssl3'], restarted: [] } })
   Object.assign(host.survey, { updates: [], isInterrupted: host.stage === 'installing' })
@@ -73,11 +82,12 @@ function start(name: Name, id: string, flags: string[], owned: string[]): void {
   if (host.lostConnections > 0) throw new Refusal('Unreachable', 'the connection was lost')
 }
 
-function run(options = {}) {
+function run(options = {}, names: Name[] = []) {
   events = []
+  said = ''
   const listed = Object.keys(hosts).map((name) => ({ name, ssh: name, group: 'db', address: name }))
   const context = { hosts: listed, removedHosts: [], addresses: [] }
-  return patchHosts({ terminal: { error: () => undefined }, context } as never, [], {
+  return patchHosts({ terminal: { error: (text: string) => (said += text) }, context } as never, names, {
     root: '',
     for: 60_000,
     reboot: true,
@@ -91,10 +101,15 @@ describe('host patch', () => {
     replace(Steps.prototype, { connected: (_, _peers, use: (one: object) => unknown) => use(connection) })
     replace(HostSetup.prototype, {
       inspectListed: (_, { name }: { name: Name }) => ({ isActive: true, isEnabled: hosts[name].isEnabled }),
-      statusOf: (_, { name }: { name: Name }) => ({
-        objects: { Db: { version: 2, serving: hosts[name].isServing } },
-        peers: [{ self: true, turn: hosts[name].turn }]
-      })
+      statusOf: (_, { name }: { name: Name }) => {
+        if (hosts[name].isGone) return new Refusal('Unreachable', 'no response')
+        const peers = Object.entries(hosts).map(([peer, { turn, report, isGone }]) => ({
+          ...{ peer, name: peer, self: peer === name, missed: isGone, gone: false },
+          ...{ objects: {}, turn, patch: report }
+        }))
+        const rosters = [{ group: 'db', members: Object.keys(hosts) }]
+        return { peer: name, objects: { Db: { version: 2, serving: hosts[name].isServing } }, peers, rosters }
+      }
     })
     replace(RemoteHost.prototype, {
       maintain: (name) => {
@@ -104,9 +119,20 @@ describe('host patch', () => {
     })
     replace(RemotePatch.prototype, {
       start,
-      survey: (name) => hosts[name].survey,
-      download: (name) => events.push(`download ${name}`),
+      survey: (name) => {
+        if (hosts[name].failing === 'survey') throw new Refusal('HostFailed', 'no repository')
+        return hosts[name].locks-- > 0 ? { lockHolder: 'apt (process 7)' } : hosts[name].survey
+      },
+      download: (name) => {
+        if (hosts[name].failing === 'download') throw new Refusal('HostFailed', 'no repository')
+        return [events.push(`download ${name}`)]
+      },
+      setTimer: (name, timer) => {
+        if (hosts[name].isGone) throw new Refusal('Unreachable', 'no route')
+        events.push(`${name} ${JSON.stringify(timer)}`)
+      },
       readJob: (name, isAwaited) => {
+        if (hosts[name].isGone) throw new Refusal('Unreachable', 'no route')
         if (isAwaited && hosts[name].lostConnections-- > 0) throw new Refusal('Unreachable', 'the connection was lost')
         return hosts[name].job
       }
@@ -162,6 +188,79 @@ describe('host patch', () => {
     hosts.b.survey.rebootNeed = 'of the kernel'
     await assert.rejects(run(), /b has rebooted, and still needs a reboot/)
     assert.match((await run({ reboot: false })).text, /b had nothing to do.*note: b: a reboot is still needed/s)
+  })
+
+  it('says whose leader a host has, and tells each turn which hosts are done', async () => {
+    hosts.c.survey.updates = []
+    await run()
+    assert.match(said, /a: postponed, because it has the leader of Db/)
+    assert.deepEqual([hosts.b.given!.done, hosts.a.given!.done], [['c'], ['b', 'c']])
+  })
+
+  for (const failing of ['survey', 'download'])
+    it(`a dead repository in the ${failing} of one host fails the command, but the other hosts are patched`, async () => {
+      hosts.b.failing = failing
+      const { text, failed } = await run()
+      assert.match(text, /^a is patched.*\nb was not changed, because no repository\nc is patched/)
+      assert.equal(failed, true)
+    })
+
+  it('C65: a host whose last patch has failed goes first, even if it has nothing to install', async () => {
+    hosts.c.report = { last: { state: 'failed' } }
+    hosts.c.survey.updates = []
+    hosts.c.failing = 'survey'
+    await assert.rejects(run(), /c has to be repaired before any other host/)
+    await run({ dryRun: true }, ['b'])
+    assert.match(said, /warning: the last patch of c has failed/)
+    hosts.c.failing = ''
+    await run()
+    assert.deepEqual([events[2], hosts.c.given!.flags], ['patch c', ['--reboot', '--resume']])
+  })
+
+  it('names the holder of the lock of apt while it waits', async () => {
+    hosts.b.locks = 1
+    await run()
+    assert.match(said, /b waits for apt \(process 7\), which holds the lock of apt/)
+  })
+
+  it('while a member is gone, it says why no other may stop, and never suggests --force', async () => {
+    hosts.c.isGone = true
+    await assert.rejects(run(), /c is down, and no other member of group db may stop.*upstart host remove c --failed/)
+    hosts.b.result = { outcome: 'time is over', reason: 'c is down' }
+    const { message } = await run({}, ['b']).catch((error) => error)
+    assert.match(said, /b: waiting for its turn, because c …c cannot be reached/)
+    assert.match(message, /b was not stopped.*bring c back/)
+    assert.doesNotMatch(message, /--force/)
+  })
+
+  it('C66: --every installs a timer with the options on each host, and patches nothing', async () => {
+    const { text } = await run({ every: 'sun 3:00', security: true, reboot: false })
+    assert.match(text, /^a, b, c: patched every Sun 03:00 UTC within 2h, with security updates only, without reboots/)
+    const timer = '{"every":"Sun 03:00","withinMs":7200000,"isSecurity":true,"mayReboot":false}'
+    assert.deepEqual(events, [`a ${timer}`, `b ${timer}`, `c ${timer}`])
+    hosts.a.isGone = true
+    assert.deepEqual([(await run({ every: 'never' })).failed, ...events], [true, 'b null', 'c null'])
+  })
+
+  it('C66: a wrong time, window or combination is refused before any host changes', async () => {
+    const every = 'Sun 03:00'
+    for (const options of [
+      { every: 'Sun' },
+      { every, within: 1 },
+      { within: 1 },
+      { every, force: true },
+      { every, dryRun: true }
+    ])
+      await assert.rejects(run(options), { code: 'Usage' })
+    assert.deepEqual(events, [])
+  })
+
+  it('a host of release 0.4.0 gets only the options that it knows', async () => {
+    hosts.c.job.hasRecord = false
+    for (const options of [{ security: true }, { every: '03:00' }])
+      await assert.rejects(run(options), /upstart host update/)
+    await run()
+    assert.deepEqual(hosts.c.given!.flags, ['--reboot'])
   })
 
   it('a host without apt, or with an earlier release, is refused before any host changes', async () => {

@@ -21,6 +21,28 @@ describe('the order in which hosts are stopped', () => {
     assert.equal(await orderOf('c', (name) => name === 'a'), 'cba')
   })
 
+  it('C64: with two leaders, the other host goes first, and the output says whose leader each host has', async () => {
+    const said: string[] = []
+    const leaders: Record<string, string> = { a: 'Patroni', b: 'Etcd' }
+    const say = ({ name }: FleetHost, text: string) => said.push(`${name}: ${text}`)
+    const setup = { statusOf: async () => ({ objects: {} }), say } as unknown as HostSetup
+    await visitInOrder(setup, hosts, async ({ name }, mayPostpone) => {
+      if (mayPostpone && name in leaders) return { leaderOf: leaders[name] }
+      return said.push(`${name} stops`) > 0
+    })
+    assert.deepEqual(
+      [...new Set(said)],
+      [
+        'a: postponed, because it has the leader of Patroni',
+        'b: postponed, because it has the leader of Etcd',
+        'c stops',
+        'a: goes next although it has the leader of Patroni, because each remaining host has a leader too',
+        'a stops',
+        'b stops'
+      ]
+    )
+  })
+
   it('C64: every host is stopped once, even if each of them claims to be the leader', async () => {
     assert.equal(await orderOf('', () => true), 'abc')
   })

@@ -62,8 +62,12 @@ describe('the need for updates', () => {
       'r-xp /usr/lib/libssl.so.3.dpkg-new',
       'rw-s /dev/zero',
       'r-xp /tmp/jna1.so',
+      'r-xp /opt/search/tmp/jna4711.tmp',
+      'r-xp /usr/share/search/tmp/libnetty64123.so',
       'rw-s /usr/local/var/ib7'
     ]
+    write('usr/lib/libssl.so.3')
+    write('var/lib/dpkg/info/liblog-java.list', '/usr/share/java/log-1.3.1.jar\n/usr/share/search/tmp\n')
     write('proc/7/cgroup', `0::/system.slice/system-db.slice/${UNIT}/worker\n`)
     write('proc/7/maps', mapped.map((one) => `1-2 ${one.replace(' ', ' 0 fe:00 9    ')} (deleted)\n`).join(''))
     mkdirSync(join(host.root, 'proc/7/fd'))
@@ -72,6 +76,13 @@ describe('the need for updates', () => {
       troubles()[0]!.text,
       /^db@15-main.service still uses the replaced \/usr\/lib\/libssl.so.3(,| and) \S+log-1.2.jar$/
     )
+  })
+
+  it('a package that is half configured is named', () => {
+    write('var/lib/dpkg/status', 'Package: fine\nStatus: install ok installed\n\n')
+    assert.deepEqual(troubles(), [])
+    write('var/lib/dpkg/status', 'Package: sample\nStatus: install ok half-configured\n\n')
+    assert.match(troubles()[0]!.text, /^dpkg has not finished installing sample,/)
   })
 
   it('what cannot be read is reported as unchecked', () => {

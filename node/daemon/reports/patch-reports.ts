@@ -1,0 +1,288 @@
+/**
+ * Judges how the last patch of this host has ended, and publishes the result (SPEC C65). Root's record says what the patch did,
+ * but only the peer sees whether the services return. These rules hold:
+ *
+ * - A patch has succeeded only when its turn is over and the services that were serving before it are serving again.
+ * - A lasting failure is remembered until the next patch. A repair by hand does not clear it, because the other hosts would then
+ *   install the same update.
+ */
+import { existsSync } from 'node:fs'
+import { formatSome } from '../../../src/format.ts'
+import {
+  MAX_PATCH_NAME,
+  MAX_PATCH_NAMES,
+  type PatchReport,
+  type PatchRun
+} from '../../../src/overlay/protocol/annex-reports.ts'
+import { listClosedWindows } from '../../../src/schedule/weekly-window.ts'
+import { shortened } from '../../../src/waiting-times.ts'
+import { isDown, readableObjects } from '../../operator/peer-status.ts'
+import type { OwnProblem } from '../../operator/problems/kinds.ts'
+import { type PatchFailure, revertibleSchema } from '../../operator/problems/patch-kinds.ts'
+import { findRebootNeed } from '../../os/reboot-need.ts'
+import { repeat } from '../../os/repeating.ts'
+import { withoutArchitecture } from '../../patching/apt-updates.ts'
+import {
+  type InstalledTimer,
+  isAlive,
+  isUnfinished,
+  type PatchCheck,
+  PatchFiles,
+  type PatchRecord
+} from '../../patching/patch-files.ts'
+import type { Monitors } from '../monitors.ts'
+import type { Resources } from '../resources.ts'
+import type { RunningCore } from '../running-core.ts'
+
+/** A store key. */
+const PATCH_VERDICT = 'patch-verdict'
+/** The timers of other hosts wait for this report, so it is published sooner than the others. */
+const POLL_MS = 1_000
+/** After a boot, a service may crash for a while until what it depends on has started. */
+const LASTING_MS = 60_000
+const MISSED_WINDOWS = 2
+
+export interface PatchVerdict {
+  /** The record that was judged. */
+  id?: string
+  outcome?: 'patched' | 'not ready' | undefined
+  /** The objects that were down before the patch, and are therefore not expected to return. */
+  excused: string[]
+  /** When the last successful patch began, in Unix milliseconds. */
+  patchedAt?: number | undefined
+}
+
+/** What the peer sees of its services. */
+export interface Services {
+  /** `working` means that a command is at work on the host, or that a reboot is due. */
+  turn: 'none' | 'working' | 'recovering' | 'stalled'
+  /** The installed objects that are not serving, and those that have a fault. */
+  down: string[]
+  faulty: string[]
+}
+
+export interface PatchWatchInit {
+  files: PatchFiles
+  stored: PatchVerdict | undefined
+  store(verdict: PatchVerdict): void
+  observe(): Services
+  findRebootNeed(): string | undefined
+  now(): number
+}
+
+type Ending = { state: 'working' | 'patched' } | { state: 'failed'; cause: PatchFailure; detail?: string | undefined }
+
+const toSeconds = (ms: number): number => Math.floor(ms / 1000)
+const firstNames = (names: readonly string[]): string[] =>
+  names.slice(0, MAX_PATCH_NAMES).map((name) => name.slice(0, MAX_PATCH_NAME))
+
+export class PatchWatch {
+  report: PatchReport = {}
+  problems: OwnProblem[] = []
+  readonly #init: PatchWatchInit
+  #verdict: PatchVerdict
+  /** The objects that had a fault when no patch and no other work was under way. */
+  #faultyBefore: string[] | undefined
+  #faultySince: number | undefined
+
+  constructor(init: PatchWatchInit) {
+    this.#init = init
+    this.#verdict = init.stored ?? { excused: [] }
+  }
+
+  poll(): void {
+    const { files, observe } = this.#init
+    // A timer ends its run after the record has been written, so this order never pairs a finished run with an older record.
+    const run = files.read('run')
+    const isRunAlive = run !== undefined && !(run instanceof Error) && isAlive(run.process)
+    const record = files.read('record')
+    const services = observe()
+    const ending = record && this.#judge(record, services)
+    const isFine = ending === undefined || ending.state === 'patched'
+    if (isFine && services.turn !== 'working') this.#faultyBefore = services.faulty
+    const [check, timer] = [files.read('check'), files.read('timer')]
+    const known = record instanceof Error ? undefined : record
+    const { currentAt = 0, failure } = check instanceof Error ? {} : (check ?? {})
+    const patchedAt = Math.max(this.#verdict.patchedAt ?? 0, isFine ? currentAt : 0)
+    const usable = timer instanceof Error ? undefined : timer
+    const { since: _, ...settings } = usable ?? {}
+    this.report = {
+      ...(ending && { last: summarize(known, ending) }),
+      ...(patchedAt > 0 && { patchedAt: toSeconds(patchedAt) }),
+      ...(usable && { timer: settings as InstalledTimer }),
+      ...(usable && run && !(run instanceof Error) && { run: describeRun(run, isRunAlive, known) })
+    }
+    if (ending?.state === 'failed') this.problems = [this.#describeFailure(known, ending, services)]
+    else if (timer instanceof Error) this.problems = [describeSkipped(timer.message)]
+    else this.problems = timer === undefined ? [] : this.#findTimerProblems(timer, failure, patchedAt, known)
+  }
+
+  #judge(record: PatchRecord | Error, services: Services): Ending {
+    if (record instanceof Error) return { state: 'failed', cause: 'unreadable', detail: record.message }
+    if (record.id !== this.#verdict.id) {
+      const excused = this.#faultyBefore ?? (this.#verdict.outcome === 'patched' ? [] : this.#verdict.excused)
+      this.#remember({ id: record.id, outcome: undefined, excused })
+      this.#faultySince = undefined
+    }
+    const { stage, failure: detail } = record
+    if (detail !== undefined)
+      return { state: 'failed', cause: stage === 'installing' ? 'installation' : 'restart', detail }
+    if (!isUnfinished(record)) return this.#judgeServices(record, services)
+    // The process may have stored its result and exited since the record was read.
+    const isAtWork =
+      isAlive(record.process) || JSON.stringify(this.#init.files.read('record')) !== JSON.stringify(record)
+    return isAtWork ? { state: 'working' } : { state: 'failed', cause: 'interrupted' }
+  }
+
+  #judgeServices(record: PatchRecord, { turn, down, faulty }: Services): Ending {
+    const now = this.#init.now()
+    const { outcome, excused } = this.#verdict
+    const notReady = { state: 'failed', cause: 'not ready' } as const
+    if (outcome !== undefined) return outcome === 'patched' ? { state: outcome } : notReady
+    // An object that was down before keeps the turn from ending.
+    const awaitsTurn = turn !== 'none' && !down.some((one) => excused.includes(one))
+    const hasFault = faulty.some((one) => !excused.includes(one)) || (awaitsTurn && turn === 'stalled')
+    if (turn === 'working' && this.#faultySince === undefined) return { state: 'working' }
+    // Further work on a host that has shown a fault is a repair by hand.
+    if (turn === 'working' || hasFault) {
+      this.#faultySince ??= now
+      if (turn === 'working' || now - this.#faultySince >= shortened(LASTING_MS))
+        this.#remember({ outcome: 'not ready' })
+      return notReady
+    }
+    const detail = record.stage === 'rebooting' ? this.#init.findRebootNeed() : undefined
+    if (detail !== undefined) return { state: 'failed', cause: 'reboot', detail }
+    if (awaitsTurn || down.some((one) => !excused.includes(one)))
+      return this.#faultySince === undefined ? { state: 'working' } : notReady
+    this.#remember({ outcome: 'patched', patchedAt: record.at })
+    return { state: 'patched' }
+  }
+
+  #remember(change: Partial<PatchVerdict>): void {
+    this.#verdict = { ...this.#verdict, ...change }
+    this.#init.store(this.#verdict)
+  }
+
+  #describeFailure(
+    record: PatchRecord | undefined,
+    ending: Extract<Ending, { state: 'failed' }>,
+    services: Services
+  ): OwnProblem {
+    const { cause, detail } = ending
+    const { updates = [], suspects = [], isUnattended = false } = record ?? {}
+    const names = suspects.length > 0 ? suspects : updates.map(({ name }) => withoutArchitecture(name))
+    const only = names.length === 1 ? updates.find(({ name }) => withoutArchitecture(name) === names[0]) : undefined
+    const isDown = services.faulty.some((one) => !this.#verdict.excused.includes(one))
+    const facts = {
+      cause,
+      isUnattended,
+      hasStopped: isDown || cause === 'restart' || cause === 'not ready',
+      packages: formatSome(names),
+      ...revertibleSchema.safeParse({ package: names[0], from: only?.from }).data
+    }
+    // The text of a failed installation already names its packages.
+    const isRedundant = cause === 'installation' && suspects.length > 0
+    return {
+      kind: 'patch-failed',
+      subject: {},
+      severity: 'bad',
+      facts,
+      ...(detail !== undefined && !isRedundant && { detail })
+    }
+  }
+
+  #findTimerProblems(
+    timer: InstalledTimer,
+    failure: PatchCheck['failure'],
+    patchedAt: number,
+    record: PatchRecord | undefined
+  ): OwnProblem[] {
+    if (failure !== undefined && failure.at > Math.max(timer.since, record?.at ?? 0))
+      return [describeSkipped(failure.text)]
+    const missed = listClosedWindows(timer, Math.max(timer.since, patchedAt), this.#init.now())
+    if (missed.length < MISSED_WINDOWS) return []
+    const { run } = this.report
+    const hasRun = run !== undefined && 1000 * run.window >= missed.at(-1)!
+    const detail = hasRun ? run.reason : 'its timer did not run in the last window'
+    return [{ kind: 'patch-missed', subject: {}, severity: 'poor', facts: {}, ...(detail !== undefined && { detail }) }]
+  }
+}
+
+const describeSkipped = (detail: string): OwnProblem => ({
+  kind: 'patch-skipped',
+  subject: {},
+  severity: 'poor',
+  facts: {},
+  detail
+})
+
+const summarize = (record: PatchRecord | undefined, { state }: Ending): NonNullable<PatchReport['last']> => ({
+  at: toSeconds(record?.at ?? 0),
+  state,
+  installed: record?.updates.length ?? 0,
+  packages: firstNames(record?.updates.map(({ name }) => name) ?? []),
+  restarted: firstNames(record?.restarted ?? []),
+  rebooted: record?.stage === 'rebooting'
+})
+
+/** A reboot or a crash ends a run before it can store its result. */
+function describeRun(
+  { window, state, reason }: PatchRun,
+  isRunAlive: boolean,
+  record: PatchRecord | undefined
+): PatchRun {
+  if (isRunAlive || state === 'done' || state === 'skipped') return { window, state, ...(reason && { reason }) }
+  const hasBegun = record !== undefined && toSeconds(record.at) >= window
+  return hasBegun ? { window, state: 'done' } : { window, state: 'skipped', reason: 'its timer was interrupted' }
+}
+
+function observe(core: RunningCore['core']): Services {
+  const { turn } = core.annexOf(core.id)
+  const installed = Object.entries(readableObjects(core.objectRecords)).filter(([, { version }]) => version > 0)
+  const held = turn?.hasFailed === true ? 'stalled' : 'recovering'
+  return {
+    turn: core.turn?.held?.stage === 'working' ? 'working' : core.outage === undefined ? 'none' : held,
+    down: installed.filter(([, { serving }]) => !serving).map(([name]) => name),
+    faulty: installed
+      .filter(([, one]) => (isDown(one) && one.reason !== '') || one.crashes !== undefined)
+      .map(([name]) => name)
+  }
+}
+
+type Below = Pick<Resources, 'snapshot'> & Pick<RunningCore, 'core' | 'now'> & Pick<Monitors, 'annex' | 'problems'>
+
+export function publishPatches({ snapshot, core, now, annex, problems }: Below): void {
+  const files = new PatchFiles()
+  const watch = new PatchWatch({
+    files,
+    stored: snapshot.get(PATCH_VERDICT) as PatchVerdict | undefined,
+    store: (verdict) => annex.remember(PATCH_VERDICT, JSON.parse(JSON.stringify(verdict)), null),
+    observe: () => observe(core),
+    // A directory that cannot be read does not show that the reboot has worked.
+    findRebootNeed: () => {
+      try {
+        return findRebootNeed()
+      } catch (error) {
+        return `the kernel cannot be checked (${(error as Error).message})`
+      }
+    },
+    now
+  })
+  let endPolls: (() => void) | undefined
+  const summary = (): string => JSON.stringify([watch.report, watch.problems])
+  const publishNews = (): void => {
+    const before = summary()
+    watch.poll()
+    if (summary() !== before) annex.publishChanges()
+  }
+  problems.add(() => watch.problems)
+  annex.addFields(() => {
+    // Most hosts are never patched, and their peers should not wake up for it.
+    if (endPolls === undefined) {
+      watch.poll()
+      if (existsSync(files.directory)) endPolls = repeat(POLL_MS, publishNews)
+    }
+    return { patch: watch.report }
+  })
+  annex.onClose(() => endPolls?.())
+}

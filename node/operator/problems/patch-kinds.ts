@@ -1,0 +1,115 @@
+/** The kinds of problems that a peer reports about the patches of its host (SPEC C65). */
+
+import { z } from 'zod'
+import { ITS_HOST, option, type Remedy, type RemedyStep, step, system, upstart } from '../../../src/remedy.ts'
+import type { Status } from '../status.ts'
+import { reportedKind } from './kind-definition.ts'
+import type { Problem } from './problem.ts'
+
+const failureSchema = z.enum(['installation', 'restart', 'interrupted', 'not ready', 'reboot', 'unreadable'])
+export type PatchFailure = z.infer<typeof failureSchema>
+
+/** The one package that is at fault, and its version before the patch. */
+export const revertibleSchema = z.object({
+  package: z.string().regex(/^[a-z0-9][a-z0-9+.-]{1,99}$/),
+  from: z.string().regex(/^\d[A-Za-z0-9.+:~-]{0,99}$/)
+})
+
+const failedSchema = revertibleSchema
+  .partial()
+  .extend({ cause: failureSchema, hasStopped: z.boolean(), isUnattended: z.boolean() })
+
+const CAUSES: Readonly<Record<PatchFailure, string>> = {
+  installation: 'a package could not be installed',
+  restart: 'the services could not be restarted',
+  interrupted: 'it was interrupted',
+  'not ready': 'a service did not return',
+  reboot: 'the host still needs a reboot',
+  unreadable: 'its record cannot be read'
+}
+
+/** A peer chooses its own name, but a wrong name can only make the command patch another host of the operator's fleet. */
+function patchAgain(
+  { subject }: Pick<Problem, 'subject'>,
+  { peers }: Status,
+  text = 'patch the host again'
+): RemedyStep {
+  const name = peers.find(({ peer }) => peer === subject.peer)?.name
+  return step(text, name == null ? upstart`host patch HOST` : upstart`host patch ${name}`)
+}
+
+const TIMER_LOG = system`journalctl --unit upstart-autopatch`
+
+function remedyForFailure(problem: Problem<z.infer<typeof failedSchema>>, status: Status): Remedy {
+  const { cause, package: name, from, isUnattended } = problem.facts
+  const again = patchAgain(problem, status)
+  if (cause === 'interrupted' || cause === 'unreadable') return [option('repair', null, again)]
+  if (cause === 'reboot')
+    return [option('repair', null, step('make the boot loader start the newest kernel', null, ITS_HOST), again)]
+  const isKnown = name !== undefined && from !== undefined
+  const revert = isKnown
+    ? upstart`maintain -- apt-get install --allow-downgrades ${name}=${from}`
+    : upstart`maintain -- apt-get install --allow-downgrades PACKAGE=VERSION`
+  const hold = isKnown ? system`apt-mark hold ${name}` : system`apt-mark hold PACKAGE`
+  return [
+    option(
+      'inspect',
+      null,
+      step('read the log', isUnattended ? TIMER_LOG : system`cat /var/lib/upstart-patch/log`, ITS_HOST)
+    ),
+    option('repair', 'once the cause or the update is corrected', again),
+    option(
+      'repair',
+      'to do without the update',
+      step('revert it', revert, ITS_HOST),
+      step('skip it on every host', hold),
+      patchAgain(problem, status, 'confirm the repair')
+    )
+  ]
+}
+
+export const PATCH_KINDS = {
+  'patch-failed': reportedKind({
+    title: 'a patch of the host has failed',
+    publicCause: ({ cause }) => CAUSES[failureSchema.safeParse(cause).data!],
+    facts: failedSchema,
+    text: ({ facts: { cause, packages } }) =>
+      cause === 'installation' && packages !== ''
+        ? `a patch could not install ${packages}`
+        : `the patch${packages === '' ? '' : ` of ${packages}`} has failed, because ${CAUSES[cause]}`,
+    remedy: remedyForFailure,
+    explainsFailures: ({ facts }) => facts.hasStopped,
+    example: {
+      subject: {},
+      severity: 'bad',
+      facts: {
+        cause: 'installation' as PatchFailure,
+        hasStopped: false as boolean,
+        isUnattended: false as boolean,
+        packages: 'libssl3',
+        ...({ package: 'libssl3', from: '3.0.15-1' } as Partial<z.infer<typeof revertibleSchema>>)
+      }
+    }
+  }),
+  'patch-skipped': reportedKind({
+    title: 'the last attempt to patch the host ended before its installation',
+    remedy: (problem, status) => [
+      option(
+        'repair',
+        null,
+        step('correct the cause', null, ITS_HOST),
+        patchAgain(problem, status, 'wait for its timer, or run')
+      )
+    ],
+    example: { subject: {}, severity: 'poor', facts: {}, detail: 'apt-get exited with code 100' }
+  }),
+  'patch-missed': reportedKind({
+    title: 'the host has repeatedly missed its window for patches',
+    remedy: (problem, status) => [
+      option('inspect', null, step('read why', TIMER_LOG, ITS_HOST)),
+      option('repair', null, patchAgain(problem, status, 'patch the host now')),
+      option('repair', 'if the window is too short', step('install the timers again with a longer --within'))
+    ],
+    example: { subject: {}, severity: 'poor', facts: {}, detail: 'upgrades are paused' }
+  })
+}

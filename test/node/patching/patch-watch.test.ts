@@ -1,0 +1,201 @@
+/** How a peer judges the record of its host's last patch, and what an operator is then told. */
+import assert from 'node:assert/strict'
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { type PatchVerdict, PatchWatch, type Services } from '../../../node/daemon/reports/patch-reports.ts'
+import { assess } from '../../../node/operator/problems/assessment.ts'
+import { describePatches } from '../../../node/operator/service-summary.ts'
+import { ownProcess, PatchFiles, type PatchRecord } from '../../../node/patching/patch-files.ts'
+import { patchReportSchema } from '../../../src/overlay/protocol/annex-reports.ts'
+import { assertRunnable } from '../cli/command-parser.ts'
+import { FakeFleet } from '../cli/fake-fleet.ts'
+
+const [MINUTE_MS, WEEK_MS] = [60_000, 7 * 86_400_000]
+const SUNDAY = Date.parse('2030-01-06T03:00Z')
+const TIMER = { every: 'Sun 03:00', withinMs: 120 * MINUTE_MS, isSecurity: true, mayReboot: true, since: SUNDAY - 1 }
+/** The id belongs to a later process, as it may after a reboot. */
+const DEAD = { pid: process.pid, started: 'earlier' }
+const CALM: Services = { turn: 'none', down: [], faulty: [] }
+const CRASHING: Services = { turn: 'stalled', down: ['IntSet'], faulty: ['IntSet'] }
+
+describe('the result of a patch', () => {
+  let root: string
+  let files: PatchFiles
+  let watch: PatchWatch
+  let stored: PatchVerdict | undefined
+  let services: Services
+  let rebootNeed: string | undefined
+  let now: number
+
+  function startPeer(): void {
+    const store = (verdict: PatchVerdict): void => {
+      stored = verdict
+    }
+    watch = new PatchWatch({
+      files,
+      stored,
+      store,
+      observe: () => services,
+      findRebootNeed: () => rebootNeed,
+      now: () => now
+    })
+  }
+  function record(change: Partial<PatchRecord>): void {
+    const updates = [
+      { name: 'libssl3', from: '1', to: '2' },
+      { name: 'tzdata', from: '5', to: '6' }
+    ]
+    const lists = { updates, suspects: [], restarted: ['db.service'], running: ['db.service'] }
+    files.write('record', {
+      id: 'first',
+      at: now,
+      process: DEAD,
+      isUnattended: false,
+      stage: 'done',
+      ...lists,
+      ...change
+    })
+  }
+  function stateWith(seen: Partial<Services> = {}): string | undefined {
+    services = { ...CALM, ...seen }
+    watch.poll()
+    assert.deepEqual(patchReportSchema.parse(watch.report), watch.report)
+    return watch.report.last?.state
+  }
+  const causes = () =>
+    watch.problems.map(({ kind, facts, detail }) => ('cause' in facts ? facts.cause : `${kind}: ${detail}`))
+
+  /** Returns the problems of a fleet in which the service has crashed on this host. */
+  function listProblems(isCrashing: boolean) {
+    const { status } = new FakeFleet()
+    status.tally.objects[0]!.versions = [{ version: 1, run: 2, simulate: 0, failed: 0, phases: {} }]
+    for (const { objects } of status.peers) Object.assign(objects['IntSet']!, { target: 0, phase: 'idle', reason: '' })
+    status.peers[0]!.name = 'db-1'
+    if (isCrashing) status.peers[0]!.objects['IntSet']!.crashes = 3
+    return assess(
+      { ...status, pauses: [] },
+      watch.problems.map((one) => ({ ...one, since: status.at }))
+    ).fleetProblems
+  }
+
+  beforeEach(() => {
+    root = mkdtempSync(join(tmpdir(), 'patch-watch-'))
+    files = new PatchFiles(root)
+    stored = rebootNeed = undefined
+    now = SUNDAY
+    startPeer()
+    assert.equal(stateWith(), undefined)
+  })
+  afterEach(() => rmSync(root, { recursive: true }))
+
+  it('C65: a patch has succeeded only when its turn is over and the services serve', () => {
+    record({ stage: 'installing', process: ownProcess() })
+    assert.equal(stateWith({ turn: 'working' }), 'working')
+    record({})
+    assert.equal(stateWith({ turn: 'working', down: ['IntSet'], faulty: ['IntSet'] }), 'working')
+    assert.equal(stateWith({ turn: 'recovering' }), 'working')
+    assert.equal(stateWith({ down: ['IntSet'] }), 'working')
+    assert.equal(watch.report.patchedAt, undefined)
+    stateWith()
+    const last = { at: SUNDAY / 1000, installed: 2, packages: ['libssl3', 'tzdata'], restarted: ['db.service'] }
+    assert.deepEqual(watch.report, { last: { ...last, state: 'patched', rebooted: false }, patchedAt: SUNDAY / 1000 })
+    startPeer()
+    assert.deepEqual([stateWith(CRASHING), watch.problems], ['patched', []], 'a later crash is not blamed on the patch')
+  })
+
+  it('C65: a failed installation names its package, and the remedy reverts and skips it', () => {
+    record({ stage: 'installing', failure: 'apt could not install tzdata', suspects: ['tzdata'] })
+    assert.equal(stateWith(), 'failed')
+    const [problem, ...others] = listProblems(false)
+    assert.deepEqual(others, [])
+    assert.match(problem!.text, /could not install tzdata$/)
+    assert.match(problem!.fix, /upstart host patch db-1.*--allow-downgrades tzdata=5.*apt-mark hold tzdata/)
+    assertRunnable(problem!.remedy!)
+  })
+
+  it('C65: a service that does not return is blamed on the patch, and not on its version', () => {
+    assert.deepEqual(
+      listProblems(true).map(({ kind }) => kind),
+      ['unhealthy']
+    )
+    record({ suspects: ['libssl3'] })
+    assert.equal(stateWith(CRASHING), 'failed')
+    const [problem, ...others] = listProblems(true)
+    assert.deepEqual(others, [])
+    assert.match(problem!.text, /the patch of libssl3 has failed, because a service did not return/)
+    assert.doesNotMatch(problem!.fix, /undo/)
+  })
+
+  it('C65: a brief fault passes, but only another patch clears one that lasts or is repaired by hand', () => {
+    record({})
+    assert.deepEqual([stateWith(CRASHING), stateWith()], ['failed', 'patched'])
+    record({ id: 'lasting' })
+    stateWith(CRASHING)
+    now += MINUTE_MS
+    stateWith(CRASHING)
+    startPeer()
+    files.noteCheck('current', now)
+    assert.deepEqual([stateWith(), watch.report.patchedAt], ['failed', SUNDAY / 1000])
+    record({ id: 'by hand' })
+    assert.deepEqual([stateWith(CRASHING), stateWith({ turn: 'working' }), stateWith()], ['failed', 'failed', 'failed'])
+    record({ id: 'corrected' })
+    assert.deepEqual([stateWith(), watch.problems], ['patched', []])
+  })
+
+  it('C65: a service that was down before the patch is not expected to return', () => {
+    stateWith({ ...CRASHING, turn: 'none' })
+    record({})
+    assert.equal(stateWith(CRASHING), 'patched')
+  })
+
+  it('C65: a crash at any stage, a reboot without effect, and a damaged record are failures', () => {
+    for (const stage of ['installing', 'restarting'] as const) {
+      record({ id: stage, stage })
+      startPeer()
+      assert.deepEqual([stateWith(), ...causes()], ['failed', 'interrupted'])
+    }
+    record({ stage: 'rebooting' })
+    rebootNeed = 'of the kernel'
+    assert.equal(stateWith({ turn: 'working' }), 'working')
+    startPeer()
+    assert.deepEqual([stateWith({ turn: 'recovering' }), ...causes()], ['failed', 'reboot'])
+    rebootNeed = undefined
+    assert.deepEqual([stateWith(), watch.report.last!.rebooted], ['patched', true])
+    writeFileSync(join(files.directory, 'record.json'), '')
+    assert.deepEqual([stateWith(), ...causes()], ['failed', 'unreadable'])
+  })
+
+  it('C66: a failed download is a problem, but no failed patch', () => {
+    files.write('timer', TIMER)
+    files.noteCheck(new Error('no repository'), now)
+    assert.deepEqual([stateWith(), ...causes()], [undefined, 'patch-skipped: no repository'])
+    files.noteCheck('current', now)
+    assert.deepEqual([stateWith(), watch.problems, watch.report.patchedAt], [undefined, [], SUNDAY / 1000])
+  })
+
+  it('C66: the second missed window is a problem, also if the timer has not run at all', () => {
+    files.write('timer', TIMER)
+    now = SUNDAY + WEEK_MS + TIMER.withinMs - 1
+    assert.deepEqual([stateWith(), ...causes()], [undefined])
+    now += 1
+    assert.deepEqual([stateWith(), ...causes()], [undefined, 'patch-missed: its timer did not run in the last window'])
+    files.write('run', { window: (SUNDAY + WEEK_MS) / 1000, state: 'asking', process: DEAD })
+    assert.deepEqual([stateWith(), ...causes()], [undefined, 'patch-missed: its timer was interrupted'])
+    record({ stage: 'rebooting' })
+    assert.deepEqual([stateWith(), watch.report.run!.state, ...causes()], ['patched', 'done'])
+  })
+
+  it('the status says when each host was last patched, and what the timers do', () => {
+    const { status } = new FakeFleet()
+    assert.deepEqual(describePatches(status), [])
+    const patchedAt = Date.parse(status.at) / 1000 - 7200
+    Object.assign(status.peers[0]!, { name: 'a', patch: { patchedAt, timer: TIMER } })
+    Object.assign(status.peers[1]!, { name: 'b' })
+    assert.deepEqual(describePatches(status), [
+      'last patched: b not known, a 2h ago',
+      'patch timer of a: every Sun 03:00 UTC within 2h, with security updates only',
+      'patch timer of b: none'
+    ])
+  })
+})
