@@ -263,8 +263,9 @@ export class RemoteHost {
   }
 
   /** Performs an action in the turn of the host's group. @param flags The options of `upstart maintain`. */
-  async maintain(action: TurnAction, flags: readonly string[]): Promise<TurnResult> {
-    const facts = await this.#run('taking its turn', [`${action}_in_turn`, ...flags])
+  async maintain(action: TurnAction, flags: readonly string[], done: readonly string[] = []): Promise<TurnResult> {
+    const prefix = done.length === 0 ? [] : ['with_done', done.join(' ')]
+    const facts = await this.#run('taking its turn', [...prefix, `${action}_in_turn`, ...flags])
     return JSON.parse(facts.text('turn')!) as TurnResult
   }
 

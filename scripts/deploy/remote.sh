@@ -295,6 +295,13 @@ maintain() {
   printf '%s\n' "$result" | fact turn
 }
 
+# with_done PEERS STEP ARGUMENT...: tells the hooks of a turn which peers need no further turn.
+with_done() {
+  export UPSTART_DONE="$1"
+  shift
+  "$@"
+}
+
 # This step does not wait for the end of the turn, so that a peer that fails to start is reported at once.
 restart_in_turn() {
   systemctl enable --quiet upstart-peer

@@ -2,13 +2,13 @@
 
 import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { option, step, upstart } from '../../../src/remedy.ts'
-import type { FleetHost } from '../../fleet/context-file.ts'
+import { type FleetHost, peerOfHost } from '../../fleet/context-file.ts'
 import type { HostState } from '../../fleet/remote-host.ts'
 import type { Invocation } from '../command.ts'
 import type { Answer } from '../command-output.ts'
 import { toUnreachable } from '../connection.ts'
 import { type HostOptions, HostSetup, remoteOf } from './host-setup.ts'
-import { checkEnabled, takesTurns, takeTurn, visitInOrder } from './host-turns.ts'
+import { checkEnabled, type TurnRequest, takesTurns, takeTurn, type Visit, visitInOrder } from './host-turns.ts'
 
 export async function rebootHosts(
   invocation: Invocation,
@@ -39,8 +39,8 @@ export async function rebootHosts(
   const rebooted: FleetHost[] = []
   try {
     await visitInOrder(setup, hosts, async (host, mayPostpone) => {
-      const basis = await reboot(setup, host, mayPostpone)
-      if (basis === 'leader') return false
+      const basis = await reboot(setup, host, { reason: 'host reboot', mayPostpone, done: rebooted.map(peerOfHost) })
+      if (typeof basis === 'object') return basis
       rebooted.push(host)
       if (!states.get(host)!.isEnabled) return true
       // The services of a host that was down may need the hosts after it to form a quorum.
@@ -65,18 +65,22 @@ export async function rebootHosts(
 
 /**
  * Reboots a host, and waits until ssh reaches it again.
- * @returns `turn` if the host holds its group's turn, `free` if it needed none, and `leader` if it was postponed.
+ * @returns `turn` if the host holds its group's turn, `free` if it needed none, and whose leader it has if it was postponed.
  */
-async function reboot(setup: HostSetup, host: FleetHost, mayPostpone: boolean): Promise<'turn' | 'free' | 'leader'> {
+async function reboot(
+  setup: HostSetup,
+  host: FleetHost,
+  wish: TurnRequest
+): Promise<'turn' | 'free' | Exclude<Visit, boolean>> {
   const remote = remoteOf(host)
   const isForced = setup.options.force === true
   const before = await remote.readBootId()
   setup.say(host, isForced ? 'rebooting' : 'rebooting when it is its turn')
-  const request = isForced ? remote.reboot() : takeTurn(setup, host, 'reboot', { reason: 'host reboot', mayPostpone })
+  const request = isForced ? remote.reboot() : takeTurn(setup, host, 'reboot', wish)
   // The reboot may cut the connection before the result arrives.
   const result = await request.catch(toUnreachable)
   const turn = result instanceof Refusal ? undefined : result
-  if (turn?.outcome === 'leader') return 'leader'
+  if (turn?.outcome === 'leader') return { leaderOf: turn.service }
   const obstacle = await setup.steps.waitUntilClear(setup.options.for, async () => {
     // While a host shuts down or starts, a login may be accepted and then fail.
     const now = await remote.readBootId().catch(toRefusal)

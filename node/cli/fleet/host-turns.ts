@@ -36,6 +36,8 @@ export interface TurnRequest {
   reason: string
   /** Whether to do nothing if the host runs a leader. */
   mayPostpone?: boolean
+  /** The peers that need no further turn, to which a leader can hand over. */
+  done?: readonly string[]
 }
 
 export const isDown = (status: Status | Refusal): boolean =>
@@ -156,7 +158,7 @@ export async function takeTurn(
     ...(request === undefined ? [] : ['--reason', request.reason]),
     ...(request?.mayPostpone === true ? ['--unless-leader'] : [])
   ]
-  const result = await withProgress(setup, host, remoteOf(host).maintain(action, flags))
+  const result = await withProgress(setup, host, remoteOf(host).maintain(action, flags, request?.done))
   const { outcome = 'failed', reason, exitCode, error } = result
   if (['done', 'rebooting', 'leader'].includes(outcome)) return result
   const cause = error?.message ?? reason ?? `systemctl exited with ${exitCode}`

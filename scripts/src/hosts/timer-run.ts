@@ -19,6 +19,7 @@ import { Checks } from './verdict.ts'
 /** The first host runs the primary. */
 const HOSTS = ['db-1', 'db-2', 'db-3']
 const NOTIFY_PORT = 9000
+const NOTIFY_FILE = '/etc/notify-url'
 const [SECURITY, UPDATES] = ['/srv/security', '/srv/updates']
 const STATE = '/var/lib/upstart-patch'
 /** The time that the command gets to install the timers before their window opens. */
@@ -99,11 +100,13 @@ export class TimerRun {
       ...publish(UPDATES, 'ordinary', 2),
       `printf '${sources}' >/etc/apt/sources.list; apt-get update`,
       `mkdir -p /etc/systemd/system/redis-server.service.d; printf '${DROP_IN}' >/etc/systemd/system/redis-server.service.d/library.conf`,
-      'systemctl daemon-reload'
+      'systemctl daemon-reload',
+      'useradd --system --home-dir /var/lib/upstart-peer --shell /usr/sbin/nologin upstart-peer',
+      `echo http://${OPERATOR}:${NOTIFY_PORT}/ | install -o upstart-peer -m 0600 /dev/stdin ${NOTIFY_FILE}`
     )
     await startRedis(this.#hosts.machines)
     const destinations = HOSTS.map((host) => `root@${host}`).join(' ')
-    const settings = `--archive ${this.#directory}/fleet/upstart-peer.tar.gz --set notify=http://${OPERATOR}:${NOTIFY_PORT}/`
+    const settings = `--archive ${this.#directory}/fleet/upstart-peer.tar.gz --set notify=${NOTIFY_FILE}`
     await this.#hosts.type('Put Redis under the fleet', [
       'upstart fleet new shop',
       `upstart host add ${destinations} --group db --manage redis-server.service ${settings}`,

@@ -5,6 +5,7 @@ import { once } from 'node:events'
 import { existsSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { maintain as runMaintain } from '../../../../node/cli/local/maintain.ts'
 import { readRequest } from '../../../../node/daemon/turns/turn-files.ts'
 import { isEnding } from '../../../../node/os/processes.ts'
 import { createDatabase, TURN_FILES } from '../../../../node/store/data-directory.ts'
@@ -63,6 +64,21 @@ describe('the end of the work of maintain (SPEC X24)', function () {
     await until(name, () => existsSync(join(data, name)), 60_000)
     return Number(readFileSync(join(data, name), 'utf8'))
   }
+
+  it('C66: a turn whose condition no longer holds when it is granted is given back, and nothing runs', async () => {
+    const runIf = async (holds: boolean) => {
+      const condition = { isMet: async () => holds, everyMs: 60_000 }
+      const terminal = { out: () => undefined, error: () => undefined }
+      const { json } = await runMaintain(
+        ['touch', join(data, 'ran')],
+        { data, for: 60_000, wait: false, condition },
+        terminal
+      )
+      return [json['ran'], existsSync(join(data, 'ran')), purpose()]
+    }
+    assert.deepEqual(await runIf(false), [false, false, undefined])
+    assert.deepEqual(await runIf(true), [true, true, undefined])
+  })
 
   const steps = {
     'a child': 'sh step.sh work; true',

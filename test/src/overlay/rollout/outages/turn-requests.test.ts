@@ -289,6 +289,22 @@ describe("a member's turn: a server under its own unit (SPEC X35)", () => {
       assert.deepEqual(alarms, ['ObjectFailing'])
   })
 
+  it('X35: a restart of the unit that is seen only after the maintenance is no fault of the turn', () => {
+    const member = new ClusterMember({}, 'db.service')
+    request(member)
+    request(member, null)
+    const { attempt } = member.peer.objects.get(OBJECT)!.state.current!
+    member.step({ type: 'died', object: OBJECT, attempt, reason: 'it was restarted', interrupted: true })
+    assert.deepEqual([member.alarms, turnOf(member)?.stage, turnOf(member)?.hasFailed], [[], 'recovering', undefined])
+  })
+
+  it('X24: a request that yields to a leader names its server', () => {
+    const member = new ClusterMember({ leader: true }, 'db.service')
+    request(member, { unlessLeader: true })
+    member.answer('leader')
+    assert.partialDeepStrictEqual(member.peer.turn!.refused, { outcome: 'leader', object: OBJECT })
+  })
+
   it('X34: a restart stops the unit even between two attempts to watch it', () => {
     const member = new ClusterMember({}, 'db.service')
     for (let crashes = 0; crashes < 3; crashes++) {
