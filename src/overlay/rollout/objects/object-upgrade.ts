@@ -193,7 +193,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     const isPlanned = isPlannedExit(this.host.outage.record, event, this.server?.isUnit === true)
     this.#current.onFailed(event, now, isPlanned)
     this.server?.onStopped(event.reason)
-    if (!isPlanned) this.host.outage.onFault(this, event.reason)
+    this.host.outage.onFault(this, event.reason)
     if (this.server?.isUnit === false) this.host.outage.onProcessEnded(this)
   }
 

@@ -289,13 +289,13 @@ describe("a member's turn: a server under its own unit (SPEC X35)", () => {
       assert.deepEqual(alarms, ['ObjectFailing'])
   })
 
-  it('X35: a restart of the unit that is seen only after the maintenance is no fault of the turn', () => {
+  it('X35: a restart of the unit that is seen only after the maintenance raises no alarm', () => {
     const member = new ClusterMember({}, 'db.service')
     request(member)
     request(member, null)
     const { attempt } = member.peer.objects.get(OBJECT)!.state.current!
     member.step({ type: 'died', object: OBJECT, attempt, reason: 'it was restarted', interrupted: true })
-    assert.deepEqual([member.alarms, turnOf(member)?.stage, turnOf(member)?.hasFailed], [[], 'recovering', undefined])
+    assert.deepEqual([member.alarms, turnOf(member)?.stage], [[], 'recovering'])
   })
 
   it('X24: a request that yields to a leader names its server', () => {
