@@ -35,7 +35,7 @@ function patchAgain(
   text = 'patch the host again'
 ): RemedyStep {
   const name = peers.find(({ peer }) => peer === subject.peer)?.name
-  return step(text, name == null ? upstart`host patch HOST` : upstart`host patch ${name}`)
+  return step(text, name == null ? upstart`host patch` : upstart`host patch ${name}`)
 }
 
 const TIMER_LOG = system`journalctl --unit upstart-autopatch`

@@ -23,7 +23,7 @@ const NOTIFY_FILE = '/etc/notify-url'
 const [SECURITY, UPDATES] = ['/srv/security', '/srv/updates']
 const STATE = '/var/lib/upstart-patch'
 /** The time that the command gets to install the timers before their window opens. */
-const LEAD_MS = 25_000
+const LEAD_MS = 60_000
 const LIBRARY = '/usr/lib/libstart.so.1'
 
 /** Builds a version of a package into a repository. @param contents a command that fills the directory `package` */

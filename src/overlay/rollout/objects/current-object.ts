@@ -5,6 +5,7 @@
 import type { StatementSet } from '../../../statements/statement-set.ts'
 import type { Schema } from '../../../upgrade/version-schema.ts'
 import type { Done, EventOf } from '../../protocol/events.ts'
+import { isPlannedExit } from '../outages/outage-record.ts'
 import type { FutureSos, FutureSosOwner } from './future-sos.ts'
 import { RestartBackoff } from './restart-backoff.ts'
 
@@ -102,16 +103,17 @@ export class CurrentObject {
 
   /**
    * Schedules a restart with back-off, because there is no automatic rollback after the commit (L4).
-   * @param isPlanned whether maintenance has stopped the process
+   * @param isUnit whether the process belongs to a systemd unit of its own
    */
-  onFailed({ reason, interrupted, again }: Failure, now: number, isPlanned: boolean): void {
+  onFailed(failure: Failure, now: number, isUnit: boolean): void {
+    const { reason, interrupted, again } = failure
     const cause = again === true ? 'space' : interrupted === true ? 'kill' : 'own'
     this.#state = { name: 'failing', restartAt: now + this.#deaths.add(this.service === 'serving', cause, now) }
     this.#futures.onDied(cause !== 'own')
     this.#owner.reason = reason
     if (this.#deaths.blameFutures) this.#futures.withhold(this.#deaths.count)
     const { state, host } = this.#owner
-    if (isPlanned) return
+    if (isPlannedExit(host.outage.record, failure, isUnit)) return
     host.outbox.alarm('ObjectFailing', `${state.object} version ${state.current?.version}: ${reason}`)
   }
 

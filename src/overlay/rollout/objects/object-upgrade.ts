@@ -26,7 +26,6 @@ import {
 } from '../../protocol/lifecycle.ts'
 import type { ObjectRecord } from '../../protocol/record.ts'
 import type { TrafficReport } from '../../protocol/traffic-report.ts'
-import { isPlannedExit } from '../outages/outage-record.ts'
 import { type Claim, LASTING_MS, type Work } from '../outages/outage-work.ts'
 import { UNCONFIRMED } from '../permits/own-permit.ts'
 import type { ObjectHost } from '../rollout-components.ts'
@@ -190,8 +189,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   }
 
   #onFailed(event: Failure, now: number): void {
-    const isPlanned = isPlannedExit(this.host.outage.record, event, this.server?.isUnit === true)
-    this.#current.onFailed(event, now, isPlanned)
+    this.#current.onFailed(event, now, this.server?.isUnit === true)
     this.server?.onStopped(event.reason)
     this.host.outage.onFault(this, event.reason)
     if (this.server?.isUnit === false) this.host.outage.onProcessEnded(this)
