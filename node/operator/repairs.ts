@@ -22,16 +22,14 @@ export function forceMember(status: Pick<Status, 'peers'>, object: string, peer:
 export function readConditions({
   conditions,
   unreadiness,
-  probeTimeouts,
-  patch
-}: AnnexFields): Pick<PeerStatus, 'conditions' | 'unreadiness' | 'probeTimeouts' | 'patch'> {
-  if (unreadiness === undefined) return { ...(conditions && { conditions }), ...(patch && { patch }) }
+  probeTimeouts
+}: AnnexFields): Pick<PeerStatus, 'conditions' | 'unreadiness' | 'probeTimeouts'> {
+  if (unreadiness === undefined) return conditions === undefined ? {} : { conditions }
   const failed = Object.keys(unreadiness).filter((object) => unreadiness[object] === 'failed')
   return {
     conditions: { ...Object.fromEntries(failed.map((object) => [object, 'unready'])), ...conditions },
     unreadiness,
-    ...(probeTimeouts && { probeTimeouts }),
-    ...(patch && { patch })
+    ...(probeTimeouts && { probeTimeouts })
   }
 }
 

@@ -379,6 +379,7 @@ function peerStatus(
     ...(voting && { voting }),
     ...(recentTurns && { recentTurns }),
     ...(boot && { boot }),
+    ...(annex.patch && { patch: annex.patch }),
     ...(turn === undefined ? {} : { turn }),
     ...(restarts === undefined ? {} : { restarts }),
     ...(ports === undefined ? {} : { ports: [...ports] })
