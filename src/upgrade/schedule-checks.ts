@@ -76,13 +76,15 @@ function checkNames(condition: Condition, { to }: ClassUpgrade, version: number,
     const unknown = Object.keys(condition.classes).find((name) => findLineage(name, lineages) === undefined)
     if (unknown === undefined) return
     const text = `class ${to}: its schedule has a branch for class ${unknown}, which does not exist; the classes are ${known}`
-    throw new Refusal('UnknownClass', text)
+    throw new Refusal('UnknownClass', text, { fix: 'correct the name, or remove the branch' })
   }
   if (condition.kind !== 'afterClass') return
   const awaited = findLineage(condition.class, lineages)
   const said = `class ${to}: its schedule waits for class ${condition.class} at version ${condition.version}`
   if (awaited === undefined)
-    throw new Refusal('UnknownClass', `${said}, which does not exist; the classes are ${known}`)
+    throw new Refusal('UnknownClass', `${said}, which does not exist; the classes are ${known}`, {
+      fix: 'correct the name in the schedule'
+    })
   if (condition.version > version)
     throw new Refusal('Malformed', `${said}, which is later than this upgrade`, {
       fix: 'move that condition to the later upgrade'

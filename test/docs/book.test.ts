@@ -66,14 +66,14 @@ describe('the manual', function () {
     )
   })
 
-  it('the hand-written user pages have at most 55,000 words, and the internals at most 70,000', () => {
+  it('the hand-written user pages have at most 50,000 words, and the internals at most 70,000', () => {
     const manual = pages.filter((page) => page.startsWith('docs/') && !GENERATED.includes(page))
     const isInternal = (page: string): boolean => page.startsWith('docs/internals/')
     const words = {
       user: wordsIn(manual.filter((page) => !isInternal(page))),
       internals: wordsIn(manual.filter(isInternal))
     }
-    assert(words.user <= 55_000 && words.internals <= 70_000, JSON.stringify(words))
+    assert(words.user <= 50_000 && words.internals <= 70_000, JSON.stringify(words))
   })
 
   it('the README has at most 1,400 words', () => {

@@ -4,13 +4,7 @@ import { blocksOf, readPage } from './pages.ts'
 
 const QUOTED = {
   'docs/tasks/replication.md': ['seats/v1/seats.ts', 'seats/v2/seats.ts', 'seats/v2/upgrade.ts'],
-  'docs/tasks/migrations.md': [
-    'tracker/index/transform.ts',
-    'tracker/keys/transform.ts',
-    'tracker/split/transform.ts',
-    'alembic/v2/migrate.sh',
-    'alembic/v2/upgrade.ts'
-  ]
+  'docs/tasks/migrations.md': ['tracker/index/transform.ts', 'tracker/keys/transform.ts', 'tracker/split/transform.ts']
 }
 
 describe('excerpts of the examples', () => {

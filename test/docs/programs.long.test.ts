@@ -1,8 +1,9 @@
 /** Checks the pages on programs: their commands deploy, adopt, upgrade and roll back a service, and print what the pages show. */
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
-import { writeFile } from 'node:fs/promises'
+import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { parse } from 'yaml'
 import { blocksOf, blocksUnder, readPage, shell } from './pages.ts'
 import { PracticeHosts } from './practice-hosts.ts'
 import { Reader } from './reader.ts'
@@ -38,9 +39,26 @@ describe('the pages on programs', function () {
     reader = undefined
   })
 
-  it('the guide deploys, migrates and rolls back a service', async () => {
+  it('the guide releases, halts, corrects and rolls back a service, and the pipeline deploys from a checkout', async () => {
     reader = await Reader.begin(GUIDE, { awaited: /^$/, ports: [] })
+    await reader.enterClone()
     await new PracticeHosts(reader, ['web-1', 'web-2']).follow(blocksOf(readPage(GUIDE)))
+
+    const releasing = readPage('docs/tasks/releasing.md')
+    const [workflow] = blocksUnder(releasing, 'Deploy from a CI pipeline')
+    const steps: { run?: string }[] = parse(workflow!.text).jobs.deploy.steps
+    const [, secret] = /Store the output of `([^`]+)`/.exec(releasing)!
+    const script = [
+      "printf 'schedule: immediately\\nrehearse: none\\n' >> upstart-service.yaml",
+      "git commit -qam 'Skip the canary'",
+      `export KEYS="$(${secret})"`,
+      'git clone -q . ../checkout',
+      'cd ../checkout',
+      ...steps.flatMap(({ run }) => run ?? [])
+    ]
+    const { code, text } = await shell(script.join(' && '), reader.workingDirectory, reader.environment)
+    assert.equal(code, 0, text)
+    assert.match(text, /^version 5 runs on 2 of 2 peers$/m)
   })
 
   it('a running service is adopted, and upgraded to an incompatible version', async () => {
@@ -48,8 +66,9 @@ describe('the pages on programs', function () {
     const { directory } = reader
     const hosts = new PracticeHosts(reader, ['web-1'])
     const port = await hosts.portOf('web-1', '8000')
-    // The page starts from the guide's service. Shell commands stand in for its systemd unit.
-    await hosts.follow(blocksUnder(readPage(GUIDE), 'Write the service'))
+    // Shell commands stand in for the service's systemd unit.
+    await reader.write(blocksUnder(readPage(PAGE), 'Adopt an existing service')[0]!)
+    await mkdir(join(directory, 'service/data'))
     const script = `cd running; echo $$ > ../notes.pid; PORT=${port} exec /usr/bin/python3 server.py`
     await writeFile(join(directory, 'start.sh'), script)
     const start = 'sh start.sh > notes.log 2>&1 &'

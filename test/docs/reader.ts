@@ -105,7 +105,7 @@ export class Reader {
 
   /** Writes a block to the file that its first line names. A block without a file name is only an illustration. */
   async write({ language, text, line }: Block): Promise<void> {
-    const [, name, rest] = /^ ?(?:#|\/\/) (\S+\.\w+)\n([\s\S]*)$/.exec(text) ?? []
+    const [, name, rest] = /^ ?(?:#|\/\/|--) (\S+\.\w+)\n([\s\S]*)$/.exec(text) ?? []
     if (name === undefined) return
     const path = join(this.workingDirectory, name)
     if (language === 'diff') {

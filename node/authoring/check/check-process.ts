@@ -312,7 +312,8 @@ if (process.argv[2] === '--check' && process.argv[1] === import.meta.filename &&
       if (replay !== undefined && played === undefined)
         throw new Refusal(
           'UnknownClass',
-          `the upgrade has no class ${replay.className}, so its history cannot be replayed`
+          `the upgrade has no class ${replay.className}, so its history cannot be replayed`,
+          { fix: 'check the version from which the history comes' }
         )
       if (replay !== undefined) return void send({ result: await play(played!, work, replay, watchdog) })
       for (const plan of work.classes)

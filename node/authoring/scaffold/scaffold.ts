@@ -192,7 +192,7 @@ export function modelSources(running: readonly Running[], advice?: string): Sour
 export const MODEL_ADVICE = 'If you change how a class behaves or what it stores, write its new model here.'
 
 const DEFAULT_SCHEDULE =
-  '      // By default, a few canary peers upgrade first, and the members of a group upgrade one at a time. See docs/reference/schedules.md.'
+  '      // By default, one canary peer upgrades first, and the members of a group upgrade one at a time. See docs/reference/schedules.md.'
 
 export function scheduleField({ hosts }: Permissions): string {
   if (hosts === undefined) return DEFAULT_SCHEDULE

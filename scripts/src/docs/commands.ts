@@ -12,7 +12,7 @@ const INTRODUCTION = `# Command reference
 
 This page describes every command of \`upstart\`. On a terminal, \`upstart help\` lists the common commands, \`upstart help --all\` lists them all, and \`upstart help COMMAND\` describes one command, with more examples. The settings of the daemon \`upstart-peer\` are in the [configuration reference](configuration.md).
 
-- **Output.** A command prints its result to stdout. It prints an error to stderr as one line, in the form \`upstart: NAME: CAUSE; FIX\`. [Refusals](signals.md#refusals) explains each error name.
+- **Output.** A command prints its result to stdout. It prints an error to stderr as one line, in the form \`upstart: NAME: CAUSE; FIX\`. The fix is left out if the cause makes it clear. [Refusals](signals.md#refusals) explains each error name, with its usual fix.
 - **Exit codes.** A command exits with 0 if it succeeds, and with 1 if it fails or finds a fault. It exits with 2 if the command line is invalid. An operator command that would have no effect is not sent, and exits with 3. \`upstart wait\` and \`upstart deploy\` have [further exit codes](../tasks/releasing.md#watch-a-roll-out).
 - **JSON.** With \`--json\`, a command prints its result as one JSON object on one line, and prints an error as \`{ "error": { "name", "message" } }\`. Later releases may add fields, but will not remove any.
 - **Colours and progress.** Commands show colours and progress only on a terminal. Set \`NO_COLOR=1\` to turn colours off, or \`FORCE_COLOR=1\` to turn them on.

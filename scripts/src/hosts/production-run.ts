@@ -111,7 +111,7 @@ const AFTERWARDS: Record<string, () => string[]> = {
     `for _ in $(seq 100); do ${isRefused('http://shop-2/')} && break; sleep 0.2; done`,
     isRefused('http://shop-2/')
   ],
-  'The pipeline': () => commandsUnder('The pipeline'),
+  'The pipeline': () => commandsUnder('Separate jobs'),
   'A lost disk': () => [
     "upstart call Cart put ann 'apples of shop-4' --at 1 --to shop-4",
     "ssh root@shop-4 'systemctl is-enabled upstart-peer-backup.timer && systemctl start upstart-peer-backup'",

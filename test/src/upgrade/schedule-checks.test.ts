@@ -156,7 +156,11 @@ describe('references to other classes in schedules', () => {
       servers(2, 'Client'),
       byClass({ Nobody: immediately() })
     ])
-      assert.throws(() => check(upgrade('Client', 'Guest', when)), { name: 'UnknownClass' }, JSON.stringify(when))
+      assert.throws(
+        () => check(upgrade('Client', 'Guest', when)),
+        { name: 'UnknownClass', fix: /^correct the / },
+        JSON.stringify(when)
+      )
     assert.throws(() => check(upgrade('Hall', 'House'), upgrade('Client', 'Guest', servers(4))), { name: 'Malformed' })
   })
 
