@@ -63,7 +63,8 @@ export class Schema {
       if (lineage === undefined) {
         throw new Refusal(
           'UnknownClass',
-          `version ${entry.version} upgrades class ${upgrade.from}, which version ${entry.version - 1} does not have; its classes are ${[...current.keys()].join(', ') || 'none'}`
+          `version ${entry.version} upgrades class ${upgrade.from}, which version ${entry.version - 1} does not have; its classes are ${[...current.keys()].join(', ') || 'none'}`,
+          { fix: 'correct the name, or write "new: true" for a class that is new' }
         )
       }
       const taken = upgrade.from !== upgrade.to && (current.has(upgrade.to) ? !freed.has(upgrade.to) : false)

@@ -47,7 +47,7 @@ describe('the upgrade log (SPEC T)', () => {
   it('U7: an upgraded class must exist, and a new class must have an unused name', () => {
     const [first] = chain(1)
     const log = logOf([first!])
-    assert.throws(() => log.add(entry(first!, { from: 'Nobody' })), { name: 'UnknownClass' })
+    assert.throws(() => log.add(entry(first!, { from: 'Nobody' })), { name: 'UnknownClass', fix: /new: true/ })
     assert.throws(() => log.add(entry(first!, { from: null })), { name: 'UnknownClass' })
     assert.equal(log.add(entry(first!, { from: null, to: 'Other' })), 'added')
   })
