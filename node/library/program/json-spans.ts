@@ -1,4 +1,4 @@
-/** Finds where each value of a JSON text is written, so that it can be written in the same way again. */
+/** Finds where each value of a JSON text is written, and writes containers from such pieces again. */
 
 /** A value and its place in a text. */
 export interface Span {
@@ -8,30 +8,38 @@ export interface Span {
   readonly key: string
   /** What `JSON.parse` has made of the value. */
   readonly value: unknown
-  /** The position after the preceding bracket or comma. */
-  readonly from: number
-  /** In an array, both equal `start`. */
+  /** In an array, this equals `start`. */
   readonly keyStart: number
-  readonly keyEnd: number
   readonly start: number
   end: number
-  /** The position of the following comma or bracket. */
-  to: number
   /** The members of an object or the items of an array, in the order of the text. */
   members: Span[] | undefined
   /** Whether this is an object with numeric or repeated keys, whose order JavaScript does not keep. */
   hasOwnOrder: boolean
 }
 
-const [SPACE, QUOTE, COMMA, BACKSLASH, CLOSING_BRACKET, CLOSING_BRACE] = [32, 34, 44, 92, 93, 125]
+const [SPACE, QUOTE, COMMA, BACKSLASH] = [32, 34, 44, 92]
+const [OPENING_BRACKET, CLOSING_BRACKET, OPENING_BRACE, CLOSING_BRACE] = [91, 93, 123, 125]
 
 export const textOf = ({ text, start, end }: Span): string => text.slice(start, end)
-export const isArraySpan = (span: Span | undefined): span is Span => span?.text[span.start] === '['
-export const isObjectSpan = (span: Span | undefined): span is Span => span?.text[span.start] === '{'
+export const isArraySpan = (span: Span | undefined): span is Span =>
+  span?.text.charCodeAt(span.start) === OPENING_BRACKET
+export const isObjectSpan = (span: Span | undefined): span is Span =>
+  span?.text.charCodeAt(span.start) === OPENING_BRACE
+
+export const byKeys = (members: readonly Span[]): Map<string, Span> =>
+  new Map(members.map((member) => [member.key, member]))
+
+/** Of repeated keys, the last one counts. */
+export const membersOf = (span: Span | undefined): readonly Span[] =>
+  span?.hasOwnOrder === true ? [...byKeys(span.members!).values()] : (span?.members ?? [])
+
+/** Returns the colon of an object's member, with the white space around it. */
+export const colonOf = ({ text, keyStart, start }: Span): string => text.slice(findStringEnd(text, keyStart), start)
 
 function skipSpace(text: string, from: number): number {
   let at = from
-  while (text.charCodeAt(at) <= SPACE) at += 1
+  while (at < text.length && text.charCodeAt(at) <= SPACE) at += 1
   return at
 }
 
@@ -42,63 +50,151 @@ function findStringEnd(text: string, start: number): number {
 }
 
 function findLiteralEnd(text: string, start: number): number {
-  for (let at = start; ; at++) {
+  for (let at = start; at < text.length; at++) {
     const code = text.charCodeAt(at)
-    if (!(code > SPACE) || code === COMMA || code === CLOSING_BRACKET || code === CLOSING_BRACE) return at
+    if (code <= SPACE || code === COMMA || code === CLOSING_BRACKET || code === CLOSING_BRACE) return at
   }
+  return text.length
+}
+
+/** Whether a key is written without escapes. Comparing it is much cheaper than cutting a new string out of the text. */
+function isKeyAt(text: string, keyStart: number, key: string): boolean {
+  for (let at = 0; at < key.length; at++) {
+    const code = text.charCodeAt(keyStart + 1 + at)
+    if (code !== key.charCodeAt(at) || code === BACKSLASH || code === QUOTE) return false
+  }
+  return text.charCodeAt(keyStart + 1 + key.length) === QUOTE
+}
+
+function readSpan(
+  text: string,
+  parent: Span | undefined,
+  key: string,
+  value: unknown,
+  keyStart: number,
+  start: number
+): Span {
+  const span: Span = { text, parent, key, value, keyStart, start, end: 0, members: undefined, hasOwnOrder: false }
+  const first = text.charCodeAt(start)
+  if (first === OPENING_BRACE) span.end = readFields(span)
+  else if (first === OPENING_BRACKET) span.end = readItems(span)
+  else span.end = first === QUOTE ? findStringEnd(text, start) : findLiteralEnd(text, start)
+  return span
+}
+
+/** Returns the position of the next member, or that of the closing bracket. */
+function skipSeparator({ text, end }: Span): number {
+  const at = skipSpace(text, end)
+  return text.charCodeAt(at) === COMMA ? skipSpace(text, at + 1) : at
+}
+
+/** Returns the end of the array. */
+function readItems(array: Span): number {
+  const { text } = array
+  const items = array.value as unknown[] | null | undefined
+  const key = `${array.key}[]`
+  const members: Span[] = []
+  let at = skipSpace(text, array.start + 1)
+  while (text.charCodeAt(at) !== CLOSING_BRACKET) {
+    const member = readSpan(text, array, key, items?.[members.length], at, at)
+    members.push(member)
+    at = skipSeparator(member)
+  }
+  array.members = members
+  return at + 1
+}
+
+/** Returns the end of the object. */
+function readFields(object: Span): number {
+  const { text } = object
+  const fields = (object.value ?? {}) as Record<string, unknown>
+  const keys = Object.keys(fields)
+  const members: Span[] = []
+  let at = skipSpace(text, object.start + 1)
+  while (text.charCodeAt(at) !== CLOSING_BRACE) {
+    const expected = keys[members.length]
+    const isExpected = expected !== undefined && isKeyAt(text, at, expected)
+    const keyEnd = isExpected ? at + expected.length + 2 : findStringEnd(text, at)
+    const key: string = isExpected ? expected : JSON.parse(text.slice(at, keyEnd))
+    const member = readSpan(text, object, key, fields[key], at, skipSpace(text, skipSpace(text, keyEnd) + 1))
+    object.hasOwnOrder ||= key !== expected
+    members.push(member)
+    at = skipSeparator(member)
+  }
+  object.members = members
+  return at + 1
 }
 
 /**
  * Returns the span of the whole text. The spans inside a member whose key is repeated later have meaningless values.
  * @param text valid JSON
  * @param parsed the unchanged result of parsing that text
- * @param visit is called for each span once it is complete
  */
-export function readSpans(text: string, parsed: unknown, visit: (span: Span) => void): Span {
-  const read = (parent: Span | undefined, from: number, itemKey?: string): Span => {
-    const keyStart = skipSpace(text, from)
-    const keyEnd = itemKey === undefined ? findStringEnd(text, keyStart) : keyStart
-    const start = itemKey === undefined ? skipSpace(text, skipSpace(text, keyEnd) + 1) : keyStart
-    let key = itemKey ?? text.slice(keyStart + 1, keyEnd - 1)
-    if (itemKey === undefined && key.includes('\\')) key = JSON.parse(`"${key}"`)
-    const holder = parent?.value as Record<string, unknown> | null | undefined
-    const value = parent === undefined ? parsed : holder?.[itemKey === undefined ? key : parent.members!.length]
-    const span: Span = {
-      text,
-      parent,
-      key,
-      value,
-      from,
-      keyStart,
-      keyEnd,
-      start,
-      end: 0,
-      to: 0,
-      members: undefined,
-      hasOwnOrder: false
-    }
-    const first = text[start]
-    if (first === '{' || first === '[') span.end = readMembers(span, first === '[' ? `${key}[]` : undefined)
-    else span.end = first === '"' ? findStringEnd(text, start) : findLiteralEnd(text, start)
-    span.to = skipSpace(text, span.end)
-    visit(span)
-    return span
+export function readSpans(text: string, parsed: unknown): Span {
+  const start = skipSpace(text, 0)
+  return readSpan(text, undefined, '', parsed, start, start)
+}
+
+/** A text, or a span that is to be written as it was read. */
+export type Written = string | Span
+
+export const textIn = (written: Written): string => (typeof written === 'string' ? written : textOf(written))
+
+/** Joins the members of a container with the white space of its source. Unchanged neighbours are copied in one piece. */
+export class MemberWriter {
+  readonly #source: Span | undefined
+  #text = ''
+  #count = 0
+  /** The unchanged members that follow `#text`. */
+  #first: Span | undefined
+  #last: Span | undefined
+
+  constructor(source: Span | undefined) {
+    this.#source = source
   }
-  const readMembers = (span: Span, itemKey: string | undefined): number => {
-    const members: Span[] = []
-    span.members = members
-    const inside = skipSpace(text, span.start + 1)
-    if (text[inside] === '}' || text[inside] === ']') return inside + 1
-    let at = span.start
-    do {
-      members.push(read(span, at + 1, itemKey))
-      at = members.at(-1)!.to
-    } while (text.charCodeAt(at) === COMMA)
-    if (itemKey === undefined) {
-      const keys = Object.keys(span.value ?? {})
-      span.hasOwnOrder = members.some(({ key }, index) => key !== keys[index])
+
+  /** Adds a member of the source, with its key. */
+  keep(member: Span): void {
+    if (this.#last !== undefined && skipSeparator(this.#last) === member.keyStart) this.#count += 1
+    else {
+      this.add('')
+      this.#first = member
     }
-    return at + 1
+    this.#last = member
   }
-  return read(undefined, 0, '')
+
+  add(text: string): void {
+    this.#flush()
+    if (this.#count > 0) this.#text += this.#separator
+    this.#text += text
+    this.#count += 1
+  }
+
+  finish(open: string, close: string): Written {
+    const source = this.#source
+    const members = source?.members ?? []
+    const first = members[0]
+    const last = members[members.length - 1]
+    if (source !== undefined && this.#count === members.length && this.#first === first && this.#last === last)
+      return source
+    this.#flush()
+    if (first === undefined || this.#count === 0) return open + this.#text + close
+    const { text, start, end } = source!
+    return text.slice(start, first.keyStart) + this.#text + text.slice(last!.end, end)
+  }
+
+  #flush(): void {
+    if (this.#first === undefined) return
+    this.#text += this.#first.text.slice(this.#first.keyStart, this.#last!.end)
+    this.#first = undefined
+    this.#last = undefined
+  }
+
+  /** Additional members are separated like the last two of the source. */
+  get #separator(): string {
+    const members = this.#source?.members ?? []
+    const at = Math.min(this.#count, members.length - 1)
+    if (at > 0) return members[at]!.text.slice(members[at - 1]!.end, members[at]!.keyStart)
+    return at < 0 ? ',' : `,${this.#source!.text.slice(this.#source!.start + 1, members[0]!.keyStart)}`
+  }
 }

@@ -53,6 +53,19 @@ describe('Y33: JSON that passes through an adapter', () => {
       (json) => ({ ...json, c: 1.5, d: 2 }),
       '{"a":2.0,"b":1.50,"c":1.5,"d":2}'
     ],
+    [
+      'the white space around dropped, renamed and added fields',
+      '[{"x": 0, "a": "\\u00e9", "b": 2.0, "c": 3}, {\n  "x": 0,\n  "a": "b"\n}]',
+      (all) => all.map(({ x: _, a, ...rest }: any) => ({ ...rest, y: a, z: 4 })),
+      '[{"b": 2.0, "c": 3, "y": "\\u00e9", "z": 4}, {\n  "y": "b",\n  "z": 4\n}]'
+    ],
+    [
+      'neighbours that are exchanged',
+      '{"a": 1.0, "b": 2.0, "c": 3.0}',
+      ({ a, b, c }) => ({ a, c, b }),
+      '{"a": 1.0, "c": 3.0, "b": 2.0}'
+    ],
+    ['an emptied list', '{"a": [ 1.0 ], "b": [ ]}', ({ b }) => ({ a: [], b }), '{"a": [], "b": [ ]}'],
     ['a new constant', '{"discount":0.0}', () => ({ points: 0 }), '{"points":0}'],
     ['a bigint that replaces a number', '{"a":2.0}', ({ a }) => ({ a: BigInt(a) }), '{"a":2}'],
     [
