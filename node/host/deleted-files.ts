@@ -49,6 +49,8 @@ export interface Sighting {
   sources: readonly string[]
   /** The names in its directory, when the file was last seen there. */
   siblings: readonly string[]
+  /** Whether it is a log that has been renamed. Its new name need not show that. */
+  isRotated: boolean
 }
 
 export interface OpenState {
@@ -145,7 +147,8 @@ class Scan {
         path,
         birthtimeMs: file.status.birthtimeMs,
         sources: file.holders.map(sourceOf),
-        siblings
+        siblings,
+        isRotated: this.#isRotated(path, file)
       })
     }
     const deleted = new Map<number, DeletedFile>()
@@ -160,6 +163,13 @@ class Scan {
   #recall({ status }: OpenFile): Sighting | undefined {
     const seen = this.#earlier.get(status.ino)
     return seen?.birthtimeMs === status.birthtimeMs ? seen : undefined
+  }
+
+  #isRotated(path: string, file: OpenFile): boolean {
+    const seen = this.#recall(file)
+    // Without a time of birth, this may be a new file with the number of an old one.
+    if (seen === undefined || seen.birthtimeMs === 0) return false
+    return seen.isRotated || (seen.path !== path && isLog(seen.path) && !isDraft(seen.path, path))
   }
 
   #isAt(path: string, { status }: OpenFile): boolean {
@@ -193,7 +203,8 @@ class Scan {
     const { link, shown, status, holders } = file
     const content = this.#findContent(path, file)
     const isMoved = status.nlink > 0 || shown !== path
-    if (content === 'other' && (isMoved ? isLog(path) : isRotatedLog(path))) return undefined
+    const isOldLog = this.#isRotated(path, file) || (isMoved ? isLog(path) : isRotatedLog(path))
+    if (content === 'other' && isOldLog) return undefined
     // A program can also rename a file by linking and unlinking it, as PostgreSQL has done to recycle a WAL segment.
     const isLinked = status.nlink > 0 && shown === path && link.endsWith(DELETED)
     if (isLinked && (isDraft(path, '') || (content === 'other' && !hasDataName(path)))) return undefined

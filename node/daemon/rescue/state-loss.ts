@@ -139,7 +139,8 @@ export class StateLoss {
     const { paths, copy, missing = [] } = this.record
     const facts = { isOpen: !this.isClosed, copiedAt: this.isClosed ? (copy?.at ?? 0) : 0 }
     const failure = this.failure === undefined ? '' : ` (${this.failure})`
-    const gone = missing.length === 0 ? '' : `; a rescue cannot bring back ${listStatePaths(missing)}`
+    const advice = facts.isOpen ? ', so first let the service save its data elsewhere' : ''
+    const gone = missing.length === 0 ? '' : `; a rescue cannot bring back ${listStatePaths(missing)}${advice}`
     const detail = listStatePaths(paths) + failure + gone
     return [{ kind: 'deleted', subject: { object: this.#init.object }, severity: 'bad', facts, detail }]
   }

@@ -178,6 +178,11 @@ describe('open files that leave their paths (SPEC D44)', () => {
       "fs.renameSync('app.log', 'app.log.1'); fs.renameSync('stderr.txt', 'stderr.txt.old'); fs.renameSync('logs/today', '../../../log')",
       "fs.rmSync('app.log.1'); for (const log of logs) fs.writeSync(log, 'two')"
     ],
+    'deletes rotated logs that it goes on writing': [
+      "logs = ['access_log', 'logs/today', 'server.out'].map(append)",
+      "fs.renameSync('access_log', 'access_log.1'); fs.renameSync('logs/today', 'logs/monday')",
+      "fs.renameSync('server.out', 'server.out.old'); for (const name of ['access_log.1', 'logs/monday', 'server.out.old']) fs.rmSync(name); for (const log of logs) fs.writeSync(log, 'two')"
+    ],
     'recycles WAL segments that a connection keeps open': [
       "segments = ['wal/0001', 'wal/0002'].map(append)",
       "fs.renameSync('wal/0001', 'wal/0003'); fs.linkSync('wal/0002', 'wal/0004'); fs.rmSync('wal/0002')",
@@ -218,6 +223,14 @@ describe('open files that leave their paths (SPEC D44)', () => {
       for (const code of steps) await prepare(code ?? '')
     })
 
+  it('D44: a data file that is named like a log, or was such a draft, is not taken for a rotated log', async () => {
+    await prepare("append('log.0000000001'); append('log.tmp')")
+    await prepare("fs.renameSync('log.tmp', 'events')")
+    for (const name of ['log.0000000001', 'events']) fs.rmSync(at(name))
+    await crashAndSettle()
+    assert.deepEqual(fs.readdirSync(at()).sort(), ['events', 'log.0000000001'])
+  })
+
   async function rescue() {
     await watch.look(false)
     watch.loss!.isAwaited = true
@@ -233,6 +246,13 @@ describe('open files that leave their paths (SPEC D44)', () => {
     const result = await rescue()
     assert.deepEqual([result.missing, result.databases], [['files/object/aof/manifest'], []])
     assert.equal(lacksData(result, []), true)
+  })
+
+  it('D44: the status warns before a rescue that cannot bring everything back @long', async () => {
+    await prepare("append('1.incr.aof'); fs.writeFileSync('manifest', '1')")
+    for (const name of fs.readdirSync(at())) fs.rmSync(at(name))
+    await watch.look()
+    assert.match(watch.loss!.problems[0]!.detail!, /cannot bring back manifest, so first let the service save/)
   })
 
   it('D44: a rescue tells a sound database from an empty and a damaged one', async () => {
