@@ -131,7 +131,8 @@ export class RemedyFollower {
         .find(({ service }) => service === 'Toy')!
         .call('undrain')
     // The files that have replaced the open ones are older copies of them, and have no writes to recover.
-    if (kind === 'displaced') return globSync(`${host.name}/objects/**/*.displaced-*`).map((path) => rmSync(path))
+    if (kind === 'displaced')
+      return globSync(`${host.name}/objects/**/*.displaced-*`).map((path) => rmSync(path, { force: true }))
     if (kind === 'restored') return rmSync(join(host.name, 'restored.json'), { force: true })
     if (kind === 'retired' || kind === 'listener')
       return await hosts.moveClients({ Notes: newestOf(status, 'Notes'), Files: newestOf(status, 'Files') })

@@ -50,7 +50,8 @@ export class StateFaults {
     const file = join(directory, attempt, OPEN_FILES[service])
     const [holder] = openFilesBelow([file], true)
     await delay(SEEN_MS * slowdown())
-    if (holder === undefined || isEnding(holder.pid) || readdirSync(directory).length > 1)
+    // The peer could not protect later writes to a replaced file from a crash in the next step.
+    if (!(await client.write()) || holder === undefined || isEnding(holder.pid) || readdirSync(directory).length > 1)
       return trace.note('nothing is deleted')
     remove(file, how)
     trace.note(`${file} has left its path (${how})`)
