@@ -78,13 +78,14 @@ function writeRecord(data: string, record: BackupRecord, warn: (text: string) =>
 
 /**
  * Records a backup that has just been restored as the last good one, unless the directory still knows of its backups. The damage
- * of the data that it has replaced is over.
+ * of the data that it has replaced is over, unless the backup is newer than the last good one, and so may have that damage too.
  * @param at when that backup was made, in ISO 8601 format
  * @param service the only service that was restored, if there is one
  */
 export function recordRestoredBackup(data: string, at: string, warn: (text: string) => void, service?: string): void {
   const { damage, ...known } = readBackupRecord(data)
-  if (known.goodAt.length > 0 && damage === undefined) return
+  const mayBeDamaged = Date.parse(at) > (known.lastGood?.at ?? Number.POSITIVE_INFINITY)
+  if (known.goodAt.length > 0 && (damage === undefined || mayBeDamaged)) return
   const goodAt = known.goodAt.length > 0 ? known.goodAt : [Date.parse(at)]
   const found = damage?.found.filter(({ object }) => object !== (service ?? object)) ?? []
   writeRecord(data, { ...known, goodAt, ...(found.length > 0 && { damage: { ...damage!, found } }) }, warn)

@@ -20,6 +20,7 @@ import { type InstalledObject, readStoredPeer, replaceObjectIn } from '../../sto
 import type { About } from './contents.ts'
 
 const BUNDLE = /^[0-9a-f]{64}$/
+const RESTORE_ALL = 'omit --service to restore the whole peer'
 
 export interface ServiceRestoreInit {
   backup: string
@@ -29,8 +30,8 @@ export interface ServiceRestoreInit {
   service: string
 }
 
-/** @throws Refusal if the backup has no data of the service */
-export function checkServiceIn({ objects }: About, backup: string, service: string): void {
+/** @throws Refusal if the backup has no data of the service, or if there is no peer to restore it to */
+export function checkService({ objects }: About, backup: string, data: string, service: string): void {
   if (!Object.hasOwn(objects, service))
     throw new Refusal('Usage', `${backup} has no service named ${service}`, {
       fix: `choose another backup, or one of its services (${Object.keys(objects).join(', ') || 'it has none'})`
@@ -40,6 +41,8 @@ export function checkServiceIn({ objects }: About, backup: string, service: stri
     throw new Refusal('Usage', `the data of ${service} belongs to ${unit}, so no backup of the peer contains it`, {
       fix: 'use the backup tools of that server'
     })
+  if (!existsSync(storeFile(data)))
+    throw new Refusal('Usage', `no peer was ever started in ${data}`, { fix: `correct --data, or ${RESTORE_ALL}` })
 }
 
 export class ServiceRestore {
@@ -56,8 +59,6 @@ export class ServiceRestore {
    */
   static async begin(init: ServiceRestoreInit): Promise<ServiceRestore> {
     const { backup, about, data, draft, service } = init
-    const whole = 'omit --service to restore the whole peer'
-    if (!existsSync(storeFile(data))) throw new Refusal('Usage', `no peer was ever started in ${data}`, { fix: whole })
     mkdirSync(presentIn(draft), { mode: 0o700 })
     const stored = await readStoredPeer(data, presentIn(draft))
     if (stored.peer !== about.peer || stored.fleet !== about.fleet)
@@ -65,7 +66,8 @@ export class ServiceRestore {
         fix: 'choose a backup of this peer'
       })
     const present = stored.installed.find(({ object }) => object === service)
-    if (present === undefined) throw new Refusal('Usage', `the peer in ${data} does not run ${service}`, { fix: whole })
+    if (present === undefined)
+      throw new Refusal('Usage', `the peer in ${data} does not run ${service}`, { fix: RESTORE_ALL })
     if (stored.adoptions.get(service)?.step === 'returned')
       throw new Refusal('Usage', `the data of ${service} is being returned to its original service`, {
         fix: advise('repair', 'first finish returning the data', upstart`adopt ${service} --data ${data} --undo`)
@@ -122,9 +124,12 @@ export class ServiceRestore {
       throw new Refusal('DamagedStore', `the store in ${backup} does not know ${service}`, {
         fix: 'use another backup'
       })
-    const { current, failures } = this.#present
+    const { current, failures, handedOver } = this.#present
+    const { handedOver: _, ...restored } = saved
     replaceObjectIn(presentIn(draft), {
-      ...saved,
+      ...restored,
+      // Whether a server has handed over is a fact about its cluster, which does not go back in time.
+      ...(handedOver && { handedOver }),
       current: { ...saved.current, attempt: this.#attempt },
       attempts: this.#attempt,
       phase: { name: 'idle' },

@@ -32,7 +32,7 @@ import {
 } from '../../store/data-directory.ts'
 import { CONFIGURATION, planConfiguration, restoreConfiguration } from './configuration-files.ts'
 import { type About, OWN_FILES, readAbout, verify } from './contents.ts'
-import { checkServiceIn, ServiceRestore } from './one-service.ts'
+import { checkService, ServiceRestore } from './one-service.ts'
 import { forgetContentsOf } from './shortfall.ts'
 
 export interface RestoreInit {
@@ -88,7 +88,7 @@ export async function restore(init: RestoreInit): Promise<Restored> {
     about,
     init.members.map((path) => ({ path, about: readAbout(path) }))
   )
-  if (service !== undefined) checkServiceIn(about, backup, service)
+  if (service !== undefined) checkService(about, backup, data, service)
   const files = init.configuration === undefined ? undefined : planConfiguration(backup, init.configuration, replace)
   const owner = makeDataDirectory(data, init.owner)
   const isReached = canReach(owner, data)

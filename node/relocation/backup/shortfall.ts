@@ -2,7 +2,7 @@
  * Checks the SQLite databases in a backup, and compares the backup with the last complete one (SPEC D34), so that a backup of lost
  * or damaged data does not replace the backups that have that data. It reads only the copy, so it does not prolong the pause.
  */
-import { readFileSync } from 'node:fs'
+import { existsSync, readFileSync } from 'node:fs'
 import { basename, join } from 'node:path'
 import { z } from 'zod'
 import { errorMessage, unlessMissing } from '../../../src/error-codes.ts'
@@ -128,6 +128,8 @@ export async function judgeBackup({ data, backup, objects, acceptsDamage }: Judg
     measured.push([object, { ...now, damaged: damaged.map(({ path }) => path) }])
   }
   if (lacking.length === 0 && found.damage.length === 0) found.notes.push(...writeContents(data, measured))
+  // Without that file, the operator would seem to have accepted the shortfall.
+  else if (lacking.length > 0 && !existsSync(join(data, BACKUP_CONTENTS))) found.notes.push(...writeContents(data, []))
   return { ...found, shortfall: lacking.join(', and ') || undefined }
 }
 

@@ -4,8 +4,9 @@ import * as fs from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
-import { findBackupProblem, readBackupRecord } from '../../../../node/operator/backup-record.ts'
-import { verify } from '../../../../node/relocation/backup/contents.ts'
+import { findBackupProblem, readBackupRecord, withBackupRecord } from '../../../../node/operator/backup-record.ts'
+import { readAbout, verify } from '../../../../node/relocation/backup/contents.ts'
+import { judgeBackup } from '../../../../node/relocation/backup/shortfall.ts'
 import { ObjectState } from '../../../../node/sqlite/object-state.ts'
 import { describeRestore } from '../../../../node/store/data-directory.ts'
 import { openStore } from '../../../../node/store/store.ts'
@@ -93,6 +94,44 @@ describe('a damaged service (SPEC D34, D35)', function () {
     assert.match((await backUp('fourth')).error, /Wiki has a damaged database/)
   })
 
+  it('D34: a first backup whose check fails does not count as good', async () => {
+    await succeed(backUp('first'))
+    for (const name of ['backups.json', 'backup-contents.json']) fs.rmSync(at('p1', name))
+    // The check cannot create its directory.
+    fs.writeFileSync(at('first.partial'), '')
+    const init = { data: at('p1'), backup: at('first'), objects: readAbout(at('first')).objects, acceptsDamage: false }
+    const judge = () => judgeBackup({ ...init, objects: { Cart: init.objects['Cart']! } })
+    await withBackupRecord({ data: at('p1'), everyMs: undefined, warn: assert.fail }, judge, (judged) => judged)
+    assert.deepEqual(readBackupRecord(at('p1')).goodAt, [])
+    assert.partialDeepStrictEqual(problems(), [{ kind: 'backup-incomplete' }])
+  })
+
+  it('D35: the restore of a damaged backup does not end the problem', async () => {
+    await succeed(backUp('good'))
+    overwrite(fileOf('Cart'), 4096, 8192)
+    assert.equal((await backUp('bad')).code, 1)
+    for (const flags of ['--service Cart --replace', '--replace']) {
+      await succeed(upstart(`restore bad ${flags}`))
+      assert.partialDeepStrictEqual(problems(), [{ kind: 'backup-damaged', facts: { lastGoodPath: at('good') } }])
+    }
+  })
+
+  it('D35: a server that is restored alone keeps its present hand-over, and gets no earlier one', async () => {
+    const handOver = (object: string): [string, unknown] => {
+      const [key, state] = install(object, 1)
+      return [key, { ...Object(state), handedOver: { version: 2, entry: 'e2' } }]
+    }
+    commit('p1', handOver('Wiki'))
+    await succeed(backUp('good'))
+    commit('p1', handOver('Cart'), install('Wiki', 1))
+    for (const object of ['Cart', 'Wiki']) await succeed(upstart(`restore good --service ${object} --replace`))
+    const { installed } = await readStoredPeer(at('p1'))
+    assert.deepEqual(
+      installed.map(({ handedOver }) => handedOver?.version),
+      [2, undefined]
+    )
+  })
+
   it('D34: a hot journal and a WAL are no damage, and the check leaves them as they are', async () => {
     const copyOpen = (name: string, ending: string, sql: string): void => {
       using database = new DatabaseSync(at(name))
@@ -147,6 +186,7 @@ describe('a damaged service (SPEC D34, D35)', function () {
     assert.match(await refusal('--service Shop --replace'), /no service named Shop.*Cart, Wiki/)
     assert.match(await refusal('--service Cart --replace', 'p2'), /another peer/)
     assert.match(await refusal('--service Cart', 'empty'), /no peer was ever started.*omit --service/)
+    assert.equal(fs.existsSync(at('empty')), false)
     assert.match(await refusal('--service Cart --configuration etc'), /whole peer/)
     const store = openStore(at('p1'))
     assert.match(await refusal('--service Cart --replace'), /Locked/)
