@@ -141,6 +141,7 @@ export function exitCodeOf(thrown: unknown): number {
 
 export function writeFailure(terminal: Terminal, json: boolean, error: unknown): void {
   const failure = failureOf(error)
+  terminal.progress?.('')
   if (json) terminal.out(jsonLine({ error: failure }))
   else printMessage(terminal, `upstart: ${failure.name}: ${failure.message}`)
 }

@@ -99,6 +99,7 @@ async function makeBackup(
     objects: made.objects,
     acceptsDamage
   })
+  say('')
   made.notes.push(...judgement.notes)
   const { damage, shortfall = made.unjudged[0] } = judgement
   const lastGood =

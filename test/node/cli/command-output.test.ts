@@ -1,6 +1,6 @@
 /** How the parts of a command's result are put together. */
 import assert from 'node:assert/strict'
-import { withNotes } from '../../../node/cli/command-output.ts'
+import { withNotes, writeFailure } from '../../../node/cli/command-output.ts'
 
 describe('the notes of a result', () => {
   it('the JSON has every note of the text, also if several steps add notes', () => {
@@ -10,5 +10,14 @@ describe('the notes of a result', () => {
 
   it('a note that the JSON already has is not repeated', () => {
     assert.deepEqual(withNotes({ json: { notes: ['first'] }, text: 'done' }, ['first']).json, { notes: ['first'] })
+  })
+})
+
+describe('the error of a command', () => {
+  it('is written after the progress line has been cleared', () => {
+    const written: string[] = []
+    const write = (text: unknown): void => void written.push(String(text))
+    writeFailure({ out: write, error: write, progress: write }, false, new Error('it has failed'))
+    assert.deepEqual(written, ['', 'upstart: Error: it has failed\n'])
   })
 })
