@@ -142,7 +142,7 @@ class Scan {
       if (isInPlace) this.#inPlace.set(path, file)
       else if (file.status.isFile()) this.#outOfPlace.push([path, file])
       if (!file.status.isFile()) continue
-      const siblings = isInPlace ? this.#list(dirname(path)) : (this.#recall(file)?.siblings ?? [])
+      const siblings = isInPlace ? this.#listSiblings(path) : (this.#recall(file)?.siblings ?? [])
       sightings.set(inode, {
         path,
         birthtimeMs: file.status.birthtimeMs,
@@ -252,6 +252,13 @@ class Scan {
     if (wal === undefined || wal !== this.#inPlace.get(path) || readFrom(file, readJournalMode) === 'rollback')
       return undefined
     return { path, source: sourceOf(wal.holders[0]!), status: wal.status }
+  }
+
+  /** Every state has a directory for files, but most classes leave it empty. */
+  #listSiblings(path: string): readonly string[] {
+    const names = this.#list(dirname(path))
+    if (path.includes('/') || this.#list('files').some((space) => this.#list(`files/${space}`).length > 0)) return names
+    return names.filter((name) => name !== 'files')
   }
 
   #list(parent: string): readonly string[] {

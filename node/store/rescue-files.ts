@@ -76,10 +76,13 @@ export interface RescueFindings {
   databases?: DatabaseCheck[]
 }
 
-/** Whether the rescued state is known to lack data. The store of a program is empty, so it counts only if it is all there is. */
+/** The store of a program is empty, so that says something only if the store is all that was rescued. */
+export const isUnusedStore = ({ path, rows }: DatabaseCheck, paths: readonly string[]): boolean =>
+  rows === 0 && !path.includes('/') && paths.some((one) => one.includes('/'))
+
+/** Whether the rescued state is known to lack data. */
 export function lacksData({ missing = [], databases = [] }: RescueFindings, paths: readonly string[]): boolean {
-  const hasOwnFiles = paths.some((path) => path.includes('/'))
-  const isEmpty = ({ path, rows }: DatabaseCheck): boolean => rows === 0 && (path.includes('/') || !hasOwnFiles)
+  const isEmpty = (one: DatabaseCheck): boolean => one.rows === 0 && !isUnusedStore(one, paths)
   return missing.length > 0 || databases.some((one) => one.verdict === 'damaged' || isEmpty(one))
 }
 

@@ -9,6 +9,7 @@ import { askAboutFiles } from '../../relocation/backup/whole-state.ts'
 import { checkPeerExists } from '../../store/data-directory.ts'
 import {
   type DatabaseCheck,
+  isUnusedStore,
   lacksData,
   listStatePaths,
   type RescueResponse,
@@ -114,7 +115,7 @@ function describeRescue(object: string, data: string, response: RescueResponse, 
   const unchecked = paths.filter((path) => !databases.some((one) => path === one.path || path === `${one.path}-wal`))
   const lines = [
     `put back: ${listStatePaths(paths)}`,
-    ...databases.map(describeCheck),
+    ...databases.filter((one) => !isUnusedStore(one, paths)).map(describeCheck),
     ...(unchecked.length === 0 ? [] : [`not checked: the contents of ${listStatePaths(unchecked)}`]),
     ...(missing.length === 0 ? [] : [`could not bring back: ${listStatePaths(missing)}`])
   ]

@@ -98,6 +98,7 @@ export class StateLoss {
   /** The deleted files that seem to be obsolete, and their WALs, by inode. A later write proves that one is not. */
   #obsolete = new Map<number, StateFile>()
   #attempt = 0
+  #installed = ''
   #copying: Promise<void> | undefined
   #copied = { stamp: '', notBefore: 0 }
 
@@ -145,10 +146,15 @@ export class StateLoss {
     return [{ kind: 'deleted', subject: { object: this.#init.object }, severity: 'bad', facts, detail }]
   }
 
-  /** Takes the result of a scan. @param known the paths that are known to have been more than anonymous files */
-  review(attempt: number, deleted: Deleted, known: ReadonlySet<string>): void {
+  /**
+   * Takes the result of a scan.
+   * @param known the paths that are known to have been more than anonymous files
+   * @param installed the record of the shipped files, as it was when the process started
+   */
+  review(attempt: number, deleted: Deleted, known: ReadonlySet<string>, installed: string): void {
     const [now, obsolete] = [performance.now(), new Map<number, StateFile>()]
     this.#attempt = attempt
+    this.#installed = installed
     // A database precedes its WAL, and the files that are written precede those that are only read.
     const rank = ({ isWritable, content }: DeletedFile): number => (isWritable ? Number(content === 'wal') : 2)
     for (const one of [...deleted.values()].sort((a, b) => rank(a) - rank(b))) {
@@ -295,7 +301,7 @@ export class StateLoss {
       'files of the state were deleted or moved while they are in use'
     )
     const identities = lost.map(({ path, file }): [string, string] => [path, identityOf(fstatSync(file.descriptor))])
-    const missing = findMissing(this.#state, [...this.#held.values()])
+    const missing = findMissing(this.#state, [...this.#held.values()], this.#installed)
     // The problem is reported even if the disk has no room for the record.
     this.record = { ...this.record, attempt: this.#attempt, paths, identities, missing }
     this.result = undefined

@@ -1,10 +1,11 @@
 /** Watches the open files of one object, as cheaply as possible while none of them is deleted. */
-import { existsSync } from 'node:fs'
+import { existsSync, readFileSync } from 'node:fs'
 import { uptime } from 'node:os'
 import { dirname, join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { type Sighting, scanOpenState, statusIn } from '../../host/deleted-files.ts'
-import { familyOf, statusOf } from '../../os/processes.ts'
+import { RECORD } from '../../library/program/installation-record.ts'
+import { familyOf, statusOf, unlessUnreadable } from '../../os/processes.ts'
 import { RESCUE_FILES } from '../../store/data-directory.ts'
 import type { Running } from '../calls/object-service.ts'
 import type { StateLoss, StateLossInit } from './state-loss.ts'
@@ -19,11 +20,14 @@ const [MAX_DIRECTORIES, MAX_SAMPLED_FILES] = [64, 16]
 const TICK_MS = 10
 /** A process opens most of its files within this time. */
 const STARTING_MS = 10_000
+const MAX_RECORD_BYTES = 8 * 2 ** 20
 
 interface Watched {
   readonly running: Running
   readonly directory: string
   readonly since: number
+  /** The record of the shipped files, which may be deleted together with them. */
+  readonly installed: string
   /** The processes from which all others descend, and the Unix time in milliseconds at which the first one started. */
   roots: number[]
   startedAt: number
@@ -40,6 +44,13 @@ interface Watched {
 
 const stampOf = (directory: string, paths: readonly string[]): string =>
   paths.map((path) => statusIn(directory, path)?.ctimeMs).join()
+
+function readInstalled(directory: string): string {
+  const path = join('files/object', RECORD)
+  const status = statusIn(directory, path)
+  const isPlausible = status?.isFile() === true && status.size <= MAX_RECORD_BYTES
+  return (isPlausible ? unlessUnreadable(() => readFileSync(join(directory, path), 'utf8')) : null) ?? ''
+}
 
 /** Runs one task at a time, so that no scan overlaps with the return of the files. */
 export class StateWatch {
@@ -115,15 +126,16 @@ export class StateWatch {
   async #scan(): Promise<void> {
     const running = this.#init.serving()
     if (running === undefined) return
+    const directory = this.#init.directoryOf(running.attempt)
     if (this.#watched?.running !== running)
       this.#watched = {
-        ...{ running, directory: this.#init.directoryOf(running.attempt), since: performance.now() },
+        ...{ running, directory, since: performance.now(), installed: readInstalled(directory) },
         ...{ roots: [], startedAt: 0, scans: 0, known: new Set(), sightings: new Map() },
         ...{ parents: [], stamp: '', notBefore: 0, dueAt: 0 }
       }
     const watched = this.#watched
     if (watched.scans % SCANS_PER_SEARCH === 0) await findRoots(watched)
-    const [{ directory, known, startedAt }, begun] = [watched, performance.now()]
+    const [{ known, startedAt }, begun] = [watched, performance.now()]
     // The stamp precedes the scan, so that a deletion during the scan causes another one.
     const stamp = stampOf(directory, watched.parents)
     const pids = watched.roots.flatMap(familyOf)
@@ -132,7 +144,7 @@ export class StateWatch {
     for (const { path, status } of deleted.values())
       if (known.has(path) || (status.birthtimeMs > 0 && status.birthtimeMs < startedAt)) named.add(path)
     if (deleted.size > 0) await this.#load()
-    this.loss?.review(running.attempt, deleted, named)
+    this.loss?.review(running.attempt, deleted, named, watched.installed)
     watched.scans += 1
     watched.known = named
     watched.sightings = sightings

@@ -248,6 +248,32 @@ describe('open files that leave their paths (SPEC D44)', () => {
     assert.equal(lacksData(result, []), true)
   })
 
+  for (const [fate, missing] of [
+    ['deleted too', ['settings.json']],
+    ['kept', ['lib', 'server.py', 'settings.json']]
+  ] as const)
+    it(`D44: shipped files are missing only if their record stays: it is ${fate}`, async () => {
+      const record = '.upstart-files.json'
+      fs.writeFileSync(at(record), JSON.stringify({ files: { 'server.py': '', 'lib/é.py': '' } }))
+      await prepare(
+        "append('events.aof'); fs.mkdirSync('lib'); for (const name of ['server.py', 'settings.json']) fs.writeFileSync(name, '1')"
+      )
+      for (const name of fs.readdirSync(at()))
+        if (name !== record || fate !== 'kept') fs.rmSync(at(name), { recursive: true })
+      assert.deepEqual(
+        (await rescue()).missing,
+        missing.map((name) => `files/object/${name}`)
+      )
+    })
+
+  for (const missing of [[], ['files']])
+    it(`D44: a class whose state is deleted lacks its directory only if it had files: ${missing.length}`, async () => {
+      if (missing.length > 0) fs.writeFileSync(at('photo'), '1')
+      await prepare("add(connect('../../state.sqlite'))")
+      fs.rmSync(join(data, 'state'), { recursive: true })
+      assert.deepEqual((await rescue()).missing, missing)
+    })
+
   it('D44: the status warns before a rescue that cannot bring everything back @long', async () => {
     await prepare("append('1.incr.aof'); fs.writeFileSync('manifest', '1')")
     for (const name of fs.readdirSync(at())) fs.rmSync(at(name))

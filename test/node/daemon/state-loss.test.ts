@@ -27,7 +27,7 @@ describe('deleted files of a state (SPEC D44)', () => {
   async function review(loss: StateLoss): Promise<void> {
     const { deleted } = await scanOpenState(at(), [process.pid])
     const paths = [...deleted.values()].map(({ path }) => path)
-    loss.review(1, deleted, new Set(paths.filter((path) => path !== 'anonymous')))
+    loss.review(1, deleted, new Set(paths.filter((path) => path !== 'anonymous')), '')
   }
   beforeEach(() => {
     data = fs.mkdtempSync(join(tmpdir(), 'loss-'))
