@@ -255,6 +255,7 @@ function loggedUpgrade(peer: Peer, entry: Entry, usage: Usage): LoggedUpgrade {
     servers: listServers(peer, entry),
     migrates: manifest.classes.filter(({ transform }) => transform !== null).map(({ to }) => objectOf(to)),
     ...(isPending && { schedules: schedulesOf(manifest) }),
+    ...(isAvailable(peer, entry) && { available: true as const }),
     rehearsed: manifest.rehearsed ?? [],
     evidence: version < log.head.version ? usage.of(objects, version) : null,
     classes: manifest.classes.map(({ to, interface: { calls } }) => ({
@@ -264,6 +265,11 @@ function loggedUpgrade(peer: Peer, entry: Entry, usage: Usage): LoggedUpgrade {
       ...(peer.removed.has(objectOf(to)) && { removed: true as const })
     }))
   }
+}
+
+function isAvailable({ pieces, neighbours }: Peer, { manifest: { bundle } }: Entry): boolean {
+  const [held, all] = pieces.pieceCounts(bundle.sha256)
+  return (all > 0 && held === all) || [...neighbours.all()].some((one) => pieces.isSeeder(one, bundle.sha256))
 }
 
 function listServers({ log }: Peer, { version, manifest }: Entry): NonNullable<LoggedUpgrade['servers']> {

@@ -255,6 +255,8 @@ export interface LoggedUpgrade {
   schedules?: Record<string, Schedule>
   /** Whether the version is a release from a service file. For a first version, it is set only if the peer has its bundle. */
   fromServiceFile?: true
+  /** Whether the peer or one of its neighbours has the whole bundle. Releases up to 0.4.0 omit this field. */
+  available?: true
   /** The rehearsal results by object. It is empty if none were recorded. */
   rehearsed: NonNullable<Manifest['rehearsed']>
   /** What still uses this version or an older one. It is null for the newest version, which cannot be retired. */

@@ -10,7 +10,6 @@ import { readFetchedVersion } from '../earlier-releases.ts'
 import { hostOf, onItsHost, placeOn, removePeer, seeOutput, signRoster } from '../peer-remedies.ts'
 import { findFinishDeadline, isCatchingUp, isGone, isStayingReady, nameIn, namesIn, waitOf } from '../peer-status.ts'
 import { findMembers, isFinishing, needsFinish } from '../server-rollback.ts'
-import type { PeerStatus } from '../status.ts'
 import { endOf, findNewestInUse } from '../upgrade-end.ts'
 import { leaveVersion, replaceVersion } from '../version-remedies.ts'
 import { derivedKind, type Known } from './kind-definition.ts'
@@ -57,12 +56,14 @@ function isHeld({ peer, group, kind, why, since }: Wait, { rosters, peers, at }:
   return since !== undefined && Date.parse(at) - changedAt * 1000 >= shortened(ASKING_MS)
 }
 
-/** Whether a peer of an earlier release has long been waiting for an older bundle, which later releases do without (SPEC B10). */
-function lacksOldCode({ peer, phase, reason, target, since }: Wait, { peers, at }: Known): boolean {
-  if (phase !== 'fetching' || since === undefined || !(readFetchedVersion(reason) < target)) return false
-  const isEarlier = (one: PeerStatus): boolean => one.waits === undefined
-  const isMixed = isEarlier(peers.find((one) => one.peer === peer)!) && !peers.every(isEarlier)
-  return isMixed && Date.parse(at) - since * 1000 >= shortened(FETCHING_MS)
+/** Whether a peer of an earlier release has long been waiting for a bundle that is not at hand (SPEC B10). */
+function lacksOldCode({ peer, phase, reason, since }: Wait, { peers, log, at }: Known): boolean {
+  const fetched = log[readFetchedVersion(reason) - 1]
+  if (phase !== 'fetching' || since === undefined || fetched === undefined || fetched.available) return false
+  // A peer of this release reports a lost bundle itself. A status from an earlier release does not say which bundles are at hand.
+  const isEarlier = peers.find((one) => one.peer === peer)!.waits === undefined
+  const isObserved = log.some(({ available }) => available)
+  return isEarlier && isObserved && Date.parse(at) - since * 1000 >= shortened(FETCHING_MS)
 }
 
 const isFinishOverdue = (wait: Wait, status: Known): boolean =>
@@ -234,9 +235,8 @@ export const DECISION_KINDS = {
     example: { subject: { object: 'Cart', version: 2 }, severity: 'asks', facts: { waiting: 0 }, peers: ['PEER'] }
   }),
 
-  /** A member of a cluster needs an operator, because a hook fails or does not end, or because a rollback is refused. */
-  'old-code': derivedKind({
-    title: 'a peer of an earlier release waits for code that the other peers may have deleted',
+  'old-code': derivedKind<{ missing: number }>({
+    title: 'a peer of an earlier release waits for code that the other peers have deleted',
     concern: 'held',
     find: ({ status }) =>
       waitsIn(status)
@@ -244,20 +244,27 @@ export const DECISION_KINDS = {
         .map(({ peer, object, target, reason }) => ({
           subject: { peer, object, version: target },
           severity: 'poor',
-          facts: {},
+          facts: { missing: readFetchedVersion(reason) },
           detail: reason
         })),
-    groupBy: ({ subject }) => subject.object!,
-    text: ({ subject }, { status, peers }) =>
-      `${subject.object} waits for the code of an old version on ${namesIn(status, peers)}. Releases up to 0.4.0 need that code, but later releases delete it`,
-    remedy: () => advise('repair', 'update the peers', upstart`host update`),
+    groupBy: ({ subject, facts }) => `${subject.object} ${facts.missing}`,
+    text: ({ subject, facts }, { status, peers }) =>
+      `${subject.object} cannot upgrade on ${namesIn(status, peers)}, because releases up to 0.4.0 need the bundle of version ${facts.missing}. Neither this peer nor its neighbours have that bundle`,
+    remedy: ({ subject, facts }, { status: { log } }) => {
+      const update = option('repair', null, step('update upstart-peer', upstart`host update`))
+      const send = step('send the upgrade file again', upstart`inject v${facts.missing}.upgrade`)
+      // A release from a service file leaves no upgrade file, and earlier releases could not install it.
+      const hasFiles = !log.some((one) => one.fromServiceFile && one.classes[0]!.object === subject.object)
+      return hasFiles ? [update, option('repair', 'to stay on the earlier release', send)] : [update]
+    },
     example: {
       subject: { peer: 'PEER', object: 'Cart', version: 9 },
       severity: 'poor',
-      facts: {},
+      facts: { missing: 2 },
       detail: 'fetches the bundle of version 2: 0 of 12 pieces'
     }
   }),
+  /** A member of a cluster needs an operator, because a hook fails or does not end, or because a rollback is refused. */
   blocked: derivedKind<{ wait: string; running: number }>({
     title: 'the upgrade of a server is blocked',
     concern: 'held',

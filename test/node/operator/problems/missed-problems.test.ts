@@ -43,9 +43,13 @@ describe('problems that are easy to miss', () => {
     for (const peer of [status.peers[0]!, second]) peer.waits = {}
     const since = Date.parse(status.at) / 1000 - 600
     change(third, { phase: 'fetching', target: 2, since, reason: 'fetches the bundle of version 2: 0 of 9 pieces' })
-    assert.deepEqual(concerns(), [])
-    change(third, { reason: 'fetches the bundle of version 1: 0 of 9 pieces' })
-    assert.match(concerns()[0]!.fix, /upstart host update/)
+    assert.deepEqual(concerns(), [], 'the status does not say which bundles are at hand')
+    status.log[1]!.available = true
+    assert.deepEqual(concerns(), [], 'the download is merely slow')
+    change(third, { reason: 'fetches the bundle of version 1: 3 of 9 pieces' })
+    assert.match(concerns()[0]!.fix, /upstart host update.*upstart inject v1\.upgrade/)
+    status.log[1]!.fromServiceFile = true
+    assert.doesNotMatch(concerns()[0]!.fix, /inject/)
   })
 
   it('the fix for a crash names the command that shows all output', () => {
