@@ -26,8 +26,16 @@ const STATE = '/var/lib/upstart-patch'
 const LEAD_MS = 60_000
 const LIBRARY = '/usr/lib/libstart.so.1'
 
-/** Builds a version of a package into a repository. @param contents a command that fills the directory `package` */
-const publish = (repository: string, name: string, version: number, contents = ':'): string[] => [
+/**
+ * Builds a version of a package into a repository.
+ * @param contents a command that fills the directory `package`. dpkg forgets a package that has no file of its own.
+ */
+const publish = (
+  repository: string,
+  name: string,
+  version: number,
+  contents = `touch package/usr/lib/${name}`
+): string[] => [
   `rm -rf package; mkdir -p package/DEBIAN package/usr/lib ${repository}; ${contents}`,
   `printf 'Package: ${name}\\nVersion: ${version}\\nArchitecture: all\\nMaintainer: none\\nDescription: none\\n' >package/DEBIAN/control`,
   `dpkg-deb --build package ${repository}/${name}_${version}.deb`,
