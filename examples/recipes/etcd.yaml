@@ -14,8 +14,9 @@ hooks:
   beforeStop: |
     refuse() { echo "$*"; exit 1; }
     file=/etc/default/etcd
-    settings=$(systemctl show --value --property Environment --property ExecStart '<unit>' | tr ' ' '\n'; [ ! -e $file ] || grep -v '^ *#' $file; [ $? -lt 2 ]) ||
-      refuse "the account $(id -un) must be able to read $file"
+    [ ! -e $file ] || [ -r $file ] || refuse "the account $(id -un) must be able to read $file"
+    unit=$(systemctl show --value --property Environment --property ExecStart '<unit>') || exit 1
+    settings=$(echo "$unit" | tr ' ' '\n'; grep -sv '^ *#' $file)
     next() { echo "$settings" | tr -d "\"'" | sed -n "s/^ *$1=//p" | tail -n 1; }
     case $(next ETCD_FORCE_NEW_CLUSTER) in 1 | [tT]*) refuse "a restart would split the cluster; remove ETCD_FORCE_NEW_CLUSTER from $file" ;; esac
     # An option or a configuration file takes the place of the variables.

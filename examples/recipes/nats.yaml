@@ -20,7 +20,7 @@ hooks:
     - -c
     - |
       refuse() { echo "$*"; exit 1; }
-      process=/proc/$(systemctl show --value --property MainPID '<unit>')
+      process=/proc/$(systemctl show --value --property MainPID '<unit>') || exit 1
       # The server tests its configuration with its own arguments, and with the variables that the file may use.
       mapfile -d '' command <$process/cmdline || exit 1
       said=$([ ! -O $process ] || { mapfile -d '' variables <$process/environ && export "${variables[@]}" && cd $process/cwd; }; "${command[@]}" -t 2>&1) ||

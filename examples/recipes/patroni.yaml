@@ -88,7 +88,8 @@ hooks:
       def run(*words):
           result = subprocess.run(words, capture_output=True, text=True)
           if result.returncode != 0:
-              sys.exit(result.stderr)
+              # The first message of PostgreSQL has the cause.
+              sys.exit(result.stderr.split(':  ')[1].splitlines()[0] if ':  ' in result.stderr else result.stderr)
           return result.stdout.strip()
       def streaming(url):
           return {one['application_name'] for one in get(url).get('replication', []) if one['state'] == 'streaming'}

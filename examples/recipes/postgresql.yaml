@@ -18,9 +18,9 @@ hooks:
     refuse() { echo "PostgreSQL would not start again: $*"; exit 1; }
     home=/usr/lib/postgresql/<release>
     next() { $home/bin/postgres -D /etc/postgresql/<release>/<cluster> -C "$1"; }
-    data=$(next data_directory) || exit 1
+    data=$(next data_directory 2>/dev/null) || refuse "$(next data_directory 2>&1 | sed 's/^[^/]*:  //; q')"
     cd "$data" && [ -f PG_VERSION ] || refuse "$data is not a data directory"
-    rule=$($home/bin/psql -p 5432 -XAtc "select 'line ' || line_number || ': ' || error from pg_hba_file_rules where error is not null limit 1") || exit 1
+    rule=$($home/bin/psql -p 5432 -XAtc "select 'line ' || line_number || ': ' || error from pg_hba_file_rules where type is null limit 1") || exit 1
     [ -z "$rule" ] || refuse "pg_hba.conf, $rule"
     for library in $(next shared_preload_libraries | tr ',"' '  '); do
       case $library in */*) places=$library ;; *) places=$(next dynamic_library_path | sed "s|:|/$library |g; s|\$|/$library|") ;; esac

@@ -15,6 +15,8 @@ import { POSTGRES_PACKAGES, REDIS_PACKAGES } from './unit-image.ts'
 import { POSTGRES_UNIT, startNats, startPostgres, startRedis, waitFor } from './unit-servers.ts'
 import { Checks } from './verdict.ts'
 
+const NOT_YET = 75
+
 const SERVERS = [
   { unit: 'redis-server.service', account: 'redis', packages: REDIS_PACKAGES, start: startRedis },
   { unit: POSTGRES_UNIT, account: 'postgres', packages: POSTGRES_PACKAGES, start: startPostgres },
@@ -64,6 +66,10 @@ export class RecipeRun {
     const roles = await Promise.all(machines.map((one) => runHook('leader', one)))
     note(roles.toSorted().join() === '0,1,1', `all members are ready, and "leader" exits with ${roles}`)
     if (hooks.check !== undefined) note((await runHook('check', last)) === 0, '"check" succeeds')
+    for (const machine of machines)
+      await waitFor(`the consent of ${name}`, async () => (await runHook('beforeStop', machine)) !== NOT_YET)
+    const consents = await Promise.all(machines.map((one) => runHook('beforeStop', one)))
+    note(consents.join() === '0,0,0', `with Debian's configuration, "beforeStop" exits with ${consents}`)
 
     for (const machine of machines) await machine.run(`systemctl stop ${unit}`)
     const [ready, leader] = [await runHook('ready', last), await runHook('leader', last)]

@@ -68,6 +68,40 @@ export const POSTGRES: Client = {
   readKeys: async (host) => keysIn(await askPostgres(host, 'select key from keys'))
 }
 
+function askEtcd(host: string, operation: string, fields: Record<string, string>): Promise<string> {
+  const body = JSON.stringify(Object.fromEntries(Object.entries(fields).map(([name, one]) => [name, btoa(one)])))
+  const request = `POST /v3/kv/${operation} HTTP/1.0\r\nContent-Length: ${body.length}\r\n\r\n${body}`
+  return exchange(host, 2379, request, (text) => /(\}|"count":"\d+")\}\s*$/.test(text))
+}
+
+export const ETCD: Client = {
+  port: 2379,
+  greeting: Buffer.from('GET /version HTTP/1.1\r\nHost: etcd\r\n\r\n'),
+  write: async (host, key) => void expect(await askEtcd(host, 'put', { key, value: '1' }), '"revision"'),
+  readKeys: async (host) => {
+    const text = await askEtcd(host, 'range', { key: 'key-', range_end: 'key.' })
+    return [...text.matchAll(/"key":"([^"]+)"/g)].map(([, key]) => atob(key!))
+  }
+}
+
+/** Tries one member after another, as a driver with a list of hosts does, and begins with the member that has last taken a write. */
+export function withFailover(client: Client, hosts: readonly string[]): Client {
+  let last = hosts[0]!
+  async function write(_: string, key: string): Promise<void> {
+    const errors: unknown[] = []
+    for (const host of new Set([last, ...hosts]))
+      try {
+        await client.write(host, key)
+        last = host
+        return
+      } catch (error) {
+        errors.push(error)
+      }
+    throw new AggregateError(errors, 'no member has taken the write')
+  }
+  return { ...client, write, readKeys: () => client.readKeys(last) }
+}
+
 export function askNats(host: string, subject: string, body: string): Promise<string> {
   const inbox = `inbox.${Math.random().toString(36).slice(2)}`
   const request = `CONNECT {"verbose":false,"headers":true,"no_responders":true}\r\nSUB ${inbox} 1\r\nPUB ${subject} ${inbox} ${body.length}\r\n${body}\r\n`
@@ -151,7 +185,11 @@ export interface ClusterReport {
   stopped: string[]
   /** The largest number of members whose latest writes had failed at the same time. */
   mostRefusing: number
+  /** The longest time between two acknowledged writes, in milliseconds. */
+  longestPauseMs: number
 }
+
+const NO_WRITES = { acknowledged: 0, failed: 0, mostRefusing: 0, longestPauseMs: 0 }
 
 /** Writes to a cluster, and records when each member's port refuses connections. */
 export class ClusterWatch {
@@ -162,7 +200,8 @@ export class ClusterWatch {
   readonly #over = new AbortController()
   readonly #loops: Promise<void>[]
   #outages: Outage[] = []
-  #writes = { acknowledged: 0, failed: 0, mostRefusing: 0 }
+  #writes = { ...NO_WRITES }
+  #acknowledgedAt = performance.now()
   static #count = 0
 
   /** @param writable the hosts that get writes */
@@ -175,7 +214,7 @@ export class ClusterWatch {
   takeReport(): ClusterReport {
     const [outages, writes] = [this.#outages, this.#writes]
     this.#outages = outages.filter(({ to }) => to === Number.POSITIVE_INFINITY)
-    this.#writes = { acknowledged: 0, failed: 0, mostRefusing: 0 }
+    this.#writes = { ...NO_WRITES }
     const downAt = (time: number): number => outages.filter(({ from, to }) => from <= time && time < to).length
     const mostDown = Math.max(0, ...outages.map(({ from }) => downAt(from)))
     return {
@@ -208,6 +247,9 @@ export class ClusterWatch {
         this.#refusing.delete(host)
         this.#written.push(key)
         this.#writes.acknowledged += 1
+        const now = performance.now()
+        this.#writes.longestPauseMs = Math.max(this.#writes.longestPauseMs, Math.round(now - this.#acknowledgedAt))
+        this.#acknowledgedAt = now
       } catch {
         this.#writes.failed += 1
         this.#writes.mostRefusing = Math.max(this.#writes.mostRefusing, this.#refusing.add(host).size)

@@ -95,6 +95,11 @@ describe('the shipped recipes refuse a fatal stop', function () {
     it('a wrong rule for clients', () =>
       bench().assertRefusesWith(`${settings}/pg_hba.conf`, 'local all all trsut', /pg_hba\.conf, line \d+: .*trsut/))
 
+    it('but not a rule that merely cannot match', () => {
+      bench().run(`echo 'hostssl all all 192.0.2.0/24 trust' >>${settings}/pg_hba.conf`)
+      bench().assertAgrees()
+    })
+
     it('a standby with lower limits than its primary', () => {
       bench().run(`${bin}/pg_ctl -D data stop`, 'touch data/standby.signal', start)
       bench().assertRefusesWith(`${settings}/postgresql.conf`, 'max_connections = 50', /is 50, but its primary has 100/)
