@@ -20,7 +20,7 @@ import { downloadPackages } from './packaged-services.ts'
 import { makeArmTree, makePatchImage } from './patch-image.ts'
 import { makeContainerImage } from './podman.ts'
 import { BARE_PLACES, type Order, PLACES, type Place } from './site.ts'
-import { makeClusterImage, makeUnitImage } from './unit-image.ts'
+import { makeClusterImage, makePatroniImage, makeUnitImage } from './unit-image.ts'
 
 const USAGE = `scripts/hosts: runs the manual's commands on Debian hosts with systemd, which it creates on this machine
 
@@ -36,6 +36,8 @@ const USAGE = `scripts/hosts: runs the manual's commands on Debian hosts with sy
       zookeeper    Do the same with ZooKeeper.
       locked       Upgrade Galera, and lock the account of its hook. The cluster must keep its quorum under maintain,
                    restart, undo and a corrected version.
+      patroni      Under load, take over, upgrade and patch PostgreSQL under Patroni, with etcd on the same hosts.
+                   Each leader may hand over only once.
       systemd      Try small units and packages on one host: exits, hardening, drop-ins, dpkg's lock, pins and more.
       hosts        Install the hosts manually, as docs/tasks/installing.md describes. One host reboots during an upgrade.
       incidents    Run three hosts through a late IP address, a full log disk, a stolen key, a replaced disk,
@@ -73,6 +75,7 @@ const TOOLS_FOR: Readonly<Record<Place, Readonly<Record<string, string>>>> = {
   galera: WITH_SSH,
   zookeeper: WITH_SSH,
   locked: WITH_SSH,
+  patroni: WITH_SSH,
   guide: WITH_SSH,
   incidents: { 'systemd-nspawn': 'systemd-container' },
   packages: { 'systemd-nspawn': 'systemd-container' },
@@ -165,6 +168,7 @@ const say = (line: string): void => void process.stdout.write(`${line}\n`)
 async function addServers(on: Place, debian: Image, say: (line: string) => void): Promise<Image> {
   if (['guide', 'patches', 'timers', 'virtual', 'migration'].includes(on)) return await makePatchImage(debian, say)
   if (['galera', 'zookeeper', 'locked'].includes(on)) return await makeClusterImage(debian, say)
+  if (on === 'patroni') return await makePatroniImage(debian, say)
   return ['units', 'recipes'].includes(on) ? await makeUnitImage(debian, say) : debian
 }
 

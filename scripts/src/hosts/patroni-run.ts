@@ -1,5 +1,5 @@
 /**
- * `scripts/hosts --on patroni`: PostgreSQL under Patroni, with etcd on the same hosts, is taken over, upgraded and patched with
+ * `scripts/hosts --on patroni`: PostgreSQL under Patroni, with etcd on the same hosts, is taken over, patched and upgraded with
  * unedited recipes. The two leaders are on different hosts. Each leadership may move once, and no acknowledged write may be lost.
  */
 import { readFile, writeFile } from 'node:fs/promises'
@@ -72,6 +72,7 @@ export class PatroniRun {
     this.#watches = SERVERS.map(({ client }) => new ClusterWatch(withFailover(client, HOSTS), HOSTS))
     await this.#tryHooks()
     await this.#takeOver()
+    await this.#measure('host patch', [1, 1], 'libssl3', ['upstart host patch'])
     await this.#measure('The upgrade of PostgreSQL', [1, 0], 'postgresql-15', [
       'upstart init db --running --latest',
       'upstart deploy db'
@@ -80,7 +81,6 @@ export class PatroniRun {
       'upstart init store --running --latest',
       'upstart deploy store'
     ])
-    await this.#measure('host patch', [1, 1], 'libssl3', ['upstart host patch'])
     await hosts.type('The fleet is healthy', [prints('upstart status', 'nothing needs you')])
     for (const [at, { name }] of SERVERS.entries()) {
       const { acknowledged, lost } = await this.#watches[at]!.finish()

@@ -20,6 +20,7 @@ import { shell } from './machine.ts'
 import { MaintenanceRun } from './maintenance-run.ts'
 import { PackageRun } from './package-run.ts'
 import { PatchRun } from './patch-run.ts'
+import { PatroniRun } from './patroni-run.ts'
 import { Pods } from './pods.ts'
 import { ProductionRun } from './production-run.ts'
 import { RecipeRun } from './recipe-run.ts'
@@ -151,6 +152,7 @@ function runOf({ on }: Order): { run(): Promise<boolean>; logs(): Promise<string
   if (on === 'units') return new UnitRun(directory, order, say)
   if (on === 'recipes') return new RecipeRun(directory, order, say)
   if (on === 'galera' || on === 'zookeeper' || on === 'locked') return new ClusterRun(directory, order, say)
+  if (on === 'patroni') return new PatroniRun(directory, order, say)
   if (on === 'incidents') return new IncidentRun(directory, order, operator, say)
   if (on === 'patches' || on === 'virtual' || on === 'migration') return new PatchRun(directory, order, say)
   if (on === 'timers') return new TimerRun(directory, order, say)
