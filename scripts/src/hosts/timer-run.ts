@@ -26,6 +26,9 @@ const STATE = '/var/lib/upstart-patch'
 const LEAD_MS = 60_000
 const LIBRARY = '/usr/lib/libstart.so.1'
 
+/** The suite is named after the directory. apt reads a changed index only if this file changes too. */
+const RELEASE = `printf 'Suite: stable-%s\\nDate: %s\\nSHA256:\\n %.64s %s Packages\\n' "$(basename $PWD)" "$(date -Ru)" "$(sha256sum Packages)" $(wc -c <Packages) >Release`
+
 /**
  * Builds a version of a package into a repository.
  * @param contents a command that fills the directory `package`. dpkg forgets a package that has no file of its own.
@@ -39,7 +42,7 @@ const publish = (
   `rm -rf package; mkdir -p package/DEBIAN package/usr/lib ${repository}; ${contents}`,
   `printf 'Package: ${name}\\nVersion: ${version}\\nArchitecture: all\\nMaintainer: none\\nDescription: none\\n' >package/DEBIAN/control`,
   `dpkg-deb --build package ${repository}/${name}_${version}.deb`,
-  `(cd ${repository}; ${INDEX}; printf 'Suite: stable-%s\\n' "$(basename ${repository})" >Release)`
+  `(cd ${repository}; ${INDEX}; ${RELEASE})`
 ]
 
 /** Redis loads this library, and its unit does not start while the library is broken. */
