@@ -132,7 +132,9 @@ function send(subscriber: Subscriber, text: string): void {
 const event = (name: string, value: unknown): string => `event: ${name}\ndata: ${JSON.stringify(value)}\n\n`
 
 /** Returns a key that changes whenever the history changes. */
-const historyKeyOf = ({ log, statements, roots, history: chronicle }: Peer): string =>
-  [log.head.hash, log.fork.length, statements.digest, roots.trust.root.hash, chronicle.upgrades.at(-1)?.endedAt].join(
+function historyKeyOf({ log, statements, acceptances, directives, roots, history }: Peer): string {
+  const commands = [statements.digest, acceptances.length, acceptances.at(-1)?.hash, directives.length]
+  return [log.head.hash, log.fork.length, ...commands, roots.trust.root.hash, history.upgrades.at(-1)?.endedAt].join(
     ' '
   )
+}

@@ -1,17 +1,19 @@
 /** Shows the history, newest first: signed upgrades, operator commands, trust roots, this peer's upgrades, and problems. */
 import { useState } from 'preact/hooks'
 import { formatDuration } from '../../../src/schedule/duration.ts'
-import { describeStatement } from '../../../src/statements/describe.ts'
-import type { FleetEvent, History, HistoryItem } from '../../operator/history.ts'
+import { describeDirective, describeStatement } from '../../../src/statements/describe.ts'
+import type { FleetEvent, History } from '../../operator/history.ts'
 import { Ago, Card, sentence, Version } from './parts.tsx'
 import { mergeHistory, shortHash } from './status-summary.ts'
 
 const PAGE = 6
 
+type Item = ReturnType<typeof mergeHistory>[number]
+
 export function HistoryList({ history, now }: { history: History | null; now: number }) {
-  const { items = [], events = [] } = history ?? {}
+  const { items = [] } = history ?? {}
   const [most, setMost] = useState(PAGE)
-  const newest = mergeHistory({ items, events })
+  const newest = history === null ? [] : mergeHistory(history)
   const versions = new Map(items.flatMap((item) => (item.kind === 'entry' ? [[item.hash, item.version] as const] : [])))
   return (
     <Card id="history" title="History" note="as seen by this peer">
@@ -38,13 +40,13 @@ export function HistoryList({ history, now }: { history: History | null; now: nu
   )
 }
 
-const keyOf = (item: HistoryItem | FleetEvent): string =>
+const keyOf = (item: Item): string =>
   'event' in item ? `${item.id} ${item.event} ${item.at}` : 'hash' in item ? item.hash : `${item.object}${item.endedAt}`
 
 const toneOf = ({ event, severity }: FleetEvent): string =>
   event === 'crashed' || (severity === 'bad' && event !== 'ended') ? 'wrong' : ''
 
-function itemText(item: HistoryItem, versions: ReadonlyMap<string, number>) {
+function itemText(item: Exclude<Item, FleetEvent>, versions: ReadonlyMap<string, number>) {
   switch (item.kind) {
     case 'entry':
       return (
@@ -57,6 +59,10 @@ function itemText(item: HistoryItem, versions: ReadonlyMap<string, number>) {
       )
     case 'statement':
       return `${describeStatement(item.statement, (hash) => versions.get(hash), item.finishes)}${item.statement.note === '' ? '' : ` (${item.statement.note})`}`
+    case 'acceptance':
+      return `Findings of version ${versions.get(item.entry) ?? shortHash(item.entry)} are accepted: ${item.ids.join(', ')}`
+    case 'directive':
+      return <b>{sentence(describeDirective(item.directive))}</b>
     case 'root':
       return `Root ${item.version} is now active`
     case 'upgrade': {

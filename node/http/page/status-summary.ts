@@ -5,7 +5,7 @@
 
 import { formatCount } from '../../../src/format.ts'
 import type { Remedy } from '../../../src/remedy.ts'
-import type { FleetEvent, History, HistoryItem } from '../../operator/history.ts'
+import type { History } from '../../operator/history.ts'
 import { isGone } from '../../operator/peer-status.ts'
 import { remediesOf } from '../../operator/remedies.ts'
 import { Activities, type Activity } from '../../operator/rollout-activity.ts'
@@ -83,5 +83,9 @@ const byName = (a: Row, b: Row): number =>
   (a.peer.name ?? '').localeCompare(b.peer.name ?? '', 'en', { numeric: true }) || (a.key < b.key ? -1 : 1)
 
 /** Puts the problems between the upgrades and the commands, newest first. Items whose time is unknown are the oldest. */
-export const mergeHistory = ({ items, events = [] }: Pick<History, 'items' | 'events'>): (HistoryItem | FleetEvent)[] =>
-  [...items, ...events].sort((a, b) => (a.at ?? '').localeCompare(b.at ?? '')).reverse()
+export function mergeHistory(history: Omit<History, 'peer'>) {
+  const { items, acceptances = [], directives = [], events = [] } = history
+  return [...items, ...acceptances, ...directives, ...events]
+    .sort((a, b) => (a.at ?? '').localeCompare(b.at ?? ''))
+    .reverse()
+}

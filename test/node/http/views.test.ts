@@ -110,6 +110,8 @@ describe('how the dashboard presents a status', () => {
     const at = (...times: (string | null)[]) => times.map((time) => ({ at: time })) as never[]
     const merged = mergeHistory({ items: at(null, '10:00', '12:00'), events: at('11:00', '13:00') })
     assert.deepEqual(merged, at('13:00', '12:00', '11:00', '10:00', null))
+    const commands = mergeHistory({ items: at('10:00'), acceptances: at('11:00'), directives: at('12:00') })
+    assert.deepEqual(commands, at('12:00', '11:00', '10:00'))
   })
 
   it('no version has the colour of a warning', () => {
