@@ -8,6 +8,7 @@ import { type FleetHost, peerOfHost } from '../../fleet/context-file.ts'
 import { listenersOf } from '../../fleet/host-settings.ts'
 import type { HostState } from '../../fleet/remote-host.ts'
 import type { Status } from '../../operator/status.ts'
+import { findRemovedName } from '../../operator/upgrade-end.ts'
 import { type Answer, withNotes } from '../command-output.ts'
 import { type HostSetup, remoteOf } from './host-setup.ts'
 import { restartPeer, visitInOrder } from './host-turns.ts'
@@ -84,9 +85,13 @@ export async function awaitListeners(setup: HostSetup, host: FleetHost): Promise
   setup.notes.push(...judgeListeners(host.name, status, wanted))
 }
 
+/** A peer keeps the listener of a removed service closed, and reports nothing about it. */
+export const isOfRemoved = (status: Status, listener: string): boolean =>
+  findRemovedName(status, [pinnedOf(listener)!.class]) !== undefined
+
 /** Returns an obstacle unless the peer that has sent the status reports all of these listeners. */
-export function findUnopened(host: string, { peers }: Status, wanted: readonly string[]): string | undefined {
-  const { listeners, reportsAll } = peers.find(({ self }) => self)!
+export function findUnopened(host: string, status: Status, wanted: readonly string[]): string | undefined {
+  const { listeners, reportsAll } = status.peers.find(({ self }) => self)!
   // Earlier releases do not report their listeners.
   if (listeners === undefined || reportsAll !== true) return undefined
   const isReported = (text: string): boolean => {
@@ -95,7 +100,9 @@ export function findUnopened(host: string, { peers }: Status, wanted: readonly s
       (one) => one.class === name && one.version === (version ?? one.version) && one.address === addressOf(text)
     )
   }
-  return wanted.every(isReported) ? undefined : `${host} has not opened its listeners yet`
+  return wanted.every((text) => isReported(text) || isOfRemoved(status, text))
+    ? undefined
+    : `${host} has not opened its listeners yet`
 }
 
 /**
@@ -106,10 +113,14 @@ export function findUnopened(host: string, { peers }: Status, wanted: readonly s
 export function judgeListeners(host: string, status: Status | string, wanted: readonly string[]): string[] {
   if (typeof status === 'string')
     throw new Refusal('HostFailed', status, { fix: advise('inspect', 'find the cause', upstart`explain ${host}`) })
-  return (status.problems ?? [])
+  const closed = wanted
+    .filter((text) => isOfRemoved(status, text))
+    .map((text) => `${host}: the listener ${text} stays closed, because its service has been removed`)
+  const faulty = (status.problems ?? [])
     .filter(({ value }) => wanted.includes(value))
     .map(({ value, grade, cause, fix }) => {
       if (grade === 'bad') throw new Refusal('HostFailed', `${host}: the listener ${value}: ${cause}`, { fix })
       return `${host}: the listener ${value}: ${cause}`
     })
+  return [...closed, ...faulty]
 }

@@ -21,7 +21,7 @@ import type { Status } from '../../operator/status.ts'
 import { probePort } from '../../os/listening-ports.ts'
 import { ownDirectory } from '../../store/data-directory.ts'
 import { admit } from '../members/membership.ts'
-import { findUnopened, judgeListeners } from './host-set.ts'
+import { findUnopened, isOfRemoved, judgeListeners } from './host-set.ts'
 import type { Steps } from './steps.ts'
 
 const WAIT_MS = 120_000
@@ -188,7 +188,8 @@ export class PracticeFleet {
     this.notes.push(...judgeListeners(name, obstacle ?? (status as Status), wanted))
     const closed = ((status as Status).problems ?? []).map(({ value }) => value)
     return wanted.flatMap((text) => {
-      const url = closed.includes(text) ? undefined : urlOf(pinnedOf(text)!.place)
+      const url =
+        closed.includes(text) || isOfRemoved(status as Status, text) ? undefined : urlOf(pinnedOf(text)!.place)
       return url === undefined ? [] : [{ host: name, service: text.split('=')[0]!, url }]
     })
   }

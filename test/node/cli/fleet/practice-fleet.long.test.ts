@@ -109,4 +109,11 @@ describe('a practice fleet', function () {
     assert.equal((await upstart('fleet new --local')).peers.length, 2)
     assert.equal(await readText(url), 'desk')
   })
+
+  it('says that the listener of a removed service stays closed, instead of waiting for it', async () => {
+    await upstart('remove Desk --force')
+    const { listeners, notes } = await upstart(`host add practice-1 --set proxy+=Desk=0.0.0.0:${await freePorts()}`)
+    assert.deepEqual(listeners, [])
+    assert.match(notes.join(), /stays closed, because its service has been removed/)
+  })
 })
