@@ -138,7 +138,7 @@ export function describeCorrection({ fleet, object }: ReleaseHistory, { good, fa
     `this release corrects ${corrected}${rollback}`,
     ...(reached.length === 0
       ? []
-      : [`any faulty migration has already run, and is not reversed, where it is installed: ${reached.join('; ')}`]),
+      : [`these peers go forward on their current data, without reversing any migration: ${reached.join('; ')}`]),
     ...(unknown.length === 0
       ? []
       : [`${formatSome(unknown.map(nameOf).sort())} cannot be reached, and may have installed a faulty version`])

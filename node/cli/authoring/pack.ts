@@ -70,7 +70,7 @@ async function checkBeforePacking(
         option(
           'repair',
           'if the behaviour changes on purpose',
-          step('remove "spec" from upgrade.ts, or update its models')
+          step('list the method under "changes" in upgrade.ts, and either remove "spec" there or update its models')
         ),
         option('force', 'to pack the upgrade anyway', step('pass --no-check'))
       ]

@@ -185,8 +185,6 @@ class Deployment {
   readonly #report: DeployReport
   readonly #delivery: Delivery
   readonly #fork: ReturnType<typeof splitFork>
-  /** A temporary directory. */
-  readonly #work: string
   /** In a dry run, the temporary directory that receives every file. */
   readonly #scratch: string | undefined
   readonly #draft: string
@@ -212,7 +210,6 @@ class Deployment {
       trust: fleet.trust,
       report: this.#report
     })
-    this.#work = work
     this.#scratch = steps.options.dryRun === true ? work : undefined
     this.#draft = `${upgradePath(this.#scratch ?? sources.service, sources.version)}.draft`
     this.#fork = chooseBranch(sources, fleet)
@@ -341,7 +338,8 @@ class Deployment {
     const parent = await provideParents({
       chain,
       service,
-      entryDirectory: this.#work,
+      // The remedy of a failed check names these files, so they have to outlast the command.
+      entryDirectory: this.#scratch ?? service,
       firstRevised: Math.min(heads.find(isReplaced)?.version ?? version, definition.again ?? version),
       changed: definition.classes.flatMap(({ from }) => from ?? []),
       removed: listRemoved(this.#status),

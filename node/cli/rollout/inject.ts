@@ -148,10 +148,15 @@ async function injectDocument(connect: Connect, path: string, options: InjectOpt
     ofFile(path, () => checkDocument(trust, kind, bytes))
     const status = await connection.status().catch(toRefusal)
     if (kind !== 'statement' && !(status instanceof Refusal)) checkTakes(kind, status)
+    const send = async () => {
+      const known = await connection.signed().catch(toRefusal)
+      const wasKnown = !(known instanceof Refusal) && known.some((one) => one.hash === hash)
+      const answer = await connection[INJECTORS[kind]](bytes)
+      return { kind, what: body.what, hash, answer, ...(wasKnown && { already: true }) }
+    }
     if (content === undefined) {
-      const answer = await connection.injectDirective(bytes)
-      const json = { kind, what: body.what, hash, answer }
-      return withNotes({ json, text: answer }, [`this release does not know the kind "${body.what}"`])
+      const json = await send()
+      return withNotes({ json, text: json.answer }, [`this release does not know the kind "${body.what}"`])
     }
     const settled = status instanceof Refusal ? undefined : settledAnswer(content, predictEffect(content, status))
     if (settled !== undefined) {
@@ -166,14 +171,11 @@ async function injectDocument(connect: Connect, path: string, options: InjectOpt
       const { checkRemoval } = await import('./remove.ts')
       checkRemoval(status, content.object, options.force === true)
     }
-    const known = await connection.signed().catch(toRefusal)
-    const answer = await connection[INJECTORS[kind]](bytes)
-    const wasKnown = !(known instanceof Refusal) && known.some((one) => one.hash === hash)
-    const already = wasKnown ? { already: true } : {}
+    const json = await send()
     const finished = status instanceof Refusal ? undefined : findFinished(content, status)
     const sent = {
-      json: { kind, what: content.what, hash, answer, ...already },
-      text: `${answer}${finished === undefined ? '' : `; it finishes version ${finished.version}`}; ${kind} ${hash}`
+      json,
+      text: `${json.answer}${finished === undefined ? '' : `; it finishes version ${finished.version}`}; ${kind} ${hash}`
     }
     return withObstacles(sent, await findObstacles(connection, content, status))
   })

@@ -1,6 +1,8 @@
 /** Tests the steps after the first class on a real peer: another class, calls from the command line, and a bug fix. */
 import assert from 'node:assert/strict'
-import { readFile, rename, writeFile } from 'node:fs/promises'
+import { existsSync } from 'node:fs'
+import { readFile, rename, rm, writeFile } from 'node:fs/promises'
+import { resolve } from 'node:path'
 import { createClient } from '../../../../node/client.ts'
 import { ContextFleet } from '../context-fleet.ts'
 import { inProcess } from '../in-process.ts'
@@ -79,6 +81,18 @@ describe('a fleet with a second class', function () {
     } finally {
       await client.close()
     }
+  })
+
+  it('a violated specification is followed by a command whose files exist', async () => {
+    await fleet.upstart('init shop --running')
+    await edit('shop/v3/cart.ts', /^}/m, "  override get(): string { return 'other' }\n}")
+    const [check] = (await fleet.upstart('deploy shop --effort short', 1)).error.remedy[0].steps
+    const parents = (check.command.argv as string[]).filter((_, at, all) => all[at - 1] === '--parent')
+    assert.deepEqual(
+      parents.map((path) => existsSync(resolve(fleet.directory, path))),
+      [true, true]
+    )
+    await rm(fleet.path('shop/v3'), { recursive: true })
   })
 
   it('a bug fix reaches the existing clients, and its rollback reaches them too', async () => {

@@ -163,6 +163,26 @@ describe('upstart remove', function () {
     assert.deepEqual(core.status().directives![0]!.cannotObey.toSorted(), [core.peer.id, other].sort())
   })
 
+  it('reports a repeated directive as known, in whatever words the peer responds', async () => {
+    await writeFile(at('later.json'), signLater(1))
+    const connect = async () => {
+      const connection = await core.connect()
+      return {
+        ...connection,
+        injectDirective: (bytes: Uint8Array) => connection.injectDirective(bytes).then(() => 'fine')
+      }
+    }
+    const args = ['inject', at('later.json'), '--root', at('root.json'), '--peer', '/ip4/127.0.0.1/tcp/1', '--json']
+    const inject = async () => JSON.parse((await runUpstart(args, connect)).out).already
+    assert.deepEqual([await inject(), await inject()], [undefined, true])
+  })
+
+  it('clears the line of progress before it prints a failure', async () => {
+    const shown: string[] = []
+    const { code } = await runUpstart(['remove', 'IntSet'], core.connect, { progress: (text) => shown.push(text) })
+    assert.deepEqual([code, shown], [2, ['']])
+  })
+
   it('refuses at the limit of directives', async () => {
     for (let sequence = 1; sequence <= MAX_DIRECTIVES; sequence++) core.inject('directive', signLater(sequence))
     assert.match(await upstart('remove IntSet', 1), /Oversize.*64 directives/)
