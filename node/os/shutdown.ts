@@ -12,14 +12,18 @@ const STAYS_UP = ['initializing', 'starting', 'running', 'degraded', 'maintenanc
 
 export interface Shutdown {
   readonly state: 'scheduled' | 'begun' | 'unknown'
-  /** For a scheduled shutdown, its time in Unix milliseconds, if that is known. */
-  readonly atMs?: number
+  /** What the system has reported, such as the contents of the schedule. It tells one observation from another. */
+  readonly evidence: string
   /** A sentence that says what was observed. */
   readonly text: string
 }
 
-const BEGUN: Shutdown = { state: 'begun', text: 'this host is shutting down' }
-const unknown = (cause: string): Shutdown => ({ state: 'unknown', text: `a reboot cannot be ruled out (${cause})` })
+const BEGUN: Shutdown = { state: 'begun', evidence: '', text: 'this host is shutting down' }
+const unknown = (cause: string): Shutdown => ({
+  state: 'unknown',
+  evidence: cause,
+  text: `a reboot cannot be ruled out (${cause})`
+})
 
 /** A shutdown passes from the schedule to logind and then to systemd. They are read in that order, so that it is not missed. */
 export function findShutdown(system = LOCAL_SYSTEM): Shutdown | undefined {
@@ -43,10 +47,6 @@ function readSchedule({ root }: QueriedSystem): Shutdown | undefined {
   if (text === undefined || /^MODE=dry-/m.test(text)) return undefined
   const kind = /^MODE=(reboot|kexec)$/m.test(text) ? 'reboot' : 'shutdown'
   const at = new Date(Number(/^USEC=(\d+)$/m.exec(text)?.[1]) / 1000)
-  if (Number.isNaN(at.getTime())) return { state: 'scheduled', text: `a ${kind} is scheduled` }
-  return {
-    state: 'scheduled',
-    atMs: at.getTime(),
-    text: `a ${kind} is scheduled for ${at.toISOString().slice(0, 19)}Z`
-  }
+  const time = Number.isNaN(at.getTime()) ? '' : ` for ${at.toISOString().slice(0, 19)}Z`
+  return { state: 'scheduled', evidence: text, text: `a ${kind} is scheduled${time}` }
 }

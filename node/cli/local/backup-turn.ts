@@ -4,7 +4,7 @@
  */
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { shortened } from '../../../src/waiting-times.ts'
-import { type HostTurn, takeHostTurn } from './host-turn.ts'
+import { type HostTurn, NO_REASON, takeHostTurn } from './host-turn.ts'
 
 /** Clusters elect a new leader only after several missed heartbeats, which are typically 100 ms apart. */
 const HARMLESS_PAUSE_MS = 100
@@ -31,7 +31,7 @@ export class BackupTurn {
     const turn = await takeHostTurn({
       ...{ data: this.#data, purpose: 'backup', note: '', unlessLeader: false, isForced: false },
       waitMs: this.#patienceMs,
-      waiting: (reason) => this.#say(`waiting: ${reason}`)
+      waiting: (reason) => this.#say(`waiting: ${reason || NO_REASON}`)
     })
     if (!('outcome' in turn)) this.#turn = turn
     else {

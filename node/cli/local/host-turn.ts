@@ -29,6 +29,7 @@ export const TURN_VARIABLE = 'UPSTART_TURN'
 
 export const LOST_PERMIT = "this host has lost its group's permit, so other members may stop at the same time"
 
+export const NO_REASON = 'waits for the peer'
 const POLL_MS = 100
 /** How often the command looks for the peer's process. */
 const PROCESS_POLL_MS = 1_000
@@ -43,7 +44,7 @@ export interface TurnWish extends Omit<LocalRequest, 'id'> {
   data: string
   /** How long to wait for the turn, in milliseconds. */
   waitMs: number
-  /** Called on each poll with what the command is waiting for. */
+  /** Called on each poll with what the command is waiting for, which is empty while the peer has given no reason. */
   waiting(reason: string): void
   /** Ends the wait early. */
   signal?: AbortSignal
@@ -231,8 +232,8 @@ async function awaitTurn(request: RequestFile, wish: TurnWish, isOver: () => boo
         outcome: 'silent',
         reason: `the peer in ${data} is running, but does not respond to requests for a turn`
       }
-    const said = isSeen && reason !== '' ? reason : 'waits for the peer'
-    if (isOver() && !request.isForced) return { outcome: 'time is over', reason: said }
+    const said = isSeen ? reason : ''
+    if (isOver() && !request.isForced) return { outcome: 'time is over', reason: said || NO_REASON }
     waiting(said)
   }
 }
@@ -253,8 +254,8 @@ export async function awaitTurnEnd(
     const held = id === undefined || report?.held?.id === id ? report?.held : undefined
     const work = id === undefined ? findWork(data) : undefined
     if (work === undefined && held === undefined && (report !== undefined || !hasReportFile(data))) return undefined
-    const reason = work === undefined ? held?.reason || 'waits for the peer' : `waits for the ${work.purpose}`
-    if (performance.now() >= deadline || signal?.aborted === true) return { reason }
+    const reason = work === undefined ? (held?.reason ?? '') : `waits for the ${work.purpose}`
+    if (performance.now() >= deadline || signal?.aborted === true) return { reason: reason || NO_REASON }
     const crashing = work === undefined ? report?.crashing : undefined
     if (crashing && seen && crashing.crashes > seen.crashes && performance.now() - seen.since >= shortened(CRASHING_MS))
       return { reason: `${crashing.object} has crashed ${crashing.crashes} times in a row`, crashing: crashing.object }

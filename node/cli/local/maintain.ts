@@ -74,7 +74,7 @@ export async function maintain(
   checkPeerExists(data)
   let said = ''
   const waiting = (reason: string): void => {
-    if (reason !== said && reason !== 'waits for the peer') printMessage(terminal, `waiting: ${reason}`)
+    if (reason !== said && reason !== '') printMessage(terminal, `waiting: ${reason}`)
     said = reason
   }
   const waits = { data, waitMs: options.for, waiting }
@@ -212,7 +212,7 @@ async function work(turn: HostTurn, words: readonly string[], waits: Waits, opti
   const { code, hasFailed, unfinished } = await runCommand(words, turn, waits, options)
   const shutdown = look()
   // A reboot that somebody else has scheduled may be days away, and would block the group until then.
-  const isDue = shutdown !== undefined && (shutdown.state === 'begun' || shutdown.text !== earlier?.text)
+  const isDue = shutdown !== undefined && (shutdown.state === 'begun' || shutdown.evidence !== earlier?.evidence)
   if (isDue) turn.setPurpose('reboot')
   else if (options.reboot === true && hasFailed && !isOuterReboot) turn.setPurpose('maintenance')
   const facts = { ran: true, exitCode: code, basis: turn.basis }

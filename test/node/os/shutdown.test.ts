@@ -24,7 +24,7 @@ describe('finding a shutdown (SPEC X24)', () => {
     }
     for (const [content, text] of Object.entries(schedules)) {
       writeFileSync(file, content)
-      assert.equal(find()?.text, text)
+      assert.deepEqual([find()?.text, find()?.evidence], [text, text && content])
     }
     assert.equal(find('stopping')?.state, 'begun')
     rmSync(file)
