@@ -63,7 +63,8 @@ function remedyForFailure(problem: Problem<z.infer<typeof failedSchema>>, status
       'to do without the update',
       step('revert it', revert, ITS_HOST),
       step('skip it on every host', hold),
-      patchAgain(problem, status, 'confirm the repair')
+      // The status leaves out an option that repeats the command of another one.
+      step('patch the host again, which confirms the repair')
     )
   ]
 }

@@ -8,6 +8,7 @@ import { assess } from '../../../node/operator/problems/assessment.ts'
 import { describePatches } from '../../../node/operator/service-summary.ts'
 import { ownProcess, PatchFiles, type PatchRecord } from '../../../node/patching/patch-files.ts'
 import { patchReportSchema } from '../../../src/overlay/protocol/annex-reports.ts'
+import { formatRemedy, usualOptions } from '../../../src/remedy.ts'
 import { assertRunnable } from '../cli/command-parser.ts'
 import { FakeFleet } from '../cli/fake-fleet.ts'
 
@@ -110,7 +111,8 @@ describe('the result of a patch', () => {
     const [problem, ...others] = listProblems(false)
     assert.deepEqual(others, [])
     assert.match(problem!.text, /could not install tzdata$/)
-    assert.match(problem!.fix, /upstart host patch db-1.*--allow-downgrades tzdata=5.*apt-mark hold tzdata/)
+    const shown = formatRemedy(usualOptions(problem!.remedy!))
+    assert.match(shown, /upstart host patch db-1.*--allow-downgrades tzdata=5.*apt-mark hold tzdata/)
     assertRunnable(problem!.remedy!)
   })
 
