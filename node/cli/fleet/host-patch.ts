@@ -261,7 +261,9 @@ class HostRun {
     const isComplete = stage === 'done' || stage === 'rebooting'
     const state = isComplete ? 'not ready' : stage === undefined ? 'not patched' : 'partly patched'
     Object.assign(this.patch, { state, installed, restarted, rebooted: stage === 'rebooting' })
-    if (!isComplete) throw this.#refuse(hasBooted ? `it went down while it was ${stage ?? 'waiting'}` : `\n${log}`)
+    if (isComplete) return
+    // The step ends its log with the cause, which the output of apt would bury.
+    throw this.#refuse(hasBooted ? `it went down while it was ${stage ?? 'waiting'}` : log.split('\n').at(-1)!)
   }
 
   async awaitServices(): Promise<void> {

@@ -3,8 +3,8 @@ import { join } from 'node:path'
 import { build } from 'esbuild'
 import type { Status } from '../../../node/operator/status.ts'
 
-const TOP = `import { Headline, OtherConcerns, Pauses } from './headline.tsx'
-export default (status) => [Headline({ status }), OtherConcerns(status), Pauses(status)]`
+const TOP = `import { Headline, OtherConcerns, Patches, Pauses } from './headline.tsx'
+export default (status) => [Headline({ status }), OtherConcerns(status), Pauses(status), Patches({ status })]`
 
 /** Paragraphs are separated by semicolons, which is how the steps of a fix are written in the status. */
 function textOf(node: unknown): string {

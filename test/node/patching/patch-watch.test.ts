@@ -3,7 +3,9 @@ import assert from 'node:assert/strict'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { statusText } from '../../../node/cli/watching/status-text.ts'
 import { type PatchVerdict, PatchWatch, type Services } from '../../../node/daemon/reports/patch-reports.ts'
+import { headlineOf } from '../../../node/operator/headline.ts'
 import { assess } from '../../../node/operator/problems/assessment.ts'
 import { describePatches } from '../../../node/operator/service-summary.ts'
 import { ownProcess, PatchFiles, type PatchRecord } from '../../../node/patching/patch-files.ts'
@@ -11,6 +13,7 @@ import { patchReportSchema } from '../../../src/overlay/protocol/annex-reports.t
 import { formatRemedy, usualOptions } from '../../../src/remedy.ts'
 import { assertRunnable } from '../cli/command-parser.ts'
 import { FakeFleet } from '../cli/fake-fleet.ts'
+import { loadPageText } from '../http/page-text.ts'
 
 const [MINUTE_MS, WEEK_MS] = [60_000, 7 * 86_400_000]
 const SUNDAY = Date.parse('2030-01-06T03:00Z')
@@ -188,7 +191,7 @@ describe('the result of a patch', () => {
     assert.deepEqual([stateWith(), watch.report.run!.state, ...causes()], ['patched', 'done'])
   })
 
-  it('the status says when each host was last patched, and what the timers do', () => {
+  it('the status and the dashboard say when each host was last patched, and what the timers do', async () => {
     const { status } = new FakeFleet()
     assert.deepEqual(describePatches(status), [])
     const patchedAt = Date.parse(status.at) / 1000 - 7200
@@ -199,5 +202,9 @@ describe('the result of a patch', () => {
       'patch timer of a: every Sun 03:00 UTC within 2h, with security updates only',
       'patch timer of b: none'
     ])
+    assert.match(statusText(status), /^last patched: b not known, a 2h ago$/m)
+    const assessed = { ...status, ...assess(status, []) }
+    const page = (await loadPageText())({ ...assessed, headline: headlineOf(assessed) })
+    assert.match(page, /Last patched: b not known, a 2h ago/)
   })
 })
