@@ -23,7 +23,7 @@ export function parseTimer({ every = '', within, security, reboot, dryRun, force
   const time = parseWeekly(every)
   if (time === undefined)
     throw new Refusal('Usage', `--every ${every} is not a time of the week`, {
-      fix: "write the days and a time in UTC, such as 'Sun 03:00' or 'Mon..Fri 03:00', or only '03:00' for every day; 'never' removes the timers"
+      fix: "write the days and a time in UTC in quotes, such as 'Sun 03:00' or 'Mon..Fri 03:00', or only '03:00' for every day; 'never' removes the timers"
     })
   const withinMs = within ?? USUAL_WINDOW_MS
   if (withinMs < SHORTEST_WINDOW_MS || withinMs > MAX_PATCH_WINDOW_MS)
@@ -36,9 +36,9 @@ export function parseTimer({ every = '', within, security, reboot, dryRun, force
 export async function scheduleHosts(
   setup: HostSetup,
   hosts: readonly FleetHost[],
+  timer: PatchTimer | null,
   options: PatchOptions
 ): Promise<Answer> {
-  const timer = parseTimer(options)
   const notes: string[] = []
   if (timer !== null) {
     const states = []

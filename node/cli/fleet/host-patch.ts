@@ -18,7 +18,7 @@ import type { Answer } from '../command-output.ts'
 import { toUnreachable } from '../connection.ts'
 import { checkPatchable, findWait, type PatchOptions } from './host-patch-checks.ts'
 import { describePatch, describePlan, describeStates, type HostPatch } from './host-patch-text.ts'
-import { scheduleHosts } from './host-patch-timers.ts'
+import { parseTimer, scheduleHosts } from './host-patch-timers.ts'
 import { HostSetup } from './host-setup.ts'
 import { isDown, lostTurn, onAllHosts, takeTurn, type Visit, visitInOrder, withProgress } from './host-turns.ts'
 
@@ -36,9 +36,11 @@ export async function patchHosts(
     throw new Refusal('Usage', '--within is the window of the timers, so it needs --every', {
       fix: "add --every 'Sun 03:00', or use --for to limit each wait of this command"
     })
+  // Without quotes, the time of day would otherwise be refused as the name of a host.
+  const timer = options.every === undefined ? undefined : parseTimer(options)
   const setup = await HostSetup.create(invocation, options)
   const hosts = setup.selectHosts(names)
-  if (options.every !== undefined) return await scheduleHosts(setup, hosts, options)
+  if (timer !== undefined) return await scheduleHosts(setup, hosts, timer, options)
   const runs = hosts.map((host) => new HostRun(setup, host, options))
   // ssh may ask the user about each host's key.
   for (const run of runs) await run.examine()

@@ -168,6 +168,12 @@ export class OwnAnnex {
     this.publishChanges()
   }
 
+  /** Forgets the exits of objects whose cause has been repaired, so that those exits are not blamed on their versions. */
+  forgetRestarts(objects: readonly string[]): void {
+    for (const object of objects) this.#restarts.delete(object)
+    this.remember(RESTARTS, Object.fromEntries(this.#restarts), {})
+  }
+
   #hour(): number {
     return Math.floor(this.#init.now() / HOUR_MS)
   }

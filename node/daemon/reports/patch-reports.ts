@@ -48,6 +48,8 @@ export interface PatchVerdict {
   outcome?: 'patched' | 'not ready' | undefined
   /** The objects that were down before the patch, and are therefore not expected to return. */
   excused: string[]
+  /** The objects that have had a fault under a failed patch, since the last successful one. */
+  harmed?: string[]
   /** When the last successful patch began, in Unix milliseconds. */
   patchedAt?: number | undefined
 }
@@ -65,6 +67,8 @@ export interface PatchWatchInit {
   files: PatchFiles
   stored: PatchVerdict | undefined
   store(verdict: PatchVerdict): void
+  /** Called when a patch has succeeded, with the objects whose crashes a failed patch had caused. */
+  onRepaired(objects: readonly string[]): void
   observe(): Services
   findRebootNeed(): string | undefined
   now(): number
@@ -98,6 +102,7 @@ export class PatchWatch {
     const record = files.read('record')
     const services = observe()
     const ending = record && this.#judge(record, services)
+    if (ending?.state === 'failed') this.#noteHarm(services)
     const isFine = ending === undefined || ending.state === 'patched'
     if (isFine && services.turn !== 'working') this.#faultyBefore = services.faulty
     const [check, timer] = [files.read('check'), files.read('timer')]
@@ -154,8 +159,15 @@ export class PatchWatch {
     if (detail !== undefined) return { state: 'failed', cause: 'reboot', detail }
     if (awaitsTurn || down.some((one) => !excused.includes(one)))
       return this.#faultySince === undefined ? { state: 'working' } : notReady
-    this.#remember({ outcome: 'patched', patchedAt: record.at })
+    this.#init.onRepaired(this.#verdict.harmed ?? [])
+    this.#remember({ outcome: 'patched', patchedAt: record.at, harmed: [] })
     return { state: 'patched' }
+  }
+
+  #noteHarm({ faulty }: Services): void {
+    const { harmed = [], excused } = this.#verdict
+    const added = faulty.filter((one) => !harmed.includes(one) && !excused.includes(one))
+    if (added.length > 0) this.#remember({ harmed: [...harmed, ...added] })
   }
 
   #remember(change: Partial<PatchVerdict>): void {
@@ -257,6 +269,7 @@ export function publishPatches({ snapshot, core, now, annex, problems }: Below):
     files,
     stored: snapshot.get(PATCH_VERDICT) as PatchVerdict | undefined,
     store: (verdict) => annex.remember(PATCH_VERDICT, JSON.parse(JSON.stringify(verdict)), null),
+    onRepaired: (objects) => annex.forgetRestarts(objects),
     observe: () => observe(core),
     // A directory that cannot be read does not show that the reboot has worked.
     findRebootNeed: () => {

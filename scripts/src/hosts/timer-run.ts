@@ -184,7 +184,7 @@ export class TimerRun {
     await this.#hosts.type('See that the fleet is calm', [
       'sleep 3',
       prints('upstart status', 'last patched'),
-      ...['patch timer', 'a patch of the host has failed'].map((text) => lacks('upstart status', text))
+      ...['patch timer', 'BAD'].map((text) => lacks('upstart status', text))
     ])
   }
 

@@ -107,6 +107,14 @@ describe("a peer's own annex", () => {
     assert.equal(last()!['Cart']!.restarts, 3)
   })
 
+  it('C65: exits that have been forgotten stay forgotten after a restart of the daemon', () => {
+    die(5)
+    annex.forgetRestarts(['Cart'])
+    start()
+    die(1)
+    assert.equal(last()!['Cart']!.restarts, 1)
+  })
+
   it('restarts within a day are counted in steps, and the count survives a restart of the daemon', () => {
     die(3)
     assert.deepEqual(last(), { Cart: { version: 3, restarts: 3, reason: 'out of memory' } })

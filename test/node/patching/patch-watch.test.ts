@@ -31,6 +31,7 @@ describe('the result of a patch', () => {
   let services: Services
   let rebootNeed: string | undefined
   let now: number
+  let repaired: string[]
 
   function startPeer(): void {
     const store = (verdict: PatchVerdict): void => {
@@ -40,6 +41,7 @@ describe('the result of a patch', () => {
       files,
       stored,
       store,
+      onRepaired: (objects) => repaired.push(...objects),
       observe: () => services,
       findRebootNeed: () => rebootNeed,
       now: () => now
@@ -88,6 +90,7 @@ describe('the result of a patch', () => {
     files = new PatchFiles(root)
     stored = rebootNeed = undefined
     now = SUNDAY
+    repaired = []
     startPeer()
     assert.equal(stateWith(), undefined)
   })
@@ -146,6 +149,17 @@ describe('the result of a patch', () => {
     assert.deepEqual([stateWith(CRASHING), stateWith({ turn: 'working' }), stateWith()], ['failed', 'failed', 'failed'])
     record({ id: 'corrected' })
     assert.deepEqual([stateWith(), watch.problems], ['patched', []])
+  })
+
+  it('C65: the crashes under a failed patch are forgotten once a patch has succeeded', () => {
+    record({ stage: 'restarting', failure: 'db.service did not start again' })
+    stateWith(CRASHING)
+    startPeer()
+    record({ id: 'corrected' })
+    assert.deepEqual([stateWith({ turn: 'recovering' }), ...repaired], ['working'])
+    assert.deepEqual([stateWith(), ...repaired], ['patched', 'IntSet'])
+    record({ id: 'next' })
+    assert.deepEqual([stateWith(), ...repaired], ['patched', 'IntSet'])
   })
 
   it('C65: a service that was down before the patch is not expected to return', () => {

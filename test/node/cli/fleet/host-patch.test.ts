@@ -252,6 +252,7 @@ describe('host patch', () => {
       { every, dryRun: true }
     ])
       await assert.rejects(run(options), { code: 'Usage' })
+    await assert.rejects(run({ every: 'Sun' }, ['03:00' as Name]), /in quotes/)
     assert.deepEqual(events, [])
   })
 
