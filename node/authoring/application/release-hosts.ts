@@ -1,7 +1,7 @@
 /** Decides which peers run a service from a service file, and by which schedule they take a release (SPEC U32). */
 import { Refusal } from '../../../src/errors.ts'
 import { formatSome } from '../../../src/format.ts'
-import { advise, upstart } from '../../../src/remedy.ts'
+import { advise, option, step, upstart } from '../../../src/remedy.ts'
 import { all, defaultSchedule, lock, where } from '../../../src/schedule/dsl.ts'
 import { PEER_LABEL } from '../../../src/schedule/peer-label.ts'
 import { placesOf, type Schedule } from '../../../src/schedule/schedule.ts'
@@ -108,6 +108,18 @@ function isRecent({ release }: PeerStatus): boolean {
 export function checkPeerReleases({ peers }: ReleaseHosts): void {
   const earlier = peers.filter((peer) => !isRecent(peer))
   if (earlier.length === 0) return
+  // A peer that has just restarted knows the other peers before their reports arrive.
+  if (earlier.every(({ release }) => release == null))
+    throw new Refusal(
+      'Usage',
+      `nothing was signed, because it is not known which release runs on ${namesOf(earlier)}`,
+      {
+        fix: [
+          option('retry', null, step('run the command again in a moment')),
+          option('repair', 'if it is an earlier release', step('update the peers', upstart`host update`))
+        ]
+      }
+    )
   const listed = earlier.map((peer) => `${nameOf(peer)} (${peer.release?.split('+')[0] ?? 'release not known'})`)
   throw new Refusal(
     'Usage',

@@ -3,7 +3,7 @@
  * implementation is loaded only when its command runs.
  */
 
-import { type Command, Option } from 'commander'
+import { type Command, InvalidArgumentError, Option } from 'commander'
 import { Refusal } from '../../../src/errors.ts'
 import type { Architecture } from '../../fleet/host-archive.ts'
 import { defineCommand } from '../command.ts'
@@ -30,6 +30,13 @@ import type { RenewOptions } from './renew.ts'
 
 const LISTENERS = 'on a practice fleet, the `host`, `service` and `url` of each listener'
 
+/** The number after `--local` is optional, so the parser also takes a fleet's name for it. */
+function countOfPeers(text: string): number {
+  if (Number.isNaN(Number(text)))
+    throw new InvalidArgumentError(`write the name first: upstart fleet new ${text} --local.`)
+  return wholeNumber(text)
+}
+
 export const fleetNewCommand = defineCommand<NewFleetOptions>({
   name: 'fleet new',
   summary: 'create a fleet in this directory',
@@ -53,7 +60,7 @@ export const fleetNewCommand = defineCommand<NewFleetOptions>({
       .option(
         '--local [n]',
         'also start this many peers (default: 1) on this machine, for practice; run the command again to restart them',
-        wholeNumber
+        countOfPeers
       )
       .option(
         '--set <flag=value>',

@@ -53,6 +53,9 @@ describe('the hosts of a release', () => {
       name: 'Usage',
       message: /0\.5\.0 or newer on b \S+ \(0\.4\.0\), c \S+ \(release not known\); .*upstart host update$/
     })
+    assert.throws(() => checkPeerReleases(choose('each', peer('a'), older[1]!)), {
+      message: /not known which release runs on c \S+; run the command again in a moment/
+    })
   })
 
   it('only the CPUs of those peers count', () => {
