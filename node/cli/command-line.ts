@@ -216,7 +216,6 @@ export async function run(args: readonly string[], init: ProgramInit): Promise<n
       return 2
     }
     const failure = usageError(error, program, args)
-    terminal.progress?.('')
     writeFailure(terminal, json, failure)
     return exitCodeOf(failure)
   }
