@@ -132,8 +132,10 @@ describe('a change of the members of a replicated class (SPEC E1)', () => {
 
   it('P13: leave counts on a member that only this machine cannot reach, once its connection has lasted', async () => {
     beginWithAddresses('abc')
-    let now = performance.now()
-    onSilence = () => mock.method(performance, 'now', () => (now += 30_000))
+    // Other tests share this process, and a clock that advances with each reading could keep one of their loops running.
+    const now = performance.now.bind(performance)
+    const start = now()
+    onSilence = () => mock.method(performance, 'now', () => start + 100 * (now() - start))
     assert.deepEqual([(await sign('leave', 'c')).code, received], [0, ['ab']])
   })
 
