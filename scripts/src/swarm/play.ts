@@ -97,6 +97,10 @@ function perform(site: Site, commands: Commands, deed: Deed): void {
       commands.run(deed.what, peerName(deed.node))
       // The command exits only after its peer has stored the statement.
       return site.wait(100)
+    case 'roster':
+      commands.run(deed.what)
+      // The toy cluster takes the new members at once. Only `lose-majority` destroys hosts that a roster still needs.
+      return site.wait(1000)
     case 'lose-majority':
       return loseMajority(site, commands, deed)
     case 'maintain':
