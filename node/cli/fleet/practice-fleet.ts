@@ -105,12 +105,16 @@ export class PracticeFleet {
   async #awaitJoined(names: readonly string[]): Promise<void> {
     const hosts = this.#context.hosts.filter(({ name }) => names.includes(name))
     const ids = hosts.map(peerOfHost)
-    const obstacle = await this.#steps.waitUntilClear(this.#waitMs, async () => {
+    await this.#awaitClear(async () => {
       const status = await this.#steps.statusAt(hosts.map(({ address }) => address))
       if (status instanceof Refusal) return status.problem
       const joined = status.peers.filter(({ peer, missed }) => ids.includes(peer) && !missed).length
       return joined === names.length ? undefined : `${joined} of ${names.length} peers have joined`
     })
+  }
+
+  async #awaitClear(findObstacle: () => Promise<string | undefined>): Promise<void> {
+    const obstacle = await this.#steps.waitUntilClear(this.#waitMs, findObstacle)
     if (obstacle !== undefined)
       throw new Refusal('NotJoined', obstacle, { fix: `see the logs in ${this.#context.pathOf('')}` })
   }
@@ -171,7 +175,24 @@ export class PracticeFleet {
         fix: `correct the setting; ${name} runs with its previous settings again`
       })
     }
-    await this.#awaitJoined(await this.listRunning(all))
+    await this.#awaitKnown(name, await this.listRunning(all))
+  }
+
+  /** Waits until all peers know the new process of one of them, so that the next command sees its settings at any peer. */
+  async #awaitKnown(name: string, running: readonly string[]): Promise<void> {
+    const hosts = this.#context.hosts.filter((one) => running.includes(one.name))
+    const id = peerOfHost(this.#context.hosts.find((one) => one.name === name)!)
+    await this.#awaitClear(async () => {
+      const incarnations = new Set<number | undefined>()
+      for (const { address } of hosts) {
+        const status = await this.#steps.statusAt([address])
+        if (status instanceof Refusal) return status.problem
+        incarnations.add(status.peers.find(({ peer, missed }) => peer === id && !missed)?.incarnation)
+      }
+      return incarnations.size === 1 && !incarnations.has(undefined)
+        ? undefined
+        : `${name} has not joined the fleet again`
+    })
   }
 
   /** Waits until a peer has opened some of its listeners. @throws Refusal if one of them does not work */
