@@ -53,6 +53,9 @@ export interface CallArguments {
   notes: string[]
 }
 
+/** An implementation may leave out a parameter that it does not use, and scripts still pass it. */
+const UNDECLARED: Field = { name: 'argument', type: UNKNOWN, isOptional: true }
+
 const ISO_DATE = /^\d{4}-\d\d-\d\d(T[\d:.]+(Z|[+-]\d\d:\d\d)?)?$/
 
 const alternativesOf = (type: ValueType): readonly ValueType[] =>
@@ -133,7 +136,7 @@ function isOmittable({ type, isOptional }: Field, isObserver: boolean): boolean 
   return isOptional || alternativesOf(type).some(isAbsence) || (isObserver && type.kind === 'unknown')
 }
 
-/** @throws Refusal if an argument is missing, or if there are too many */
+/** @throws Refusal if an argument is missing, or if there are too many for a method that changes data */
 function checkCount(count: number, parameters: readonly Field[], { title, rest, isObserver }: DeclaredMethod): void {
   const names = parameters.map(({ name, isOptional }) => `${name}${isOptional ? '?' : ''}`)
   const called = `${title}(${[...names, ...(rest === undefined ? [] : [`...${rest.name}`])].join(', ')}) was not called`
@@ -142,7 +145,7 @@ function checkCount(count: number, parameters: readonly Field[], { title, rest, 
     throw new Refusal('Usage', `${called}, because the argument ${missing.name} is missing`, {
       fix: 'pass one argument for each parameter'
     })
-  if (count > parameters.length && rest === undefined)
+  if (count > parameters.length && rest === undefined && !isObserver)
     throw new Refusal('Usage', `${called}, because it was given ${formatCount(count, 'argument')}`, {
       fix: 'put an argument that contains spaces in quotes, or leave out the extra ones'
     })
@@ -158,9 +161,12 @@ export function readArguments(words: readonly string[], method: DeclaredMethod |
   const { rest } = method
   const parameters = rest === undefined ? method.parameters : method.parameters.slice(0, -2)
   checkCount(words.length, parameters, method)
-  const fields = words.map((_, at) => parameters[at] ?? rest!)
+  const fields = words.map((_, at) => parameters[at] ?? rest ?? UNDECLARED)
   const args = words.map((word, at) => readArgument(word, fields[at]!, method))
   const isGuessed = (at: number): boolean =>
     typeof args[at] === 'number' && misfitOf(words[at], fields[at]!.type) === undefined
-  return { args, notes: words.flatMap((word, at) => (isGuessed(at) ? (changedNumeral(word) ?? []) : [])) }
+  const notes = words.flatMap((word, at) => (isGuessed(at) ? (changedNumeral(word) ?? []) : []))
+  const declared = `${method.title} declares ${formatCount(parameters.length, 'parameter')}`
+  const surplus = fields.includes(UNDECLARED) ? [`${declared}, but is given ${words.length}`] : []
+  return { args, notes: [...surplus, ...notes] }
 }

@@ -25,6 +25,13 @@ describe('the arguments of upstart call', () => {
     assert.deepEqual(read('put', ['ann', '"1984"']).args, ['ann', '1984'])
   })
 
+  it('an observer gets a surplus argument too, with a note', () => {
+    assert.deepEqual(read('keep', ['a', '1'], true), {
+      args: ['a', 1],
+      notes: ['Shop.keep declares 1 parameter, but is given 2']
+    })
+  })
+
   it('other parameters get their declared types', () => {
     assert.deepEqual(read('set', ['1.10', '2']), { args: [1.1, '2'], notes: [] })
     assert.deepEqual(read('set', ['12e3']).args, [12_000])
