@@ -176,12 +176,14 @@ export function splitStoredEntry(bytes: Uint8Array): StoredEntry | undefined {
 
 /**
  * Returns the manifest of a stored entry whose signatures have been verified. Its structure was validated before it was stored. Only
- * the classes are parsed again, because another release may have stored schedules that this release does not know.
+ * the classes are parsed again, because another release may have stored schedules that this release does not know, and the
+ * bundle, because its description is written to disk with the keys in the order of the schema.
  * @param parsed the classes that have been parsed so far, as JSON. Most releases of a service have the same classes.
  */
 export function readStoredManifest(manifest: Manifest, parsed: Map<string, string>): Manifest {
   const parse = (): string => JSON.stringify(parseAs(manifestSchema.shape.classes, manifest.classes, 'entry'))
-  return { ...manifest, classes: JSON.parse(getOrInsert(parsed, JSON.stringify(manifest.classes), parse)) }
+  const bundle = parseAs(manifestSchema.shape.bundle, manifest.bundle, 'entry')
+  return { ...manifest, bundle, classes: JSON.parse(getOrInsert(parsed, JSON.stringify(manifest.classes), parse)) }
 }
 
 /** Validates the structure and encoding of a statement, but not its signatures. */
