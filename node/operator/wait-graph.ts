@@ -128,7 +128,9 @@ export class WaitGraph {
     // A hand-over is the only part of a switch that names a wait.
     if (isSwitching(record) && record.why === undefined) return undefined
     const wait = waitOf(peer, object)
-    const isHeld = wait.endedBy === 'operator' || this.findProblem(peer.peer, object) !== undefined
+    const staysHalted = this.#staysHalted(object, record.target)
+    const isHaltPassing = wait.kind === 'guard' && !staysHalted && isHalted(this.#status, object, record.target)
+    const isHeld = (wait.endedBy === 'operator' && !isHaltPassing) || this.findProblem(peer.peer, object) !== undefined
     // An unready server publishes its fault, and not what its replacement is waiting for.
     const isAborted = this.#status.log.some(({ version, aborted }) => aborted && version === record.version)
     if (!record.serving && !isHeld && isAborted && awaitsRepair(this.#status, peer, object))
@@ -137,7 +139,7 @@ export class WaitGraph {
     if (isSwitching(record)) return undefined
     if (isStarting(record)) return record.crashes === undefined ? undefined : 'blocked'
     if (record.phase === 'idle') return isFailing(record) && !this.#isExcused(peer.peer, object) ? 'blocked' : undefined
-    if (isHeld || this.#staysHalted(object, record.target)) return 'blocked'
+    if (isHeld || staysHalted) return 'blocked'
     for (const id of wait.peers) {
       const blocker = this.#judgeAwaited(id, object, record.target, wait)
       if (blocker !== undefined) return blocker
