@@ -45,7 +45,8 @@ const USAGE = `scripts/hosts: runs the manual's commands on Debian hosts with sy
       guide        Follow docs/guides/cluster.md: take over a Redis cluster, upgrade it, roll it back and patch its hosts.
       patches      Patch the hosts of a Redis cluster, lose an ssh connection, and kill dpkg.
       virtual      Do the same on emulated machines with a new kernel, and cut the power during dpkg.
-      timers       Let the timers patch the hosts of a Redis cluster, then offer them a broken update, and repair it.
+      timers       Let the timers patch the hosts of a Redis cluster. Offer them a broken update, repair it, and
+                   let them reboot the hosts.
       migration    Cut the power of an emulated machine during a migration, in which an ARM64 machine takes part.
       simulator    Upgrade three hosts with faults, and compare the order and times of events with a simulated fleet.
       containers   Run the peers in containers on one machine, each with a published port.

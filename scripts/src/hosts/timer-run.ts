@@ -1,6 +1,7 @@
 /**
  * `scripts/hosts --on timers`: the timers of `host patch --every` patch a Redis cluster while the operator cannot reach it, under a
- * client that records acknowledged writes. A broken update then reaches one host, and an attended `host patch` repairs it.
+ * client that records acknowledged writes. A broken update then reaches one host, and an attended `host patch` repairs it. The last
+ * update makes the timers reboot the hosts.
  */
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
@@ -54,6 +55,9 @@ const publishLibrary = (version: number, isBroken = false): string[] =>
     isBroken ? `echo broken >package${LIBRARY}` : `cp /usr/lib/*/libz.so.1 package${LIBRARY}`
   )
 
+const REBOOT_REQUEST = '/run/reboot-required'
+const WITH_REBOOT = `cp /usr/lib/*/libz.so.1 package${LIBRARY}; printf '#!/bin/sh\\ntouch ${REBOOT_REQUEST}\\n' >package/DEBIAN/postinst; chmod 755 package/DEBIAN/postinst`
+
 const DROP_IN = `[Service]\\nEnvironment=LD_PRELOAD=${LIBRARY}\\nExecStartPre=+/bin/grep -qa ELF ${LIBRARY}\\n`
 
 export class TimerRun {
@@ -61,7 +65,9 @@ export class TimerRun {
   readonly #order: Order
   readonly #hosts: SshHosts
   readonly #checks: Checks
-  readonly #notifications: string[] = []
+  /** The notifications since the timers were last installed. */
+  #notifications: string[] = []
+  #acknowledged = 0
 
   constructor(directory: string, order: Order, say: (line: string) => void) {
     this.#directory = directory
@@ -76,12 +82,24 @@ export class TimerRun {
     await this.#setUp()
     const watch = new ClusterWatch(REDIS, HOSTS)
     await this.#patchUnattended(watch)
+    this.#expectNoLoss('the good update', await watch.countWrites())
     await this.#offerBrokenUpdate(watch)
+    this.#expectNoLoss('the broken update', await watch.countWrites())
     await this.#repair(watch)
     await this.#expectCalm()
-    const { acknowledged, lost } = await watch.finish()
-    this.#checks.note(acknowledged > 0 && lost === 0, `Redis has lost ${lost} of ${acknowledged} acknowledged writes`)
+    this.#expectNoLoss('the repair', await watch.countWrites())
+    await this.#rebootUnattended(watch)
+    this.#expectNoLoss('the reboots', await watch.finish())
     return this.#checks.conclude(this.#order)
+  }
+
+  #expectNoLoss(phase: string, { acknowledged, lost }: { acknowledged: number; lost: number }): void {
+    const added = acknowledged - this.#acknowledged
+    this.#acknowledged = acknowledged
+    this.#checks.note(
+      added > 0 && lost === 0,
+      `Redis has acknowledged ${added} writes during ${phase}, and has lost ${lost} of all ${acknowledged} so far`
+    )
   }
 
   async logs(): Promise<string> {
@@ -133,6 +151,7 @@ export class TimerRun {
     await this.#hosts.type(title, [`upstart host patch --security --every '${every}' --within 20m`])
     await this.#onAll('systemctl stop ssh')
     if (Date.now() >= opening.getTime()) throw new Error('the window opened before the operator was gone')
+    this.#notifications = []
     await watch(opening.getTime())
     await this.#onAll('systemctl start ssh')
   }
@@ -141,20 +160,44 @@ export class TimerRun {
     await this.#leaveToTimers('Leave the security updates to the timers', async (openedAt) => {
       for (const machine of this.#hosts.machines) await this.#awaitRun(machine, openedAt, /"state":"(done|skipped)"/)
     })
+    await this.#expectPatched('the good update', watch, 'libstart 2 ordinary 1')
+  }
+
+  async #rebootUnattended(watch: ClusterWatch): Promise<void> {
+    await this.#onAll(...publish(SECURITY, 'libstart', 5, WITH_REBOOT))
+    await this.#leaveToTimers('Leave an update that needs a reboot to the timers', async () => {
+      for (const machine of this.#hosts.machines) await this.#awaitReboot(machine)
+    })
+    await this.#expectPatched('the update with a reboot', watch, 'libstart 5 ordinary 2')
+    const runs = await this.#onAll(`cat ${STATE}/run.json`)
+    const failed = runs.filter((one) => one.includes('"state":"skipped"'))
+    this.#checks.note(failed.length === 0, `${failed.length} timers have taken their reboot for a failure`)
+  }
+
+  async #awaitReboot(machine: Machine): Promise<void> {
+    const isRebooting = (): boolean =>
+      readFileSync(`${machine.disk}${STATE}/record.json`, 'utf8').includes('"stage":"rebooting"')
+    await waitFor(`the reboot of ${machine.name}`, isRebooting)
+    // Every command fails while the host is down.
+    const look = `test ! -e ${REBOOT_REQUEST} && systemctl is-active upstart-peer`
+    await waitFor(`the return of ${machine.name}`, async () => (await machine.run(look).catch(String)) === 'active')
+  }
+
+  async #expectPatched(update: string, watch: ClusterWatch, versions: string): Promise<void> {
     await this.#hosts.type('See the result', [
       `ssh root@${HOSTS[0]} upstart maintain --wait; sleep 3`,
       prints('upstart status', 'patch timers: every'),
       ...['not yet', 'failed', 'BAD'].map((text) => lacks('upstart status', text)),
       lacks('upstart history', 'killed or stopped')
     ])
-    await this.#expectVersions('after the timers', Array(3).fill('libstart 2 ordinary 1'))
+    await this.#expectVersions(`after ${update}`, Array(3).fill(versions))
     const { stopped, mostDown } = watch.takeReport()
     this.#checks.note(
       stopped.length === HOSTS.length && stopped.at(-1) === HOSTS[0] && mostDown === 1,
-      `the timers restarted Redis on ${stopped.join(', ')}, with at most ${mostDown} down at a time`
+      `for ${update}, the timers stopped Redis on ${stopped.join(', ')}, with at most ${mostDown} down at a time`
     )
     const alarms = this.#notifications.filter((text) => /problem|warning/.test(text))
-    this.#checks.note(alarms.length === 0, `the good update caused ${alarms.join(' and ') || 'no alarm'}`)
+    this.#checks.note(alarms.length === 0, `${update} caused ${alarms.join(' and ') || 'no alarm'}`)
   }
 
   async #offerBrokenUpdate(watch: ClusterWatch): Promise<void> {

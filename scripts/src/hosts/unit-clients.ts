@@ -230,13 +230,19 @@ export class ClusterWatch {
     return this.#outages.length > 0 && this.#outages.every(({ to }) => Number.isFinite(to)) && this.#refusing.size === 0
   }
 
-  /** Stops writing. @returns the number of acknowledged writes, and how many of them a writable member lacks */
-  async finish(): Promise<{ acknowledged: number; lost: number }> {
+  /** Returns the number of writes that have been acknowledged so far, and how many of them a writable member lacks. */
+  async countWrites(): Promise<{ acknowledged: number; lost: number }> {
+    const written = [...this.#written]
+    const stored = await Promise.all(this.#writable.map(async (host) => new Set(await this.#client.readKeys(host))))
+    const lost = written.filter((key) => stored.some((keys) => !keys.has(key)))
+    return { acknowledged: written.length, lost: lost.length }
+  }
+
+  /** Stops writing, and counts the writes. */
+  async finish(): ReturnType<ClusterWatch['countWrites']> {
     this.#over.abort()
     await Promise.all(this.#loops)
-    const stored = await Promise.all(this.#writable.map(async (host) => new Set(await this.#client.readKeys(host))))
-    const lost = this.#written.filter((key) => stored.some((keys) => !keys.has(key)))
-    return { acknowledged: this.#written.length, lost: lost.length }
+    return await this.countWrites()
   }
 
   async #write(host: string): Promise<void> {
