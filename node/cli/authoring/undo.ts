@@ -325,7 +325,7 @@ async function send(
   await using file = await openUpgradeFile(path)
   const { hash, bytes } = file.envelope
   const { version, classes } = manifest
-  const what = `version ${version} restores the code from before version ${first} (${classes.map(({ to }) => to).join(', ')})`
+  const effect = `restores the code from before version ${first} (${classes.map(({ to }) => to).join(', ')})`
   const json = {
     path,
     version,
@@ -338,13 +338,13 @@ async function send(
   if (reverting.length > 0) printMessage(terminal, describeRevert(reverting, first, undone))
   if (missing !== undefined) {
     const remedy = adviseSigning(path, step('send it', upstart`inject ${path}`))
-    const text = `${path}: ${what}\nnot sent yet: ${missing}`
+    const text = `${path}: version ${version} ${effect}\nnot sent yet: ${missing}`
     return withNextSteps({ json: { ...json, injected: false, answer: null }, text }, remedy)
   }
   if (reverting.length > 0) await confirmRevert(terminal, path)
   const answer = await connection.injectUpgrade(file, (done, of) =>
     terminal.progress?.(`sending version ${version}`, done / of)
   )
-  const text = `${what}: ${answer}; entry ${hash}`
+  const text = `sent version ${version}, which ${effect}`
   return { json: { ...json, injected: true, answer }, text }
 }

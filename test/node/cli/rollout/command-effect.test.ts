@@ -285,6 +285,15 @@ describe('the effects of operator commands', function () {
       assert.match(out, /^warning: a pause keeps the peers from installing version 2; lift it: upstart resume \w+$/m)
     })
 
+    it('undo says what it has sent, and leaves the hash to the JSON', async () => {
+      const { core } = await begin({}, 'open')
+      const flags = ['--root', at('root.json'), '--peer', '/ip4/127.0.0.1/tcp/1', '--out', at('undo.upgrade')]
+      const keys = signersFor('undo').flatMap((key) => ['--sign', at(key)])
+      const { out } = await runUpstart(['undo', ...flags, ...keys], core.connect)
+      assert.match(out, /^sent version 3, which restores the code from before version 2 \(\w+\)$/m)
+      assert.doesNotMatch(out, /[0-9a-f]{12}/)
+    })
+
     it('an upgrade waits for whatever holds an earlier version, unless it replaces that version', async () => {
       for (const [after, kind] of [
         ['', 'approval'],
