@@ -127,7 +127,7 @@ export class SystemdRun {
     await this.#writeVersion(7, { packages: { small: '1' } })
     await whileLocked(host, () =>
       leavesServerAlone("Another program holds dpkg's lock", [
-        failsWith(`${DEPLOY} --for 15s`, 'is accepted'),
+        failsWith(`${DEPLOY} --verbose --for 15s`, 'is accepted'),
         `timeout 300 sh -c 'until upstart status | grep -A1 "apt-get (process"; do sleep 3; done'`
       ])
     )
