@@ -13,8 +13,6 @@ import { MAX_ROOTS_BYTES, openTrust, type Trust } from '../../src/trust/trust.ts
 import { readPublicKey, readSigner } from '../keys/operator-keys.ts'
 import { ofFile, unreadable } from '../os/system-errors.ts'
 
-export { writeWhole } from '../files/whole-file.ts'
-
 /** An argument parser that collects the values of a repeatable option. */
 export const collect = (value: string, before: string[] | undefined): string[] => [...(before ?? []), value]
 

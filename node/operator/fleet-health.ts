@@ -19,11 +19,11 @@ import type { ObjectTally } from './rollout-timeline.ts'
 import type { Case, LineageHealth, Origin, PeerStatus, Symptom, VersionHealth } from './status.ts'
 
 /** The symptoms that an object can have on one peer, most severe first. */
-export const SYMPTOMS: readonly Symptom[] = ['down', 'crashing', 'worse', 'restarting', 'failing', 'slow']
+const SYMPTOMS: readonly Symptom[] = ['down', 'crashing', 'worse', 'restarting', 'failing', 'slow']
 
 const MAX_CASES = 8
 /** An object is unhealthy if it restarts this many times in a day. One or two restarts could have any cause. */
-export const MANY_RESTARTS = 3
+const MANY_RESTARTS = 3
 /** An object is unhealthy if at least this percentage of its calls fail. */
 const MANY_FAILED = 10
 

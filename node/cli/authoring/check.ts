@@ -19,8 +19,8 @@ import { withTrialPack } from '../../authoring/check/trial-pack.ts'
 import { findUpgrade } from '../../authoring/pack/author-modules.ts'
 import type { FinishedUpgrade } from '../../authoring/pack/pack.ts'
 import { withRollback } from '../../authoring/pack/pack-rollback.ts'
+import { writeWhole } from '../../files/whole-file.ts'
 import type { Answer, Terminal } from '../command-output.ts'
-import { writeWhole } from '../options.ts'
 
 export interface CheckOptions {
   parent?: string[]

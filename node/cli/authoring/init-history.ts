@@ -4,7 +4,7 @@ import { mkdir } from 'node:fs/promises'
 import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { formatOption } from '../../../src/remedy.ts'
 import { waitOf } from '../../operator/peer-status.ts'
-import { listRehearsals } from '../../operator/rehearsal-status.ts'
+import { listHalting } from '../../operator/rehearsal-status.ts'
 import type { LoggedUpgrade, Status } from '../../operator/status.ts'
 import { listRemoved } from '../../operator/upgrade-end.ts'
 import { findOpenAbort, needsReplacement, replaceVersion } from '../../operator/version-remedies.ts'
@@ -124,7 +124,7 @@ export function failureNotes(status: Status, names?: readonly string[]): string[
     const { version, rollback } = upgrade
     const advice = formatOption(replaceVersion(status, version, null))
     const isUndoable = rollback === true && upgrade === status.log.at(-1)
-    if (isUndoable && listRehearsals(status, version).some(({ result }) => result.level !== undefined))
+    if (isUndoable && listHalting(status, version).length > 0)
       return `a rehearsal has halted version ${version}. To give its correction canaries and a rollback of its own, delete the new directory and ${advice}`
     const isHalted = status.halts?.some((one) => one.version === version) === true && needsReplacement(status, upgrade)
     if (version >= firstReplaced || !(isHalted || summarizeHealth(status, version).isBarred)) return []

@@ -18,6 +18,7 @@ import {
   NO_FACTS,
   omitInvalid,
   type ServiceFacts,
+  splitAssignments,
   withoutNpm
 } from '../../authoring/scaffold/service-facts.ts'
 import { factsOfUnit } from '../../authoring/scaffold/unit-facts.ts'
@@ -209,14 +210,6 @@ export async function readService(options: ServiceOptions, files: string, termin
   return { service, notes: [...facts.notes, ...notes, ...advice] }
 }
 
-/** Returns the variables that `--env NAME=VALUE` adds to the service's environment. */
-const givenValues = ({ env = [] }: ServiceOptions): Record<string, string> =>
-  Object.fromEntries(
-    env
-      .filter((one) => one.includes('='))
-      .map((one) => [one.slice(0, one.indexOf('=')), one.slice(one.indexOf('=') + 1)])
-  )
-
 /**
  * Reads the `.env` file next to the service's code. The file is not included in the bundle by default, so its variables have to
  * reach the hosts in another way.
@@ -256,7 +249,7 @@ export function completeService(
     throw new Refusal('Usage', `--writes ${unknown}: there is no such file or directory`, { fix: 'correct the path' })
   const complete = {
     ...service,
-    environment: { ...service.environment, ...environment, ...givenValues(options) },
+    environment: { ...service.environment, ...environment, ...Object.fromEntries(splitAssignments(options.env ?? [])) },
     variablesFile,
     unit,
     published: new Set(options.env?.map((one) => one.replace(/=.*/s, ''))),

@@ -81,7 +81,7 @@ export async function applySettings(setup: HostSetup, states: ReadonlyMap<FleetH
 export async function awaitListeners(setup: HostSetup, host: FleetHost): Promise<void> {
   const wanted = listenersOf(setup.settings.given)
   if (wanted.length === 0) return
-  const status = await setup.pollStatus(host, (one) => findUnopened(host.name, one, wanted))
+  const status = await setup.steps.pollStatus(host, setup.options.for, (one) => findUnopened(host.name, one, wanted))
   setup.notes.push(...judgeListeners(host.name, status, wanted))
 }
 

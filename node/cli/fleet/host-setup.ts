@@ -369,7 +369,7 @@ export class HostSetup {
    */
   async awaitPeer(host: FleetHost, isServing: boolean): Promise<Status> {
     this.say(host, `waiting until the peer ${isServing ? 'serves' : 'has joined'}`)
-    const status = await this.pollStatus(host, ({ joined, objects }) => {
+    const status = await this.steps.pollStatus(host, this.options.for, ({ joined, objects }) => {
       if (joined === false) return `${host.name} has not joined the fleet yet`
       const [name, object] = Object.entries(objects).find(([, { version, serving }]) => version > 0 && !serving) ?? []
       return isServing && object !== undefined
@@ -382,16 +382,6 @@ export class HostSetup {
       })
     this.steps.say(`  ${host.name} ${isServing ? 'serves' : 'has joined'}`)
     return status
-  }
-
-  /** Waits until a peer responds with a status that shows no obstacle. @returns That status, or the last obstacle on timeout. */
-  async pollStatus(host: FleetHost, findObstacle: (status: Status) => string | undefined): Promise<Status | string> {
-    let status: Status | Refusal | undefined
-    const obstacle = await this.steps.waitUntilClear(this.options.for, async () => {
-      status = await this.statusOf(host)
-      return status instanceof Refusal ? `${host.name} does not respond: ${status.problem}` : findObstacle(status)
-    })
-    return obstacle ?? (status as Status)
   }
 }
 

@@ -199,14 +199,10 @@ export class PracticeFleet {
   async awaitListeners(name: string, wanted: readonly string[]): Promise<OpenListener[]> {
     if (wanted.length === 0 || !(await this.peerOf(name).isRunning())) return []
     const address = await this.peerOf(name).readAddress()
-    let status: Status | Refusal | undefined
-    const obstacle = await this.#steps.waitUntilClear(this.#waitMs, async () => {
-      status = await this.#steps.statusAt([address])
-      return status instanceof Refusal
-        ? `${name} does not respond: ${status.problem}`
-        : findUnopened(name, status, wanted)
-    })
-    this.notes.push(...judgeListeners(name, obstacle ?? (status as Status), wanted))
+    const status = await this.#steps.pollStatus({ name, address }, this.#waitMs, (one) =>
+      findUnopened(name, one, wanted)
+    )
+    this.notes.push(...judgeListeners(name, status, wanted))
     const closed = ((status as Status).problems ?? []).map(({ value }) => value)
     return wanted.flatMap((text) => {
       const url =

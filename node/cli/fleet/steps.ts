@@ -2,7 +2,7 @@
 
 import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal } from '../../../src/errors.ts'
-import type { FleetContext, SigningRole } from '../../fleet/context-file.ts'
+import type { FleetContext, FleetHost, SigningRole } from '../../fleet/context-file.ts'
 import type { Status } from '../../operator/status.ts'
 import { wrapped } from '../../os/text-layout.ts'
 import type { Invocation } from '../command.ts'
@@ -59,9 +59,9 @@ export class Steps<Options extends StepOptions = StepOptions> {
    * Shows progress on a single line of the terminal. If the output is not a terminal, it prints a new line only when something
    * other than a countdown has changed.
    */
-  report(text: string, share?: number): void {
-    if (this.terminal.columns?.() !== undefined) return this.terminal.progress?.(text, share)
-    const state = `${text.replaceAll(/\d+/g, '')} ${share}`
+  report(text: string): void {
+    if (this.terminal.columns?.() !== undefined) return this.terminal.progress?.(text)
+    const state = text.replaceAll(/\d+/g, '')
     if (text !== '' && state !== this.#lastProgress) this.say(`  ${text}`)
     this.#lastProgress = state
   }
@@ -108,5 +108,19 @@ export class Steps<Options extends StepOptions = StepOptions> {
       if (obstacle === undefined || performance.now() >= end) return obstacle
       this.report(obstacle)
     }
+  }
+
+  /** Waits until a peer responds with a status that shows no obstacle. @returns That status, or the last obstacle on timeout. */
+  async pollStatus(
+    { name, address }: Pick<FleetHost, 'name' | 'address'>,
+    boundMs: number,
+    findObstacle: (status: Status) => string | undefined
+  ): Promise<Status | string> {
+    let status: Status | Refusal | undefined
+    const obstacle = await this.waitUntilClear(boundMs, async () => {
+      status = await this.statusAt([address])
+      return status instanceof Refusal ? `${name} does not respond: ${status.problem}` : findObstacle(status)
+    })
+    return obstacle ?? (status as Status)
   }
 }

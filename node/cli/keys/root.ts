@@ -33,6 +33,7 @@ import {
   vouchedIn
 } from '../../../src/trust/rotation.ts'
 import { encodeRoots, MAX_ROOTS_BYTES, openTrust, type Trust } from '../../../src/trust/trust.ts'
+import { writeWhole } from '../../files/whole-file.ts'
 import { type KeyNames, keyNamesFor } from '../../keys/key-names.ts'
 import type { SignedItem } from '../../network/operator-protocol.ts'
 import { ofFile } from '../../os/system-errors.ts'
@@ -52,8 +53,7 @@ import {
   rootOption,
   type SigningOptions,
   withFleet,
-  withSigning,
-  writeWhole
+  withSigning
 } from '../options.ts'
 
 /** The option that sets the keys of each role, and what the role may do. */

@@ -16,6 +16,7 @@ import {
 import { rolesOf, type Trust } from '../../../src/trust/trust.ts'
 import { MAX_ENTRY_BYTES } from '../../../src/upgrade/manifest.ts'
 import { openUpgradeFile, writeUpgradeFile } from '../../bundles/upgrade-file.ts'
+import { writeWhole } from '../../files/whole-file.ts'
 import { generateKeyFiles } from '../../keys/operator-keys.ts'
 import { readPassphrase } from '../../keys/passphrase.ts'
 import { describeUnignored } from '../../keys/work-tree.ts'
@@ -29,8 +30,7 @@ import {
   readTrust,
   rootOption,
   type SigningOptions,
-  withSigning,
-  writeWhole
+  withSigning
 } from '../options.ts'
 import { describeServers } from '../rollout/server-summary.ts'
 import { signatureCounts, signaturesText } from './root.ts'

@@ -12,6 +12,7 @@ import { peerIdOf, publicKeyFromRaw } from '../../../src/trust/keys.ts'
 import { parseTicket, signTicket } from '../../../src/trust/signed-metadata.ts'
 import { ticketBodySchema } from '../../../src/trust/ticket.ts'
 import type { Trust } from '../../../src/trust/trust.ts'
+import { writeWhole } from '../../files/whole-file.ts'
 import { readPublicKey } from '../../keys/operator-keys.ts'
 import { listRevocations } from '../../operator/history.ts'
 import { isGone, nameOf } from '../../operator/peer-status.ts'
@@ -32,8 +33,7 @@ import {
   requiredRootOption,
   type SigningOptions,
   wholeNumber,
-  withSigning,
-  writeWhole
+  withSigning
 } from '../options.ts'
 import {
   type AskStatus,

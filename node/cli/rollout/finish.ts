@@ -8,7 +8,7 @@ import { formatCount, formatSome } from '../../../src/format.ts'
 import { advise, formatRemedy, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { finishTarget } from '../../../src/upgrade/server.ts'
 import { describeProblem, findOutage } from '../../operator/peer-obstacles.ts'
-import { nameOf } from '../../operator/peer-status.ts'
+import { listUnseenMembers, nameOf } from '../../operator/peer-status.ts'
 import { withProblems } from '../../operator/problems/earlier-releases.ts'
 import { findMembers } from '../../operator/server-rollback.ts'
 import type { LoggedUpgrade, PeerStatus, Status } from '../../operator/status.ts'
@@ -88,10 +88,7 @@ function checkFinishable(status: Status, upgrade: LoggedUpgrade): void {
   if (upgrade.ordered?.includes('finish') === true) return
   const members = listMembers(status, upgrade)
   const groups = new Set(members.map(({ peer }) => peer.group))
-  const unknown = status.rosters
-    .filter(({ group }) => groups.has(group))
-    .flatMap(({ members: named, excluded = [] }) => named.filter((peer) => !excluded.includes(peer)))
-    .filter((peer) => !status.peers.some((one) => one.peer === peer))
+  const unknown = listUnseenMembers({ ...status, rosters: status.rosters.filter(({ group }) => groups.has(group)) })
   const behind = members.filter((one) => recordOf(one).version < version).map(({ peer }) => peer)
   const missing = [...behind, ...unknown.map((peer) => ({ peer }))]
   if (members.length === 0 || missing.length > 0) {

@@ -24,6 +24,7 @@ import {
 } from '../../../src/trust/signed-metadata.ts'
 import { openTrust, type Trust } from '../../../src/trust/trust.ts'
 import { acceptanceBodySchema } from '../../../src/upgrade/peer-rehearsal.ts'
+import { writeWhole } from '../../files/whole-file.ts'
 import { type KeyNames, keyNamesFor } from '../../keys/key-names.ts'
 import type { Status } from '../../operator/status.ts'
 import { type CommandDefinition, defineCommand } from '../command.ts'
@@ -36,16 +37,7 @@ import {
   connected,
   INJECTORS
 } from '../connection.ts'
-import {
-  expiry,
-  outOption,
-  readRoot,
-  readSigners,
-  type SigningOptions,
-  withFleet,
-  withSigning,
-  writeWhole
-} from '../options.ts'
+import { expiry, outOption, readRoot, readSigners, type SigningOptions, withFleet, withSigning } from '../options.ts'
 import { type Content, findFinished, predictEffect, settledAnswer } from './command-effect.ts'
 
 export interface StatementOptions extends ConnectionOptions, SigningOptions {

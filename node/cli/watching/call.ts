@@ -2,7 +2,7 @@
 
 import { InvalidArgumentError } from 'commander'
 import { findPhrase } from '../../../src/earlier-releases.ts'
-import { CallError, Refusal } from '../../../src/errors.ts'
+import { CallError, Refusal, toRefusal } from '../../../src/errors.ts'
 import type { CallRequest, CallTarget, Value } from '../../../src/versions/author-api.ts'
 import { readableJson, withAllDigits } from '../../library/program/json-values.ts'
 import type { Status } from '../../operator/status.ts'
@@ -67,7 +67,8 @@ async function buildArguments(
   words: readonly string[]
 ): Promise<CallArguments> {
   const { readArguments } = await import('./call-arguments.ts')
-  const declared = await (await import('./declared-method.ts')).findDeclaredMethod(connection, status, called)
+  const { findDeclaredMethod } = await import('./declared-method.ts')
+  const declared = await findDeclaredMethod(connection, status, called).catch(toRefusal)
   if (!(declared instanceof Refusal)) return readArguments(words, declared)
   const { args, notes } = readArguments(words, undefined)
   return { args, notes: [`the arguments are not checked against their declared types: ${declared.problem}`, ...notes] }

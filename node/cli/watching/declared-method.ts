@@ -1,5 +1,4 @@
 /** Reads the signature of a method from the fleet, for `upstart call`. Only the start of the class's bundle is downloaded. */
-import { type Refusal, toRefusal } from '../../../src/errors.ts'
 import { releaseOf } from '../../../src/upgrade/same-release.ts'
 import type { CallRequest } from '../../../src/versions/author-api.ts'
 import { readBundledFile } from '../../authoring/application/packed-release.ts'
@@ -10,12 +9,14 @@ import type { Status } from '../../operator/status.ts'
 import type { Connection } from '../connection.ts'
 import type { DeclaredMethod } from './call-arguments.ts'
 
-type Called = Pick<CallRequest, 'class' | 'version' | 'method'>
-
-async function readMethod(
+/**
+ * Returns undefined if the method has no declared types, or does not exist, which the call itself reports.
+ * @throws Refusal if the peer cannot provide the bundle
+ */
+export async function findDeclaredMethod(
   source: Pick<Connection, 'upgrade'>,
   { log }: Pick<Status, 'log'>,
-  called: Called
+  called: Pick<CallRequest, 'class' | 'version' | 'method'>
 ): Promise<DeclaredMethod | undefined> {
   const { class: className, version, method } = called
   const logged = log.find((one) => one.version === version && one.classes.some(({ name }) => name === className))
@@ -25,20 +26,10 @@ async function readMethod(
   if (upgrade === undefined || isProgram(upgrade) || !Object.hasOwn(upgrade.interface.methods, method)) return undefined
   // A rollback has the types of the version that it restores.
   const restored = releaseOf(upgrade.object) ?? version
-  if (restored < version) return await readMethod(source, { log }, { ...called, version: restored })
+  if (restored < version) return await findDeclaredMethod(source, { log }, { ...called, version: restored })
   const types = await readBundledFile(remote, typesFile(className))
   const signatures = types === undefined ? {} : signaturesIn(types, className)
   if (!Object.hasOwn(signatures, method)) return undefined
   const isObserver = upgrade.interface.methods[method]!.kind === 'observer'
   return { ...signatures[method]!, title: `${className}.${method}`, isObserver }
 }
-
-/**
- * Returns undefined if the method has no declared types, or does not exist, which the call itself reports.
- * @returns A refusal if the peer cannot provide the bundle.
- */
-export const findDeclaredMethod = (
-  source: Pick<Connection, 'upgrade'>,
-  status: Pick<Status, 'log'>,
-  called: Called
-): Promise<DeclaredMethod | Refusal | undefined> => readMethod(source, status, called).catch(toRefusal)

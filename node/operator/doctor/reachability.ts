@@ -15,10 +15,6 @@ import type { PeerStatus, Status, Unreached } from '../status.ts'
 import { isAwayAsPlanned } from '../turns.ts'
 
 export interface UnreachedMember extends Unreachable {
-  /** The peers that cannot reach the member. */
-  missedBy: string[]
-  /** Whether some peer or this command is connected to the member, which proves that it is running. */
-  isReached: boolean
   /** Findings for members with the same cause can be merged. */
   cause: 'no-address' | 'loopback' | 'shared-address' | 'never-seen' | Unreached['cause']
 }
@@ -41,7 +37,7 @@ export function unreachedMembers(statuses: readonly Status[]): UnreachedMember[]
     const explained = isReached
       ? explainReached(member, [...known.values()], missedBy, failure)
       : explainDown(member, failure, statuses[0]!, hasEnoughWitnesses(statuses, known.size))
-    return [{ peer, missedBy, isReached, ...explained }]
+    return [{ peer, ...explained }]
   })
   return [...found, ...neverSeen(statuses, known)]
 }
@@ -155,18 +151,14 @@ function explainDown(
 
 /** Returns the roster members that hold up a permit although no peer has their record. A peer keeps the records of its own group. */
 function neverSeen(statuses: readonly Status[], known: ReadonlyMap<string, PeerStatus>): UnreachedMember[] {
-  const waits = statuses.flatMap(({ peers, rosters }) => {
+  const awaited = statuses.flatMap(({ peers, rosters }) => {
     const group = peers.find(({ self }) => self)?.group
     const unseen = rosters.find((one) => one.group === group)?.members.filter((member) => !known.has(member)) ?? []
     const members = peers.filter((one) => one.group === group)
-    return members.flatMap((waiting) =>
-      listAwaited(waiting).flatMap((peer) => (unseen.includes(peer) ? { peer, waiting } : []))
-    )
+    return members.flatMap(listAwaited).filter((peer) => unseen.includes(peer))
   })
-  return [...Map.groupBy(waits, ({ peer }) => peer)].map(([peer, some]) => ({
+  return [...new Set(awaited)].map((peer) => ({
     peer,
-    missedBy: [...new Set(some.map(({ waiting }) => waiting.peer))],
-    isReached: false,
     cause: 'never-seen',
     text: 'is on the roster, but has never been seen',
     remedy: [...advise('repair', 'start it'), removePeer(statuses[0]!, peer, 'if it will not return')]

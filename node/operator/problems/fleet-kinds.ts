@@ -7,7 +7,7 @@ import { formatDuration } from '../../../src/schedule/duration.ts'
 import { describeDirective } from '../../../src/statements/describe.ts'
 import { shortened } from '../../../src/waiting-times.ts'
 import { hostOf, listAwaited, placeOn, removePeer, reviveStep, seeExplanation } from '../peer-remedies.ts'
-import { isGone, nameIn, namesIn } from '../peer-status.ts'
+import { isGone, listUnseenMembers, nameIn, namesIn } from '../peer-status.ts'
 import type { ExpiringTicket } from '../status.ts'
 import { replaceVersion } from '../version-remedies.ts'
 import { explainExit } from './host-kinds.ts'
@@ -67,8 +67,7 @@ function listUnseen({
   if (roster === undefined || peers.length < 2 || upMs < shortened(JOINING_MS)) return []
   const awaited = peers.filter((one) => one.group === roster.group && !isGone(one)).flatMap(listAwaited)
   // Until its first version, a fleet is still being set up, and its roster may list peers that have yet to start.
-  const expected = log.length === 0 ? [] : roster.members.filter((member) => !roster.excluded?.includes(member))
-  const unrecorded = expected.filter((member) => !peers.some(({ peer }) => peer === member))
+  const unrecorded = log.length === 0 ? [] : listUnseenMembers({ peers, rosters: [roster] })
   const former = roster.awaited ?? []
   return [...new Set([...awaited, ...unrecorded, ...former])].flatMap((peer) => {
     const known = peers.find((one) => one.peer === peer)

@@ -12,9 +12,9 @@ import { findNewestOf, replaceVersion } from '../version-remedies.ts'
 import { reportedKind } from './kind-definition.ts'
 import type { Facts } from './problem.ts'
 
-export const ASK_DOCTOR = advise('inspect', 'see the fix', upstart`doctor`, ITS_HOST)
+const ASK_DOCTOR = advise('inspect', 'see the fix', upstart`doctor`, ITS_HOST)
 /** A path or an address without characters that a shell would interpret. */
-export const wordSchema = z.string().regex(/^[\w.:/@+[\]-]+$/)
+const wordSchema = z.string().regex(/^[\w.:/@+[\]-]+$/)
 
 /** A bootstrap address is published only after failing for this long, because addresses fail briefly while their peers restart. */
 const LASTING_MS = 60_000

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { unreachedMembers } from '../../../../node/operator/doctor/reachability.ts'
 import type { PeerStatus, Status } from '../../../../node/operator/status.ts'
+import { peersInReason } from '../../../../src/format.ts'
 import { formatRemedy } from '../../../../src/remedy.ts'
 import { FakeFleet } from '../../cli/fake-fleet.ts'
 
@@ -52,8 +53,7 @@ describe('members that a peer cannot reach (SPEC J12)', () => {
     ]
     for (const [cause, statuses, text, fix] of cases) {
       const [member, ...others] = unreachedMembers(statuses)
-      assert.deepEqual([member?.peer, member?.cause, member?.isReached, others], [TWO, cause, true, []])
-      assert.deepEqual(member!.missedBy, [ONE])
+      assert.deepEqual([member?.peer, member?.cause, others], [TWO, cause, []])
       assert.match(member!.text, text)
       assert.match(formatRemedy(member!.remedy), fix)
       assert.doesNotMatch(formatRemedy(member!.remedy), /exclude/)
@@ -62,8 +62,10 @@ describe('members that a peer cannot reach (SPEC J12)', () => {
 
   it('J12: a member that responds to the command counts as running', () => {
     const about = { [ONE]: {}, [TWO]: { missed: true }, [HUB]: {} }
-    const [member] = unreachedMembers([statusOf(ONE, [HUB], about), statusOf(TWO, [], { [TWO]: {} })])
-    assert.equal(member?.isReached, true)
+    const own = { [TWO]: { addresses: ['/ip4/10.0.0.2/tcp/4001'] } }
+    const [member] = unreachedMembers([statusOf(ONE, [HUB], about), statusOf(TWO, [], own)])
+    assert.match(formatRemedy(member!.remedy), /because it is running/)
+    assert.equal(member!.text, `cannot be reached by ${peersInReason(ONE)}`)
   })
 
   it('J12: a member that no peer reaches is down, and exclusion is suggested only if several peers agree', () => {
@@ -80,9 +82,8 @@ describe('members that a peer cannot reach (SPEC J12)', () => {
     )
     own.rosters = [{ group: 'g', number: 1, members: [ONE, TWO, HUB] }]
     const [member] = unreachedMembers([own, statusOf(HUB, [ONE], about)])
-    assert.deepEqual([member?.isReached, member?.text], [false, `cannot be reached: ${unreached.text}`])
+    assert.equal(member?.text, `cannot be reached: ${unreached.text}`)
     assert.match(formatRemedy(member!.remedy), /: upstart exclude two00001 --group g$/)
-    assert.deepEqual(member!.missedBy, [ONE, HUB])
   })
 
   it('J12: a roster member that a permit waits for, and of which no peer has a record, has never been seen', () => {
