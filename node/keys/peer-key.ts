@@ -1,13 +1,16 @@
 /** The identity of a peer (SPEC N1): an Ed25519 key in its data directory, readable by its owner only. */
 
 import { createHash, randomBytes } from 'node:crypto'
-import { chmod, readFile, stat } from 'node:fs/promises'
-import { onCode } from '../../src/error-codes.ts'
+import { closeSync, constants, openSync, readSync, statSync } from 'node:fs'
+import { chmod, stat } from 'node:fs/promises'
+import { dirname } from 'node:path'
+import { hasCode, onCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import { peerIdOf, privateKeyFromSeed } from '../../src/trust/keys.ts'
 import { writeAtomically } from '../files/whole-file.ts'
 
 const SEED_BYTES = 32
+const MAX_FILE_BYTES = 4096
 
 export interface PeerKey {
   /** The peer's id in base58: `12D3Koo…`. */
@@ -31,6 +34,8 @@ export async function loadPeerKey(path: string, known?: string): Promise<PeerKey
   const existing = await readSeed(path)
   if (existing === undefined && known !== undefined) throw lost(path, 'is missing', known)
   if (existing !== undefined) {
+    // If other users can read the key, the peer corrects the permissions instead of refusing to start.
+    if (((await stat(path)).mode & 0o777) !== 0o600) await chmod(path, 0o600)
     const key = await createPeerKey(existing)
     if (known !== undefined && key.peer !== known) throw lost(path, `is the key of another peer, ${key.peer}`, known)
     return key
@@ -75,14 +80,34 @@ function lost(path: string, what: string, known: string): Refusal {
   })
 }
 
+/** Root reads the key too, also from a timer. A symlink must not lead it to a file that the owner of the directory may not open. */
+async function openKey(path: string): Promise<number> {
+  const flags = constants.O_RDONLY | constants.O_NONBLOCK
+  try {
+    return openSync(path, flags | constants.O_NOFOLLOW)
+  } catch (error) {
+    if (!hasCode(error, 'ELOOP')) throw error
+    const { withRightsOf } = await import('../files/owner-rights.ts')
+    return withRightsOf(statSync(dirname(path)), () => openSync(path, flags))
+  }
+}
+
+async function readKeyFile(path: string): Promise<string> {
+  const descriptor = await openKey(path)
+  try {
+    const bytes = Buffer.alloc(MAX_FILE_BYTES)
+    return bytes.toString('utf8', 0, readSync(descriptor, bytes))
+  } finally {
+    closeSync(descriptor)
+  }
+}
+
 async function readSeed(path: string): Promise<Uint8Array | undefined> {
-  const text = await readFile(path, 'utf8').catch(onCode(undefined, 'ENOENT'))
+  const text = await readKeyFile(path).catch(onCode(undefined, 'ENOENT'))
   if (text === undefined) return undefined
   const hex = text.trim()
   if (!/^[0-9a-f]{64}$/.test(hex)) {
     throw new Refusal('DamagedStore', `${path} is not a peer key: expected 64 hex digits`, { fix: RESTORE })
   }
-  // If other users can read the key, the peer corrects the permissions instead of refusing to start.
-  if (((await stat(path)).mode & 0o777) !== 0o600) await chmod(path, 0o600)
   return Uint8Array.from(Buffer.from(hex, 'hex'))
 }

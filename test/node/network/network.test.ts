@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict'
-import { chmod, mkdtemp, readdir, rm, stat, writeFile } from 'node:fs/promises'
+import { chmod, chown, mkdtemp, readdir, rm, stat, symlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { mock } from 'node:test'
 import { decode } from '../../../node/encoding/cbor.ts'
 import { FrameReader } from '../../../node/encoding/frames.ts'
-import { createPeerKey, loadPeerKey } from '../../../node/keys/peer-key.ts'
+import { createPeerKey, loadPeerKey, readPeerKey } from '../../../node/keys/peer-key.ts'
 import { createNetwork, type Network } from '../../../node/network/network.ts'
 import { Outbound } from '../../../node/network/peer-session.ts'
 import { protocolOf, type Wire, type WireHandlers } from '../../../node/network/wire.ts'
@@ -199,6 +199,18 @@ describe('network: peer key', () => {
     const { peer } = await loadPeerKey(path)
     assert.equal((await loadPeerKey(path)).peer, peer)
     assert.deepEqual(await readdir(directory), ['peer.key'])
+  })
+
+  it("N1: root follows a symlink to a key only with the permissions of the directory's owner, and changes nothing", async function () {
+    if (process.getuid?.() !== 0) return this.skip() // lacks: root
+    const [path, target] = [join(directory, 'peer.key'), join(directory, 'target')]
+    const { peer } = await loadPeerKey(target)
+    await symlink(target, path)
+    await chown(directory, 65_534, 65_534)
+    await assert.rejects(readPeerKey(path), { code: 'EACCES' })
+    await chmod(target, 0o644)
+    assert.equal((await readPeerKey(path)).peer, peer)
+    assert.equal((await stat(target)).mode & 0o777, 0o644)
   })
 
   it('N1: a damaged key is reported and never replaced', async () => {
