@@ -2,7 +2,7 @@
  * What a host remembers about its patches (SPEC C65). Root writes the files, and the peer reads them and publishes a summary.
  * There is one file for each writer, so that a timer and an operator's command never overwrite each other's facts.
  */
-import { existsSync, mkdirSync, readFileSync } from 'node:fs'
+import { chmodSync, existsSync, mkdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { z } from 'zod'
 import { errorMessage, hasCode } from '../../src/error-codes.ts'
@@ -91,6 +91,8 @@ export class PatchFiles {
 
   write<Name extends keyof Contents>(name: Name, contents: Contents[Name]): void {
     mkdirSync(this.directory, { recursive: true })
+    // Whatever root's umask is, the peer has to read the files. It takes a record that it cannot read for a failed patch.
+    chmodSync(this.directory, 0o755)
     const draft = { mode: 0o644, suffix: `.${process.pid}.partial` }
     writeAtomically(join(this.directory, `${name}.json`), `${JSON.stringify(contents)}\n`, draft)
   }

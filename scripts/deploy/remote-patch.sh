@@ -58,7 +58,11 @@ await_patch() {
 
 # install_timer TIME SETTINGS: the settings come first, so that the peer reports the missed runs of a timer that did not get installed.
 install_timer() {
-  printf '%s\n' "$2" | write_file $job/timer.json $((${#2} + 1))
+  # The peer has to read the settings.
+  umask 022
+  install -d -m 0755 $job
+  # The settings end with the time from which missed runs count. The same timer keeps that time, and a run that is waiting goes on.
+  grep -qsx "${2%:*}:[0-9][0-9]*}" $job/timer.json || printf '%s\n' "$2" | write_file $job/timer.json $((${#2} + 1))
   cat >$timer.service.partial <<END
 # "upstart host patch --every" has written this file.
 [Unit]
