@@ -5,8 +5,9 @@
 import { findOpenWindow } from '../../src/schedule/weekly-window.ts'
 import { appliesTo } from '../../src/statements/statement.ts'
 import { forecast } from './forecast.ts'
-import { isGone, listUnseenMembers, nameOf, namesIn } from './peer-status.ts'
+import { isGone, isSwitching, listUnseenMembers, nameOf, namesIn } from './peer-status.ts'
 import type { PeerStatus, Status } from './status.ts'
+import { listHosted } from './version-obstacles.ts'
 import { findNewestOf } from './version-remedies.ts'
 
 const listPresent = ({ peers }: Status): PeerStatus[] => peers.filter((one) => !isGone(one))
@@ -27,6 +28,14 @@ export function findFleetObstacle(status: Status): string | undefined {
   if (silent !== undefined) return `${nameOf(silent)} does not publish its patches, and may run an earlier release`
   return isPaused(status) ? 'a pause is in force' : undefined
 }
+
+/**
+ * Finds what makes a timer discard the updates that it has found, and search again afterwards. The operator may be about to replace
+ * a faulty update, which this host would otherwise still install from its earlier download.
+ */
+export const findReasonToSearchLater = (status: Status): string | undefined =>
+  findFleetObstacle(status) ??
+  (selfIn(status).patch?.last?.state === 'working' ? 'another command is patching it' : undefined)
 
 function isPaused(status: Status): boolean {
   const { peer, labels, objects } = selfIn(status)
@@ -61,11 +70,18 @@ export function findServiceObstacle(status: Status): string | undefined {
   const hosted = Object.entries(own.objects).filter(([, { version, target }]) => version > 0 || target > 0)
   for (const [object] of hosted) {
     const newest = findNewestOf(status, object)
-    const { state, done, of } = newest === undefined ? { state: 'done' } : forecast(status, newest.hash)
-    if (state === 'done' || state === 'removed') continue
-    return done === of ? `${object} has a problem` : `the roll-out of version ${newest!.version} is unfinished`
+    if (newest === undefined) continue
+    const { state, outcome, done, of } = forecast(status, newest.hash)
+    if (state === 'done' || state === 'removed' || (outcome === 'aborted' && isAtRest(status, object))) continue
+    return of > 0 && done === of ? `${object} has a problem` : `the roll-out of version ${newest.version} is unfinished`
   }
   return undefined
+}
+
+/** A fleet may stay on the version before an aborted one for months, and still needs its patches. */
+function isAtRest(status: Status, object: string): boolean {
+  const records = listHosted(status, object).map(({ objects }) => objects[object])
+  return records.every((one) => one !== undefined && one.version === records[0]?.version && !isSwitching(one))
 }
 
 /** Finds a member without a leader whose timer may still patch it in this window. */

@@ -44,6 +44,8 @@ export interface MaintainOptions {
   json?: boolean
   /** The request is withdrawn unless this holds throughout the wait, and when the turn is granted. `isMet` must not reject. */
   condition?: { isMet(): Promise<boolean>; everyMs: number }
+  /** How long to wait for the processes of an interrupted command, in milliseconds. @default `for` */
+  exitWaitMs?: number
 }
 
 /** EX_TEMPFAIL from sysexits.h, with which a `beforeStop` hook also says "not yet". */
@@ -317,10 +319,11 @@ async function runCommand(
   if (code === 128 + constants.signals.SIGINT) await pollUntil(() => wasSignalled, PROCESS_POLL_MS, LATE_SIGNAL_MS)
   // A shell reports a step that was killed as 128 plus the number of the signal, of which there are 64.
   const isInterrupted = processes !== undefined && (wasSignalled || (code > 128 && code <= 128 + 64))
+  const waitMs = options.exitWaitMs ?? waits.waitMs
   return {
     code,
     hasFailed: code !== 0,
-    unfinished: isInterrupted ? await awaitExits(processes, turn, waits) : undefined
+    unfinished: isInterrupted ? await awaitExits(processes, turn, { ...waits, waitMs }) : undefined
   }
 }
 

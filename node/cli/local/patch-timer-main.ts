@@ -20,6 +20,9 @@ import { POLL_MS, runTimer, type TimedTurn, type TimerHost } from './patch-timer
 
 const PATCHER = join(import.meta.dirname, `../../patching/main${extname(import.meta.filename)}`)
 
+/** A shutdown has to wait for dpkg, however little was left of the window. This is the `TimeoutStopSec` of the timer's service. */
+const EXIT_WAIT_MS = 30 * 60_000
+
 const log = (line: string): void => void process.stderr.write(`${line}\n`)
 
 /** A status that cannot be read does not show that the fleet is fine. */
@@ -82,6 +85,7 @@ class LocalTimerHost implements TimerHost {
       {
         ...{ data: this.#installed.data, for: turn.waitMs, reason: 'host patch', wait: false },
         unlessLeader: turn.unlessLeader,
+        exitWaitMs: EXIT_WAIT_MS,
         condition: { isMet: () => turn.isStillDue().catch(doubt), everyMs: POLL_MS }
       },
       processTerminal

@@ -3,10 +3,18 @@
  * the usual patch step under `maintain`. The run stores its state for the peer to publish, which is how the hosts agree on an order.
  */
 import { errorMessage } from '../../../src/error-codes.ts'
+import { Refusal } from '../../../src/errors.ts'
 import { shortenAtWord } from '../../../src/format.ts'
 import { MAX_PATCH_REASON, type PatchRun } from '../../../src/overlay/protocol/annex-reports.ts'
 import { findOpenWindow } from '../../../src/schedule/weekly-window.ts'
-import { findFleetObstacle, findFollower, findRival, findServiceObstacle, listDone } from '../../operator/patch-gate.ts'
+import {
+  findFleetObstacle,
+  findFollower,
+  findReasonToSearchLater,
+  findRival,
+  findServiceObstacle,
+  listDone
+} from '../../operator/patch-gate.ts'
 import type { Status } from '../../operator/status.ts'
 import { type InstalledTimer, ownProcess, type PatchFiles } from '../../patching/patch-files.ts'
 
@@ -52,6 +60,8 @@ class TimerRun {
   readonly #timer: InstalledTimer
   readonly #openedAt: number
   #isLeader = false
+  /** Whether the updates that this run has found are still the ones to install. */
+  #isPrepared = false
   #published = ''
   #obstacle = 'its turn did not come'
 
@@ -68,35 +78,68 @@ class TimerRun {
       else this.#publish('skipped', outcome === 'failed' ? 'the patch has failed' : this.#obstacle)
       return outcome !== 'failed'
     } catch (error) {
-      this.#host.files.noteCheck(error as Error, this.#host.now())
-      this.#publish('skipped', errorMessage(error))
+      // The fix of a refusal is meant for somebody who has typed the command, and may suggest --force.
+      const cause = error instanceof Refusal ? error.problem : errorMessage(error)
+      this.#host.files.noteCheck(new Error(cause), this.#host.now())
+      this.#publish('skipped', cause)
       return false
     }
   }
 
   async #patch(): Promise<'done' | 'failed' | 'missed'> {
     const host = this.#host
-    if ((await this.#await(findFleetObstacle)) === undefined) return 'missed'
-    this.#publish('waiting', 'it looks for updates')
-    const isDue = await host.prepare(this.#timer)
-    host.files.noteCheck(isDue ? 'due' : 'current', host.now())
-    if (!isDue) return 'done'
     for (;;) {
-      if ((await this.#await((status) => this.#findObstacle(status, false))) === undefined) return 'missed'
+      if (!this.#isPrepared) {
+        if (!(await this.#await(findReasonToSearchLater))) return 'missed'
+        if (!(await this.#prepare())) return 'done'
+      }
+      if (!(await this.#await((status) => this.#findObstacle(status, false)))) return 'missed'
+      if (!this.#isPrepared) continue
       this.#publish('asking')
       await host.sleep(ANNOUNCEMENT_MS)
-      const status = await host.status()
+      const status = await this.#readStatus()
       if (status === undefined || this.#leftMs <= 0 || this.#findObstacle(status, true) !== undefined) continue
       this.#obstacle = 'its turn did not come'
+      const askedAt = host.now()
       const outcome = await host.patch(this.#timer, {
         unlessLeader: !this.#isLeader && this.#isFirstHalf,
         waitMs: this.#leftMs,
         done: listDone(status, this.#openedAt),
         isStillDue: () => this.#isStillDue(status)
       })
-      if (outcome === 'done' || outcome === 'failed') return outcome
+      if (outcome === 'done') return outcome
+      if (outcome === 'failed') return this.#judgeExit(askedAt)
       this.#isLeader ||= outcome === 'leader'
     }
+  }
+
+  /** Returns whether there is anything to do. */
+  async #prepare(): Promise<boolean> {
+    this.#publish('waiting', 'it looks for updates')
+    const isDue = await this.#host.prepare(this.#timer)
+    this.#host.files.noteCheck(isDue ? 'due' : 'current', this.#host.now())
+    this.#isPrepared = true
+    return isDue
+  }
+
+  /**
+   * Interprets a patch step that has not exited with 0. The reboot that it has ordered may have killed it.
+   * @throws Error if the step has changed nothing, so that the peer has no record from which to learn of the failure
+   */
+  #judgeExit(askedAt: number): 'done' | 'failed' {
+    const record = this.#host.files.read('record')
+    if (record instanceof Error) return 'failed'
+    if (record !== undefined && record.at >= askedAt)
+      return record.stage === 'rebooting' && record.failure === undefined ? 'done' : 'failed'
+    const check = this.#host.files.read('check')
+    const cause = check instanceof Error ? undefined : check?.failure?.text
+    throw new Error(cause ?? 'the patch step has exited before it changed anything')
+  }
+
+  async #readStatus(): Promise<Status | undefined> {
+    const status = await this.#host.status()
+    if (status !== undefined && findReasonToSearchLater(status) !== undefined) this.#isPrepared = false
+    return status
   }
 
   /** The time that is left of the window. Nothing is left once the operator has removed or replaced the timer. */
@@ -116,21 +159,21 @@ class TimerRun {
   }
 
   async #isStillDue({ head }: Status): Promise<boolean> {
-    const status = await this.#host.status()
+    const status = await this.#readStatus()
     if (status === undefined || this.#leftMs <= 0 || status.head.hash !== head.hash) return false
     return (findFleetObstacle(status) ?? findRival(status, true)) === undefined
   }
 
-  /** Returns the first status without an obstacle, or undefined when the window is over. */
-  async #await(findObstacle: (status: Status) => string | undefined): Promise<Status | undefined> {
+  /** Waits for a status without an obstacle. Returns false when the window is over. */
+  async #await(findObstacle: (status: Status) => string | undefined): Promise<boolean> {
     for (; this.#leftMs > 0; await this.#host.sleep(POLL_MS)) {
-      const status = await this.#host.status()
+      const status = await this.#readStatus()
       const obstacle = status === undefined ? 'its peer does not respond' : findObstacle(status)
-      if (obstacle === undefined) return status
+      if (obstacle === undefined) return true
       this.#obstacle = obstacle
       this.#publish(this.#isLeader ? 'leader' : 'waiting', obstacle)
     }
-    return undefined
+    return false
   }
 
   #publish(state: PatchRun['state'], reason?: string): void {

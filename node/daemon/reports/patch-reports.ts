@@ -57,7 +57,7 @@ export interface PatchVerdict {
 /** What the peer sees of its services. */
 export interface Services {
   /** `working` means that a command is at work on the host, or that a reboot is due. */
-  turn: 'none' | 'working' | 'recovering' | 'stalled'
+  turn: 'none' | 'handing over' | 'working' | 'recovering' | 'stalled'
   /** The installed objects that are not serving, and those that have a fault. */
   down: string[]
   faulty: string[]
@@ -104,7 +104,8 @@ export class PatchWatch {
     const ending = record && this.#judge(record, services)
     if (ending?.state === 'failed') this.#noteHarm(services)
     const isFine = ending === undefined || ending.state === 'patched'
-    if (isFine && services.turn !== 'working') this.#faultyBefore = services.faulty
+    // A hand-over may make a server unready, and that server is still expected to return.
+    if (isFine && services.turn !== 'working' && services.turn !== 'handing over') this.#faultyBefore = services.faulty
     const [check, timer] = [files.read('check'), files.read('timer')]
     const known = record instanceof Error ? undefined : record
     const { currentAt = 0, failure } = check instanceof Error ? {} : (check ?? {})
@@ -251,7 +252,8 @@ function describeRun(
 function observe(core: RunningCore['core']): Services {
   const { turn } = core.annexOf(core.id)
   const installed = Object.entries(readableObjects(core.objectRecords)).filter(([, { version }]) => version > 0)
-  const held = turn?.hasFailed === true ? 'stalled' : 'recovering'
+  const after = turn?.hasFailed === true ? 'stalled' : 'recovering'
+  const held = core.outage?.stage === 'handing over' ? 'handing over' : after
   return {
     turn: core.turn?.held?.stage === 'working' ? 'working' : core.outage === undefined ? 'none' : held,
     down: installed.filter(([, { serving }]) => !serving).map(([name]) => name),

@@ -2,6 +2,7 @@
 
 import { z } from 'zod'
 import { ITS_HOST, option, type Remedy, type RemedyStep, step, system, upstart } from '../../../src/remedy.ts'
+import { isGone } from '../peer-status.ts'
 import type { Status } from '../status.ts'
 import { reportedKind } from './kind-definition.ts'
 import type { Problem } from './problem.ts'
@@ -36,6 +37,13 @@ function patchAgain(
 ): RemedyStep {
   const name = peers.find(({ peer }) => peer === subject.peer)?.name
   return step(text, name == null ? upstart`host patch` : upstart`host patch ${name}`)
+}
+
+/** With its name, this host would get the update that has failed elsewhere. Without names, the command stops at the failed host. */
+function patchNow(problem: Pick<Problem, 'subject'>, status: Status, text: string): RemedyStep {
+  const hasFailed = status.peers.some((one) => !isGone(one) && one.patch?.last?.state === 'failed')
+  if (!hasFailed) return patchAgain(problem, status, text)
+  return step('repair the host whose patch has failed, and then patch the others', upstart`host patch`)
 }
 
 const TIMER_LOG = system`journalctl --unit upstart-autopatch`
@@ -99,7 +107,7 @@ export const PATCH_KINDS = {
         'repair',
         null,
         step('correct the cause', null, ITS_HOST),
-        patchAgain(problem, status, 'wait for its timer, or run')
+        patchNow(problem, status, 'wait for its timer, or run')
       )
     ],
     example: { subject: {}, severity: 'poor', facts: {}, detail: 'apt-get exited with code 100' }
@@ -108,7 +116,7 @@ export const PATCH_KINDS = {
     title: 'the host has repeatedly missed its window for patches',
     remedy: (problem, status) => [
       option('inspect', null, step('read why', TIMER_LOG, ITS_HOST)),
-      option('repair', null, patchAgain(problem, status, 'patch the host now')),
+      option('repair', null, patchNow(problem, status, 'patch the host now')),
       option('repair', 'if the window is too short', step('install the timers again with a longer --within'))
     ],
     example: { subject: {}, severity: 'poor', facts: {}, detail: 'upgrades are paused' }

@@ -1,6 +1,6 @@
 /** How a peer judges the record of its host's last patch, and what an operator is then told. */
 import assert from 'node:assert/strict'
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdtempSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { statusText } from '../../../node/cli/watching/status-text.ts'
@@ -9,7 +9,7 @@ import { headlineOf } from '../../../node/operator/headline.ts'
 import { assess } from '../../../node/operator/problems/assessment.ts'
 import { describePatches } from '../../../node/operator/service-summary.ts'
 import { ownProcess, PatchFiles, type PatchRecord } from '../../../node/patching/patch-files.ts'
-import { patchReportSchema } from '../../../src/overlay/protocol/annex-reports.ts'
+import { type PatchReport, patchReportSchema } from '../../../src/overlay/protocol/annex-reports.ts'
 import { formatRemedy, usualOptions } from '../../../src/remedy.ts'
 import { assertRunnable } from '../cli/command-parser.ts'
 import { FakeFleet } from '../cli/fake-fleet.ts'
@@ -72,12 +72,13 @@ describe('the result of a patch', () => {
   const causes = () =>
     watch.problems.map(({ kind, facts, detail }) => ('cause' in facts ? facts.cause : `${kind}: ${detail}`))
 
-  /** Returns the problems of a fleet in which the service has crashed on this host. */
-  function listProblems(isCrashing: boolean) {
+  /** Returns the problems of a fleet in which the service may have crashed on this host. */
+  function listProblems(isCrashing: boolean, ofOtherHost: PatchReport = {}) {
     const { status } = new FakeFleet()
     status.tally.objects[0]!.versions = [{ version: 1, run: 2, simulate: 0, failed: 0, phases: {} }]
     for (const { objects } of status.peers) Object.assign(objects['IntSet']!, { target: 0, phase: 'idle', reason: '' })
     status.peers[0]!.name = 'db-1'
+    status.peers[1]!.patch = ofOtherHost
     if (isCrashing) status.peers[0]!.objects['IntSet']!.crashes = 3
     return assess(
       { ...status, pauses: [] },
@@ -166,6 +167,34 @@ describe('the result of a patch', () => {
     stateWith({ ...CRASHING, turn: 'none' })
     record({})
     assert.equal(stateWith(CRASHING), 'patched')
+  })
+
+  it('C65: a service that its hand-over has made unready is still expected to return', () => {
+    stateWith({ ...CRASHING, turn: 'handing over' })
+    record({})
+    assert.equal(stateWith(CRASHING), 'failed')
+  })
+
+  it("C65: the peer's user can read the record, whatever root's umask is", () => {
+    const umask = process.umask(0o077)
+    try {
+      record({})
+    } finally {
+      process.umask(umask)
+    }
+    const modes = ['', 'record.json'].map((name) => statSync(join(files.directory, name)).mode & 0o777)
+    assert.deepEqual(modes, [0o755, 0o644])
+  })
+
+  it('C66: the remedy for missed runs does not bring an update that has failed to a second host', () => {
+    files.write('timer', TIMER)
+    now = SUNDAY + 2 * WEEK_MS
+    stateWith()
+    assert.match(listProblems(false)[0]!.fix, /upstart host patch db-1/)
+    const last = { at: 0, state: 'failed' as const, installed: 1, packages: [], restarted: [], rebooted: false }
+    const [problem] = listProblems(false, { last })
+    assert.match(problem!.fix, /repair the host whose patch has failed.*upstart host patch(?! db-1)/)
+    assertRunnable(problem!.remedy!)
   })
 
   it('C65: a crash at any stage, a reboot without effect, and a damaged record are failures', () => {

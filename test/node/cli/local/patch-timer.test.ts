@@ -5,7 +5,8 @@ import fc from 'fast-check'
 import { runTimer, type TimedTurn, type TimerHost } from '../../../../node/cli/local/patch-timer.ts'
 import { findFleetObstacle, findServiceObstacle } from '../../../../node/operator/patch-gate.ts'
 import type { PeerStatus, Status } from '../../../../node/operator/status.ts'
-import type { InstalledTimer, PatchFiles } from '../../../../node/patching/patch-files.ts'
+import type { InstalledTimer, PatchFiles, PatchRecord } from '../../../../node/patching/patch-files.ts'
+import { Refusal } from '../../../../src/errors.ts'
 import type { PatchReport } from '../../../../src/overlay/protocol/annex-reports.ts'
 import { findNextWindow, findOpenWindow, parseWeekly } from '../../../../src/schedule/weekly-window.ts'
 import { FakeFleet } from '../fake-fleet.ts'
@@ -69,6 +70,9 @@ class TimedFleet {
 class Host implements TimerHost {
   timer: InstalledTimer | undefined = TIMER
   failure: string | undefined
+  record: Partial<PatchRecord> | undefined
+  /** When the host has searched for updates. */
+  readonly searches: number[] = []
   readonly plan: Plan
   readonly #fleet: TimedFleet
   readonly #index: number
@@ -82,7 +86,7 @@ class Host implements TimerHost {
   }
 
   readonly files = {
-    read: () => this.timer,
+    read: (name: string) => ({ timer: this.timer, record: this.record })[name],
     write: (_: string, run: PatchReport['run']) => this.#publish({ run }),
     noteCheck: (result: string | Error) => {
       if (result instanceof Error) this.failure = result.message
@@ -125,6 +129,7 @@ class Host implements TimerHost {
   }
 
   async prepare(): Promise<boolean> {
+    this.searches.push(this.now())
     await this.sleep(this.plan.downloadMs ?? 0)
     if (this.plan.result === 'no download') throw new Error('no repository')
     return this.plan.result !== 'nothing to do'
@@ -146,6 +151,7 @@ class Host implements TimerHost {
     if (!(await isStillDue())) return 'not begun'
     fleet.holders.add(group)
     fleet.turns.push({ host: this.#index, at: this.now(), done })
+    this.record = { at: this.now(), stage: 'installing' }
     if (result === 'lost') this.#lostAt = this.now()
     const last = { at: Math.floor(this.now() / 1000), installed: 1, packages: [], restarted: [], rebooted: false }
     this.#publish({ last: { ...last, state: 'working' } })
@@ -185,6 +191,61 @@ describe('the timers of host patch', () => {
     assert.match(broken.hosts[2]!.report.run!.reason!, /the patch of .*peer0 has failed/)
     const offline = new TimedFleet([{ result: 'no download' }, { isLeader: true }, {}])
     assert.deepEqual([await offline.run(), offline.hosts[0]!.failure], [[2, 1], 'no repository'])
+  })
+
+  it('C66: after a repair, a timer that has waited does not install what it had downloaded before', async () => {
+    const fleet = new TimedFleet([{ result: 'failed' }, {}])
+    const repairedAt = OPENS + WINDOW_MS / 2
+    fleet.alter = ({ peers }) => fleet.now >= repairedAt && Object.assign(peers[0]!, { patch: {} })
+    assert.deepEqual(await fleet.run(), [0, 1])
+    const [first, second, ...others] = fleet.hosts[1]!.searches
+    assert.deepEqual([first, others], [OPENS, []])
+    assert.ok(second! >= repairedAt && second! < fleet.turns[1]!.at)
+  })
+
+  it('C66: a timer takes no turn if the operator has patched its host while it was waiting', async () => {
+    const fleet = new TimedFleet([{}])
+    fleet.permitsAt = OPENS + 60_000
+    fleet.alter = ({ peers }) => {
+      if (fleet.now < OPENS + 30_000 || fleet.now >= fleet.permitsAt) return
+      Object.assign(peers[0]!, { patch: { last: { state: 'working' } } })
+      fleet.hosts[0]!.plan.result = 'nothing to do'
+    }
+    assert.deepEqual([await fleet.run(), fleet.hosts[0]!.report.run!.state], [[], 'done'])
+  })
+
+  it('C66: a step that its own reboot kills has not failed, and every other failure is recorded', async () => {
+    const endWith = async (end: (host: Host) => unknown): Promise<unknown[]> => {
+      const fleet = new TimedFleet([{}])
+      const host = fleet.hosts[0]!
+      host.record = { at: OPENS - 1, stage: 'rebooting' }
+      host.patch = async () => {
+        end(host)
+        return 'failed'
+      }
+      await fleet.run()
+      return [host.report.run!.state, host.failure]
+    }
+    const reboot = (host: Host, failure?: string) => Object.assign(host.record!, { at: host.now(), failure })
+    assert.deepEqual(await endWith(reboot), ['done', undefined])
+    assert.deepEqual(await endWith((host) => reboot(host, 'refused')), ['skipped', undefined])
+    assert.deepEqual(await endWith(() => undefined), [
+      'skipped',
+      'the patch step has exited before it changed anything'
+    ])
+    const refuse = (): never => {
+      throw new Refusal('HostFailed', 'its hook has refused', { fix: 'add --force' })
+    }
+    assert.deepEqual(await endWith(refuse), ['skipped', 'its hook has refused'])
+  })
+
+  it('C66: an aborted version is an unfinished roll-out only if some peers have installed it', () => {
+    const status = calmStatus()
+    status.head = { version: 2, hash: 'b' }
+    status.log.push({ ...status.log[0]!, ...status.head, aborted: true })
+    assert.equal(findServiceObstacle(status), undefined)
+    status.peers[1]!.objects['IntSet']!.version = 2
+    assert.equal(findServiceObstacle(status), 'the roll-out of version 2 is unfinished')
   })
 
   it('C66: no turn begins after the window, and a missed run is not caught up', async () => {
