@@ -43,7 +43,7 @@ export type Screen = NodeJS.WritableStream & Pick<NodeJS.WriteStream, 'columns' 
 export interface Terminal {
   out(text: string | Uint8Array): void
   error(text: string): void
-  /** Returns the terminal width in characters, or undefined if the output is a pipe. */
+  /** Returns the terminal width in characters, 0 if the terminal reports no size, or undefined if the output is a pipe. */
   columns?(): number | undefined
   rows?(): number | undefined
   /** Shows a task and its progress (0 to 1) on one line, which the next call overwrites. Does nothing if the output is a pipe. */
@@ -67,7 +67,8 @@ export const processTerminal: Terminal = {
   rows: () => process.stdout.rows,
   progress: (text, share) => {
     const { isTTY, columns } = process.stderr
-    if (isTTY) process.stderr.write(`\r\x1b[K${cut(share === undefined ? text : `${bar(share)} ${text}`, columns - 1)}`)
+    const line = share === undefined ? text : `${bar(share)} ${text}`
+    if (isTTY) process.stderr.write(`\r\x1b[K${cut(line, (columns || Number.POSITIVE_INFINITY) - 1)}`)
   },
   // The terminals that some CI systems and `script` create report a size of 0.
   screen: () => {

@@ -53,7 +53,7 @@ export const maintainCommand = defineCommand<MaintainOptions>({
       'reboot, and keep the other members up until this host is back'
   },
   answer: {
-    outcome: '`done`, `failed`, `rebooting`, `leader` or `time is over`',
+    outcome: '`done`, `failed`, `rebooting`, `leader`, `waits for you` or `time is over`',
     ran: 'whether the command was run',
     'exitCode?': 'exit code of the command',
     'basis?': 'why the host could go ahead: `permit`, `alone`, `down`, `forced` or `nested`',

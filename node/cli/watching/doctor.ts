@@ -154,7 +154,7 @@ export const doctorCommand = defineCommand<DoctorOptions>({
       distinct([...tested, ...live.filter(isTrouble), ...ofHost, ...live.filter((one) => !isTrouble(one))])
     )
     const findings = [...ofHost, ...live, ...tested].filter((one) => kept.has(one))
-    const columns = terminal.columns?.() ?? Number.POSITIVE_INFINITY
+    const columns = terminal.columns?.() || Number.POSITIVE_INFINITY
     return {
       json: { findings },
       text: formatFindings(findings, columns),

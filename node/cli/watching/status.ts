@@ -25,7 +25,7 @@ import { intervalOption, readRoot, settleOption, waitOption, wholeNumber, withFl
 import { type StatusLayout, statusText } from './status-text.ts'
 import type { WaitOptions } from './wait.ts'
 
-const columnsOf = (terminal: Terminal): number => terminal.columns?.() ?? Number.POSITIVE_INFINITY
+const columnsOf = (terminal: Terminal): number => terminal.columns?.() || Number.POSITIVE_INFINITY
 
 /** The summary is also read in logs and pagers, so it is wrapped there too. The details are not, so that they can be searched. */
 const statusColumns = (terminal: Terminal, { verbose }: StatusLayout): number | undefined =>
@@ -88,7 +88,7 @@ export function frameOf(last: Status, found: Status | Refusal, terminal: Termina
     found instanceof Refusal
       ? `failed: status of ${at}; the peer has not responded since: ${found.message}`
       : `${at}; press Ctrl-C to exit`
-  const rows = (terminal.rows?.() ?? Number.POSITIVE_INFINITY) - 3
+  const rows = (terminal.rows?.() || Number.POSITIVE_INFINITY) - 3
   return `${heightCut(statusText(last, { ...layout, columns: statusColumns(terminal, layout) }), rows)}\n\n${cut(footer, columns)}`
 }
 
@@ -267,7 +267,8 @@ export const waitCommand = defineCommand<WaitOptions & { peers?: number }>({
     remedy: 'what to do next, as [options with commands](../tasks/incidents.md#remedies-in-scripts)',
     canaries: 'what the canaries have served: `object`, `peers`, `served`, `required`, `text`',
     halt: 'why a guard has halted the version (`cause`, `blamesVersion`, `text`, `peers`), or null',
-    forecast: '`state` (`done`, `moving`, `waiting`, `needs-operator` or `replaced`), `until`, `text` and `cause`',
+    forecast:
+      '`state` (`done`, `moving`, `waiting`, `needs-operator`, `replaced` or `removed`), `until`, `text` and `cause`',
     otherConcerns: 'problems of the fleet that do not concern this version'
   },
   asksAnyPeer: true,

@@ -5,6 +5,7 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { run } from '../../../../node/cli/command-line.ts'
+import { frameOf } from '../../../../node/cli/watching/status.ts'
 import { statusText } from '../../../../node/cli/watching/status-text.ts'
 import { readSigner } from '../../../../node/keys/operator-keys.ts'
 import { healthOf } from '../../../../node/operator/fleet-health.ts'
@@ -48,6 +49,15 @@ describe('status and explain', () => {
     fleet.trust = openTrust(readFileSync(join(directory, 'root.json')))
   })
   after(() => rm(directory, { recursive: true, force: true }))
+
+  it('a terminal that reports a size of 0 gets the same text as a pipe', async () => {
+    const unsized = { columns: () => 0, rows: () => 0 }
+    const explain = ['explain', SECOND, '--root', join(directory, 'root.json'), '--peer', ADDRESS]
+    const piped = await runUpstart(explain, fleet.connect)
+    assert.equal(piped.code, 0, piped.error)
+    assert.equal((await runUpstart(explain, fleet.connect, unsized)).out, piped.out)
+    assert.equal(frameOf(fleet.status, fleet.status, unsized as any), frameOf(fleet.status, fleet.status, {} as any))
+  })
 
   it('signers are named after the public key files next to the root', async () => {
     const terminal = { out: () => undefined, error: (text: string) => assert.fail(text) }
