@@ -1,7 +1,7 @@
 name: etcd
 unit: etcd\.service
 port: 2379
-note: the hooks need etcdctl, from the package etcd-client. If etcd uses TLS or authentication, set ETCDCTL_ENDPOINTS and the other ETCDCTL_ variables in an "environment" file. etcd supports a rollback only within a release series, such as 3.4
+note: the hooks need etcdctl, from the package etcd-client. If etcd uses TLS or authentication, set the ETCDCTL_ variables in an "environment" file, with only the URL of that host in ETCDCTL_ENDPOINTS. etcd supports a rollback only within a release series, such as 3.4
 hooks:
   # This request goes through Raft, so it succeeds only on a member that has a quorum and has caught up.
   ready: etcdctl endpoint health
@@ -13,12 +13,16 @@ hooks:
   # The leader then hands over to a healthy member, preferably to one that is already done.
   beforeStop: |
     refuse() { echo "$*"; exit 1; }
-    file=/etc/default/etcd
-    [ ! -e $file ] || [ -r $file ] || refuse "the account $(id -un) must be able to read $file"
-    unit=$(systemctl show --value --property Environment --property ExecStart '<unit>') || exit 1
-    settings=$(echo "$unit" | tr ' ' '\n'; grep -sv '^ *#' $file)
+    unit=$(systemctl show --value --property Environment --property EnvironmentFiles --property ExecStart '<unit>') || exit 1
+    settings=$(echo "$unit" | tr ' ' '\n')
+    for file in $(echo "$unit" | sed -n 's/ (ignore_errors=[a-z]*)$//p'); do
+      [ -e "$file" ] || { [ -e "${file%/*}" ] && [ ! -x "${file%/*}" ]; } || continue
+      [ -r "$file" ] || refuse "the account $(id -un) must be able to read $file"
+      settings=$(echo "$settings"; sed '/^ *[#;]/d; s/[[:space:]]*$//' "$file")
+    done
     next() { echo "$settings" | tr -d "\"'" | sed -n "s/^ *$1=//p" | tail -n 1; }
-    case $(next ETCD_FORCE_NEW_CLUSTER) in 1 | [tT]*) refuse "a restart would split the cluster; remove ETCD_FORCE_NEW_CLUSTER from $file" ;; esac
+    case $(next ETCD_FORCE_NEW_CLUSTER) in 1 | [tT]*) refuse "a restart would split the cluster; remove ETCD_FORCE_NEW_CLUSTER" ;; esac
+    ! echo "$settings" | grep -qE -e '-force-new-cluster($|[^=]|=[1tT])' || refuse 'a restart would split the cluster; remove --force-new-cluster'
     # An option or a configuration file takes the place of the variables.
     if ! echo "$settings" | grep -qiE 'config.file|-data-dir'; then
       data=$(next ETCD_DATA_DIR)

@@ -23,7 +23,8 @@ hooks:
       process=/proc/$(systemctl show --value --property MainPID '<unit>') || exit 1
       # The server tests its configuration with its own arguments, and with the variables that the file may use.
       mapfile -d '' command <$process/cmdline || exit 1
-      said=$([ ! -O $process ] || { mapfile -d '' variables <$process/environ && export "${variables[@]}" && cd $process/cwd; }; "${command[@]}" -t 2>&1) ||
+      [[ ! " ${command[*]}" =~ \ --?(c|config)[\ =] ]] ||
+        said=$([ ! -O $process ] || { mapfile -d '' variables <$process/environ && export "${variables[@]}" && cd $process/cwd; }; "${command[@]}" -t 2>&1) ||
         refuse "NATS would not start again: $said"
       [ "$IS_CACHE" != yes ] || exit 0
       streams=$(curl -fsS 'http://127.0.0.1:8222/jsz?accounts=true&streams=true&config=true&limit=1000000') || exit 1

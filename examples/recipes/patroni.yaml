@@ -1,6 +1,6 @@
 name: Patroni
-unit: patroni\.service
-note: the leader hands over with a switchover, during which writes fail for some seconds. The hooks read the address of the REST API from /etc/patroni/config.yml
+unit: patroni(@(?<instance>[\w.-]+))?\.service
+note: the leader hands over with a switchover, during which writes fail for some seconds. The hooks read the address and the credentials of the REST API from the unit's file in /etc/patroni
 hooks:
   # Patroni must be able to read its configuration before it is stopped.
   check:
@@ -8,22 +8,25 @@ hooks:
     - -Ic
     - |
       import yaml
-      config = yaml.safe_load(open('/etc/patroni/config.yml'))
+      file = '/etc/patroni/%s.yml' % ('<instance>' or 'config')
+      config = yaml.safe_load(open(file))
       for name in ('scope', 'name', 'restapi', 'postgresql'):
           if name not in config:
-              raise SystemExit(f'/etc/patroni/config.yml lacks "{name}"')
+              raise SystemExit(f'{file} lacks "{name}"')
   # A replica is ready while it streams from its source, and has less than 16 MB of WAL left to replay.
   ready:
     - /usr/bin/python3
     - -Ic
     - |
       import json, ssl, sys, urllib.request, yaml
-      config = yaml.safe_load(open('/etc/patroni/config.yml'))
+      config = yaml.safe_load(open('/etc/patroni/%s.yml' % ('<instance>' or 'config')))
       api, tls = config['restapi'], None
-      if 'certfile' in api:
-          # The members of Patroni do not verify each other's certificates either.
+      if api.get('certfile'):
+          # Credentials go only to this host's own API, whose certificate need not name its address.
           tls = ssl._create_unverified_context()
-          tls.load_cert_chain(api['certfile'], api.get('keyfile'), api.get('keyfile_password'))
+          client = config['ctl'] if (config.get('ctl') or {}).get('certfile') else api
+          if api.get('verify_client') in ('optional', 'required'):
+              tls.load_cert_chain(client['certfile'], client.get('keyfile'), client.get('keyfile_password'))
       own = f"{'https' if tls else 'http'}://{api.get('connect_address', api['listen'])}"
       def get(url):
           try:
@@ -53,12 +56,14 @@ hooks:
       import os, sys
       sys.excepthook = lambda kind, error, trace: (print(error, flush=True), os._exit(2))
       import json, ssl, urllib.request, yaml
-      config = yaml.safe_load(open('/etc/patroni/config.yml'))
+      config = yaml.safe_load(open('/etc/patroni/%s.yml' % ('<instance>' or 'config')))
       api, tls = config['restapi'], None
-      if 'certfile' in api:
-          # The members of Patroni do not verify each other's certificates either.
+      if api.get('certfile'):
+          # Credentials go only to this host's own API, whose certificate need not name its address.
           tls = ssl._create_unverified_context()
-          tls.load_cert_chain(api['certfile'], api.get('keyfile'), api.get('keyfile_password'))
+          client = config['ctl'] if (config.get('ctl') or {}).get('certfile') else api
+          if api.get('verify_client') in ('optional', 'required'):
+              tls.load_cert_chain(client['certfile'], client.get('keyfile'), client.get('keyfile_password'))
       own = f"{'https' if tls else 'http'}://{api.get('connect_address', api['listen'])}"
       def get(url):
           try:
@@ -72,13 +77,15 @@ hooks:
     - /usr/bin/python3
     - -Ic
     - |
-      import json, os, ssl, subprocess, sys, time, urllib.request, yaml
-      config = yaml.safe_load(open('/etc/patroni/config.yml'))
+      import base64, json, os, ssl, subprocess, sys, time, urllib.request, yaml
+      config = yaml.safe_load(open('/etc/patroni/%s.yml' % ('<instance>' or 'config')))
       api, tls = config['restapi'], None
-      if 'certfile' in api:
-          # The members of Patroni do not verify each other's certificates either.
+      if api.get('certfile'):
+          # Credentials go only to this host's own API, whose certificate need not name its address.
           tls = ssl._create_unverified_context()
-          tls.load_cert_chain(api['certfile'], api.get('keyfile'), api.get('keyfile_password'))
+          client = config['ctl'] if (config.get('ctl') or {}).get('certfile') else api
+          if api.get('verify_client') in ('optional', 'required'):
+              tls.load_cert_chain(client['certfile'], client.get('keyfile'), client.get('keyfile_password'))
       own = f"{'https' if tls else 'http'}://{api.get('connect_address', api['listen'])}"
       def get(url):
           try:
@@ -91,6 +98,9 @@ hooks:
               # The first message of PostgreSQL has the cause.
               sys.exit(result.stderr.split(':  ')[1].splitlines()[0] if ':  ' in result.stderr else result.stderr)
           return result.stdout.strip()
+      def not_yet(reason):
+          print(reason)
+          sys.exit(75)
       def streaming(url):
           return {one['application_name'] for one in get(url).get('replication', []) if one['state'] == 'streaming'}
       def find_leader():
@@ -113,28 +123,48 @@ hooks:
           paths = [one.replace('$libdir', f'/usr/lib/postgresql/{release}/lib') + end for one in places for end in ('', '.so')]
           if not any(map(os.path.isfile, paths)):
               sys.exit(f'PostgreSQL would not start again: shared_preload_libraries names {name}, which is not installed')
-
+      # An argument has at most 4,000 characters, so the hand-over is in the next one.
+      exec(sys.argv[1])
+    - |
+      leader = find_leader().get('name')
+      if leader is None:
+          not_yet('the cluster has no leader')
       others = [one for one in cluster['members'] if one['name'] != config['name']]
-      if find_leader().get('name') != config['name'] or not others:
+      tags = lambda one: one.get('tags') or {}
+      allowed = [one for one in others if not tags(one).get('nofailover') and int(tags(one).get('failover_priority', 1)) > 0]
+      # If no member may ever be promoted, the leader can only restart in place.
+      if leader != config['name'] or not allowed:
           sys.exit(0)
-      replicas = streaming(own + '/patroni')
-      fit = [one for one in others if one['name'] in replicas and not one.get('tags', {}).get('nofailover')]
-      # In synchronous mode, only a synchronous standby may take over.
-      fit = [one for one in fit if one['role'] == 'sync_standby'] or fit
+      replicas = streaming(own + '/patroni') & {one['name'] for one in others}
+      fit = [one for one in allowed if one['name'] in replicas]
       if not fit:
           sys.exit('no replica can take over, because none of those that may be promoted is streaming')
+      # In synchronous mode, only a synchronous standby may take over.
+      synchronous = [one for one in fit if one['role'] in ('sync_standby', 'quorum_standby')]
       done = set(f"{os.getenv('UPSTART_DONE', '')} {os.getenv('UPSTART_DONE_ADDRESSES', '')}".split())
-      successor = max(fit, key=lambda one: one['name'] in done or one.get('host') in done)
-      said = run('patronictl', '-c', '/etc/patroni/config.yml', 'switchover', '--force', '--candidate', successor['name'])
-      # patronictl also exits with 0 after a failure.
-      if find_leader().get('name') == config['name']:
-          sys.exit(' '.join(line for line in said.splitlines() if line[:1] not in '+|'))
-      # This member stops only once the others follow the new leader.
+      successor = max(synchronous or fit, key=lambda one: one['name'] in done or one.get('host') in done)
+
+      # Unlike the exit code of patronictl, the status of the response tells a failure from a success.
+      request = urllib.request.Request(own + '/switchover', json.dumps({'leader': leader, 'candidate': successor['name']}).encode())
+      account = api.get('authentication') or {}
+      user, password = (os.getenv(f'PATRONI_RESTAPI_{key.upper()}') or account.get(key) for key in ('username', 'password'))
+      credentials = f'{user}:{password}' if user else api.get('auth')
+      if credentials:
+          request.add_header('Authorization', 'Basic ' + base64.b64encode(credentials.encode()).decode())
+      try:
+          urllib.request.urlopen(request, context=tls)
+      except urllib.error.HTTPError as error:
+          if error.code == 412 and not synchronous and get(own + '/config').get('synchronous_mode'):
+              not_yet('Patroni has not chosen a synchronous standby yet')
+          sys.exit(f"Patroni did not switch over to {successor['name']}: {error.code} {error.read().decode()}")
+      # This member stops only once the others follow the new leader, which may be another member than the candidate.
       deadline = time.monotonic() + 25
-      while (replicas | {config['name']}) - {successor['name']} - streaming(successor['api_url']):
+      while True:
+          new = find_leader()
+          if new and not (replicas | {leader}) - {new['name']} - streaming(new['api_url']):
+              break
           if time.monotonic() > deadline:
-              print(f"not all members stream from {successor['name']} yet")
-              sys.exit(75)
+              not_yet('not all members stream from the new leader yet')
           time.sleep(0.5)
   # The former leader can stay a replica, so a refusal releases the permit at once.
   afterAbort: 'true'

@@ -27,9 +27,14 @@ hooks:
       for place in $(echo "$places" | sed "s|\$libdir|$home/lib|g"); do [ -f "$place" ] || [ -f "$place.so" ] && continue 2; done
       refuse "shared_preload_libraries names $library, which is not installed"
     done
-    [ "$(next ssl)" = off ] || for setting in ssl_cert_file ssl_key_file; do
-      [ -r "$(next $setting)" ] || refuse "its $setting $(next $setting) cannot be read"
-    done
+    if [ "$(next ssl)" != off ]; then
+      for setting in ssl_cert_file ssl_key_file ssl_ca_file ssl_crl_file; do
+        path=$(next $setting) || exit 1
+        [ -z "$path" ] || [ -r "$path" ] || refuse "its $setting $path cannot be read"
+      done
+      key=$(next ssl_key_file)
+      [ -z "$(find -L "$key" -perm /037 -o ! -user root -perm /077)" ] || refuse "other accounts have access to $key; run chmod 600 on it"
+    fi
     # A standby needs at least the limits of its primary.
     [ ! -f standby.signal ] || [ "$(next hot_standby)" = off ] ||
       for setting in max_connections max_worker_processes max_wal_senders max_prepared_transactions max_locks_per_transaction; do

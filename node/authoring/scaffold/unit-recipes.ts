@@ -61,7 +61,8 @@ function listRecipes(unit: string): TestedRecipe[] {
     const match = new RegExp(`^(?:${pattern})$`).exec(unit)
     if (match === null) continue
     const values: Record<string, string | undefined> = { unit, ...match.groups }
-    const fill = (text: string): string => text.replace(/<(\w+)>/g, (whole, group) => values[group] ?? whole)
+    const fill = (text: string): string =>
+      text.replace(/<(\w+)>/g, (whole, group) => (Object.hasOwn(values, group) ? (values[group] ?? '') : whole))
     const filled = Object.entries(hooks).map(([hook, one]) => [hook, Array.isArray(one) ? one.map(fill) : fill(one)])
     recipes.push({ name, library, port, note, hooks: Object.fromEntries(filled), comments: readComments(document) })
   }

@@ -25,9 +25,9 @@ mount -t overlay overlay -o lowerdir=/etc,upperdir=/run/etc,workdir=/run/scratch
 ${programs === undefined ? '' : `mount -t overlay overlay -o lowerdir=${programs}/usr:/usr /usr`}
 printf '#!/bin/sh\\ncat ${WORK}/unit\\n' >${WORK}/bin/systemctl
 chmod +x ${WORK}/bin/systemctl
-rm -rf /etc/default/etcd /etc/postgresql /etc/zookeeper /etc/mysql
-mkdir /etc/postgresql /etc/zookeeper /etc/mysql
-chown -R nobody ${WORK} /run/postgresql /etc/default /etc/postgresql /etc/zookeeper /etc/mysql
+rm -rf /etc/default/etcd /etc/postgresql /etc/zookeeper /etc/mysql /etc/patroni
+mkdir /etc/postgresql /etc/zookeeper /etc/mysql /etc/patroni
+chown -R nobody ${WORK} /run/postgresql /etc/default /etc/postgresql /etc/zookeeper /etc/mysql /etc/patroni
 echo ready
 exec cat`
 

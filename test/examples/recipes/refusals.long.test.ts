@@ -1,4 +1,4 @@
-/** The `beforeStop` hooks of `examples/recipes` against real servers. `scripts/hosts --on patroni` tests those of Patroni. */
+/** The `beforeStop` hooks of `examples/recipes` against real servers. */
 import assert from 'node:assert/strict'
 import { benchOfSuite, WORK } from './bench.ts'
 
@@ -68,6 +68,32 @@ describe('the shipped recipes refuse a fatal stop', function () {
       bench().assertRefuses(/NOAUTH/)
       bench().assertAgrees({ REDISCLI_AUTH: 'secret' })
     })
+
+    it('but not a server without the command CONFIG, as long as its files show that it keeps its data', () => {
+      const restartWith = (setting: string): string =>
+        bench().run(
+          'REDISCLI_AUTH=secret redis-cli shutdown nosave',
+          `await sh -c '! redis-cli ping'`,
+          ': >unit',
+          `printf 'rename-command CONFIG ""\\n${setting}\\n' >more.conf`,
+          `touch -d '1 hour ago' more.conf redis.conf`,
+          `/usr/bin/redis-server ${WORK}/redis.conf`,
+          'await redis-cli -e set key value'
+        )
+      const change = (lines: string): string =>
+        bench().run(`echo '${lines}' >>more.conf`, `touch -d '1 hour' more.conf`)
+      restartWith('')
+      bench().assertAgrees()
+      restartWith('save ""')
+      bench().assertRefuses(/saves nothing/)
+      change('save 3600 1')
+      bench().assertRefuses(/cannot tell .*more\.conf has changed/)
+      restartWith('appendonly yes')
+      change('maxmemory 1gb')
+      bench().assertAgrees()
+      change(`dir ${WORK}/other`)
+      bench().assertRefuses(/without its append-only file/)
+    })
   })
 
   describe('PostgreSQL', () => {
@@ -91,6 +117,16 @@ describe('the shipped recipes refuse a fatal stop', function () {
     ]
     for (const [title, lines, cause] of faults)
       it(title, () => bench().assertRefusesWith(`${settings}/postgresql.conf`, lines, cause))
+
+    it('a key that other accounts can read, and a missing list of authorities', () => {
+      const file = `${settings}/postgresql.conf`
+      bench().run(`cp ${file} plain`, `echo 'ssl = on' >>${file}`, 'touch data/server.crt data/server.key')
+      bench().run('chmod 640 data/server.key')
+      bench().assertRefuses(/other accounts have access to server\.key/)
+      bench().run('chmod 600 data/server.key')
+      bench().assertRefusesWith(file, "ssl_ca_file = 'root.crt'", /ssl_ca_file root\.crt/)
+      bench().run(`cat plain >${file}`)
+    })
 
     it('a wrong rule for clients', () =>
       bench().assertRefusesWith(`${settings}/pg_hba.conf`, 'local all all trsut', /pg_hba\.conf, line \d+: .*trsut/))
@@ -134,6 +170,13 @@ describe('the shipped recipes refuse a fatal stop', function () {
       bench().assertAgrees()
       addStream('orders', 'file')
       bench().assertRefuses(/streams are in \/tmp\/nats/)
+    })
+
+    it('but not a server without a configuration file', () => {
+      const health = 'curl -f http://127.0.0.1:8222/healthz'
+      bench().run('kill -9 $(cat unit)', `await sh -c '! ${health}'`)
+      bench().run('nats-server -m 8222 >log 2>&1 & echo $! >unit', `await ${health}`)
+      bench().assertAgrees()
     })
   })
 
@@ -201,7 +244,9 @@ describe('the shipped recipes refuse a fatal stop', function () {
     const bench = benchOfSuite(
       'etcd.service',
       'etcd-3.4',
-      `echo ETCD_DATA_DIR=${WORK}/m1 >unit`,
+      `echo ETCD_DATA_DIR=/var/lib/etcd/default >unit`,
+      `printf '%s (ignore_errors=yes)\\n' ${WORK}/etcd.env /etc/none /etc/default/etcd >>unit`,
+      `echo 'ETCD_DATA_DIR=${WORK}/m1 ' >etcd.env`,
       `echo '# ETCD_DATA_DIR="/var/lib/etcd"' >/etc/default/etcd`,
       ...members.map(start),
       'await etcdctl endpoint health --cluster'
@@ -214,6 +259,7 @@ describe('the shipped recipes refuse a fatal stop', function () {
     }
     const faults: Fault[] = [
       ['a forced new cluster', 'ETCD_FORCE_NEW_CLUSTER="true"', /split the cluster/],
+      ['the option for a new cluster', 'DAEMON_ARGS="--force-new-cluster"', /split the cluster/],
       ['another directory', `ETCD_DATA_DIR="${WORK}"`, /without its data/],
       ['a missing certificate', 'ETCD_PEER_CERT_FILE=/none.pem', /ETCD_PEER_CERT_FILE=\/none\.pem/]
     ]

@@ -139,7 +139,8 @@ describe('the units of a host', () => {
     ['mariadb.service', { libraries: ['libc.so.6', 'libgalera_smm.so'] }, /wsrep/],
     ['zookeeper.service', { ports: [2181, 3888] }, /srvr/],
     ['etcd.service', { ports: [2379] }, /move-leader/],
-    ['patroni.service', { ports: [] }, /^said = run\('patronictl'/m]
+    ['patroni.service', { ports: [] }, /^file = .*\('' or 'config'\)/m],
+    ['patroni@15-shop.service', { ports: [] }, /^file = .*\('15-shop' or 'config'\)/m]
   ]
   for (const [unit, found, part] of fitting)
     it(`the first version of ${unit} has the hooks of its tested recipe`, () => {
@@ -179,8 +180,7 @@ describe('the units of a host', () => {
     const text = readFileSync(new URL('../../../docs/tasks/servers.md', import.meta.url), 'utf8')
     const shown = findRecipe(UNIT)!.hooks
     for (const name of ['ready', 'leader'] as const) assert.ok(text.includes(`${name}: '${shown[name]}'`), name)
-    const { ready, leader } = findRecipe(nats.unit)!.hooks
-    assert.deepEqual(nats, { unit: nats.unit, ready, leader })
+    assert.deepEqual(nats, { unit: nats.unit, ...findRecipe(nats.unit)!.hooks })
   })
 
   it('one commented line declares a cache', () => {
