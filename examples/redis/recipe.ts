@@ -7,7 +7,9 @@ export const redis = (program: string) => ({
     done
     exec ${program} data/redis.conf --dir data \${primary:+--replicaof $primary 6379}`,
   environment: { file: '/etc/redis.env', names: ['MEMBERS'] },
-  check: [program, '--version'],
+  // Redis starts empty without an append-only file, and its replicas then drop their data too.
+  check: `grep -qx 'appendonly yes' data/redis.conf && test -d data/appendonlydir && exec ${program} --version
+    echo 'Redis would restart without its data; run CONFIG SET appendonly yes, and then CONFIG REWRITE'; exit 1`,
   ready: `redis-cli info | grep -cE '^(loading:0|role:master|master_link_status:up)' | grep -qx 2`,
   leader: 'redis-cli role | grep -qx master'
 })
