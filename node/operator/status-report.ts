@@ -276,10 +276,11 @@ function listServers({ log }: Peer, { version, manifest }: Entry): NonNullable<L
   return manifest.classes.flatMap((one) => {
     const server = findServer(one)
     if (server === undefined) return []
-    const { ports = [], finish = false, undo = null } = server
+    const { ports = [], finish = false, undo = null, beforeStop } = server
     const object = log.schema.find(one.to, version)?.object ?? one.to
     const unit = findUnit(one)?.name
-    return [{ object, ports, finish, undo, downgradeTo: findDowngrade(one) ?? null, ...(unit && { unit }) }]
+    const optional = { ...(unit && { unit }), ...(beforeStop && { beforeStop }) }
+    return [{ object, ports, finish, undo, downgradeTo: findDowngrade(one) ?? null, ...optional }]
   })
 }
 

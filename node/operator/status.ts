@@ -220,6 +220,8 @@ export interface LoggedServer {
   ports: [outer: number, inner: number][]
   /** Whether it has a `finish` hook. */
   finish: boolean
+  /** Set if it has a `beforeStop` hook. Releases up to 0.4.0 omit this field. */
+  beforeStop?: true
   /** The restriction that the server's author has placed on rollbacks, or null if there is none. */
   undo: 'never' | 'while-mixed' | null
   /** If the upgrade is a rollback, the version whose code it restores, and otherwise null. */

@@ -41,6 +41,7 @@ import { type Connect, type Connection, type ConnectionOptions, refuseLapsed, wi
 import { conflict, readSigners, type SigningOptions } from '../options.ts'
 import { type FetchedUpgrade, streamBundle } from '../rollout/inject.ts'
 import { findUpgradeObstacles, withObstacles } from '../rollout/obstacles.ts'
+import { describeUncheckedReplacement } from '../rollout/server-summary.ts'
 import { keptUpgradePath } from './kept-upgrades.ts'
 import { adviseSigning, withNextSteps } from './next-steps.ts'
 
@@ -216,7 +217,8 @@ export async function undo(
         : refuseWithoutRollback(status, undone, upgrade.envelope.content)
     }
     const first = findFirstUndone(status, undone, manifest)
-    const answer = await send(connection, trust, { path, manifest, undone: undone.version, first }, terminal)
+    const unchecked = manifest.replaces === undefined ? [] : describeUncheckedReplacement(status, manifest.classes)
+    const answer = await send(connection, trust, { path, manifest, undone: undone.version, first, unchecked }, terminal)
     if (isKeptAside && answer.json.injected) removeFile(path)
     const others = name === undefined ? warnOfOthers(status, undone) : []
     const noted = withNotes(answer, [
@@ -308,7 +310,7 @@ const describeRevert = (names: readonly string[], first: number, undone: number)
   `warning: this rollback runs the "revert" command of ${names.join(', ')} on each host where version ${first}${first < undone ? ' or a later one' : ''} has migrated the data. Whatever was written to new tables and columns since then is dropped`
 
 /** A script cannot be asked, and has asked for the rollback. @throws Refusal if the operator does not agree */
-async function confirmRevert(terminal: Terminal, path: string): Promise<void> {
+async function confirmLoss(terminal: Terminal, path: string): Promise<void> {
   const answer = (await terminal.ask?.('Roll back anyway? Type "yes" or "no"', 'no'))?.toLowerCase() ?? 'yes'
   if (answer === 'yes' || answer === 'y') return
   throw new Refusal('Usage', 'the rollback was not sent', {
@@ -316,10 +318,19 @@ async function confirmRevert(terminal: Terminal, path: string): Promise<void> {
   })
 }
 
+interface PreparedRollback {
+  path: string
+  manifest: Manifest
+  undone: number
+  first: number
+  /** The warnings of servers that it stops without their `beforeStop` hook. */
+  unchecked: string[]
+}
+
 async function send(
   connection: Connection,
   trust: Trust,
-  { path, manifest, undone, first }: { path: string; manifest: Manifest; undone: number; first: number },
+  { path, manifest, undone, first, unchecked }: PreparedRollback,
   terminal: Terminal
 ): Promise<Answer<UndoResult & { answer: string | null }>> {
   await using file = await openUpgradeFile(path)
@@ -336,12 +347,13 @@ async function send(
   const missing = lacksSignatures(trust, bytes)
   const reverting = classes.filter(runsRevert).map(({ to }) => to)
   if (reverting.length > 0) printMessage(terminal, describeRevert(reverting, first, undone))
+  for (const warning of unchecked) printMessage(terminal, `warning: ${warning}`)
   if (missing !== undefined) {
     const remedy = adviseSigning(path, step('send it', upstart`inject ${path}`))
     const text = `${path}: version ${version} ${effect}\nnot sent yet: ${missing}`
     return withNextSteps({ json: { ...json, injected: false, answer: null }, text }, remedy)
   }
-  if (reverting.length > 0) await confirmRevert(terminal, path)
+  if (reverting.length + unchecked.length > 0) await confirmLoss(terminal, path)
   const answer = await connection.injectUpgrade(file, (done, of) =>
     terminal.progress?.(`sending version ${version}`, done / of)
   )

@@ -21,7 +21,12 @@ import { type Answer, noteLines, withNotes } from '../command-output.ts'
 import { openPeerProgress } from '../peer-progress.ts'
 import { remedyLines } from '../remedy-text.ts'
 import { forecastDeployment } from '../rollout/obstacles.ts'
-import { describeMinReadyGaps, describeMissingRollbacks, describeServers } from '../rollout/server-summary.ts'
+import {
+  describeMinReadyGaps,
+  describeMissingRollbacks,
+  describeServers,
+  describeUncheckedReplacement
+} from '../rollout/server-summary.ts'
 import { type WaitOptions, type WaitResult, wait } from '../watching/wait.ts'
 import { describeHalt } from './deploy-halt.ts'
 import type { PlanInput } from './deploy-plan.ts'
@@ -76,6 +81,7 @@ export class DeployReport {
     this.#warn(describeMinReadyGaps(definition, status))
     // The plan of a dry run says this itself.
     if (!isDryRun) this.#warn(describeMissingRollbacks(definition, status))
+    if (definition.replaces.length > 0) this.#warn(describeUncheckedReplacement(status, definition.classes))
     this.#warn(warnOfMissingSpace(definition, status))
     this.note(...notes)
     this.endStep()

@@ -7,7 +7,7 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal } from '../../../src/errors.ts'
 import { formatCount, formatSome } from '../../../src/format.ts'
-import { formatOption, option, step, upstart } from '../../../src/remedy.ts'
+import { advise, formatOption, option, step, upstart } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { encodeRestartOrder } from '../../../src/statements/restart-order.ts'
 import { statementBodySchema } from '../../../src/statements/statement.ts'
@@ -31,6 +31,7 @@ import { findPeer } from '../named-peer.ts'
 import { readSigners, type SigningOptions } from '../options.ts'
 import { openPeerProgress } from '../peer-progress.ts'
 import { type PlannedOrder, type PlanStep, RestartPlan } from './restart-plan.ts'
+import { describeUncheckedStops } from './server-summary.ts'
 import { sequenceAt } from './statement.ts'
 
 export interface RestartOptions extends ConnectionOptions, SigningOptions {
@@ -68,12 +69,13 @@ export async function restart(
     throw new Refusal('Unsigned', 'a restart needs the operator key', { fix: 'pass --sign KEYFILE' })
   return await withConnection(connect, options, async (connection) => {
     const [trust, status] = [await connection.trust(), await connection.status()]
+    const only = options.node === undefined ? undefined : await findPeer(options.node, async () => status)
     const plan = new RestartPlan(status, {
       name,
       isReload: options.reload === true,
       isAgain: options.again === true,
       isForced: options.force === true,
-      only: options.node === undefined ? undefined : await findPeer(options.node, async () => status)
+      only
     })
     if (plan.isContinued) {
       const age = formatDuration(Math.max(0, Date.parse(status.at) - plan.run))
@@ -87,6 +89,8 @@ export async function restart(
         terminal,
         `warning: an earlier release runs on ${formatSome(earlier.map(nameOf))}, and skips the permit if its server becomes unready while its order waits`
       )
+    const affected = findMembers(status, plan.object).filter(({ peer }) => peer === (only ?? peer))
+    if (options.reload !== true) await confirmRepair(terminal, describeUncheckedStops(status, plan.object, affected))
     const sign: Sign = (order, now) => {
       const { peer, sequence, run, incarnation } = order
       const common = { fleet: trust.fleet, peer, sequence, note }
@@ -100,6 +104,17 @@ export async function restart(
       return bytes
     }
     return describeEnding(plan, await drive({ plan, connection, status, sign, options, terminal }), options)
+  })
+}
+
+/** A script cannot be asked, and has asked for the restart. @throws Refusal if the operator does not agree */
+async function confirmRepair(terminal: Terminal, [warning]: readonly string[]): Promise<void> {
+  if (warning === undefined) return
+  printMessage(terminal, `warning: ${warning}. If only the "ready" hook is wrong, correct that hook instead`)
+  const answer = (await terminal.ask?.('Restart anyway? Type "yes" or "no"', 'no'))?.toLowerCase() ?? 'yes'
+  if (answer === 'yes' || answer === 'y') return
+  throw new Refusal('Usage', 'nothing was stopped', {
+    fix: advise('inspect', 'see why the members are not ready', upstart`status`)
   })
 }
 

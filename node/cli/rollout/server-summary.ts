@@ -65,6 +65,36 @@ export function describeMissingRollbacks({ classes }: Pick<UpgradeDefinition, 'c
   })
 }
 
+/**
+ * Warns of the members whose repair would skip `beforeStop` (SPEC X5), although their server may still work and hold the only copy of
+ * its data. The hook cannot run instead, because it would refuse the repair of every server that does not respond.
+ */
+export function describeUncheckedStops(
+  { log }: Pick<Status, 'log'>,
+  object: string,
+  members: readonly PeerStatus[]
+): string[] {
+  const unchecked = members.filter(({ objects, conditions, missed }) => {
+    const { version, serving } = objects[object]!
+    const server = log.find((one) => one.version === version)?.servers?.find((one) => one.object === object)
+    const condition = conditions?.[object] ?? 'stopped'
+    return server?.beforeStop === true && !missed && !serving && condition !== 'stopped'
+  })
+  if (unchecked.length === 0) return []
+  return [
+    `${object} is not ready on ${formatSome(unchecked.map(nameOf))}, but may still be serving. A repair that restarts it skips the checks of "beforeStop", and loses any data that the server has not saved`
+  ]
+}
+
+/** Warns in the same way of a version that replaces another. A server that has failed is what such a version is meant to stop. */
+export function describeUncheckedReplacement(status: Status, classes: readonly { to: string }[]): string[] {
+  return classes.flatMap(({ to }) => {
+    const object = status.log.flatMap((one) => one.classes).findLast(({ name }) => name === to)?.object ?? to
+    const lapsed = findMembers(status, object).filter(({ unreadiness }) => unreadiness?.[object] === 'lapsed')
+    return describeUncheckedStops(status, object, lapsed)
+  })
+}
+
 /** Names the peers that will ignore the minimum ready time of an upgrade, because they run an earlier release (SPEC X4). */
 export function describeMinReadyGaps(
   { classes, programs }: UpgradeDefinition,

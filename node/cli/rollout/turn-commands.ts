@@ -31,7 +31,7 @@ export const restartCommand = defineCommand<RestartOptions>({
       .option('--reload', "send each server its recipe's reload signal instead (by default SIGHUP)")
       .option(
         '--force',
-        'make all members that are not ready install their pending repair, or restart, at once and without a permit'
+        'make all members that are not ready install their pending repair, or restart, at once, without a permit and without hooks'
       )
       .option('--node <peer>', 'with --force: only this member, by its name or the end of its id')
       .option('--again', 'start from the beginning, even if an earlier restart was interrupted')

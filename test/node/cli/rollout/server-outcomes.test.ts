@@ -1,14 +1,24 @@
 /** What `wait`, `status` and `deploy` say about the minimum ready time and about killed servers (SPEC X4). */
 import assert from 'node:assert/strict'
+import { mkdtempSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { readFinish } from '../../../../node/cli/rollout/finish.ts'
-import { describeMinReadyGaps } from '../../../../node/cli/rollout/server-summary.ts'
+import { restart } from '../../../../node/cli/rollout/restart.ts'
+import {
+  describeMinReadyGaps,
+  describeUncheckedReplacement,
+  describeUncheckedStops
+} from '../../../../node/cli/rollout/server-summary.ts'
 import { readOutcome } from '../../../../node/cli/watching/wait.ts'
 import { readableObjects } from '../../../../node/operator/peer-status.ts'
 import { withProblems } from '../../../../node/operator/problems/earlier-releases.ts'
 import type { Status } from '../../../../node/operator/status.ts'
 import type { ObjectRecord } from '../../../../src/overlay/protocol/record.ts'
 import { defineUpgrade } from '../../../../src/upgrade/define.ts'
-import { FakeFleet } from '../fake-fleet.ts'
+import { removeDirectory } from '../../../harness/removal.ts'
+import { ADDRESS, FakeFleet } from '../fake-fleet.ts'
+import { inProcess } from '../in-process.ts'
 
 /** Builds the status of two members that run version 1. */
 function statusOf(second: Partial<ObjectRecord> = {}): Status {
@@ -71,5 +81,61 @@ describe('commands and the safeguards of servers', () => {
     assert.deepEqual(notesFor({ minReady: '0s' }), [])
     other!.appliesMinReady = true
     assert.deepEqual(notesFor({}), [])
+  })
+})
+
+describe('a repair that skips beforeStop', () => {
+  /** The second member runs, but has lost its readiness. */
+  function lapsedStatus(): Status {
+    const status = statusOf({ serving: false })
+    const server = { object: 'IntSet', ports: [], finish: false, undo: null, downgradeTo: null }
+    status.log[0]!.servers = [{ ...server, beforeStop: true }]
+    for (const peer of status.peers) Object.assign(peer, { takesTurns: true, repairsInTurn: true })
+    Object.assign(status.peers[1]!, {
+      name: 'db-2',
+      conditions: { IntSet: 'unready' },
+      unreadiness: { IntSet: 'lapsed' }
+    })
+    return status
+  }
+
+  it('X5: needs a warning only if the server has that hook and may still be serving', () => {
+    const countWarnings = (change: (status: Status) => unknown): number[] => {
+      const status = lapsedStatus()
+      change(status)
+      const ofRestart = describeUncheckedStops(status, 'IntSet', status.peers)
+      return [ofRestart.length, describeUncheckedReplacement(status, [{ to: 'IntSet' }]).length]
+    }
+    const changes: [change: (status: Status) => unknown, counts: number[]][] = [
+      [() => {}, [1, 1]],
+      [({ peers }) => Object.assign(peers[1]!, { unreadiness: { IntSet: 'failed' } }), [1, 0]],
+      [({ peers }) => Object.assign(peers[1]!, { conditions: { IntSet: 'stopped' } }), [0, 0]],
+      [({ log }) => Object.assign(log[0]!.servers![0]!, { beforeStop: undefined }), [0, 0]]
+    ]
+    for (const [change, counts] of changes) assert.deepEqual(countWarnings(change), counts)
+  })
+
+  it('X5: restart sends no order if the operator declines it, with or without --force', async () => {
+    const directory = mkdtempSync(join(tmpdir(), 'upstart-repair-'))
+    try {
+      for (const line of [
+        'keygen one',
+        'root new --open --root one.pub --release one.pub --operator one.pub --sign one'
+      ])
+        assert.equal((await inProcess(directory, line.split(' '), 'upstart')).code, 0)
+      const files = { root: join(directory, 'root.json'), sign: [join(directory, 'one')] }
+      for (const force of [false, true]) {
+        const fleet = new FakeFleet()
+        fleet.status = lapsedStatus()
+        let said = ''
+        const terminal = { out: () => {}, error: (text: string) => (said += text), ask: async () => 'no' }
+        const options = { ...files, peer: [ADDRESS], force, for: 0, interval: 0 }
+        await assert.rejects(restart(fleet.connect, 'IntSet', options, terminal), /nothing was stopped; see why/)
+        assert.match(said, /not ready on db-2.*, but may still be serving/)
+        assert.deepEqual(fleet.injected, [])
+      }
+    } finally {
+      removeDirectory(directory)
+    }
   })
 })
