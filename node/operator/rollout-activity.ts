@@ -149,7 +149,7 @@ export class Activities {
     )
     const activity: Activity =
       object === '' && !peer.missed
-        ? { state: 'done', text: 'hosts no service yet' }
+        ? { state: 'done', text: 'hosts no service' }
         : this.of(peer, object, wanted?.version ?? 0)
     const text = peer.leaving === true ? `${activity.text}; it is leaving the fleet` : activity.text
     if (activity.state === 'failed' || (peer.faults ?? []).length === 0) return { ...activity, text }

@@ -18,7 +18,7 @@ const CELLS: Record<Cell, [kind: string, words: string]> = {
   missing: ['failed', 'missing']
 }
 
-export function Matrix({ head, calls }: Pick<Status, 'head' | 'calls'>) {
+export function Matrix({ head, log, calls }: Pick<Status, 'head' | 'log' | 'calls'>) {
   const [matrices, setMatrices] = useState<ClassMatrix[]>([])
   const [failure, setFailure] = useState('')
   useEffect(() => {
@@ -31,13 +31,17 @@ export function Matrix({ head, calls }: Pick<Status, 'head' | 'calls'>) {
     calls
       .filter((one) => one.class === className && one.version === version && one.method === method)
       .reduce((sum, one) => sum + (one.outcome === 'Disallowed' ? one.count : 0), 0)
+  // A removal does not change the upgrade log, so the peer still describes the methods of a removed service.
+  const classes = log.at(-1)?.classes ?? []
+  const shown = matrices.filter(({ object }) => !classes.some((one) => one.object === object && one.removed))
+  if (shown.length === 0 && matrices.length > 0) return null
   return (
     <FoldedCard title="Methods during this upgrade" note="for callers of either version">
       {failure !== '' && <p class="wrong">The peer did not respond: {failure}</p>}
       {failure === '' && matrices.length === 0 && (
         <p class="quiet">The newest version does not upgrade any existing class.</p>
       )}
-      {matrices.map((one) => (
+      {shown.map((one) => (
         <Methods key={one.object} matrix={one} refused={refused} />
       ))}
     </FoldedCard>

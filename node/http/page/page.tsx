@@ -97,7 +97,7 @@ function Fleet({ live: { history, samples }, status }: { live: Live; status: Sta
         />
       </div>
       <Calls calls={calls} answered={answered} />
-      {head.version > 1 && <Matrix head={head} calls={calls} />}
+      {head.version > 1 && <Matrix head={head} log={status.log} calls={calls} />}
       <Patches status={status} />
       <Alarms alarms={alarms} now={now} />
     </>

@@ -59,7 +59,9 @@ export function OverTime({ samples, object, now, since }: OverTimeProps) {
   return (
     <Card id="over-time" title="Over time" note="peers by version; below, how many are waiting or upgrading">
       <div ref={place} class="plots" role="img" aria-label={`Peers by version over time; now ${summary || 'none'}`}>
-        {isEmpty && <p class="quiet">Nothing has happened yet.</p>}
+        {isEmpty && (
+          <p class="quiet">{object === '' ? 'No known peer hosts a service.' : 'Nothing has happened yet.'}</p>
+        )}
       </div>
       <ul class="legend">
         <li>
