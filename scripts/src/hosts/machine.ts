@@ -17,6 +17,7 @@ const REBOOTS = 133
 /** A boot includes the start of the peer and of every server, on a machine that may be busy. */
 const BOOT_MS = 180_000
 const LOOK_MS = 100
+const RESUME_MS = 1000
 
 export interface MachineInit {
   name: string
@@ -72,12 +73,17 @@ export class Machine {
   /** Runs commands there, until one fails, as root would type them at home. @throws Error with what they say */
   async run(...commands: readonly string[]): Promise<string> {
     const args = ['--all', `--target=${this.#first()}`, 'env', '-i', 'HOME=/root', 'TERM=dumb', 'bash', '--login', '-e']
+    const running = run('nsenter', [...args, '-c', ['cd', ...commands].join('\n')], { maxBuffer: 2 ** 26 })
+    // A shutdown suspends all processes before it kills them, and nsenter then suspends itself too. The shutdown would wait for
+    // ever for nsenter to collect its child.
+    const resuming = setInterval(() => running.child.kill('SIGCONT'), RESUME_MS)
     try {
-      const { stdout } = await run('nsenter', [...args, '-c', ['cd', ...commands].join('\n')], { maxBuffer: 2 ** 26 })
-      return stdout.trim()
+      return (await running).stdout.trim()
     } catch (error) {
       const { stdout, stderr } = error as { stdout?: string; stderr?: string }
       throw new Error(`${this.name}: ${commands.join('; ')}: ${stderr || stdout || (error as Error).message}`)
+    } finally {
+      clearInterval(resuming)
     }
   }
 
