@@ -55,7 +55,9 @@ export class ClockSkew {
   /** Records the time from a neighbour's summary. The latency of the message is ignored. */
   onPeerTime(peer: string, theirs: number | undefined, now: number): void {
     if (theirs === undefined) return
-    const isDoubtful = this.areApart || Math.abs(theirs - this.#context.timeAt(now)) > MAX_SKEW_MS
+    const isFar = Math.abs(theirs - this.#context.timeAt(now)) > MAX_SKEW_MS
+    // A time that is near this peer's may also be near the rejected one, and so confirm it.
+    const isDoubtful = isFar || this.areApart || this.#refusedAt !== undefined
     const before = isDoubtful ? this.#conclusions(now) : undefined
     this.#peerClocks.set(peer, Math.round((theirs - this.#context.startTimeAt(now)) / 1000) * 1000)
     this.settle()

@@ -28,6 +28,18 @@ describe('the clock of a peer compared with the clocks of its neighbours (SPEC S
     assert.deepEqual(problems(0, 0, HOUR_MS), [undefined, undefined])
   })
 
+  it("a rejected change of the host's clock is adopted as soon as a neighbour confirms it", () => {
+    const timeAt = (now: number) => now + context.clockAheadMs
+    const startTimeAt = (now: number) => now
+    const context = { neighbours: ['one'], clockAheadMs: 0, signedAt: 0, timeAt, startTimeAt, report: () => undefined }
+    const clock = new ClockSkew(context as unknown as PeerContext)
+    clock.onPeerTime('one', NOW, NOW)
+    clock.onHostClock(400_000, NOW)
+    assert.equal(context.clockAheadMs, 0)
+    clock.onPeerTime('one', NOW + 200_000, NOW)
+    assert.equal(context.clockAheadMs, 400_000)
+  })
+
   it('a peer reports no clock problem before its first event', () => {
     const context = { neighbours: [], clockAheadMs: 0, timeAt: (now: number) => now }
     const clock = new ClockSkew(context as unknown as PeerContext)
