@@ -131,12 +131,12 @@ export class ObjectTable {
 
 /** Returns a key that fully describes an idle object, or undefined if the object is not idle. */
 function idleState(object: SimulatedObject): string | undefined {
-  const { attempts, rate, highestAttempt, acknowledged, open, inFlight, died } = object
+  const { attempts, rate, highestAttempt, copied, acknowledged, open, inFlight, died } = object
   if (inFlight.size > 0 || attempts.size !== 1 || (open !== null && open.state !== 'serving')) return undefined
   if (rate !== undefined || acknowledged.writes > 0 || died > 0) return undefined
   const [attempt] = attempts.keys()
   const { version, complete } = attempts.get(attempt!)!
   if (!complete || (open !== null && (open.attempt !== attempt || open.version !== version))) return undefined
   const serves = open === null ? 'ended' : `${open.past.join()} ${open.future.join()}`
-  return `${highestAttempt} ${attempt} ${version} ${serves}`
+  return `${highestAttempt} ${copied} ${attempt} ${version} ${serves}`
 }
