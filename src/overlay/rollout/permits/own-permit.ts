@@ -226,6 +226,9 @@ export class OwnPermit {
       if (before.asking !== 0 && !wish.begun) this.#persist(endAttempt(before, self))
       return this.state !== before
     }
+    // The confirmation is accepted as soon as it arrives, because it can no longer be obtained after a change of the roster.
+    if (this.#confirmationDeadline !== undefined && provesPermit(before, this.#permitView) === true)
+      this.#confirmationDeadline = undefined
     // A permit that the members did not confirm cannot be used for the next upgrade.
     if (this.#confirmationDeadline !== undefined && !wish.begun) {
       this.#confirmationDeadline = undefined
