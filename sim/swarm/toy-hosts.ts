@@ -53,10 +53,13 @@ export class ToyHosts {
   }
 
   killPeer(node: number, downMs: number | null): void {
-    this.#fleet.machines[node]!.crash()
+    const [machine, command] = [this.#fleet.machines[node]!, this.#commands.get(node)]
+    // The real command reads the report of its turn from a file, which outlasts the peer.
+    if (command !== undefined) this.#beginIfGranted(machine, command)
+    machine.crash()
     this.#cluster.onPeerKilled(node)
     // A pause ends with the processes that were paused.
-    if (this.#commands.get(node)?.request.purpose === 'backup') this.endCommand(node)
+    if (command?.request.purpose === 'backup') this.endCommand(node)
     this.after(downMs, () => this.start(node))
   }
 
@@ -136,15 +139,19 @@ export class ToyHosts {
   }
 
   /** Like the real command, it goes ahead as soon as its peer reports the turn, whatever entitles the peer to that turn. */
+  #beginIfGranted(machine: Machine, command: Command): void {
+    const { id, purpose, isForced } = command.request
+    if (command.isWorking || !(isForced || (machine.peer as Peer | undefined)?.turn?.held?.id === id)) return
+    command.isWorking = true
+    command.untilMs = this.#fleet.kernel.now + command.workMs
+    this.#cluster.take(machine.index, 'work', purpose, isForced)
+  }
+
   #advance(machine: Machine, command: Command): void {
     const [{ now }, node] = [this.#fleet.kernel, machine.index]
     const { id, purpose, isForced } = command.request
     const turn = (machine.peer as Peer | undefined)?.turn
-    if (!command.isWorking && (isForced || turn?.held?.id === id)) {
-      command.isWorking = true
-      command.untilMs = now + command.workMs
-      this.#cluster.take(node, 'work', purpose, isForced)
-    }
+    this.#beginIfGranted(machine, command)
     if (now < command.untilMs && turn?.refused?.id !== id) return
     if (command.isWorking && purpose === 'backup') {
       const { version, hasWrites } = this.#cluster.members[node]!
