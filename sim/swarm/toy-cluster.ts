@@ -206,8 +206,11 @@ export class ToyCluster {
 
   take(node: number, what: Taking, purpose: string, isExempt: boolean): void {
     this.update()
+    // Nothing excuses a member that fails `alive`, even if only the hook is wrong.
+    const isExcusable = (one: ToyMember): boolean =>
+      this.#isSound(one) && this.predict(one.node, 'alive', one.version).outcome === 'succeeds'
     if (what === 'stop' && this.quirks.readiness === 'primary')
-      this.isPrimaryAway = node === this.listed[0]!.node && !isExempt && this.listed.every((one) => this.#isSound(one))
+      this.isPrimaryAway = node === this.listed[0]!.node && !isExempt && this.listed.every(isExcusable)
     if (this.members[node]!.isServing) this.lastTaking = { node, atMs: this.#now() }
     this.#observe(this.members[node]!, what, purpose, isExempt || this.isRemoved)
   }
