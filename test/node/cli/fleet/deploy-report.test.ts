@@ -38,7 +38,7 @@ describe('the output of deploy', () => {
         interface: { methods: { http: {} } },
         schedule: { constraints: [] }
       }
-      const manifest = { version: 1, classes: [upgrade], programs: {} } as never
+      const manifest = { version: 1, classes: [upgrade], programs: {}, replaces: [] } as never
       const report = new DeployReport(steps as never, manifest, before)
       report.begin('here', some('release'))
       const checks = { chains: [], types: { errors: [] }, hints: some('hint'), warnings: some('packing') }

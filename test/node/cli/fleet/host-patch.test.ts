@@ -98,10 +98,12 @@ function run(options = {}, names: Name[] = []) {
 describe('host patch', () => {
   beforeEach(() => {
     hosts = { a: newHost(), b: newHost(), c: newHost() }
-    replace(Steps.prototype, { connected: (_, _peers, use: (one: object) => unknown) => use(connection) })
     replace(HostSetup.prototype, {
-      inspectListed: (_, { name }: { name: Name }) => ({ isActive: true, isEnabled: hosts[name].isEnabled }),
-      statusOf: (_, { name }: { name: Name }) => {
+      inspectListed: (_, { name }: { name: Name }) => ({ isActive: true, isEnabled: hosts[name].isEnabled })
+    })
+    replace(Steps.prototype, {
+      connected: (_, _peers, use: (one: object) => unknown) => use(connection),
+      statusAt: (_, [name]: [Name]) => {
         if (hosts[name].isGone) return new Refusal('Unreachable', 'no response')
         const peers = Object.entries(hosts).map(([peer, { turn, report, isGone }]) => ({
           ...{ peer, name: peer, self: peer === name, missed: isGone, gone: false },
