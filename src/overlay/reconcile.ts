@@ -42,12 +42,12 @@ const BY_NAME = {
   },
   acceptances: {
     wokenBy: ['signed', 'root'],
-    wokenIf: { view: takesAcceptances },
+    wokenIf: { view: takesAcceptances, contacts: takesAcceptances },
     tick: ({ host }, now) => host.acceptances?.tick(now)
   },
   directives: {
     wokenBy: ['signed', 'root'],
-    wokenIf: { view: takesDirectives },
+    wokenIf: { view: takesDirectives, contacts: takesDirectives },
     tick: ({ host }, now) => host.directives?.tick(now)
   },
   leavers: {

@@ -10,7 +10,7 @@ import type { Gossip } from '../gossip/gossip-components.ts'
 import type { View } from '../gossip/view.ts'
 import type { MessageOf } from '../protocol/messages.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
-import { hasLeft, type Stamp } from '../protocol/record.ts'
+import { hasLeft, isWrittenOff, type Stamp } from '../protocol/record.ts'
 import { AddressBook } from './address-book.ts'
 import { GroupSearch } from './group-search.ts'
 import { Neighbours } from './neighbours.ts'
@@ -84,7 +84,9 @@ export class Membership {
     const wasIdle = this.#isIdle
     this.#view.markSeen(peer, now)
     this.neighbours.onConnected(peer, now)
-    if (!wasIdle || !this.#isIdle) this.#context.report('contacts')
+    const record = this.#view.get(peer)
+    const hasReturned = record !== undefined && isWrittenOff(record, this.#context.statements)
+    if (!wasIdle || !this.#isIdle || hasReturned) this.#context.report('contacts')
   }
 
   onDisconnected(peer: string, now: number): void {

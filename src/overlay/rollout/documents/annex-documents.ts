@@ -109,12 +109,14 @@ export abstract class AnnexDocuments<Document extends AnnexDocument<{ readonly s
     return offered.length < wanted.length ? this.#offer.endsAt : undefined
   }
 
-  /** Lists the peers of the fleet that read these documents, including this peer. */
+  /** Lists the peers that read these documents, including this peer. A peer that was written off counts while it is connected. */
   protected listPeers(): PeerRecord[] {
+    const { context } = this
     const records = this.#gossip.view.all().map(({ record }) => record)
     return records.filter((one) => {
       const annex = this.#annexOf(one.peer)
-      return annex !== undefined && this.isReader(annex) && !hasLeft(one) && !isWrittenOff(one, this.context.statements)
+      if (annex === undefined || !this.isReader(annex) || hasLeft(one)) return false
+      return !isWrittenOff(one, context.statements) || context.isConnected(one.peer)
     })
   }
 
