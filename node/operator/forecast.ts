@@ -10,7 +10,7 @@ import { describeProblem, type Obstacle } from './peer-obstacles.ts'
 import { seeExplanation } from './peer-remedies.ts'
 import { isStayingReady, isSwitching, nameIn, waitOf } from './peer-status.ts'
 import type { Concern, Forecast, LoggedUpgrade, PeerStatus, Status } from './status.ts'
-import { findReturnDeadline, isAwayAsPlanned } from './turns.ts'
+import { findTurnDeadline, isAwayAsPlanned } from './turns.ts'
 import { isRemoved } from './upgrade-end.ts'
 import { findEnd, findVersionObstacles, listHosted, listInstallations } from './version-obstacles.ts'
 import { findNewestOf } from './version-remedies.ts'
@@ -170,9 +170,9 @@ function judgeRest(status: Status, upgrade: LoggedUpgrade, behind: readonly Host
   if (obstacle === undefined) {
     const isAwaited = (one: PeerStatus): boolean =>
       behind.some(({ peer }) => peer === one || (one.group !== null && one.group === peer.group))
-    const returns = status.peers.filter(isAwaited).map((one) => findReturnDeadline(one, status.at))
+    const turns = status.peers.filter(isAwaited).map((one) => findTurnDeadline(one, status.at))
     const ends = waits.map((one) => one.until ?? one.deadline)
-    return { ...describeWork(status, behind), until: earliest([...ends, ...returns]) }
+    return { ...describeWork(status, behind), until: earliest([...ends, ...turns]) }
   }
   const isInstalled = ({ peer, object }: Hosted): boolean => (peer.objects[object]?.version ?? 0) >= upgrade.version
   const until = earliest(waits.map((one) => (one.peers.length > 0 ? one.deadline : undefined)))

@@ -19,9 +19,11 @@ export const isOverdue = ({ turn }: Pick<PeerStatus, 'turn'>, at: string): boole
 export const isAwayAsPlanned = ({ turn }: Pick<PeerStatus, 'turn'>, at: string): boolean =>
   explainsAbsence(turn, Date.parse(at))
 
-/** Returns when a host that is down as planned has to be back, or undefined for any other host. */
-export const findReturnDeadline = (peer: Pick<PeerStatus, 'turn' | 'missed'>, at: string): number | undefined =>
-  peer.missed && isAwayAsPlanned(peer, at) ? 1000 * peer.turn!.since + shortened(LONGEST_TURN_MS) : undefined
+/** Returns when a host that is down as planned has to be back, or when a turn stops waiting for its hook. */
+export function findTurnDeadline(peer: Pick<PeerStatus, 'turn' | 'missed'>, at: string): number | undefined {
+  if (!peer.missed) return peer.turn?.deadline && 1000 * peer.turn.deadline
+  return isAwayAsPlanned(peer, at) ? 1000 * peer.turn!.since + shortened(LONGEST_TURN_MS) : undefined
+}
 
 /** Says what a host is doing in its turn, as a clause that follows the host's name. */
 export function describeTurn({ purpose, stage, order }: Turn, { objects }: Pick<PeerStatus, 'objects'>): string {

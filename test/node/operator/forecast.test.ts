@@ -99,6 +99,12 @@ describe('C51: the forecast', () => {
     assert.match(statusText(fleetOf(BEHIND_PAUSED_CANARY)), /^1 thing needs you/)
   })
 
+  it('names the time until which the hook of another member may delay its turn', () => {
+    const status = fleetOf([DONE, waits('permit', {}, MEMBERS[0]!)])
+    status.peers[0]!.turn = { purpose: 'restart', stage: 'handing over', since: SOON_S - 600, deadline: SOON_S }
+    assert.partialDeepStrictEqual(withRemedies(status).forecast, { state: 'moving', until: SOON })
+  })
+
   it('J3: reads the deadline of a peer of an earlier release from its sentence', () => {
     const stateFor = (reason: string) => {
       const status = fleetOf([DONE, { ...waits('manual'), reason }])

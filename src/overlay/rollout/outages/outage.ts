@@ -71,8 +71,8 @@ interface OutageHost {
 interface StageMemory {
   readonly since: number
   reason?: Reason
-  /** The time from which an `afterAbort` hook that keeps declining needs an operator. */
-  stallsAtUnixMs?: number
+  /** The time until which the stage's hook may keep responding with "not yet". */
+  deadlineUnixMs?: number
   /** When the stage's hook may run again, and for how long it may respond with "not yet". */
   retryAt?: number
   limitMs?: number | undefined
@@ -140,6 +140,10 @@ export class Outage {
     const hasFailed = this.#hasFault && this.objects.some((one) => this.affects(one) && !one.isUp)
     return this.#memory?.stall ?? (hasFailed && !this.#memory?.work ? 'it has not become ready' : undefined)
   }
+  /** The Unix time at which the outage stops waiting for a hook that keeps responding with "not yet". */
+  get deadline(): number | undefined {
+    return this.stall === undefined ? this.#memory?.deadlineUnixMs : undefined
+  }
 
   get awaitsCommand(): boolean {
     return this.#running !== undefined
@@ -173,7 +177,7 @@ export class Outage {
     if (this.record === undefined || this.#mayTakeOver(claim, this.record)) return undefined
     // The reversal of a failed hand-over may take long, and must not hide that failure.
     if (refused !== undefined) return refused.reason
-    const deadline = this.stall === undefined ? this.#memory?.stallsAtUnixMs : undefined
+    const { deadline } = this
     const sentence = `waits until the ${this.record.purpose} on this host is over`
     return { kind: 'turn', sentence, ...(deadline !== undefined && { deadline }) }
   }
@@ -391,6 +395,7 @@ export class Outage {
       memory.retryAt = now + NOT_YET_MS
       const deadline = this.#host.context.timeAt(memory.since + (memory.limitMs ?? shortened(DRAIN_MS)))
       memory.reason = { kind: 'beforeStop', sentence: `waits until it is allowed to stop: ${reason}`, deadline }
+      memory.deadlineUnixMs = deadline
     } else if (command === 'leader') this.#cancel('leader', reason, undefined, nameOf(object))
     else this.#cancel('failed', reason, memory.work!.claim(now))
   }
@@ -502,7 +507,7 @@ export class Outage {
     const isPassing = declined === true || (!object.isUp && !hasFault)
     memory.retryAt = ok ? 0 : now + (isPassing ? NOT_YET_MS : shortened(BROKEN_MS))
     memory.stall = ok || (isPassing && now < memory.since + drainMs) ? undefined : reason
-    if (isPassing) memory.stallsAtUnixMs ??= 1000 * this.#unixSeconds + memory.since + drainMs - now
+    if (isPassing) memory.deadlineUnixMs ??= 1000 * this.#unixSeconds + memory.since + drainMs - now
     if (ok) this.#markDrained(object, undefined)
     // The other members get their chance only once the permit is free.
     if (ok && this.#refused !== undefined) this.#refused.until = now + shortened(BROKEN_MS)

@@ -354,7 +354,9 @@ export class TurnRequests {
     if (turn === undefined) return undefined
     const { purpose, since, basis, order, stage } = turn
     const [note, reason] = [turn.note, turn.reason].map((text) => text?.slice(0, MAX_TURN_TEXT) || undefined)
-    const hasFailed = (stage !== 'waiting' && this.#host.outage.stall !== undefined) || undefined
-    return JSON.parse(JSON.stringify({ purpose, since, basis, note, order, stage, reason, hasFailed }))
+    const { stall, deadline: deadlineMs } = this.#host.outage
+    const hasFailed = (stage !== 'waiting' && stall !== undefined) || undefined
+    const deadline = deadlineMs && Math.ceil(deadlineMs / 1000)
+    return JSON.parse(JSON.stringify({ purpose, since, basis, note, order, stage, reason, deadline, hasFailed }))
   }
 }
