@@ -469,10 +469,12 @@ export class Outage {
     memory.reason = { kind: 'turn', sentence: `puts ${nameOf(object)} back into service` }
     const hasNoWay = !this.canReverse(object) && mark.hasAgreed !== true
     if (hasNoWay) memory.stall = 'the server may still be drained'
-    // A member that leaves, or whose outage needed no permit, reports the drain and does not hold up its group. One that has lost
-    // its permit to a new roster or an exclusion keeps counting as down.
+    // A member that leaves, or whose drain needed no permit, reports the drain and does not hold up its group. One that has lost
+    // its permit to a new roster or an exclusion keeps counting as down, even after forced work.
+    const { basis } = this.record!
+    const neededPermit = basis === 'permit' || (basis === 'forced' && this.#host.turnLimit !== null)
     if (
-      (hasNoWay && !this.keepsPermit && this.record!.basis !== 'permit') ||
+      (hasNoWay && !this.keepsPermit && !neededPermit) ||
       (memory.stall !== undefined && this.#host.departure.isRequested)
     ) {
       this.#markDrained(object, { ...mark, isReported: true })

@@ -518,6 +518,22 @@ describe('an outage: the ways out (SPEC X21)', () => {
     assert.deepEqual([member.holdsPermit, member.peer.permit.askedUnder], [true, 2])
     completeRestart(member)
   })
+
+  it('X7, X24: a drained unit without its permit still counts as down after a forced maintenance', () => {
+    const member = new ClusterMember({ beforeStop: true }, UNIT)
+    request(member)
+    member.others({ denies: true })
+    member.changeRoster()
+    member.reboot()
+    member.probe(true)
+    request(member, { id: 'second' })
+    assert.equal(member.holdsPermit, false)
+    request(member, { id: 'forced', isForced: true })
+    request(member, null)
+    member.probe(true)
+    member.passes(600_000)
+    assert.deepEqual([stageOf(member), conditionOf(member), member.shown.serving], ['reversing', 'stalled', false])
+  })
 })
 
 describe('an outage: what follows the work (SPEC X21)', () => {
