@@ -6,6 +6,7 @@ import type { StatementSet } from '../../../statements/statement-set.ts'
 import type { Schema } from '../../../upgrade/version-schema.ts'
 import type { Done, EventOf } from '../../protocol/events.ts'
 import { isPlannedExit } from '../outages/outage-record.ts'
+import type { ServerReadiness } from '../servers/server-readiness.ts'
 import type { FutureSos, FutureSosOwner } from './future-sos.ts'
 import { RestartBackoff } from './restart-backoff.ts'
 
@@ -29,15 +30,19 @@ export type Failure = Pick<EventOf<'died'>, 'reason' | 'interrupted' | 'again' |
 
 export const NO_VERSIONS: readonly number[] = []
 
+interface Owner extends FutureSosOwner {
+  readonly server: { readonly readiness: ServerReadiness | undefined } | undefined
+}
+
 export class CurrentObject {
-  readonly #owner: FutureSosOwner
+  readonly #owner: Owner
   readonly #futures: FutureSos
   #deaths: RestartBackoff
   #state = NONE
   /** The past versions that the object's process hosts. */
   #hostedPast = NO_VERSIONS
 
-  constructor(owner: FutureSosOwner, futures: FutureSos) {
+  constructor(owner: Owner, futures: FutureSos) {
     this.#owner = owner
     this.#futures = futures
     const { crashing, current } = owner.state
@@ -62,10 +67,15 @@ export class CurrentObject {
   get restartAt(): number {
     return this.#state.name === 'failing' ? this.#state.restartAt : Number.POSITIVE_INFINITY
   }
+  get #isReady(): boolean {
+    const readiness = this.#owner.server?.readiness
+    return readiness === undefined || readiness.last?.ready === true
+  }
 
   /** Restarts the object if that is due. Returns the time at which it will count as stable. */
   tick(now: number): number {
     if (this.restartAt <= now) this.start()
+    if (this.#isReady) this.#deaths.onReady(now)
     const steadyAt = this.#deaths.tick(this.service === 'serving', now)
     const { state } = this.#owner
     const crashing = this.crashes > 0 ? state.current?.entry : undefined
@@ -98,7 +108,7 @@ export class CurrentObject {
 
   onServing(now: number): void {
     this.#state = SERVING
-    this.#deaths.served(now)
+    this.#deaths.served(now, this.#isReady)
   }
 
   /**

@@ -18,8 +18,9 @@ const KILLS_WITH_FUTURES = 10
 const PROMPT_MS = 5_000
 /** After this many consecutive crashes, the object counts as unstable. */
 const UNSTEADY = 2
-/** After an object has served for this long, its earlier crashes are forgotten. */
+/** This long after an object has first been ready, its earlier crashes are forgotten. */
 const STEADY_MS = 60_000
+const NEVER = Number.POSITIVE_INFINITY
 
 /** Why a process exited: it crashed, another program killed it, or the disk was full. */
 export type Cause = 'own' | 'kill' | 'space'
@@ -31,20 +32,27 @@ export class RestartBackoff {
   #earlyExits = 0
   #kills = 0
   #servingSince = 0
+  /** When the process was first ready. A server may spend minutes on its start, and still crash as soon as it serves. */
+  #readySince = NEVER
 
   /** @param wasUnstable whether the object was unstable when its peer stopped */
   constructor(wasUnstable = false) {
     if (wasUnstable) this.count = UNSTEADY
   }
 
-  served(now: number): void {
+  served(now: number, isReady = true): void {
     this.#servingSince = now
+    this.#readySince = isReady ? now : NEVER
+  }
+
+  onReady(now: number): void {
+    this.#readySince = Math.min(this.#readySince, now)
   }
 
   /** Records an exit, and returns the delay before the restart. An exit for lack of disk space adds to the delay but is not counted. */
   add(wasServing: boolean, cause: Cause, now: number): number {
     const servedMs = wasServing ? now - this.#servingSince : 0
-    if (servedMs > shortened(STEADY_MS)) this.count = this.#kills = 0
+    if (wasServing && now > this.#readySince + shortened(STEADY_MS)) this.count = this.#kills = 0
     if (servedMs > PROMPT_MS) this.#earlyExits = 0
     const waitMs =
       this.#earlyExits === 0
@@ -65,11 +73,11 @@ export class RestartBackoff {
 
   /** Forgets the crashes of an object that has served long enough. Returns the time at which an unstable object becomes stable. */
   tick(serves: boolean, now: number): number {
-    if (this.count === 0 || !serves) return Number.POSITIVE_INFINITY
-    const steadyAt = this.#servingSince + shortened(STEADY_MS)
-    if (now <= steadyAt) return this.crashes === 0 ? Number.POSITIVE_INFINITY : steadyAt + 1
+    if (this.count === 0 || !serves) return NEVER
+    const steadyAt = this.#readySince + shortened(STEADY_MS)
+    if (now <= steadyAt) return this.crashes === 0 ? NEVER : steadyAt + 1
     this.count = this.#kills = 0
-    return Number.POSITIVE_INFINITY
+    return NEVER
   }
 
   /** Whether the object should be started without its future simulation objects. */

@@ -33,6 +33,21 @@ describe('crashes of an object (SPEC L4, L14, L20)', () => {
     assert.equal(dies(61_000), false)
   })
 
+  it('L4: the time that a server spends on its start does not make it stable', () => {
+    const deaths = new RestartBackoff()
+    for (const startedAt of [0, 200_000]) {
+      deaths.served(startedAt, false)
+      deaths.tick(true, startedAt + 100_000)
+      deaths.onReady(startedAt + 150_000)
+      assert.equal(deaths.add(true, 'own', startedAt + 153_000), 0)
+    }
+    assert.equal(deaths.crashes, 2)
+    deaths.served(400_000, false)
+    deaths.onReady(550_000)
+    deaths.tick(true, deaths.tick(true, 550_000))
+    assert.equal(deaths.crashes, 0)
+  })
+
   it('L20: external kills are not blamed on future SOs before the tenth exit', () => {
     const deaths = new RestartBackoff()
     const blamed = Array.from({ length: 10 }, () => {
