@@ -121,7 +121,9 @@ export class RestartPlan {
       results.some((one) => one?.outcome === 'failed' || (one?.outcome === 'done' && one.isLast)) ||
       results.every((one) => one?.outcome === 'done')
     const isAlike = marks.some((one) => one.run === last && one.isReload === isReload)
-    this.isContinued = !isAgain && !isForced && !hasEnded && isAlike && now - last < CONTINUED_MS
+    // The operator may want to repair a member that the interrupted procedure has already restarted.
+    const hasRelapsed = peers.some((peer, at) => results[at]?.outcome === 'done' && isDown(peer.objects[this.object]!))
+    this.isContinued = !isAgain && !isForced && !hasEnded && !hasRelapsed && isAlike && now - last < CONTINUED_MS
     this.run = this.isContinued ? last : Math.max(now, last + 1)
     this.#sequence = Math.max(0, ...marks.map(({ sequence }) => sequence))
   }

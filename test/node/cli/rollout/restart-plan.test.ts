@@ -81,6 +81,14 @@ describe('the plan of a restart (SPEC X22)', () => {
     assert.deepEqual(play(), ['a', 'b', 'c'])
   })
 
+  it('X22: a second command starts over if a member has gone down since its restart', () => {
+    const group = new Group()
+    assert.deepEqual(group.play(new RestartPlan(group.status, WISH), undefined, 1), ['a'])
+    Object.assign(group.peers[0]!.objects['Db']!, { serving: false, phase: 'idle', reason: 'it hangs' })
+    const { orders } = group.step(new RestartPlan(group.status, WISH))
+    assert.partialDeepStrictEqual(orders, [{ peer: 'peer-a', onlyIfDown: true }])
+  })
+
   it('X23: members that are down get their orders first and together', () => {
     const group = new Group()
     for (const { objects } of group.peers.slice(1)) objects['Db']!.serving = false
