@@ -8,7 +8,7 @@ import { formatTime } from '../../src/schedule/duration.ts'
 import { affectsClients, remedyOf } from './earlier-releases.ts'
 import { describeProblem, type Obstacle } from './peer-obstacles.ts'
 import { seeExplanation } from './peer-remedies.ts'
-import { isStayingReady, isSwitching, nameIn, waitOf } from './peer-status.ts'
+import { findHiddenWait, isStayingReady, isSwitching, nameIn, waitOf } from './peer-status.ts'
 import type { Concern, Forecast, LoggedUpgrade, PeerStatus, Status } from './status.ts'
 import { findTurnDeadline, isAwayAsPlanned } from './turns.ts'
 import { isRemoved } from './upgrade-end.ts'
@@ -160,7 +160,9 @@ function judgeRest(status: Status, upgrade: LoggedUpgrade, behind: readonly Host
     ...findVersionObstacles(status, listInstallations(status, [upgrade])).filter((one) => !isPlanned(status, one)),
     ...findAilingGroup(status, upgrade, behind)
   ]
-  const waits = behind.flatMap(({ peer, object }) => (peer.missed ? [] : waitOf(peer, object)))
+  const waits = behind.flatMap(({ peer, object }) =>
+    peer.missed ? [] : (findHiddenWait(peer, object) ?? waitOf(peer, object))
+  )
   const [fault] = [...FAULTS.keys()].flatMap((kind) => obstacles.filter((one) => one.kind === kind))
   if (fault !== undefined) return { ...describe(status, fault), outcome: FAULTS.get(fault.kind)! }
   const blocker = blockers.find((one) => one !== undefined)

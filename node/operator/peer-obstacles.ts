@@ -24,10 +24,11 @@ export interface Obstacle {
 
 /** Describes a problem together with those that are alike, in the words of the status. */
 export function describeProblem({ concerns = [] }: Status, problem: DescribedProblem): Obstacle {
-  const shown = concerns.find(({ keys }) => keys?.includes(problem.key)) ?? problem
-  const { kind, subject } = problem
-  const { text, cause, peers } = shown
-  return { kind, version: subject.version, text, cause, peers, remedy: remedyOf(shown) }
+  const concern = concerns.find(({ keys }) => keys?.includes(problem.key))
+  const [{ kind, subject }, shown] = [problem, concern ?? problem]
+  // On the queried peer, the text of this kind only names the server.
+  const { text, cause } = (kind === 'unreversed' ? concern?.heading : undefined) ?? shown
+  return { kind, version: subject.version, text, cause, peers: shown.peers, remedy: remedyOf(shown) }
 }
 
 /** Releases up to 0.2.0 list no problems, and the status omits a peer that is away as planned. */

@@ -1,7 +1,7 @@
 /** Helpers that interpret a peer's status: how messages name the peer, and whether it is gone or its objects are down. */
 
 import { formatSome, shortPeer } from '../../src/format.ts'
-import type { AnnexFields } from '../../src/overlay/protocol/annex.ts'
+import type { AnnexFields, ReportedWait } from '../../src/overlay/protocol/annex.ts'
 import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
 import { crashesOf, findKill } from '../../src/overlay/protocol/recorded-kill.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
@@ -39,32 +39,45 @@ export const findFinishDeadline = ({ why, since }: Pick<ObjectRecord, 'why' | 's
     ? 1000 * since + shortened(FINISHING_MS)
     : undefined
 
+const inMilliseconds = ({ until, deadline, peers: _, ...flags }: ReportedWait): ReasonFacts => ({
+  ...flags,
+  until: until && 1000 * until,
+  deadline: deadline && 1000 * deadline
+})
+
+/** Returns what the next upgrade of a server is waiting for, if its record states a fault instead. */
+export function findHiddenWait({ objects, waits }: PeerStatus, object: string): ObjectWait | undefined {
+  const facts = objects[object]?.why === undefined ? waits?.[object] : undefined
+  return facts?.peers && { ...inMilliseconds(facts), kind: facts.kind, peers: facts.peers }
+}
+
 /** Joins the wait in a peer's record with its facts from the annex. */
 export function waitOf({ objects, waits }: Pick<PeerStatus, 'objects' | 'waits'>, object: string): ObjectWait {
   const record = objects[object]
   const { kind = '', peers = [] } = record?.why ?? {}
-  const { until, deadline, ...flags } = waits?.[object]?.kind === kind ? waits[object] : {}
-  const published = { until: until && 1000 * until, deadline: deadline && 1000 * deadline, ...flags }
+  const facts = waits?.[object]
+  const published = facts?.kind === kind && facts.peers === undefined ? inMilliseconds(facts) : {}
   const wait = { kind, peers, ...(waits === undefined && record !== undefined ? readEarlierWait(record) : published) }
   wait.deadline ??= record && findFinishDeadline(record)
   return { ...wait, endedBy: awaitsOperator(wait) ? 'operator' : undefined }
 }
 
-/**
- * Returns the roster members of which the queried peer has no record.
- * @param inGroupOf limits the search to this peer's group. The queried peer is certain to keep only the records of its own group.
- */
-export function listUnseenMembers(
-  { peers, rosters }: Pick<Status, 'peers' | 'rosters'>,
-  inGroupOf?: PeerStatus
-): string[] {
-  const ownGroup = peers.find(({ self }) => self)?.group
+/** Returns the roster members of which the queried peer has no record. */
+export function listUnseenMembers({ peers, rosters }: Pick<Status, 'peers' | 'rosters'>): string[] {
   const known = new Set(peers.map(({ peer }) => peer))
-  return rosters
-    .filter(({ group }) => inGroupOf === undefined || (group === inGroupOf.group && group === ownGroup))
-    .flatMap(({ members, excluded = [] }) =>
-      members.filter((member) => !known.has(member) && !excluded.includes(member))
-    )
+  return rosters.flatMap(({ members, excluded = [] }) =>
+    members.filter((member) => !known.has(member) && !excluded.includes(member))
+  )
+}
+
+/**
+ * Returns the peers that hold up a member's permit although the status does not miss them, because they have no record or are no
+ * longer in the roster. The queried peer is certain to know that only of its own group.
+ */
+export function listAbsentVoters({ peers, rosters }: Pick<Status, 'peers' | 'rosters'>, member: PeerStatus): string[] {
+  const ownGroup = peers.find(({ self }) => self)?.group
+  const own = rosters.filter(({ group }) => group === member.group && group === ownGroup)
+  return [...listUnseenMembers({ peers, rosters: own }), ...own.flatMap(({ awaited = [] }) => awaited)]
 }
 
 /** Returns true if a server is running but not ready yet, and is still within its configured time to become ready. */

@@ -3,7 +3,7 @@ import type { AnnexFields } from '../../src/overlay/protocol/annex.ts'
 import { mayRepairNextTo, type PublishedCondition, readUnreadiness } from '../../src/overlay/protocol/turn.ts'
 import { option, type RemedyOption, step, upstart } from '../../src/remedy.ts'
 import { peerArgument } from './peer-remedies.ts'
-import { isGone, isStayingReady, isSwitching, listUnseenMembers, nameOf } from './peer-status.ts'
+import { isGone, isStayingReady, isSwitching, listAbsentVoters, nameOf } from './peer-status.ts'
 import type { PeerStatus, Status } from './status.ts'
 
 type Fleet = Pick<Status, 'peers' | 'log' | 'rosters'>
@@ -82,7 +82,7 @@ export function findRepairObstacle(status: Fleet, member: PeerStatus, object: st
   const own = conditionOf(status, member, object)
   if (member.group === null || own === undefined || own === 'stopped' || isSwitching(member.objects[object]!))
     return undefined
-  const [unseen] = listUnseenMembers(status, member)
+  const [unseen] = listAbsentVoters(status, member)
   if (unseen !== undefined) return `${nameOf({ peer: unseen })} cannot be reached`
   const isServing = member.objects[object]!.serving
   for (const other of status.peers) {

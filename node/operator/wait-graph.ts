@@ -5,13 +5,14 @@
 
 import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
 import {
+  findHiddenWait,
   isCatchingUp,
   isDown,
   isGone,
   isHalted,
   isStayingReady,
   isSwitching,
-  listUnseenMembers,
+  listAbsentVoters,
   type ObjectWait,
   waitOf
 } from './peer-status.ts'
@@ -108,7 +109,7 @@ export class WaitGraph {
 
   #hasMemberOutOfService(peer: PeerStatus): boolean {
     const isOtherMember = (one: PeerStatus): boolean => one !== peer && one.group === peer.group && !isGone(one)
-    if (listUnseenMembers(this.#status, peer).length > 0) return true
+    if (listAbsentVoters(this.#status, peer).length > 0) return true
     return peer.group !== null && this.#status.peers.some((one) => isOtherMember(one) && this.#isOutOfService(one))
   }
 
@@ -139,14 +140,37 @@ export class WaitGraph {
     if (isSwitching(record)) return undefined
     if (isStarting(record)) return record.crashes === undefined ? undefined : 'blocked'
     if (record.phase === 'idle') return isFailing(record) && !this.#isExcused(peer.peer, object) ? 'blocked' : undefined
-    if (isHeld || staysHalted) return 'blocked'
+    if (isHeld || staysHalted || this.#crashesWithOthers(peer, object, record)) return 'blocked'
     for (const id of wait.peers) {
       const blocker = this.#judgeAwaited(id, object, record.target, wait)
       if (blocker !== undefined) return blocker
     }
-    // An ordinary version is no repair, so an unready server needs all other members to be up. Its fault hides that wait too.
+    // An ordinary version is no repair, so an unready server needs all other members to be up.
     const needsAll = peer.conditions?.[object] === 'unready' && !awaitsRepair(this.#status, peer, object)
-    return needsAll && this.#hasMemberOutOfService(peer) ? 'blocked' : undefined
+    return needsAll && (this.#hasMemberOutOfService(peer) || this.#awaitsInVain(peer, object)) ? 'blocked' : undefined
+  }
+
+  /** Whether a member that keeps crashing will get no permit for an ordinary version, because others are down between their crashes. */
+  #crashesWithOthers(peer: PeerStatus, object: string, { crashes, target }: ObjectRecord): boolean {
+    const upgrade = crashes === undefined ? undefined : this.#status.log.find(({ version }) => version === target)
+    if (upgrade === undefined || upgrade.replaces.length > 0 || peer.group === null) return false
+    const name = upgrade.classes.find((one) => one.object === object)?.name ?? object
+    const down = this.#status.peers.filter((one) => {
+      const record = one !== peer && one.group === peer.group && !isGone(one) ? one.objects[object] : undefined
+      return record?.crashes !== undefined && !record.serving
+    })
+    const constraints = upgrade.schedules?.[name]?.constraints ?? []
+    return constraints.some((one) => one.kind === 'rolling' && down.length >= one.unavailable)
+  }
+
+  /** Whether the schedule of an unready server waits for an operator, or for a member that cannot stop until it is ready again. */
+  #awaitsInVain(peer: PeerStatus, object: string): boolean {
+    const hidden = findHiddenWait(peer, object)
+    if (hidden === undefined || hidden.kind === 'permit') return false
+    const awaited = hidden.peers.flatMap((id) => this.#peers.get(id) ?? []).map((one) => waitOf(one, object))
+    return (
+      hidden.endedBy === 'operator' || awaited.some((one) => one.kind === 'permit' && one.peers.includes(peer.peer))
+    )
   }
 
   /** A server that is unready during the stop of another member is expected to recover with that member. */

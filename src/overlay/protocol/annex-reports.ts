@@ -5,7 +5,7 @@
 import { z } from 'zod'
 import { countSchema as count, nameSchema, peerIdSchema, versionSchema } from '../../names.ts'
 import { MAX_GAP_TEXT, rankedFindingSchema, rehearsalResultSchema } from '../../upgrade/peer-rehearsal.ts'
-import { byObjectSchema, lenient } from './record.ts'
+import { byObjectSchema, lenient, MAX_AWAITED } from './record.ts'
 import { turnSchema } from './turn.ts'
 
 export const MAX_FAULTS = 8
@@ -117,7 +117,9 @@ const waitSchema = z.object({
   deadline: lenient(count.max(Date.UTC(9999, 0) / 1000)),
   endedBy: lenient(z.literal('operator')),
   isLaunching: lenient(z.literal(true)),
-  hasFailed: lenient(z.literal(true))
+  hasFailed: lenient(z.literal(true)),
+  /** The awaited peers. This is present only if the record states the fault of a server instead of the wait. */
+  peers: lenient(z.array(peerIdSchema).max(MAX_AWAITED))
 })
 export type ReportedWait = Readonly<z.infer<typeof waitSchema>>
 

@@ -25,7 +25,7 @@ const MAX_FAILED = 8
 /** The maximum number of `leave` commands that are counted for one peer. Further commands are ignored. */
 export const MAX_OBEYED = 64
 /** The maximum number of peers that a record lists when it says which peers an object is waiting for. */
-const MAX_AWAITED = 4
+export const MAX_AWAITED = 4
 /** The maximum size of all reasons in one record, as JSON. Long reasons must never make a record exceed its size limit. */
 const MAX_REASONS_BYTES = 4 * 1024
 

@@ -105,6 +105,16 @@ describe('C51: the forecast', () => {
     assert.partialDeepStrictEqual(withRemedies(status).forecast, { state: 'moving', until: SOON })
   })
 
+  it('needs the operator if an unready server waits for the canary that it holds up, but not if it may go first', () => {
+    const stateFor = (kind: string) => {
+      const status = fleetOf([waits('permit', {}, MEMBERS[1]!), { serving: false, reason: 'it hangs', why: undefined }])
+      const hidden = { kind, deadline: SOON_S, peers: [CANARY] }
+      Object.assign(status.peers[1]!, { conditions: { IntSet: 'unready' }, waits: { IntSet: hidden } })
+      return withRemedies(status).forecast!.state
+    }
+    assert.deepEqual(['canary', 'permit'].map(stateFor), ['needs-operator', 'moving'])
+  })
+
   it('J3: reads the deadline of a peer of an earlier release from its sentence', () => {
     const stateFor = (reason: string) => {
       const status = fleetOf([DONE, { ...waits('manual'), reason }])

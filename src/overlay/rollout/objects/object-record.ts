@@ -3,7 +3,7 @@ import { shortHash } from '../../../names.ts'
 import { awaitsOperator, type Reason } from '../../../schedule/verdict.ts'
 import { type AnnexFields, changedFields, type ReportedWait } from '../../protocol/annex.ts'
 import { type ObjectState, targetOf } from '../../protocol/lifecycle.ts'
-import type { ObjectRecord } from '../../protocol/record.ts'
+import { MAX_AWAITED, type ObjectRecord } from '../../protocol/record.ts'
 import { CRASHES_FOR_KILL } from '../../protocol/recorded-kill.ts'
 import type { ObjectTraffic } from '../traffic/own-traffic.ts'
 
@@ -70,22 +70,25 @@ const toSeconds = (ms: number): number => Math.ceil(ms / 1000)
 /** Returns the annex with the current waits of these objects, or the same annex if they have not changed. */
 export function withWaits(
   annex: AnnexFields,
-  objects: readonly { state: ObjectState; publishedReason: string | Reason }[]
+  objects: readonly { state: ObjectState; publishedReason: string | Reason; why: Reason | undefined }[]
 ): AnnexFields {
   let waits: Record<string, ReportedWait> | undefined
-  for (const { state, publishedReason: reason } of objects) {
-    if (typeof reason === 'string') continue
+  for (const { state, publishedReason, why } of objects) {
+    const isHidden = typeof publishedReason === 'string'
+    const reason = isHidden ? why : publishedReason
+    if (reason === undefined) continue
     const { kind, until, deadline, isLaunching, hasFailed } = reason
     // This is published even if it follows from the kind, because the reader's release may not know the kind.
     const isHeld = awaitsOperator(reason)
-    if (until === undefined && deadline === undefined && !isHeld && !isLaunching && !hasFailed) continue
+    if (until === undefined && deadline === undefined && !isHeld && !isLaunching && !hasFailed && !isHidden) continue
     const wait: ReportedWait = {
       kind,
       ...(until !== undefined && { until: toSeconds(until) }),
       ...(deadline !== undefined && { deadline: toSeconds(deadline) }),
       ...(isHeld && { endedBy: 'operator' }),
       ...(isLaunching && { isLaunching }),
-      ...(hasFailed && { hasFailed })
+      ...(hasFailed && { hasFailed }),
+      ...(isHidden && { peers: reason.peers?.slice(0, MAX_AWAITED) ?? [] })
     }
     waits = { ...waits, [state.object]: wait }
   }

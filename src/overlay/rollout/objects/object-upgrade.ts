@@ -94,11 +94,11 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   set reason(sentence: string) {
     this.#reason = sentence
   }
-  get #why(): Reason | undefined {
+  get why(): Reason | undefined {
     return typeof this.#reason === 'string' ? undefined : this.#reason
   }
   get waitProperties(): WaitProperties {
-    return propertiesOf(this.#why)
+    return propertiesOf(this.why)
   }
   /** Whether the schedule assigns the class only to other peers, so that this peer has no state for it and never will. */
   get isElsewhere(): boolean {
@@ -682,7 +682,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     return this.#preparation.name === 'awaiting data'
   }
   get awaitsData(): boolean {
-    return this.state.phase.name === 'waiting' && this.#why?.kind === 'adoption'
+    return this.state.phase.name === 'waiting' && this.why?.kind === 'adoption'
   }
   cancel(reason: string): void {
     if ('attempt' in this.state.phase && this.state.phase.name !== 'returning') this.#rollBack(reason)
