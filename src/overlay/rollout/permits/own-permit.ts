@@ -148,9 +148,12 @@ export class OwnPermit {
       return { kind: 'permit', sentence: explainPermit(state, view, limit), peers: permitBlockers(state, view, limit) }
     // A permit for a higher limit does not exclude other holders, so the holder with the lowest id goes first.
     const isAhead = (peer: string) => state.unavailable > limit && peer < view.self && view.record(peer)?.holding
-    const peers = this.listOthers()?.filter((peer) => view.down(peer) !== undefined || isAhead(peer)) ?? []
+    // A permit from the disk needs no report from each member, and a forwarded record may be from before the member went down.
+    const isSilent = (peer: string) => !this.reports.has(peer) && this.#view.get(peer)?.group === view.group
+    const down = (peer: string) => view.down(peer) ?? (isSilent(peer) ? 'has not reported its state yet' : undefined)
+    const peers = this.listOthers()?.filter((peer) => down(peer) !== undefined || isAhead(peer)) ?? []
     if (peers.length >= limit) {
-      const causes = peers.map((peer) => `${peersInReason(peer)} ${view.down(peer) ?? 'goes first'}`).join(', ')
+      const causes = peers.map((peer) => `${peersInReason(peer)} ${down(peer) ?? 'goes first'}`).join(', ')
       return { kind: 'permit', sentence: `may not stop yet, because ${causes}`, peers }
     }
     const lost = this.#findExcludedMajority()
