@@ -46,7 +46,7 @@ export const skipsPermit = (status: Fleet, peer: PeerStatus, object: string): bo
   runsServer(status, peer, object) &&
   !peer.objects[object]!.serving
 
-const awaitsReplacement = ({ log }: Fleet, { objects }: PeerStatus, object: string): boolean =>
+export const awaitsReplacement = ({ log }: Fleet, { objects }: PeerStatus, object: string): boolean =>
   log.some(({ version, replaces }) => version === objects[object]?.target && replaces.length > 0)
 
 /**

@@ -18,7 +18,7 @@ import {
 } from './peer-status.ts'
 import type { ProblemKind } from './problems/kinds.ts'
 import type { DescribedProblem } from './problems/problem.ts'
-import { awaitsRepair, findRepairObstacle } from './repairs.ts'
+import { awaitsRepair, awaitsReplacement, findRepairObstacle } from './repairs.ts'
 import type { PeerStatus, Status } from './status.ts'
 import { isAwayAsPlanned, isOverdue } from './turns.ts'
 import { findStoppedMember } from './unready-groups.ts'
@@ -129,6 +129,9 @@ export class WaitGraph {
     // A hand-over is the only part of a switch that names a wait.
     if (isSwitching(record) && record.why === undefined) return undefined
     const wait = waitOf(peer, object)
+    // The record keeps naming a kill, although that does not stop a version that replaces another one.
+    if (wait.kind === 'killed' && awaitsReplacement(this.#status, peer, object) && !this.findProblem(peer.peer, object))
+      return this.#hasMemberOutOfService(peer) ? 'blocked' : undefined
     const staysHalted = this.#staysHalted(object, record.target)
     const isHaltPassing = wait.kind === 'guard' && !staysHalted && isHalted(this.#status, object, record.target)
     const isHeld = (wait.endedBy === 'operator' && !isHaltPassing) || this.findProblem(peer.peer, object) !== undefined
