@@ -7,8 +7,8 @@
  * - A member that has only been drained counts as serving. Its drain is reversed if such failed members use up the limit.
  * - A member that has failed itself may be repaired while other failed members run.
  *
- * A member is in a planned stop from a drain or a stop signal until it serves again, and while a `maintain` command works on it. It
- * has failed if its process has never passed `ready`, or has failed `alive` since.
+ * A member is in a planned stop from a drain or a stop signal until it serves again or its drain has been reversed, and while a
+ * `maintain` command works on it. It has failed if its process has never passed `ready`, or has failed `alive` since.
  */
 import type { HookName } from '../../src/upgrade/server-recipe.ts'
 import type { HookResult } from './rules.ts'
@@ -17,7 +17,7 @@ import type { HookResult } from './rules.ts'
 export type Taking = 'drain' | 'stop' | 'work'
 
 /** After `cannot-reverse`, the peer owes no reversal of the present drain. It has tried one, or something keeps it from trying. */
-export type HookSighting = 'ready' | 'not-alive' | 'cannot-reverse'
+export type HookSighting = 'ready' | 'not-alive' | 'reversed' | 'cannot-reverse'
 
 export type Observation = { atMs: number; member: string } & (
   | { what: 'started' | 'exited' | 'serving' | 'not-serving' | 'work-ended' | HookSighting }
@@ -28,7 +28,8 @@ export type Observation = { atMs: number; member: string } & (
 )
 
 /** Returns what the judge has to know about a run of a hook, if anything. */
-export function describeHook(hook: HookName, { outcome }: HookResult): HookSighting | undefined {
+export function describeHook(hook: HookName, { outcome, effect }: HookResult): HookSighting | undefined {
+  if (effect === 'reverse') return 'reversed'
   if (hook === 'ready') return outcome === 'succeeds' ? 'ready' : undefined
   if (hook === 'alive') return outcome === 'succeeds' ? undefined : 'not-alive'
   return hook === 'afterAbort' || (hook === 'beforeStop' && outcome === 'hangs') ? 'cannot-reverse' : undefined
@@ -129,6 +130,10 @@ export class StopJudge {
       case 'not-alive':
         member.hasFailed = true
         if (!member.isServing) begin(member, 'failed', atMs + minuteMs + probingMs)
+        return undefined
+      case 'reversed':
+        member.outages.delete('drain')
+        member.reversibleAtMs = undefined
         return undefined
       case 'cannot-reverse':
         member.reversibleAtMs = undefined

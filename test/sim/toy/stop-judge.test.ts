@@ -25,6 +25,8 @@ describe('the judge of planned stops', () => {
       'b was serving and is stopped, although a is in a planned stop'
     ],
     ['a drain, b drain', 'b was serving and is drained, although a is drained'],
+    ['a drain, a cannot-reverse, b drain', 'b was serving and is drained, although a is drained'],
+    ['a drain, a stop, a reversed, b drain', 'b was serving and is drained, although a is in a planned stop'],
     ['a work, a serving, b stop', 'b was serving and is stopped, although a is under maintenance'],
     ['a work exempt, c serving, b stop', 'b was serving and is stopped, although a is under maintenance'],
     ['a exited, c serving, b work', 'b was serving and is taken for maintenance, although a has no process'],
@@ -57,6 +59,7 @@ describe('the judge of planned stops', () => {
     `a not-serving, ${MINUTE}, b stop`,
     `a exited, a started, ${MINUTE}, b not-alive, b stop`,
     `a exited, a started, ${MINUTE}, b exited, b started, b serving, b stop`,
+    'a drain, a reversed, b stop',
     'b drain, a exited, a started, look',
     `b drain, a exited, a started, b serving, ${MINUTE}, look`,
     `b drain, a exited, a started, b cannot-reverse, ${MINUTE}, look`,
