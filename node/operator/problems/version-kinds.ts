@@ -4,6 +4,7 @@
  */
 
 import { formatCount } from '../../../src/format.ts'
+import { crashesOf } from '../../../src/overlay/protocol/recorded-kill.ts'
 import { option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { readTimeoutSetting } from '../earlier-releases.ts'
 import { failingShare, healthOfVersion, listCases, OUTAGE_SHARE } from '../fleet-health.ts'
@@ -62,6 +63,14 @@ function withAbsentMembers(remedy: Remedy, { subject }: Pick<Problem, 'subject'>
 const listVersions = ({ health }: Known) =>
   health.flatMap(({ object, className, versions }) => versions.map((known) => ({ ...known, object, className })))
 
+/** Members that keep crashing on an earlier version may be why a later one is not ready, and no correction of that one helps them. */
+function listCrashingFirst(status: Known): ReturnType<typeof listVersions> {
+  const isCrashing = ({ object, version }: OfVersion): boolean =>
+    status.log.some((one) => one.version === version && !one.aborted) &&
+    status.peers.some(({ objects }) => objects[object]?.version === version && crashesOf(objects[object]) !== undefined)
+  return listVersions(status).sort((a, b) => Number(isCrashing(b)) - Number(isCrashing(a)))
+}
+
 const haltOf = ({ halts = [] }: Known, { object, version }: OfVersion): HaltStatus | undefined =>
   halts.find((one) => one.object === object && one.version === version)
 
@@ -80,7 +89,7 @@ export const VERSION_KINDS = {
     publicCause: ({ symptom }) => SYMPTOMS[symptom as Symptom],
     concern: 'version',
     find: ({ status, findHostFix }) =>
-      listVersions(status).flatMap(({ object, className, version, run, well }) =>
+      listCrashingFirst(status).flatMap(({ object, className, version, run, well }) =>
         listCases(status.peers, object, version)
           // The problem of a host that explains a failure also reports that failure.
           .filter(({ peer }) => findHostFix(peer, object) === undefined)
