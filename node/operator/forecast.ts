@@ -29,6 +29,7 @@ const FAULTS: ReadonlyMap<string, Forecast['outcome']> = new Map([
 /** The faults that show only once a peer has installed the version. */
 const FAULTS_IN_SERVICE = new Set(['killed', 'unhealthy', 'flapping'])
 const HOST_FAULTS = new Set([
+  'alone',
   'unreachable',
   'postponed',
   'lost-bundle',
@@ -211,7 +212,7 @@ function findAilingGroup(
 }
 
 const isPlanned = ({ peers, at }: Status, { kind, peers: ids }: Obstacle): boolean =>
-  kind === 'unreachable' && peers.every((one) => !ids.includes(one.peer) || isAwayAsPlanned(one, at))
+  kind === 'unreachable' && ids.every((id) => peers.some((one) => one.peer === id && isAwayAsPlanned(one, at)))
 
 function earliest(times: readonly (number | undefined)[]): string | null {
   const known = times.filter((one) => one !== undefined)

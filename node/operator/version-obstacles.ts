@@ -22,7 +22,7 @@ import { appliesTo } from '../../src/statements/statement.ts'
 import type { Manifest } from '../../src/upgrade/manifest.ts'
 import { oneLine } from '../os/text-layout.ts'
 import { describeProblem, findRosterObstacles, findUnreachable, type Obstacle } from './peer-obstacles.ts'
-import { isGone, isPlacedElsewhere, namesIn } from './peer-status.ts'
+import { isGone, isPlacedElsewhere, listAbsentVoters, namesIn } from './peer-status.ts'
 import type { DescribedProblem } from './problems/problem.ts'
 import { needsFinish } from './server-rollback.ts'
 import type { LoggedUpgrade, PauseStatus, PeerStatus, Status } from './status.ts'
@@ -146,6 +146,7 @@ export function findVersionObstacles(status: Status, pending: readonly Installat
       }))
     ),
     ...findRosterObstacles(status, [...new Set(rolling.map(({ peer }) => peer))]),
+    ...findAbsentVoters(status, members),
     ...findUnreachable(status, members, 'which counts as down in a group that upgrades member by member'),
     ...findUnreachable(
       status,
@@ -153,6 +154,16 @@ export function findVersionObstacles(status: Status, pending: readonly Installat
       'so the roll-out cannot be completed'
     )
   ]
+}
+
+/** A peer that has just started knows few records, so an absent member counts only once the status lists a problem for it. */
+function findAbsentVoters(status: Status, members: readonly PeerStatus[]): Obstacle[] {
+  const queried = members.find(({ self }) => self)
+  const absent = queried === undefined ? [] : listAbsentVoters(status, queried)
+  const problem = status.fleetProblems?.find(({ kind, subject }) =>
+    kind === 'alone' ? absent.length > 0 : kind === 'unreachable' && absent.includes(subject.peer!)
+  )
+  return problem === undefined ? [] : [describeProblem(status, problem)]
 }
 
 const adviseOnLabel = (status: Status, version: number): Remedy => [
