@@ -20,7 +20,8 @@ export const isAwayAsPlanned = ({ turn }: Pick<PeerStatus, 'turn'>, at: string):
   explainsAbsence(turn, Date.parse(at))
 
 /** Returns when a host that is down as planned has to be back, or when a turn stops waiting for its hook. */
-export function findTurnDeadline(peer: Pick<PeerStatus, 'turn' | 'missed'>, at: string): number | undefined {
+export function findTurnDeadline(peer: PeerStatus, at: string): number | undefined {
+  if (isGone(peer)) return undefined
   if (!peer.missed) return peer.turn?.deadline && 1000 * peer.turn.deadline
   return isAwayAsPlanned(peer, at) ? 1000 * peer.turn!.since + shortened(LONGEST_TURN_MS) : undefined
 }
