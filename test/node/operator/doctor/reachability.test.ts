@@ -68,6 +68,13 @@ describe('members that a peer cannot reach (SPEC J12)', () => {
     assert.equal(member!.text, `cannot be reached by ${peersInReason(ONE)}`)
   })
 
+  it('J12: every peer that misses a running member is named', () => {
+    const about = { [ONE]: {}, [TWO]: { missed: true }, [HUB]: {} }
+    const own = statusOf(TWO, [], { [TWO]: { addresses: ['/ip4/10.0.0.2/tcp/4001'] } })
+    const [member] = unreachedMembers([statusOf(ONE, [HUB], about), statusOf(HUB, [ONE], about), own])
+    assert.equal(member!.text, `cannot be reached by ${peersInReason(ONE, HUB)}`)
+  })
+
   it('J12: a member that no peer reaches is down, and exclusion is suggested only if several peers agree', () => {
     const about = { [ONE]: {}, [TWO]: { missed: true }, [HUB]: {} }
     const unreached = { cause: 'refused' as const, text: '10.0.0.1 port 4001 refuses connections' }
