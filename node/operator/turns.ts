@@ -23,7 +23,7 @@ export const isAwayAsPlanned = ({ turn }: Pick<PeerStatus, 'turn'>, at: string):
 export function findTurnDeadline(peer: PeerStatus, at: string): number | undefined {
   if (isGone(peer)) return undefined
   if (!peer.missed) return peer.turn?.deadline && 1000 * peer.turn.deadline
-  return isAwayAsPlanned(peer, at) ? 1000 * peer.turn!.since + shortened(LONGEST_TURN_MS) : undefined
+  return isAwayAsPlanned(peer, at) ? Date.parse(at) - ageOf(peer.turn!, at) + shortened(LONGEST_TURN_MS) : undefined
 }
 
 /** Says what a host is doing in its turn, as a clause that follows the host's name. */

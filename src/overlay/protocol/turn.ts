@@ -59,7 +59,7 @@ export const turnSchema = z.object({
   /** What the member is waiting for. */
   reason: textSchema.optional(),
   /** When the member stops waiting for a hook that responds with "not yet", in Unix seconds. */
-  deadline: count.optional(),
+  deadline: count.max(Date.UTC(9999, 0) / 1000).optional(),
   order: orderSchema.optional(),
   /** An object has crashed or has not become ready in time, so its downtime is no longer a planned one. */
   hasFailed: z.literal(true).optional()

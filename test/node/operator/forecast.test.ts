@@ -8,6 +8,7 @@ import { withRemedies } from '../../../node/operator/problems/earlier-releases.t
 import type { Status } from '../../../node/operator/status.ts'
 import type { ReportedWait } from '../../../src/overlay/protocol/annex.ts'
 import type { ObjectRecord } from '../../../src/overlay/protocol/record.ts'
+import { LONGEST_TURN_MS, turnSchema } from '../../../src/overlay/protocol/turn.ts'
 import { advise, formatCommand, option, step, upstart, usualOptions } from '../../../src/remedy.ts'
 import type { Schedule } from '../../../src/schedule/schedule.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
@@ -103,6 +104,14 @@ describe('C51: the forecast', () => {
     const status = fleetOf([DONE, waits('permit', {}, MEMBERS[0]!)])
     status.peers[0]!.turn = { purpose: 'restart', stage: 'handing over', since: SOON_S - 600, deadline: SOON_S }
     assert.partialDeepStrictEqual(withRemedies(status).forecast, { state: 'moving', until: SOON })
+  })
+
+  it('is not broken by a turn whose times are not dates', () => {
+    const turn = { purpose: 'reboot', stage: 'working', since: Number.MAX_SAFE_INTEGER } as const
+    assert.equal(turnSchema.safeParse({ ...turn, deadline: turn.since }).success, false)
+    const status = fleetOf([DONE, { missed: true }])
+    status.peers[1]!.turn = turn
+    assert.equal(Date.parse(withRemedies(status).forecast!.until!) - Date.parse(status.at), LONGEST_TURN_MS)
   })
 
   it('needs the operator if an unready server waits for the canary that it holds up, but not if it may go first', () => {
