@@ -45,6 +45,8 @@ for (const name of releasesSince('0.4.0-538c682e'))
       assert.equal(maintain.code, 6, maintain.out + maintain.error)
       assert.match(JSON.parse(maintain.out).reason, /permit/)
       for (const member of ['a', 'c']) assert.deepEqual(await entriesOf(member), [`opened by ${member}`])
+      // The peer polls for requests, and would drain its server for this one if the permit became free first.
+      await until('a drops the request', async () => (await client.status()).peers.every(({ turn }) => !turn), 120_000)
 
       rmSync(busyFile(file('b')))
       await allServe(2)
