@@ -10,12 +10,12 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal } from '../../../src/errors.ts'
 import { removeTree } from '../../files/removed-trees.ts'
 import { NotStarted } from '../../host-protocol/host.ts'
-import { ASIDE } from '../../host-protocol/log-throttle.ts'
 import { classifyFailedStart, type Exit, isHostFault } from '../../os/exit.ts'
 import { lacksSpace } from '../../os/system-errors.ts'
 import { Command, type CommandInit } from './command.ts'
 import { untilIdle } from './idle.ts'
 import type { Installer } from './installation.ts'
+import { LastLine } from './last-line.ts'
 
 /** The PATH of every program, which is independent of the daemon's PATH. The directory of the running Node binary comes first. */
 export const PATH = [dirname(process.execPath), '/usr/local/bin', '/usr/bin', '/bin'].join(delimiter)
@@ -149,19 +149,6 @@ export class ProgramProcess {
   async stop(graceMs: number): Promise<void> {
     await this.#command.stop('SIGTERM', graceMs)
     await this.ended
-  }
-}
-
-/** Keeps the last line of stderr that may state the cause of a failure. */
-class LastLine {
-  #text = ''
-
-  add(line: string, stream: 'stdout' | 'stderr'): void {
-    if (stream === 'stderr' && !ASIDE.test(line)) this.#text = line.trim()
-  }
-
-  describe([name]: readonly string[], { how }: Exit): string {
-    return `${name} ${how}${this.#text === '' ? '' : `: ${this.#text}`}`
   }
 }
 
