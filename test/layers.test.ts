@@ -35,6 +35,7 @@ const LAYERS = {
     'node/host-protocol',
     'node/library/conversions',
     'node/library/program',
+    'node/application',
     'node/library/replicated',
     'node/library/forms',
     'node/runtime',
@@ -94,7 +95,7 @@ const layerOf = (file: string) =>
     .replace(/^(src\/spec|src\/overlay\/rollout|node\/daemon|node\/cli)\/.*/, '$1')
     .replace('node/operator/problems', 'node/operator')
 /** The folders of `node` that contain no daemon code, so that code in any place may use them. */
-const SHARED = /^node\/(os|files|encoding|sqlite|http1|host-protocol|library)\//
+const SHARED = /^node\/(os|files|encoding|sqlite|http1|host-protocol|library|application)\//
 /** The entry point of a tree may import from all of its layers. */
 const ENTRY_POINTS = ['src/index.ts']
 

@@ -4,7 +4,7 @@ import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSyn
 import { tmpdir } from 'node:os'
 import { dirname, join, relative } from 'node:path'
 import { createTreeArchive, findFiles } from '../../../../node/authoring/pack/file-trees.ts'
-import { applicationOf, rollbackTo } from '../../../../node/library/program/application.ts'
+import { applicationOf, rollbackTo } from '../../../../node/application/application.ts'
 import { installerOf } from '../../../../node/library/program/installation.ts'
 import { Transform } from '../../../../node/runtime/transform.ts'
 import { ObjectState } from '../../../../node/sqlite/object-state.ts'

@@ -1,12 +1,12 @@
 /** Moves an application's data from the directory of one version to that of another (SPEC Y30). */
 import { readdirSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import type { ApplicationPaths } from '../../../src/upgrade/application-paths.ts'
-import { makeDirectories, move } from '../../files/directories.ts'
-import { syncNow } from '../../files/file-sync.ts'
-import { removeTreeSync } from '../../files/removed-trees.ts'
-import { SAVED } from './installation-plan.ts'
-import { isMissing, parentsOf, statusOf } from './installation-record.ts'
+import type { ApplicationPaths } from '../../src/upgrade/application-paths.ts'
+import { makeDirectories, move } from '../files/directories.ts'
+import { syncNow } from '../files/file-sync.ts'
+import { removeTreeSync } from '../files/removed-trees.ts'
+import { SAVED } from '../library/program/installation-plan.ts'
+import { isMissing, parentsOf, statusOf } from '../library/program/installation-record.ts'
 
 /** Whether an entry outlives every version. The files that a rollback has saved stay until an operator deletes them. */
 export const isKept = (paths: ApplicationPaths, path: string): boolean =>

@@ -4,22 +4,25 @@
  */
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
-import { unlessCode } from '../../../src/error-codes.ts'
-import { Refusal } from '../../../src/errors.ts'
+import { unlessCode } from '../../src/error-codes.ts'
+import { Refusal } from '../../src/errors.ts'
+import { ApplicationPaths, withoutCompanionSuffix, withoutTrailingSlash } from '../../src/upgrade/application-paths.ts'
+import { bytePath, shownPath, systemPath } from '../files/byte-paths.ts'
+import { formatStamp, stampOf } from '../files/copied-files.ts'
+import { openReadable } from '../files/held-directory.ts'
+import { listPaths } from '../library/program/installation-plan.ts'
 import {
-  ApplicationPaths,
-  withoutCompanionSuffix,
-  withoutTrailingSlash
-} from '../../../src/upgrade/application-paths.ts'
-import { bytePath, shownPath, systemPath } from '../../files/byte-paths.ts'
-import { formatStamp, stampOf } from '../../files/copied-files.ts'
-import { openReadable } from '../../files/held-directory.ts'
-import { readJournalMode } from '../../sqlite/file-format.ts'
+  fingerprint,
+  type Installed,
+  parentsOf,
+  RECORD,
+  readInstalled,
+  statusOf
+} from '../library/program/installation-record.ts'
+import { isPythonCache } from '../library/program/python-caches.ts'
+import { readJournalMode } from '../sqlite/file-format.ts'
 import { MIGRATION_RECORD, type Period, readMigration } from './application-record.ts'
-import { listPaths } from './installation-plan.ts'
-import { fingerprint, type Installed, parentsOf, RECORD, readInstalled, statusOf } from './installation-record.ts'
 import { isKept } from './kept-files.ts'
-import { isPythonCache } from './python-caches.ts'
 
 /** All paths are relative to the service's directory. */
 export interface Survey {

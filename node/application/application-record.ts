@@ -4,8 +4,8 @@
  */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { unlessCode } from '../../../src/error-codes.ts'
-import { writeAtomically } from '../../files/whole-file.ts'
+import { unlessCode } from '../../src/error-codes.ts'
+import { writeAtomically } from '../files/whole-file.ts'
 
 /** The name of the record in the application's directory. */
 export const MIGRATION_RECORD = '.upstart-release.json'

@@ -1,11 +1,11 @@
 /** Runs an application's own `migrate` or `revert` command in its directory (SPEC Y31, Y32). */
-import type { Application } from '../../../src/upgrade/application.ts'
-import type { TransformProgram } from '../../../src/upgrade/program.ts'
-import type { ObjectContext } from '../../../src/versions/author-api.ts'
+import type { Application } from '../../src/upgrade/application.ts'
+import type { TransformProgram } from '../../src/upgrade/program.ts'
+import type { ObjectContext } from '../../src/versions/author-api.ts'
+import { programVariables } from '../library/program/host-variables.ts'
+import { endBy, ProgramProcess } from '../library/program/process.ts'
 import type { Period } from './application-record.ts'
 import { ChangeWatch } from './change-watch.ts'
-import { programVariables } from './host-variables.ts'
-import { endBy, ProgramProcess } from './process.ts'
 
 /** What a version says about its data, and the secrets that its commands get. */
 export interface ApplicationCommands {

@@ -2,25 +2,22 @@
  * Runs a program from a service file (SPEC Y30 to Y32). Such an application is an ordinary program with a directory, whose
  * migration and rollback are generated. This file is the entry point of the generated modules.
  */
-import { errorMessage } from '../../../src/error-codes.ts'
-import { FIRST_INSTALLATION, START_EARLY } from '../../../src/http-method.ts'
-import type { ObjectProgram } from '../../../src/upgrade/program.ts'
-import type { HostedObject, ObjectContext } from '../../../src/versions/author-api.ts'
-import { IN_PLACE, type MakeInPlace } from '../../../src/versions/in-place-transform.ts'
-import { makeDirectories } from '../../files/directories.ts'
-import { PACKAGES } from '../../files/state-files.ts'
+import { errorMessage } from '../../src/error-codes.ts'
+import { FIRST_INSTALLATION, START_EARLY } from '../../src/http-method.ts'
+import type { ObjectProgram } from '../../src/upgrade/program.ts'
+import type { HostedObject, ObjectContext } from '../../src/versions/author-api.ts'
+import { IN_PLACE, type MakeInPlace } from '../../src/versions/in-place-transform.ts'
+import { makeDirectories } from '../files/directories.ts'
+import { PACKAGES } from '../files/state-files.ts'
+import { installWithoutCache, type PackedFiles } from '../library/program/installation.ts'
+import { installedArchive, isMissing, readRecord, writeRecord } from '../library/program/installation-record.ts'
+import { objectOf } from '../library/program/object.ts'
 import { type ApplicationCommands, NOT_RUN, runDataCommand } from './application-commands.ts'
 import { readMigration, writeMigration } from './application-record.ts'
-import {
-  type ApplicationCode,
-  ApplicationRollback,
-  ApplicationUpgrade,
-  type OlderCode
-} from './application-transforms.ts'
-import { installWithoutCache, type PackedFiles } from './installation.ts'
-import { installedArchive, isMissing, readRecord, writeRecord } from './installation-record.ts'
+import { ApplicationRollback, type OlderCode } from './application-rollback.ts'
+import { ApplicationUpgrade } from './application-upgrade.ts'
+import type { ApplicationCode } from './fresh-directory.ts'
 import { createDataDirectories } from './kept-files.ts'
-import { objectOf } from './object.ts'
 
 /** The static property that holds an application's code. The rollback of a later version reads it, so it is a released format. */
 const CODE = Symbol.for('upstart-peer.application-code')

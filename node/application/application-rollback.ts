@@ -1,0 +1,99 @@
+/** The transform function of an application's rollback (SPEC Y32). */
+import { mkdirSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import { ApplicationPaths } from '../../src/upgrade/application-paths.ts'
+import type { InPlaceContext, InPlaceOutcome, InPlaceTransform } from '../../src/versions/in-place-transform.ts'
+import { bytePath, shownPath, systemPath } from '../files/byte-paths.ts'
+import { makeDirectories, move } from '../files/directories.ts'
+import { syncTree } from '../files/file-sync.ts'
+import { unpack } from '../library/program/installation.ts'
+import { listPaths, nextSavedDirectory } from '../library/program/installation-plan.ts'
+import { type ApplicationCommands, NOT_RUN, runDataCommand } from './application-commands.ts'
+import { readMigration } from './application-record.ts'
+import { type ApplicationCode, FreshDirectory } from './fresh-directory.ts'
+import { StrayFinder } from './stray-files.ts'
+
+/** The version that a rollback restores. */
+export interface OlderCode {
+  /** It is undefined if that version is not from a service file. */
+  code: ApplicationCode | undefined
+  archive: [bundle: string, path: string] | undefined
+  version: number
+}
+
+/**
+ * Runs `revert` if it is due, and puts the older code on the current data. The whole directory is copied, since `revert` needs the
+ * newer code. If the rolled-back version is a correction, the installed code may be that of a faulty version before it.
+ */
+export class ApplicationRollback implements InPlaceTransform {
+  readonly #newer: ApplicationCommands
+  readonly #older: OlderCode
+  readonly #context: InPlaceContext
+  /** What only the newer version lists as data stays in place too, so that a corrected version finds it there. */
+  readonly #paths: ApplicationPaths
+  /** It is undefined if the older version is not from a service file. Such a version installs its own files when it starts. */
+  readonly #fresh: FreshDirectory | undefined
+  readonly #olderDirectory: string
+  readonly #isRevertDue: boolean
+  readonly #changedBy: number | undefined
+  #isPrepared = false
+
+  constructor(newer: ApplicationCommands, older: OlderCode, context: InPlaceContext) {
+    const both = [newer.application, ...(older.code === undefined ? [] : [older.code.application])]
+    this.#newer = newer
+    this.#older = older
+    this.#context = context
+    const { changedBy, data: installed = [] } = readMigration(context.original) ?? {}
+    this.#paths = new ApplicationPaths({
+      data: [...new Set([...both.flatMap(({ data }) => data), ...installed])],
+      scratch: both.flatMap(({ scratch }) => scratch)
+    })
+    this.#fresh = older.code && new FreshDirectory(older.code, context)
+    this.#olderDirectory = this.#fresh?.path ?? join(context.spare, 'code')
+    this.#isRevertDue = newer.application.revert !== undefined && (changedBy ?? 0) > older.version
+    this.#changedBy = this.#isRevertDue ? undefined : changedBy
+  }
+
+  isCopied(): boolean {
+    return true
+  }
+
+  async prepare(): Promise<void> {
+    if (this.#isPrepared) return
+    const { archive } = this.#older
+    makeDirectories(this.#olderDirectory)
+    if (this.#fresh !== undefined) {
+      const finder = new StrayFinder(this.#context.original, this.#paths)
+      await this.#fresh.fill(finder.installed, finder.survey(), this.#paths)
+    } else if (this.#isRevertDue && archive !== undefined) await unpack(...archive, this.#olderDirectory)
+    this.#isPrepared = true
+  }
+
+  async run(): Promise<InPlaceOutcome> {
+    await this.prepare()
+    const { directory, from } = this.#context
+    const context = { ...this.#context, version: from, variables: { UPSTART_PREVIOUS_CODE: this.#olderDirectory } }
+    // The command may recreate a file that only the older version lists. That is a change too, and has to be synced.
+    const commands = { ...this.#newer, application: { ...this.#newer.application, data: [...this.#paths.data] } }
+    const outcome = this.#isRevertDue ? await runDataCommand('revert', commands, context) : NOT_RUN
+    if (this.#fresh === undefined) return { isDataChanged: outcome.isDataChanged, replaced: [] }
+    const survey = new StrayFinder(directory, this.#paths).survey()
+    await this.#save(survey.strays)
+    this.#fresh.takeOver(this.#paths)
+    return this.#fresh.finish(survey, this.#paths, outcome.isDataChanged, { changedBy: this.#changedBy })
+  }
+
+  /** Moves stray files out of the way. The new directories are private, because the file's own directory may have been. */
+  async #save(strays: readonly string[]): Promise<void> {
+    if (strays.length === 0) return
+    const { directory, log } = this.#context
+    const savedIn = nextSavedDirectory(directory)
+    for (const path of strays) {
+      const target = `${bytePath(join(directory, savedIn))}/${path}`
+      mkdirSync(systemPath(dirname(target)), { recursive: true, mode: 0o700 })
+      move(systemPath(`${bytePath(directory)}/${path}`), systemPath(target))
+    }
+    await syncTree(join(directory, dirname(savedIn)))
+    log(`these files are not in "data", and have been saved in ${savedIn}: ${listPaths(strays.map(shownPath))}`)
+  }
+}

@@ -1,0 +1,77 @@
+import { setTimeout as delay } from 'node:timers/promises'
+import { ApplicationPaths } from '../../src/upgrade/application-paths.ts'
+import type { InPlaceContext, InPlaceOutcome, InPlaceTransform } from '../../src/versions/in-place-transform.ts'
+import { shownPath } from '../files/byte-paths.ts'
+import { checkEarly } from '../library/program/early-check.ts'
+import { listPaths } from '../library/program/installation-plan.ts'
+import { runDataCommand } from './application-commands.ts'
+import { readMigration } from './application-record.ts'
+import { type ApplicationCode, FreshDirectory } from './fresh-directory.ts'
+import { isKept } from './kept-files.ts'
+import { StrayFinder, type Survey } from './stray-files.ts'
+
+/** While the old version is serving, the search for stray files is repeated at most this often. */
+const RECHECK_MS = 5_000
+/** A stray file halts the upgrade only if it still exists after this time, because it may be a draft that is about to be renamed. */
+const DRAFT_MS = 1_000
+
+/** Installs a version on the data of any earlier version, and runs `migrate`. Only the data is copied. */
+export class ApplicationUpgrade implements InPlaceTransform {
+  readonly #code: ApplicationCode
+  readonly #context: InPlaceContext
+  readonly #paths: ApplicationPaths
+  readonly #finder: StrayFinder
+  readonly #fresh: FreshDirectory
+  /** When the old directory was last found free of stray files, as a `performance.now` time. */
+  #checkedAt: number | undefined
+
+  /** @throws Error if `migrate` certainly cannot start on this host */
+  constructor(code: ApplicationCode, context: InPlaceContext) {
+    const { application, environment, bundle } = code
+    if (application.migrate !== undefined)
+      checkEarly({ command: application.migrate, files: [], environment, application }, bundle)
+    this.#code = code
+    this.#context = context
+    this.#paths = new ApplicationPaths(application)
+    this.#finder = new StrayFinder(context.original, this.#paths)
+    this.#fresh = new FreshDirectory(code, context)
+  }
+
+  isCopied(path: string): boolean {
+    return isKept(this.#paths, path) || this.#paths.containsData(path)
+  }
+
+  /** @throws Refusal StrayFiles */
+  async prepare(): Promise<void> {
+    if (this.#checkedAt !== undefined && performance.now() - this.#checkedAt < RECHECK_MS) return
+    const survey = this.#finder.survey()
+    if (survey.strays.length > 0) {
+      const earlier = new Set(survey.strays)
+      await delay(DRAFT_MS)
+      this.#refuseStrays(this.#finder.survey().strays.filter((path) => earlier.has(path)))
+    }
+    await this.#fresh.fill(this.#finder.installed, survey, this.#paths)
+    this.#checkedAt = performance.now()
+  }
+
+  /** @throws Refusal StrayFiles */
+  async run(): Promise<InPlaceOutcome> {
+    if (this.#checkedAt === undefined) await this.prepare()
+    this.#fresh.takeOver(this.#paths)
+    let survey: Survey | undefined
+    const meanwhile = (): void => {
+      survey = this.#finder.survey()
+      this.#refuseStrays(survey.strays)
+    }
+    const context = { ...this.#context, version: this.#context.to, meanwhile }
+    const { isDataChanged, period } = await runDataCommand('migrate', this.#code, context)
+    const changedBy = isDataChanged ? context.to : readMigration(context.original)?.changedBy
+    return this.#fresh.finish(survey!, this.#paths, isDataChanged, { changedBy, migrated: period })
+  }
+
+  #refuseStrays(strays: readonly string[]): void {
+    if (strays.length === 0) return
+    this.#context.log(`these files are neither in "data" nor in "scratch": ${listPaths(strays.map(shownPath))}`)
+    throw this.#finder.refuse(strays, this.#code.application.data)
+  }
+}

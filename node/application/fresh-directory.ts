@@ -1,0 +1,103 @@
+/**
+ * The directory into which an upgrade or a rollback unpacks its version while the old version is still serving (SPEC Y30). The data
+ * moves there during the downtime, so nothing of the old code can stay behind.
+ *
+ * It belongs to the attempt, so the peer discards it after a failure or a crash.
+ */
+import { readFileSync, writeFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import { unlessCode } from '../../src/error-codes.ts'
+import type { ApplicationPaths } from '../../src/upgrade/application-paths.ts'
+import type { InPlaceContext, InPlaceOutcome } from '../../src/versions/in-place-transform.ts'
+import { makeDirectories, move } from '../files/directories.ts'
+import { copyTimes } from '../files/file-attributes.ts'
+import { syncTree } from '../files/file-sync.ts'
+import { type PackedFiles, unpack } from '../library/program/installation.ts'
+import { extendHistory, listPaths, listShipped, MAX_LISTED } from '../library/program/installation-plan.ts'
+import { type Installed, statusOf, toRecord, writeRecord } from '../library/program/installation-record.ts'
+import { sourceOfCache } from '../library/program/python-caches.ts'
+import type { ApplicationCommands } from './application-commands.ts'
+import { type MigrationRecord, writeMigration } from './application-record.ts'
+import { createDataDirectories, moveData } from './kept-files.ts'
+import type { Survey } from './stray-files.ts'
+
+export interface ApplicationCode extends ApplicationCommands {
+  /** The directory that contains the archive. */
+  bundle: string
+  packed: PackedFiles
+}
+
+/** The directory in which a version's files wait for the data. */
+export class FreshDirectory {
+  readonly path: string
+  readonly #code: ApplicationCode
+  readonly #context: InPlaceContext
+  #isFilled = false
+
+  constructor(code: ApplicationCode, context: InPlaceContext) {
+    this.path = join(context.spare, 'code')
+    this.#code = code
+    this.#context = context
+  }
+
+  /** Unpacks and records the version's files, unless that has been done. @param survey what is in the old version's directory */
+  async fill(installed: Installed, survey: Survey, paths: ApplicationPaths): Promise<void> {
+    if (this.#isFilled) return
+    const { bundle, packed } = this.#code
+    makeDirectories(this.path)
+    await unpack(bundle, packed.archive, this.path)
+    const { files, directories } = listShipped(this.path, new Set())
+    this.#keepCaches(survey, (path) => survey.intact.has(path) && installed.files.get(path) === files.get(path))
+    // Data may have begun as a file that a numbered version shipped. A rollback to that version must not ship the file again.
+    const seeds = [...installed.dropped, ...installed.files].filter(([path]) => paths.isData(path) && !files.has(path))
+    const history = extendHistory(installed.history, packed.sha256)
+    writeRecord(this.path, toRecord({ archive: packed.sha256, files, directories, dropped: new Map(seeds), history }))
+    await syncTree(this.path)
+    this.#isFilled = true
+  }
+
+  /**
+   * Gives the unchanged files their old modification times, and keeps what Python has compiled from them. Python would otherwise
+   * compile every module again during the downtime, and browsers would download every static file again.
+   */
+  #keepCaches({ intact, scratch }: Survey, isUnchanged: (path: string) => boolean): void {
+    const { original } = this.#context
+    for (const path of intact) {
+      const status = isUnchanged(path) ? statusOf(join(original, path)) : undefined
+      if (status !== undefined) copyTimes(status, join(this.path, path))
+    }
+    for (const path of scratch) {
+      const source = sourceOfCache(path)
+      if (source === undefined || !isUnchanged(source)) continue
+      const contents = unlessCode(() => readFileSync(join(original, path)), undefined, 'ENOENT')
+      if (contents === undefined) continue
+      makeDirectories(dirname(join(this.path, path)))
+      writeFileSync(join(this.path, path), contents)
+    }
+  }
+
+  /** Moves the data here from the private copy, and takes the place of that copy. */
+  takeOver(paths: ApplicationPaths): void {
+    const { directory, spare } = this.#context
+    moveData(directory, this.path, paths)
+    createDataDirectories(this.path, this.#code.application.data)
+    move(directory, join(spare, 'replaced'))
+    move(this.path, directory)
+  }
+
+  /** Records what the application's command did, says what was dropped, and returns the outcome. */
+  finish(
+    { rewritten, scratch }: Survey,
+    { data }: ApplicationPaths,
+    isDataChanged: boolean,
+    migration: Pick<MigrationRecord, 'changedBy' | 'migrated'>
+  ): InPlaceOutcome {
+    const { directory, log } = this.#context
+    writeMigration(directory, { archive: this.#code.packed.sha256, ...migration, data })
+    const dropped = scratch.filter((path) => sourceOfCache(path) === undefined)
+    if (rewritten.length > 0)
+      log(`the service had rewritten these shipped files, which were replaced: ${listPaths(rewritten)}`)
+    if (dropped.length > 0) log(`these scratch files were dropped: ${listPaths(dropped)}`)
+    return { isDataChanged, replaced: rewritten.slice(0, MAX_LISTED) }
+  }
+}
