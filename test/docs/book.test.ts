@@ -35,13 +35,6 @@ const anchorsOf = (page: string): string[] =>
       .replaceAll(' ', '-')
   )
 
-const GENERATED = ['api', 'commands', 'configuration', 'dependencies', 'signals'].map(
-  (name) => `docs/reference/${name}.md`
-)
-
-/** Counts as `wc -w` does, so code and the bars of tables count too. */
-const wordsIn = (pages: string[]): number => pages.flatMap((page) => readPage(page).match(/\S+/g) ?? []).length
-
 describe('the manual', function () {
   this.timeout(60_000)
   const pages = globSync(['README.md', 'CONTRIBUTING.md', 'SECURITY.md', 'docs/**/*.md'], { cwd: ROOT })
@@ -64,20 +57,6 @@ describe('the manual', function () {
       pages.filter((page) => page !== 'README.md' && !reached.has(page)),
       []
     )
-  })
-
-  it('the hand-written user pages have at most 50,000 words, and the internals at most 70,000', () => {
-    const manual = pages.filter((page) => page.startsWith('docs/') && !GENERATED.includes(page))
-    const isInternal = (page: string): boolean => page.startsWith('docs/internals/')
-    const words = {
-      user: wordsIn(manual.filter((page) => !isInternal(page))),
-      internals: wordsIn(manual.filter(isInternal))
-    }
-    assert(words.user <= 50_000 && words.internals <= 70_000, JSON.stringify(words))
-  })
-
-  it('the README has at most 1,400 words', () => {
-    assert(wordsIn(['README.md']) <= 1_400, `${wordsIn(['README.md'])} words`)
   })
 
   it('the README quotes its form and its commands for a cluster from the guides, whose tests run them', () => {
