@@ -45,12 +45,12 @@ export class ApplicationUpgrade implements InPlaceTransform {
   async prepare(): Promise<void> {
     if (this.#checkedAt !== undefined && performance.now() - this.#checkedAt < RECHECK_MS) return
     const survey = this.#finder.survey()
-    if (survey.strays.length > 0) {
-      const earlier = new Set(survey.strays)
-      await delay(DRAFT_MS)
-      this.#refuseStrays(this.#finder.survey().strays.filter((path) => earlier.has(path)))
-    }
     await this.#fresh.fill(this.#finder.installed, survey, this.#paths)
+    const earlier = new Set(this.#listLost(survey))
+    if (earlier.size > 0) {
+      await delay(DRAFT_MS)
+      this.#refuseStrays(this.#listLost(this.#finder.survey()).filter((path) => earlier.has(path)))
+    }
     this.#checkedAt = performance.now()
   }
 
@@ -61,12 +61,16 @@ export class ApplicationUpgrade implements InPlaceTransform {
     let survey: Survey | undefined
     const meanwhile = (): void => {
       survey = this.#finder.survey()
-      this.#refuseStrays(survey.strays)
+      this.#refuseStrays(this.#listLost(survey))
     }
     const context = { ...this.#context, version: this.#context.to, meanwhile }
     const { isDataChanged, period } = await runDataCommand('migrate', this.#code, context)
     const changedBy = isDataChanged ? context.to : readMigration(context.original)?.changedBy
     return this.#fresh.finish(survey!, this.#paths, isDataChanged, { changedBy, migrated: period })
+  }
+
+  #listLost({ strays }: Survey): string[] {
+    return strays.filter((path) => !this.#fresh.shipsAlike(shownPath(path)))
   }
 
   #refuseStrays(strays: readonly string[]): void {

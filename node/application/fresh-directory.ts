@@ -13,13 +13,13 @@ import { makeDirectories, move } from '../files/directories.ts'
 import { copyTimes } from '../files/file-attributes.ts'
 import { syncTree } from '../files/file-sync.ts'
 import { type PackedFiles, unpack } from '../library/program/installation.ts'
-import { extendHistory, listPaths, listShipped, MAX_LISTED } from '../library/program/installation-plan.ts'
+import { extendHistory, listPaths, listShipped } from '../library/program/installation-plan.ts'
 import { type Installed, statusOf, toRecord, writeRecord } from '../library/program/installation-record.ts'
 import { sourceOfCache } from '../library/program/python-caches.ts'
 import type { ApplicationCommands } from './application-commands.ts'
 import { type MigrationRecord, writeMigration } from './application-record.ts'
 import { createDataDirectories, moveData } from './kept-files.ts'
-import type { Survey } from './stray-files.ts'
+import { hasContents, type Survey } from './stray-files.ts'
 
 export interface ApplicationCode extends ApplicationCommands {
   /** The directory that contains the archive. */
@@ -32,7 +32,8 @@ export class FreshDirectory {
   readonly path: string
   readonly #code: ApplicationCode
   readonly #context: InPlaceContext
-  #isFilled = false
+  /** The fingerprints of the version's files. They are undefined until the directory is filled. */
+  #files: ReadonlyMap<string, string> | undefined
 
   constructor(code: ApplicationCode, context: InPlaceContext) {
     this.path = join(context.spare, 'code')
@@ -42,7 +43,7 @@ export class FreshDirectory {
 
   /** Unpacks and records the version's files, unless that has been done. @param survey what is in the old version's directory */
   async fill(installed: Installed, survey: Survey, paths: ApplicationPaths): Promise<void> {
-    if (this.#isFilled) return
+    if (this.#files !== undefined) return
     const { bundle, packed } = this.#code
     makeDirectories(this.path)
     await unpack(bundle, packed.archive, this.path)
@@ -53,7 +54,12 @@ export class FreshDirectory {
     const history = extendHistory(installed.history, packed.sha256)
     writeRecord(this.path, toRecord({ archive: packed.sha256, files, directories, dropped: new Map(seeds), history }))
     await syncTree(this.path)
-    this.#isFilled = true
+    this.#files = files
+  }
+
+  /** Whether the version ships a file exactly as the service has written it, so that replacing the file loses nothing. */
+  shipsAlike(path: string): boolean {
+    return hasContents(join(this.#context.original, path), this.#files?.get(path))
   }
 
   /**
@@ -87,7 +93,7 @@ export class FreshDirectory {
 
   /** Records what the application's command did, says what was dropped, and returns the outcome. */
   finish(
-    { rewritten, scratch }: Survey,
+    { scratch }: Survey,
     { data }: ApplicationPaths,
     isDataChanged: boolean,
     migration: Pick<MigrationRecord, 'changedBy' | 'migrated'>
@@ -95,9 +101,7 @@ export class FreshDirectory {
     const { directory, log } = this.#context
     writeMigration(directory, { archive: this.#code.packed.sha256, ...migration, data })
     const dropped = scratch.filter((path) => sourceOfCache(path) === undefined)
-    if (rewritten.length > 0)
-      log(`the service had rewritten these shipped files, which were replaced: ${listPaths(rewritten)}`)
     if (dropped.length > 0) log(`these scratch files were dropped: ${listPaths(dropped)}`)
-    return { isDataChanged, replaced: rewritten.slice(0, MAX_LISTED) }
+    return { isDataChanged, replaced: [] }
   }
 }

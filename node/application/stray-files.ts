@@ -1,6 +1,6 @@
 /**
  * Finds what a service has written outside of its data, which the next version would drop (SPEC Y30). A stray file is a file that
- * is neither shipped, nor data, nor scratch.
+ * is neither data, nor scratch, nor as it was shipped.
  */
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
@@ -28,8 +28,6 @@ import { isKept } from './kept-files.ts'
 export interface Survey {
   /** The byte path of each stray file. */
   strays: string[]
-  /** The shipped files that the service has rewritten, and that may be replaced. */
-  rewritten: string[]
   /** The scratch files that the service has created or rewritten. */
   scratch: string[]
   /** The shipped files that are as they were shipped. */
@@ -47,6 +45,15 @@ const TICK_MS = 10
 
 const NON_ASCII = /[\x80-\xff]/
 
+const withoutMode = (print: string): string => print.replace(/^executable /, '')
+
+/** Whether a file has the contents of a fingerprint. A start script may change permissions, which hold no data. */
+export function hasContents(file: string, expected: string | undefined): boolean {
+  if (expected === undefined) return false
+  const found = unlessCode(() => fingerprint(file), null, 'ENOENT')
+  return found !== null && withoutMode(found) === withoutMode(expected)
+}
+
 /** Surveys one directory, which may be in use. A later survey reads only the shipped files that may have changed since. */
 export class StrayFinder {
   readonly installed: Installed
@@ -54,8 +61,6 @@ export class StrayFinder {
   readonly #paths: ApplicationPaths
   /** What the installed version keeps as data. */
   readonly #former: ApplicationPaths
-  /** In a numbered version, a shipped file that the service has changed is data, so it must not be replaced with a mere note. */
-  readonly #mayReplace: boolean
   readonly #migrated: Period | undefined
   /** The stamps of the files that were intact when they were last read. */
   readonly #stamps = new Map<string, string>()
@@ -68,11 +73,10 @@ export class StrayFinder {
     const migration = readMigration(directory)
     this.#former = new ApplicationPaths({ data: migration?.data ?? [], scratch: [] })
     this.#migrated = migration?.migrated
-    this.#mayReplace = migration?.archive === this.installed.archive
   }
 
   survey(): Survey {
-    const survey: Survey = { strays: [], rewritten: [], scratch: [], intact: new Set() }
+    const survey: Survey = { strays: [], scratch: [], intact: new Set() }
     this.#visit(bytePath(this.#directory), '', survey)
     return survey
   }
@@ -89,8 +93,7 @@ export class StrayFinder {
       else if (!entry.isFile() && !entry.isSymbolicLink()) continue
       else if (this.#isIntact(path)) survey.intact.add(path)
       else if (this.#mayHoldData(path)) survey.strays.push(bytes)
-      else if (this.#paths.isScratch(path)) survey.scratch.push(path)
-      else if (this.#isReplaceable(path)) survey.rewritten.push(path)
+      else if (this.#paths.isScratch(path) || this.#paths.isGenerated(path)) survey.scratch.push(path)
       else survey.strays.push(bytes)
     }
   }
@@ -102,23 +105,16 @@ export class StrayFinder {
     if (status === undefined) return false
     if (this.#stamps.get(path) === formatStamp(status)) return true
     const stamp = stampOf(status)
-    if (unlessCode(() => fingerprint(file), null, 'ENOENT') !== shipped) return false
+    if (!hasContents(file, shipped)) return false
     if (stamp !== undefined) this.#stamps.set(path, stamp)
     return true
   }
 
-  /**
-   * The default patterns are only a guess, so they do not apply to former data, to a database, or to a symlink that leads to data.
-   * A database that was committed by mistake holds live data too, so it is never replaced.
-   */
+  /** The default patterns are only a guess, so they do not apply to former data, to a database, or to a symlink that leads to data. */
   #mayHoldData(path: string): boolean {
     if (this.#paths.containsData(path)) return true
     if (this.#paths.isListedAsScratch(path)) return false
     return this.#former.isData(path) || (!isPythonCache(path) && this.#mayBeDatabase(withoutCompanionSuffix(path)))
-  }
-
-  #isReplaceable(path: string): boolean {
-    return this.#mayReplace && this.installed.files.has(path)
   }
 
   #mayBeDatabase(path: string): boolean {

@@ -22,7 +22,34 @@ export const DEFAULT_SCRATCH: readonly string[] = [
   '/nohup.out',
   '/tmp/pids',
   '*.tmp',
-  '*.pid'
+  '*.pid',
+  // Rails and Puma.
+  '/tmp/sockets',
+  '/tmp/restart.txt',
+  '/tmp/caching-dev.txt',
+  '/tmp/local_secret.txt',
+  '/tmp/development_secret.txt',
+  '/tmp/puma.state',
+  // These tools keep their settings in the home directory, which is the application's directory.
+  '/.bundle/cache',
+  '/.config/nextjs-nodejs',
+  '/.gunicorn'
+]
+
+/**
+ * The files that a release ships, and that a framework generates again on the host. They are not among `DEFAULT_SCRATCH`, because
+ * `deploy` leaves out the scratch files that git does not track.
+ */
+export const DEFAULT_GENERATED: readonly string[] = [
+  '/db/schema.rb',
+  '/db/*_schema.rb',
+  '/db/structure.sql',
+  '/db/*_structure.sql',
+  '/Gemfile.lock',
+  '/package-lock.json',
+  '/next-env.d.ts',
+  // Next.js stores the pages that it regenerates next to those of the build.
+  '.next'
 ]
 
 /** The files that SQLite keeps next to a database: its WAL, its shared memory, its journal and its super-journals. */
@@ -41,6 +68,10 @@ function toExpression(pattern: string): string {
   return `${plain.includes('/') ? '^' : '(^|/)'}${body}(/|$)`
 }
 
+const matchAny = (patterns: readonly string[]): RegExp => new RegExp(patterns.map(toExpression).join('|'), 's')
+
+const GENERATED = matchAny(DEFAULT_GENERATED)
+
 /** Whether a path is the entry itself or a companion of it, or is below one of them. A directory can have a companion's name. */
 function belongsTo(entry: string, path: string): boolean {
   if (!path.startsWith(entry)) return false
@@ -56,7 +87,7 @@ export class ApplicationPaths {
 
   constructor({ data, scratch }: { data: readonly string[]; scratch: readonly string[] }) {
     this.#data = data.map(withoutTrailingSlash)
-    this.#scratch = new RegExp([...DEFAULT_SCRATCH, ...scratch].map(toExpression).join('|'), 's')
+    this.#scratch = matchAny([...DEFAULT_SCRATCH, ...scratch])
     this.#ownScratch = scratch.map((pattern) => new RegExp(toExpression(pattern), 's'))
   }
 
@@ -78,6 +109,11 @@ export class ApplicationPaths {
   /** Whether a file may be dropped. Data is never scratch, whatever its name. */
   isScratch(path: string): boolean {
     return this.#scratch.test(path) && !this.isData(path)
+  }
+
+  /** Whether a release may replace or drop a file that the service has written, because a framework generates that file. */
+  isGenerated(path: string): boolean {
+    return GENERATED.test(path) && !this.isData(path)
   }
 
   /** Whether the application's own `scratch` matches a file, as opposed to the default patterns. */

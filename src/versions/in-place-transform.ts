@@ -25,7 +25,7 @@ export interface InPlaceContext {
 export interface InPlaceOutcome {
   /** Whether the application's own command has changed any data. */
   isDataChanged: boolean
-  /** The first few of the shipped files that the service had rewritten, and whose contents are now gone. */
+  /** The rewritten shipped files that were replaced. Only the code that release 0.5.0 compiled into bundles lists any. */
   replaced: string[]
 }
 

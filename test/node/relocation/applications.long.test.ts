@@ -28,6 +28,7 @@ describe('an application that is restored or exported', function () {
     writeFiles(peer.sources, { 'server.cjs': SERVER, code, schema: 'shipped', [`only-${code}`]: '' })
     await peer.pack(['node', 'server.cjs'], {
       data: ['db', 'media/'],
+      scratch: ['/schema'],
       variables: { MODE: 'production' },
       migrate: shell('echo +$(cat code) >> db'),
       revert: shell('echo -$(cat code) >> db')

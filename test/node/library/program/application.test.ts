@@ -1,6 +1,6 @@
 /** SPEC Y30 to Y32: the code of an application is replaced, its data stays, and its own commands migrate the data. */
 import assert from 'node:assert/strict'
-import { existsSync, readFileSync, rmSync, statSync, symlinkSync, utimesSync, writeFileSync } from 'node:fs'
+import { chmodSync, existsSync, readFileSync, rmSync, statSync, symlinkSync, utimesSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import { START_EARLY } from '../../../../src/http-method.ts'
@@ -40,13 +40,54 @@ describe('an application from a service file', function () {
       assertSaid(/scratch files were dropped: app\.log$/m)
     })
 
-    it('Y30: a rewritten shipped file is replaced with a note, also if the version ships it unchanged', async () => {
-      await site.install(await site.version({ 'db/schema.rb': '1', a: '1' }, { data: [] }))
-      const next = await site.version({ 'db/schema.rb': '1', a: '2' }, { data: [] })
-      const outcome = await site.upgrade(next, () => site.write({ 'db/schema.rb': '9' }))
-      assert.deepEqual(site.read(), { 'db/schema.rb': '1', a: '2' })
-      assert.deepEqual(outcome.replaced, ['db/schema.rb'])
-      assertSaid(/were replaced: db\/schema\.rb/)
+    it('Y30: a rewritten shipped file halts before the stop, and keeps its contents once it is data', async () => {
+      await site.install(await site.version({ 'orders.json': '[]', a: '1' }, { data: [] }))
+      site.write({ 'orders.json': '[1]' })
+      for (const files of [{ 'orders.json': '[]' }, { 'orders.json': '[0]' }, { a: '2' }])
+        await assert.rejects(site.upgrade(await site.version(files, { data: [] }), assert.fail), {
+          name: 'StrayFiles',
+          message: /written orders\.json, .*"data: \[orders\.json\]"/
+        })
+      await site.upgrade(await site.version({ 'orders.json': '[]', a: '2' }, { data: ['orders.json'] }))
+      assert.deepEqual(site.read(), { 'orders.json': '[1]', a: '2' })
+    })
+
+    it('Y30: a shipped file that is rewritten just before the stop halts too, unless "scratch" lists it', async () => {
+      const files = { 'orders.json': '[]' }
+      await site.install(await site.version({ ...files, a: '1' }, { data: [] }))
+      const halted = site.upgrade(await site.version(files, { data: [] }), () => site.write({ 'orders.json': '[1]' }))
+      await assert.rejects(halted, { name: 'StrayFiles' })
+      await site.upgrade(await site.version(files, { data: [], scratch: ['orders.json'] }))
+      assert.deepEqual(site.read(), files)
+    })
+
+    it('Y30: a file halts nothing if only its permissions differ, or if the version ships the same contents', async () => {
+      await site.install(await site.version({ run: '1', index: 'old' }, { data: [] }))
+      chmodSync(join(site.live, 'run'), 0o755)
+      site.write({ index: 'generated', added: 'generated' })
+      const files = { run: '2', index: 'generated', added: 'generated' }
+      await site.upgrade(await site.version(files, { data: [] }))
+      assert.deepEqual(site.read(), files)
+    })
+
+    it('Y30: what the usual frameworks generate halts nothing, whether or not it was shipped', async () => {
+      const shipped = ['db/schema.rb', 'db/queue_schema.rb', 'Gemfile.lock', '.next/server/app/index.html']
+      const created = ['tmp/restart.txt', 'tmp/local_secret.txt', '.next/server/app/new.rsc']
+      const filesOf = (paths: string[], text: string) => Object.fromEntries(paths.map((path) => [path, text]))
+      await site.install(await site.version(filesOf(shipped, '1'), { data: [] }))
+      site.write(filesOf([...shipped, ...created], 'generated'))
+      await site.upgrade(await site.version(filesOf(shipped, '2'), { data: [] }))
+      assert.deepEqual(site.read(), filesOf(shipped, '2'))
+    })
+
+    it('Y32: a rollback saves a rewritten shipped file', async () => {
+      const first = await site.version({ 'orders.json': '[]', a: '1' }, { data: [] })
+      const second = await site.version({ 'orders.json': '[]', a: '2' }, { data: [] })
+      await site.install(first)
+      await site.upgrade(second)
+      site.write({ 'orders.json': '[1]' })
+      await site.rollBack(second, first)
+      assert.equal(site.read()['.upstart-saved/1/orders.json'], '[1]')
     })
 
     it('Y30: stray files halt before the stop, until the new version lists them', async () => {
@@ -205,7 +246,7 @@ describe('an application from a service file', function () {
       for (const name of ['same', 'changed', 'edited']) site.write({ [`__pycache__/${name}.cpython-311.pyc`]: name })
       site.write({ 'edited.py': '9' })
       const files = { 'same.py': '1', 'changed.py': '2', 'edited.py': '1' }
-      await site.upgrade(await site.version(files, { data: [] }))
+      await site.upgrade(await site.version(files, { data: [], scratch: ['edited.py'] }))
       assert.deepEqual(site.read(), { ...files, '__pycache__/same.cpython-311.pyc': 'same' })
       assert.equal(statSync(join(site.live, 'same.py')).mtimeMs, 1_000_000)
     })
