@@ -67,7 +67,8 @@ describe('a damaged service (SPEC D34, D35)', function () {
   const DAMAGES: Record<string, (file: string) => void> = {
     'is cut in half': (file) => fs.truncateSync(file, 16 * 4096),
     'has a page of garbage': (file) => overwrite(file, 8 * 4096, 9 * 4096),
-    'has lost its header': (file) => overwrite(file, 0, 100)
+    'has lost its header': (file) => overwrite(file, 0, 100),
+    'has only the start of its header': (file) => overwrite(file, 24, 100)
   }
   for (const [how, damage] of Object.entries(DAMAGES))
     it(`D34: a backup fails if a database ${how}, and names the last good backup`, async () => {
