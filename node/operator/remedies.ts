@@ -3,7 +3,7 @@
 import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
 import { advise, distinctOptions, option, type Remedy, step, upstart } from '../../src/remedy.ts'
 import { commandToLift, isHold } from '../../src/statements/describe.ts'
-import type { RankedFinding } from '../../src/upgrade/peer-rehearsal.ts'
+import type { FindingRank, RankedFinding } from '../../src/upgrade/peer-rehearsal.ts'
 import { propertiesOf } from '../../src/wait-kinds.ts'
 import { remedyOf } from './earlier-releases.ts'
 import { peerArgument } from './peer-remedies.ts'
@@ -26,36 +26,36 @@ export function remedyForKill(status: Status, version: number): Remedy {
     : [option('retry', null, check, step('continue', upstart`retry ${version}`))]
 }
 
-/** The findings of these ranks are never offered for acceptance together with any other finding. */
-const ACCEPTED_ALONE: Partial<Record<RankedFinding['rank'], string>> = {
-  data: 'if this change of the data is intended',
-  failures: 'if this failure is intended',
-  unknown: 'to upgrade without the comparison'
+const CONSEQUENCES: Readonly<Record<FindingRank, string>> = {
+  data: 'the change of the data',
+  failures: 'the failures',
+  values: 'the changed values',
+  presentation: 'the changed values'
 }
-/** A problem's remedy offers at most this many acceptances. */
-const MAX_ACCEPTANCES = 6
+
+/** Names each kind of consequence, because one command accepts them all. */
+function describeAcceptance(findings: readonly RankedFinding[]): string {
+  const kinds = [...new Set(findings.flatMap(({ rank }) => (rank === 'unknown' ? [] : CONSEQUENCES[rank])))]
+  const unknown = findings.some(({ rank }) => rank === 'unknown') ? ['to upgrade without the comparison'] : []
+  const intended = kinds.length === 0 ? [] : [`if you intend ${new Intl.ListFormat('en-GB').format(kinds)}`]
+  return [...intended, ...unknown].join(', and ')
+}
 
 /**
- * Returns one option for each serious finding, and one for all others.
+ * Returns one option that accepts all the findings, since the roll-out does not continue with only some of them. It has more than
+ * one command only if the ids do not fit into one acceptance.
  * @param isAll whether nothing else halts the version, in which case the last command also waits for the roll-out
  */
 export function acceptFindings(version: number, findings: readonly RankedFinding[], isAll: boolean): Remedy {
-  const isSerious = ({ rank }: RankedFinding): boolean => rank in ACCEPTED_ALONE
-  const others = findings.filter((one) => !isSerious(one))
-  const groups = [...findings.filter(isSerious).map((one) => [one]), ...splitBySize(others)]
-  return groups.map((group, at) => {
+  if (findings.length === 0) return []
+  const groups = splitBySize(findings)
+  const first = findings.length === 1 ? 'accept it' : 'accept them'
+  const steps = groups.map((group, at) => {
     const ids = group.map(({ id }) => id)
-    const command =
-      isAll && at === groups.length - 1
-        ? upstart`accept ${version} --only ${ids} --wait`
-        : upstart`accept ${version} --only ${ids}`
-    const when = ACCEPTED_ALONE[group[0]!.rank]
-    return option(
-      'accept',
-      when ?? 'if the changed values are intended',
-      step(when ? 'accept it' : 'accept them', command)
-    )
+    const flags = isAll && at === groups.length - 1 ? ['--wait'] : []
+    return step(at === 0 ? first : 'accept the next ones', upstart`accept ${version} --only ${ids} ${flags}`)
   })
+  return [option('accept', describeAcceptance(findings), ...steps)]
 }
 
 /** The share of an acceptance for its ids. The rest is left for the note and the signatures. */
@@ -77,9 +77,9 @@ export function offerAcceptance(status: Status, version: number, accepted: reado
   const earlier = halting.find(({ result }) => result.totals === undefined)
   const cut = halting.find((one) => countUnlisted(one) > 0)
   const options = acceptFindings(version, open, earlier === undefined && cut === undefined)
-  if (cut !== undefined || options.length > MAX_ACCEPTANCES) {
-    const list = upstart`findings ${peerArgument(status, (cut ?? halting[0]!).peer.peer)}`
-    return [...options.slice(0, MAX_ACCEPTANCES), ...advise('inspect', 'list the other findings', list)]
+  if (cut !== undefined) {
+    const list = upstart`findings ${peerArgument(status, cut.peer.peer)}`
+    return [...options, ...advise('inspect', 'list the other findings', list)]
   }
   // The plain command covers the findings of all peers, so it is offered only after those that have ids are decided.
   if (open.length > 0 || earlier === undefined) return options

@@ -4,8 +4,9 @@ import assert from 'node:assert/strict'
 import { failureNotes } from '../../../../node/cli/authoring/init-history.ts'
 import { narrowIds } from '../../../../node/cli/rollout/accept.ts'
 import { REHEARSAL_KINDS } from '../../../../node/operator/problems/rehearsal-kinds.ts'
+import { acceptFindings } from '../../../../node/operator/remedies.ts'
 import type { Status } from '../../../../node/operator/status.ts'
-import { formatRemedy } from '../../../../src/remedy.ts'
+import { formatRemedy, type RemedyOption } from '../../../../src/remedy.ts'
 import { FakeFleet } from '../fake-fleet.ts'
 
 describe('the advice after a finding', () => {
@@ -34,7 +35,7 @@ describe('the advice after a finding', () => {
     assert.equal(failureNotes(status).length, 1)
   })
 
-  it('never accepts lost data or a failing request together with anything else', () => {
+  it('L24: is one command for all findings, which says that data is at stake', () => {
     const status = haltedStatus(true)
     const [earlier] = status.peers
     const commands = () => adviceFor(status).match(/(?<=upstart accept 2 )[^;]+/g)
@@ -49,11 +50,22 @@ describe('the advice after a finding', () => {
       peer: 'other',
       rehearsals: { IntSet: { ...earlier!.rehearsals!['IntSet']!, ranked, totals } }
     }
-    const alone = ['--only data:2', '--only data:3', '--only failures:1', '--only failures:5']
+    const all = '--only data:2 data:3 failures:1 failures:5 values:0 values:4'
     status.peers = [current]
-    assert.deepEqual(commands(), [...alone, '--only values:0 values:4 --wait'])
+    assert.deepEqual(commands(), [`${all} --wait`])
+    assert.match(adviceFor(status), /if you intend the change of the data, the failures and the changed values/)
     status.peers = [earlier!, current]
-    assert.deepEqual(commands(), [...alone, '--only values:0 values:4'])
+    assert.deepEqual(commands(), [all])
+  })
+
+  it('L24: keeps the commands in one option if the ids need several acceptances', () => {
+    const findings = Array.from({ length: 100 }, (_, at) => ({ id: `${'x'.repeat(70)}:${at}`, rank: 'data' as const }))
+    const [{ steps }, ...others] = acceptFindings(2, findings, true) as [RemedyOption]
+    assert.deepEqual([steps.length > 3, others], [true, []])
+    assert.deepEqual(
+      steps.flatMap(({ command }) => command!.argv.slice(4)),
+      [...findings.map(({ id }) => id), '--wait']
+    )
   })
 
   it('L24: an id of release 0.4.0 stands for the findings that are reported about its route', () => {

@@ -89,7 +89,10 @@ describe('upstart accept --only, with a migration that truncates amounts', funct
   })
 
   it('still halts for the lost data once the changed values are accepted', async () => {
-    const values = (await listCommands()).at(-1)!
+    const open = listOpenFindings(listHalting(await site.client.status(), 2))
+    const acceptAll = (some: typeof open): string => `accept 2 --only ${some.map(({ id }) => id).join(' ')} --wait`
+    assert.deepEqual(await listCommands(), [acceptAll(open)])
+    const values = acceptAll(open.filter(({ rank }) => rank === 'values'))
     assert.match(await site.upstart(values, 3), /cause: table entries/)
     await untilOpen('data')
     assert.match(await site.upstart(values.replace(' --wait', '')), /already accepted/)
