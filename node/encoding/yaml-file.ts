@@ -1,5 +1,5 @@
 /** Parses the YAML files that people edit by hand: a peer's configuration and a fleet's context file (SPEC C60). */
-import { type Document, isMap, isNode, LineCounter, type Node, parseDocument, visit } from 'yaml'
+import { type Document, isCollection, isMap, isNode, LineCounter, type Node, parseDocument, visit } from 'yaml'
 import { EMPTY_FILE, mistakenFor } from '../../src/canonical-json.ts'
 import { attempt, Refusal } from '../../src/errors.ts'
 import { decodeText } from '../../src/text-decoding.ts'
@@ -8,6 +8,10 @@ export interface YamlFile {
   values: Record<string, unknown>
   /** Returns the file, line and column of the value at this path, or of its nearest enclosing value. */
   placeOf(path: readonly PropertyKey[]): string
+  /** Returns the file, line and column at which a node begins. */
+  placeOfNode(node: Node): string
+  /** Returns a node as it is written in the file. */
+  sourceOf(node: Node): string
   /** The parsed document, including its comments. */
   document: Document
 }
@@ -26,21 +30,28 @@ export function parseYamlFile(path: string, bytes: Buffer, { flag, example, isTe
   const lineCounter = new LineCounter()
   const { undecoded, text } = decode(path, bytes, flag)
   // Line endings are normalized, because the parser does not recognize a lone carriage return.
-  const document = parseDocument(text.replaceAll(/\r\n?/g, '\n'), { lineCounter, prettyErrors: false })
+  const source = text.replaceAll(/\r\n?/g, '\n')
+  const document = parseDocument(source, { lineCounter, prettyErrors: false })
   const place = (offset: number): string => {
     const { line, col } = lineCounter.linePos(offset)
     return `${path}:${line}:${col}`
   }
+  const placeOfNode = (node: Node): string => place(node.range?.[0] ?? 0)
+  const sourceOf = ({ range }: Node): string => source.slice(range?.[0], range?.[1])
   const [mistake] = document.errors
+  if (mistake?.code === 'MULTIPLE_DOCS')
+    throw new Refusal('Usage', `${place(mistake.pos[0])}: a second document begins here`, { fix: 'remove this line' })
   if (mistake !== undefined) throw new Refusal('Usage', `${place(mistake.pos[0])}: ${mistake.message}`)
   const { contents } = document
   if (contents !== null && !isMap(contents))
-    throw new Refusal('Usage', `${path}: the file is not a mapping of setting names to values`, {
+    throw new Refusal('Usage', `${placeOfNode(contents)}: the file is not a mapping of setting names to values`, {
       fix: `write one setting per line, such as "${example}"`
     })
-  // Invalid UTF-8 is an error only in keys and values. Comments may use any encoding.
-  if (undecoded !== undefined && JSON.stringify(document.toJS()).includes('\u{fffd}')) throw undecoded
+  checkSymbols(document, placeOfNode)
   for (const { key, value } of contents?.items ?? []) if (isNode(value) && isText(String(key))) keepAsWritten(value)
+  const values = toValues(document, place(0))
+  // Invalid UTF-8 is an error only in keys and values. Comments may use any encoding.
+  if (undecoded !== undefined && JSON.stringify(values).includes('\u{fffd}')) throw undecoded
   const placeOf = (names: readonly PropertyKey[]): string => {
     // Errors in a setting are reported at the position of its key. A list element has no key, so the position of its value is
     // used.
@@ -50,7 +61,35 @@ export function parseYamlFile(path: string, bytes: Buffer, { flag, example, isTe
     if (isNode(node) && node.range) return place(node.range[0])
     return names.length > 1 ? placeOf(names.slice(0, -1)) : path
   }
-  return { values: (document.toJS() ?? {}) as Record<string, unknown>, placeOf, document }
+  return { values, placeOf, placeOfNode, sourceOf, document }
+}
+
+/** Refuses the unquoted values that the parser accepts but cannot convert, such as `*.md` and `{{name}}`. */
+function checkSymbols(document: Document, placeOfNode: (node: Node) => string): void {
+  const refuse = (node: Node, problem: string): never => {
+    throw new Refusal('Usage', `${placeOfNode(node)}: ${problem}`, { fix: 'put the value in quotes' })
+  }
+  visit(document, {
+    Alias: (_, alias, enclosing) => {
+      const target = alias.resolve(document)
+      if (target === undefined) refuse(alias, `YAML reads *${alias.source} as an alias, but there is no such anchor`)
+      else if (enclosing.includes(target))
+        refuse(alias, `the alias *${alias.source} refers to a value that contains it`)
+    },
+    Pair: (_, { key }) => {
+      if (isCollection(key)) refuse(key, 'YAML reads these brackets as a key that is a list or a mapping')
+    }
+  })
+}
+
+function toValues(document: Document, start: string): Record<string, unknown> {
+  try {
+    return (document.toJS() ?? {}) as Record<string, unknown>
+  } catch (cause) {
+    // The parser limits how far aliases may expand.
+    if (!(cause instanceof ReferenceError)) throw cause
+    throw new Refusal('Usage', `${start}: the file has too many aliases`, { fix: 'write their values out', cause })
+  }
 }
 
 /**

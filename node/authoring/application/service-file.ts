@@ -5,6 +5,7 @@
 import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { basename, dirname, isAbsolute, join, normalize, resolve } from 'node:path'
+import { isSeq, visit } from 'yaml'
 import { z } from 'zod'
 import { didYouMean } from '../../../src/did-you-mean.ts'
 import { attempt, Refusal } from '../../../src/errors.ts'
@@ -17,11 +18,12 @@ import { filePathSchema, needsSchema } from '../../../src/upgrade/permissions.ts
 import { objectProgramSchema } from '../../../src/upgrade/program.ts'
 import { variableNameSchema } from '../../../src/upgrade/program-fields.ts'
 import { writtenScheduleSchema } from '../../../src/upgrade/written-schedule.ts'
-import { parseYamlFile } from '../../encoding/yaml-file.ts'
+import { parseYamlFile, type YamlFile } from '../../encoding/yaml-file.ts'
 import { unreadable } from '../../os/system-errors.ts'
 import { SYSTEM } from '../pack/file-trees.ts'
 
 export const SERVICE_FILE = 'upstart-service.yaml'
+const SERVICE_FILE_NAMES: readonly string[] = [SERVICE_FILE, 'upstart-service.yml']
 
 const MAX_PATHS = 64
 const MAX_LINE = 3900
@@ -76,11 +78,18 @@ const line = (example: string) =>
     .max(MAX_LINE)
     .regex(/^[^\0]*$/)
 
+/** Whitespace, or a comma outside of the braces of a glob pattern. */
+const SEPARATOR = /(?:\s|,(?![^{]*\}))+/
+
 /** A single value may stand for a list. An entry that would silently match nothing is refused, because data would then be shipped. */
 function toList(given: unknown, context: z.core.$RefinementCtx): unknown {
   const entries: unknown = typeof given === 'string' ? [given] : given
-  if (typeof given === 'string' && given.includes(', '))
-    context.addIssue({ code: 'custom', message: `"${given}" would be one entry; write the list as [${given}]` })
+  if (typeof given === 'string' && SEPARATOR.test(given)) {
+    const words = given.split(SEPARATOR).filter((word) => word !== '')
+    const written = words.map((word) => (/^[\w./][\w./-]*$/.test(word) ? word : JSON.stringify(word)))
+    const message = `${show(given)} would be one entry; write the list in brackets, as in [${written.join(', ')}]`
+    context.addIssue({ code: 'custom', message })
+  }
   for (const [index, entry] of (Array.isArray(entries) ? entries : []).entries()) {
     if (typeof entry !== 'string' || !entry.includes('\\')) continue
     const message = `${entry} has a backslash; write ${entry.replaceAll('\\', '/')}`
@@ -201,10 +210,36 @@ export interface ServiceFile {
   placeOf(key: keyof ServiceSettings): string
 }
 
-/** Returns the service file that a path names, as the file itself or as its directory. */
+const listServiceFiles = (directory: string): string[] =>
+  SERVICE_FILE_NAMES.map((name) => join(directory, name)).filter((path) => existsSync(path))
+
+export const hasServiceFile = (directory: string): boolean => listServiceFiles(directory).length > 0
+
+/**
+ * Returns the service file that a path names, as the file itself or as its directory.
+ * @throws Refusal if the directory has a file with each of the two extensions
+ */
 export function findServiceFile(path: string): string | undefined {
-  if (/\.ya?ml$/.test(basename(path))) return path
-  return existsSync(join(path, SERVICE_FILE)) ? join(path, SERVICE_FILE) : undefined
+  const [file, other] = listServiceFiles(path)
+  if (other !== undefined) throw new Refusal('Usage', `both ${file} and ${other} exist`, { fix: 'remove one of them' })
+  return file ?? (/\.ya?ml$/.test(basename(path)) ? path : undefined)
+}
+
+/** Refuses valid YAML that means something else than it seems to: a value that loses its first word, and entries that merge. */
+function checkScalars({ document, placeOfNode, sourceOf }: YamlFile): void {
+  visit(document, {
+    Scalar: (_, scalar, enclosing) => {
+      const refuse = (problem: string, fix: string): never => {
+        throw new Refusal('Malformed', `${placeOfNode(scalar)}: ${problem}`, { fix })
+      }
+      if (scalar.tag?.startsWith('!'))
+        refuse(`YAML reads ${scalar.tag} as a tag, and drops it`, 'put the value in quotes')
+      if (!isSeq(enclosing.at(-1))) return
+      const source = sourceOf(scalar)
+      const isJoined = source.includes('\n') || (scalar.type === 'PLAIN' && source.includes(', '))
+      if (isJoined) refuse(`${show(scalar.value)} would be one entry`, 'write each entry on its own line, after "- "')
+    }
+  })
 }
 
 /** The keys whose values stay as they are written, although YAML would read 3.10 or true as another type. */
@@ -218,15 +253,20 @@ export function parseServiceFile(path: string, bytes: Buffer): ServiceFile {
     throw new Refusal('Malformed', read.problem, {
       fix: read.fix ?? 'correct the YAML, and put a value that contains ": " or begins with a symbol in quotes'
     })
+  checkScalars(read)
   // A key without a value counts as absent, as when all entries of a list are commented out.
-  const given = Object.entries(read.values).filter(([key, value]) => value !== null || !(key in serviceSchema.shape))
+  const given = Object.entries(read.values).filter(
+    ([key, value]) => value !== null || !Object.hasOwn(serviceSchema.shape, key)
+  )
   const parsed = serviceSchema.safeParse(Object.fromEntries(given), { error: describeIssue })
   if (parsed.success)
     return { path, directory: resolve(dirname(path)), settings: parsed.data, placeOf: (key) => read.placeOf([key]) }
   const { path: keys, message } = deepest(parsed.error.issues)
   const [problem, ...fix] = message.split('; ')
   const name = keys.filter((key) => typeof key === 'string').join('.')
-  throw new Refusal('Malformed', `${read.placeOf(keys)}: ${name}: ${problem}`, {
+  // A missing key has no line, so it is reported at the start of the file.
+  const place = read.document.has(keys[0]) ? read.placeOf(keys) : `${path}:1:1`
+  throw new Refusal('Malformed', `${place}: ${name}: ${problem}`, {
     fix: fix.join('; ') || 'correct the value (docs/reference/service-file.md)'
   })
 }

@@ -9,7 +9,7 @@ import { basename, dirname, join, relative } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { advise, formatCommand, option, step, upstart } from '../../../src/remedy.ts'
 import { findServer } from '../../../src/upgrade/server.ts'
-import { SERVICE_FILE } from '../../authoring/application/service-file.ts'
+import { findServiceFile } from '../../authoring/application/service-file.ts'
 import { readParents } from '../../authoring/pack/parent-files.ts'
 import { firstReplicated } from '../../authoring/scaffold/replicated-scaffold.ts'
 import { dataOf, type ServiceData } from '../../authoring/scaffold/running-service.ts'
@@ -433,22 +433,20 @@ function checkOneTask(options: InitOptions): void {
 
 /** Numbered directories next to a service file would become a part of its next release. */
 function refuseServiceFile(named: string | undefined, { running, again }: InitOptions): void {
-  if ((running !== true && again === undefined) || !existsSync(join(named ?? '.', SERVICE_FILE))) return
+  if (running !== true && again === undefined) return
+  const file = findServiceFile(named ?? '.')
+  if (file === undefined) return
   if (named === undefined && listServices(undefined).length > 0) return
-  throw new Refusal(
-    'Usage',
-    `${join(named ?? '.', SERVICE_FILE)} describes every release, so there is nothing to generate`,
-    {
-      fix: [
-        option('replace', null, step('commit your changes, and deploy them', upstart`deploy`)),
-        option(
-          'repair',
-          'to move to numbered directories',
-          step('name a new directory', upstart`init DIRECTORY --running`)
-        )
-      ]
-    }
-  )
+  throw new Refusal('Usage', `${file} describes every release, so there is nothing to generate`, {
+    fix: [
+      option('replace', null, step('commit your changes, and deploy them', upstart`deploy`)),
+      option(
+        'repair',
+        'to move to numbered directories',
+        step('name a new directory', upstart`init DIRECTORY --running`)
+      )
+    ]
+  })
 }
 
 export async function init(run: InitRun<InitOptions>, named: string | undefined): Promise<Answer> {

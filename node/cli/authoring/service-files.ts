@@ -1,32 +1,79 @@
 /** Finds the service file that `deploy` means. Numbered directories are found by `service-directories.ts`. */
-import { existsSync, lstatSync, statSync } from 'node:fs'
-import { dirname, join, relative } from 'node:path'
+import { lstatSync, statSync } from 'node:fs'
+import { dirname, relative, resolve } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
-import { upstart } from '../../../src/remedy.ts'
+import { option, step, upstart } from '../../../src/remedy.ts'
 import {
   findServiceFile,
+  hasServiceFile,
   readServiceFile,
   SERVICE_FILE,
   type ServiceFile
 } from '../../authoring/application/service-file.ts'
+import { isInside } from '../../authoring/pack/file-trees.ts'
 import { findUpwards } from '../fleet-selection.ts'
 import { chooseService, findNewestVersion, isVersionDirectory, listServices } from './service-directories.ts'
 
-/** The file here comes first, then numbered directories here, then the file of an enclosing directory, and then those below. */
-function listCandidates(contextFile: string | undefined, isNamed: boolean): string[] {
-  const below = (): string[] => listServices(contextFile, (directory) => existsSync(join(directory, SERVICE_FILE)))
-  const above = findUpwards(SERVICE_FILE, '.')
+const isWithin = (directory: string, path: string): boolean =>
+  resolve(directory) === resolve(path) || isInside(resolve(directory), resolve(path))
+
+/** Whether a directory is outside of the git repository in which the command runs. */
+function isInOtherProject(directory: string): boolean {
+  const repository = findUpwards('.git', '.')
+  return repository !== undefined && !isWithin(dirname(repository), directory)
+}
+
+/** Returns the nearest directory that has a service file, starting with the given one. */
+function findEnclosing(directory: string): string | undefined {
+  if (!hasServiceFile(directory))
+    return dirname(directory) === directory ? undefined : findEnclosing(dirname(directory))
   // The file names a command that `deploy` runs, and anyone can put a file into a shared directory such as /tmp.
   const owners = [0, process.getuid?.(), statSync('.').uid]
-  const nearest =
-    above !== undefined && owners.includes(lstatSync(above).uid) ? [relative('.', dirname(above)) || '.'] : []
-  if (isNamed) return [...new Set([...nearest, ...below()])]
-  if (nearest[0] === '.') return nearest
+  return owners.includes(lstatSync(findServiceFile(directory)!).uid) ? relative('.', directory) || '.' : undefined
+}
+
+/** Nobody who runs `deploy` in one directory expects it to release the unfinished work in another one. */
+function refuseNeighbours(directories: readonly string[], name?: string): never {
+  const missing = name === undefined ? SERVICE_FILE : `service file of ${name}`
+  throw new Refusal(
+    'Usage',
+    `there is no ${missing} here, and "deploy" releases another directory only if you name it`,
+    {
+      fix: [
+        ...directories.map((one) =>
+          option('repair', `to release ${one}`, step('name the directory', upstart`deploy ${one}`))
+        ),
+        option('repair', 'to release this directory', step('describe it', upstart`init --app`))
+      ]
+    }
+  )
+}
+
+/** The file here comes first, then numbered directories here, then the file of an enclosing directory, and then those below. */
+function listCandidates(contextFile: string | undefined): string[] {
+  const enclosing = findEnclosing(resolve('.'))
+  if (enclosing === '.') return [enclosing]
   if (isVersionDirectory('.') || findNewestVersion('.') > 0) return []
-  if (nearest.length > 0) return nearest
-  const [files, numbered] = [below(), listServices(contextFile)]
-  if (files.length > 0 && numbered.length > 0) chooseService([...files, ...numbered], (one) => upstart`deploy ${one}`)
-  return files
+  if (enclosing !== undefined && !isInOtherProject(enclosing)) return [enclosing]
+  const [files, numbered] = [listServices(contextFile, hasServiceFile), listServices(contextFile)]
+  const below = files.filter((one) => isWithin('.', one))
+  if (below.length > 0 && numbered.length > 0) chooseService([...below, ...numbered], (one) => upstart`deploy ${one}`)
+  if (below.length > 0 || numbered.some((one) => isWithin('.', one))) return below
+  const neighbours = new Set([...(enclosing === undefined ? [] : [enclosing]), ...files])
+  if (neighbours.size > 0 || numbered.some(isInOtherProject)) refuseNeighbours([...neighbours, ...numbered])
+  return []
+}
+
+const readServiceIn = (directory: string): Promise<ServiceFile> => readServiceFile(findServiceFile(directory)!)
+
+/** A name may select any service of the same repository. */
+async function listNamed(name: string, contextFile: string | undefined): Promise<string[]> {
+  const directories = new Set([findEnclosing(resolve('.')), ...listServices(contextFile, hasServiceFile)])
+  const named: string[] = []
+  for (const directory of directories)
+    if (directory !== undefined && (await readServiceIn(directory)).settings.name === name) named.push(directory)
+  if (named.length > 0 && named.every(isInOtherProject)) refuseNeighbours(named, name)
+  return named.filter((one) => !isInOtherProject(one))
 }
 
 /**
@@ -47,11 +94,7 @@ export async function selectServiceFile(
       fix: 'omit --class'
     })
   }
-  const meant: string[] = []
-  for (const directory of listCandidates(contextFile, name !== undefined))
-    if (name === undefined || (await readServiceFile(join(directory, SERVICE_FILE))).settings.name === name)
-      meant.push(directory)
+  const meant = name === undefined ? listCandidates(contextFile) : await listNamed(name, contextFile)
   if (meant.length === 0) return undefined
-  const chosen = chooseService(meant, (directory) => upstart`deploy ${directory}`)
-  return await readServiceFile(join(chosen, SERVICE_FILE))
+  return await readServiceIn(chooseService(meant, (directory) => upstart`deploy ${directory}`))
 }

@@ -10,7 +10,7 @@ import { dirname, join, relative } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { peerNameSchema, shortHash } from '../../../src/names.ts'
 import { advise, formatCommand, type RemedyCommand, system, upstart } from '../../../src/remedy.ts'
-import { SERVICE_FILE } from '../../authoring/application/service-file.ts'
+import { hasServiceFile } from '../../authoring/application/service-file.ts'
 import { writeWhole } from '../../files/whole-file.ts'
 import { FLEET_DIRECTORY, FleetContext } from '../../fleet/context-file.ts'
 import { RequestedSettings } from '../../fleet/host-settings.ts'
@@ -107,7 +107,7 @@ export async function createFleet(
 
 /** Returns the command that follows once the fleet has peers. */
 export function chooseFirstStep(contextFile: string): RemedyCommand {
-  const isService = (one: string): boolean => existsSync(join(one, SERVICE_FILE)) || findNewestVersion(one) > 0
+  const isService = (one: string): boolean => hasServiceFile(one) || findNewestVersion(one) > 0
   return listServices(contextFile, isService).length > 0 ? upstart`deploy` : upstart`init --app`
 }
 

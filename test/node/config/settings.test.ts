@@ -164,7 +164,7 @@ describe('configuration of a daemon', () => {
       ],
       ['data: d\nroot: r\nlabels: { zone: }', /peer\.yaml:3:11: labels\.zone: /],
       ['data: d\nroot: r\ndrainMs: soon', /peer\.yaml:3:1: drainMs: /],
-      ['- data', /peer\.yaml: .*mapping/]
+      ['- data', /peer\.yaml:1:1: .*mapping/]
     ] as const)
       await assert.rejects(fromFile(text), { name: 'Usage', message }, text)
     await assert.rejects(

@@ -33,6 +33,12 @@ schedule: { canary: { count: 1, soak: 10m } }
       assert.deepEqual(parseServiceFile('file', Buffer.from(saved, encoding)).settings, parse(text).settings)
   })
 
+  it('U30: an entry may contain a space or a comma, and a value may be an alias', () => {
+    const { settings } = parse(`${MINIMAL}data: &kept [My Files, 'a, b']\ninclude: *kept\nexclude: '*.{md,txt}'`)
+    assert.deepEqual([settings.data, settings.include], Array(2).fill(['My Files', 'a, b']))
+    assert.deepEqual(settings.exclude, ['*.{md,txt}'])
+  })
+
   const mistakes: [what: string, text: string, problem: RegExp, fix: RegExp][] = [
     ['a misspelt key', 'name: Desk\ncomand: x\nhosts: one', /:2:1: comand: unknown key$/, /did you mean command\?/],
     ['the key of another tool', `${MINIMAL}env: { A: b }`, /:4:1: env: unknown key/, /did you mean variables\?/],
@@ -75,7 +81,22 @@ schedule: { canary: { count: 1, soak: 10m } }
     ['a misspelt schedule', `${MINIMAL}schedule: manul`, /:4:1: schedule: there is no condition/, /mean manual/],
     ['invalid YAML', `${MINIMAL}build: echo a: b`, /^upstart-service.yaml:4:\d+: /, /quotes/],
     ['a repeated key', `${MINIMAL}hosts: each`, /:4:1: .*unique/, /correct the YAML/],
-    ['an empty file', '', /name: this key is missing/, /name: Shop/]
+    ['a list as a block', `${MINIMAL}data: |\n  a.json\n  up`, /:4:1: data: .* one entry/, /\[a.json, up\]/],
+    ['a list without dashes', `${MINIMAL}data:\n  a.json\n  up`, /:4:1: data: .* one entry/, /\[a.json, up\]/],
+    ['a list of words', `${MINIMAL}exclude: docs *.{md,txt}`, /:4:1: exclude: /, /\[docs, "\*.{md,txt}"\]/],
+    ['a list with bare commas', `${MINIMAL}scratch: a,b`, /:4:1: scratch: .* one entry/, /\[a, b\]/],
+    ['names as a block', `${MINIMAL}secrets:\n  file: /a\n  names: |\n    A\n    B`, /:6:3: /, /\[A, B\]/],
+    ['a forgotten dash', `${MINIMAL}data:\n  - a\n    b`, /:5:5: "a b" would be one entry/, /own line/],
+    ['a forgotten comma', `${MINIMAL}data: [a\n  b]`, /:4:8: "a b" would be one entry/, /own line/],
+    ['two entries after one dash', `${MINIMAL}data:\n  - a, b`, /:5:5: "a, b" would be one entry/, /own line/],
+    ['an unquoted wildcard', `${MINIMAL}exclude:\n  - *.md`, /:5:5: YAML reads \*.md as an alias/, /quotes/],
+    ['a circular alias', `${MINIMAL}data: &a [*a]`, /:4:11: the alias/, /quotes/],
+    ['endless aliases', `${MINIMAL}a: &a [x]\nb: [${'*a,'.repeat(200)}]`, /:1:1: .*too many aliases/, /values/],
+    ['an unquoted negation', `${MINIMAL}health: ! grep -q down state`, /:4:11: YAML reads ! as a tag/, /quotes/],
+    ['an unquoted template', `${MINIMAL}variables:\n  A: {{a}}`, /:5:7: YAML reads these brackets/, /quotes/],
+    ['a second document', `${MINIMAL}---\nname: B`, /:4:1: a second document/, /remove this line/],
+    ['a list of keys', '# Desk\n- name: Desk', /:2:1: the file is not a mapping/, /one setting per line/],
+    ['an empty file', '', /:1:1: name: this key is missing/, /name: Shop/]
   ]
   for (const [what, text, problem, fix] of mistakes)
     it(`U30: it gives one cause and one fix for ${what}`, () => {
