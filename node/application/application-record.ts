@@ -21,6 +21,8 @@ export interface MigrationRecord {
   data: readonly string[]
   /** When `migrate` began and ended, as Unix times in milliseconds. It tells that command's files from those of the service. */
   migrated?: Period | undefined
+  /** The paths of the initial contents that this host has received. It is missing until a version has had any. */
+  received?: readonly string[] | undefined
   /** Why the first `migrate` on existing data has not finished. The archive is an empty string in that case. */
   unfinished?: string
 }

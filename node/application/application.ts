@@ -4,6 +4,7 @@
  */
 import { errorMessage } from '../../src/error-codes.ts'
 import { FIRST_INSTALLATION, START_EARLY } from '../../src/http-method.ts'
+import { ApplicationPaths } from '../../src/upgrade/application-paths.ts'
 import type { ObjectProgram } from '../../src/upgrade/program.ts'
 import type { HostedObject, ObjectContext } from '../../src/versions/author-api.ts'
 import { IN_PLACE, type MakeInPlace } from '../../src/versions/in-place-transform.ts'
@@ -17,6 +18,7 @@ import { readMigration, writeMigration } from './application-record.ts'
 import { ApplicationRollback, type OlderCode } from './application-rollback.ts'
 import { ApplicationUpgrade } from './application-upgrade.ts'
 import type { ApplicationCode } from './fresh-directory.ts'
+import { placeInitialContents } from './initial-contents.ts'
 import { createDataDirectories } from './kept-files.ts'
 
 /** The static property that holds an application's code. The rollback of a later version reads it, so it is a released format. */
@@ -68,6 +70,7 @@ async function installIfMissing(code: ApplicationCode, context: InstallationCont
   createDataDirectories(directory, application.data)
   if (earlier?.archive === packed.sha256) return
   const data = [...new Set([...(earlier?.data ?? []), ...application.data])]
+  const received = placeInitialContents(directory, new ApplicationPaths({ data, scratch: [] }), earlier, log)
   // The rollback of a numbered version starts this code on the current data, like any other rollback.
   const isDue = application.migrate !== undefined && installed?.isReturn !== true
   // Any other state is discarded with a failed attempt, but the peer hands adopted data to the next attempt as it is.
@@ -78,7 +81,7 @@ async function installIfMissing(code: ApplicationCode, context: InstallationCont
     markUnfinished('"migrate" was interrupted')
     const { isDataChanged, period } = isDue ? await runDataCommand('migrate', code, context) : NOT_RUN
     const changedBy = isDataChanged ? context.version : earlier?.changedBy
-    writeMigration(directory, { archive: packed.sha256, changedBy, data, migrated: period })
+    writeMigration(directory, { archive: packed.sha256, changedBy, data, migrated: period, received })
   } catch (error) {
     markUnfinished(errorMessage(error))
     throw error

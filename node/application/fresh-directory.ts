@@ -17,7 +17,8 @@ import { extendHistory, listPaths, listShipped } from '../library/program/instal
 import { type Installed, statusOf, toRecord, writeRecord } from '../library/program/installation-record.ts'
 import { sourceOfCache } from '../library/program/python-caches.ts'
 import type { ApplicationCommands } from './application-commands.ts'
-import { type MigrationRecord, writeMigration } from './application-record.ts'
+import { type MigrationRecord, readMigration, writeMigration } from './application-record.ts'
+import { placeInitialContents } from './initial-contents.ts'
 import { createDataDirectories, moveData } from './kept-files.ts'
 import { hasContents, type Survey } from './stray-files.ts'
 
@@ -34,6 +35,7 @@ export class FreshDirectory {
   readonly #context: InPlaceContext
   /** The fingerprints of the version's files. They are undefined until the directory is filled. */
   #files: ReadonlyMap<string, string> | undefined
+  #received: MigrationRecord['received']
 
   constructor(code: ApplicationCode, context: InPlaceContext) {
     this.path = join(context.spare, 'code')
@@ -82,11 +84,12 @@ export class FreshDirectory {
     }
   }
 
-  /** Moves the data here from the private copy, and takes the place of that copy. */
+  /** Moves the data here from the private copy, adds the initial contents, and takes the place of that copy. */
   takeOver(paths: ApplicationPaths): void {
-    const { directory, spare } = this.#context
+    const { original, directory, spare, log } = this.#context
     moveData(directory, this.path, paths)
     createDataDirectories(this.path, this.#code.application.data)
+    this.#received = placeInitialContents(this.path, paths, readMigration(original), log)
     move(directory, join(spare, 'replaced'))
     move(this.path, directory)
   }
@@ -99,7 +102,7 @@ export class FreshDirectory {
     migration: Pick<MigrationRecord, 'changedBy' | 'migrated'>
   ): InPlaceOutcome {
     const { directory, log } = this.#context
-    writeMigration(directory, { archive: this.#code.packed.sha256, ...migration, data })
+    writeMigration(directory, { archive: this.#code.packed.sha256, ...migration, data, received: this.#received })
     const dropped = scratch.filter((path) => sourceOfCache(path) === undefined)
     if (dropped.length > 0) log(`these scratch files were dropped: ${listPaths(dropped)}`)
     return { isDataChanged, replaced: [] }
