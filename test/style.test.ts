@@ -101,6 +101,13 @@ describe('style', () => {
     assert.deepEqual(matches(under('src/overlay', 'src/schedule'), /\b(async|await|Promise)\b/), [])
   })
 
+  it('only the decoder knows the names of the modules that say what a version is', () => {
+    const others = under('src', 'node', 'sim').filter(({ file }) => file !== 'src/upgrade/module-names.ts')
+    const withExtension = /\.\(?(object|class|server|transform|undo|from-)[\w|\\+${}-]*\)?\\?\.(js|tar)\b/
+    const distinctive = /\.as-|\.upstart-(install|restore|revert|\$)|\.superseding-|\.(forwarding|passing)-past/
+    assert.deepEqual([...matches(others, withExtension, 'text'), ...matches(others, distinctive, 'text')], [])
+  })
+
   it('no source is longer than 800 lines', () => {
     const long = sources
       .map(({ file, text }) => ({ file, lines: text.split('\n').length }))

@@ -3,8 +3,8 @@
  * served by the object itself, and other versions by simulation objects (SOs).
  */
 import { join } from 'node:path'
-import { isRelease, isReleaseRollback } from '../../src/upgrade/application.ts'
 import type { ClassUpgrade } from '../../src/upgrade/manifest.ts'
+import { decodeVersion } from '../../src/upgrade/module-names.ts'
 import { findServer } from '../../src/upgrade/server.ts'
 import { findWay } from '../../src/upgrade/skipping.ts'
 import type { Schema } from '../../src/upgrade/version-schema.ts'
@@ -94,7 +94,7 @@ export async function transformPlan(
 /** A `subtype` link stores nothing itself, but a hand-written migration may have left data in its place. */
 function mayHaveState(next: ClassUpgrade): boolean {
   const isMigrated = next.transform !== null || next.ways !== undefined
-  return next.past !== 'subtype' || (isMigrated && !isRelease(next) && !isReleaseRollback(next))
+  return next.past !== 'subtype' || (isMigrated && !decodeVersion(next).isOfApplication)
 }
 
 function known(schema: Schema, object: string, version: number) {

@@ -10,8 +10,8 @@ import { hasLeft, isLeaving, type ObjectRecord, type PeerRecord } from '../../sr
 import { abortOf, listNextStops } from '../../src/overlay/rollout/objects/target.ts'
 import { parseRoot } from '../../src/trust/root.ts'
 import { isLeftOut, replacedHolders } from '../../src/trust/rotation.ts'
-import { isRelease } from '../../src/upgrade/application.ts'
 import type { Entry, Manifest } from '../../src/upgrade/manifest.ts'
+import { decodeVersion } from '../../src/upgrade/module-names.ts'
 import { findDowngrade, findServer, findUnit, finishTarget } from '../../src/upgrade/server.ts'
 import { canRollBack } from '../bundles/rollback.ts'
 import type { Sandbox } from '../host/sandbox.ts'
@@ -235,7 +235,7 @@ const parsed = memoize((root: TrustedRoot) => parseRoot(root.bytes))
 
 function isFromServiceFile({ manifest }: Entry, { recordIn }: StatusInit): boolean {
   const record = recordIn?.(manifest)
-  return record === undefined ? manifest.classes.every(isRelease) : record !== null
+  return record === undefined ? manifest.classes.every((one) => decodeVersion(one).kind === 'release') : record !== null
 }
 
 function loggedUpgrade(peer: Peer, entry: Entry, usage: Usage): LoggedUpgrade {

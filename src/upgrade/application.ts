@@ -3,7 +3,6 @@
  * description. `pack` compiles the description into the modules of the bundle, so the manifest has no field for it.
  */
 import { z } from 'zod'
-import type { ClassUpgrade } from './manifest.ts'
 import { commandSchema, MAX_VARIABLES, variableNameSchema } from './program-fields.ts'
 
 const MAX_PATHS = 64
@@ -64,34 +63,3 @@ export const applicationSchema = z
   .refine(({ migrate, revert }) => migrate !== undefined || revert === undefined, '"revert" needs "migrate"')
 
 export type Application = z.infer<typeof applicationSchema>
-
-// Manifests cannot gain new fields, so the names of the generated transform functions tell peers and commands what a version is.
-
-/** Returns the name of the module that `pack` generates as an application's transform function. */
-export const installingModule = (className: string): string => `./${className}.upstart-install.js`
-
-/** Returns the name of the generated transform function of a rollback. */
-export const restoringModule = (className: string, hasRevert: boolean): string =>
-  `./${className}.upstart-${hasRevert ? 'revert' : 'restore'}.js`
-
-type Migrated = Pick<ClassUpgrade, 'to' | 'transform'>
-
-/** Whether a class of a rollback runs `revert` on the peers where `migrate` has changed the data. */
-export const runsRevert = ({ to, transform }: Migrated): boolean => `./${transform}` === restoringModule(to, true)
-
-/** Whether a version is a release of an application. The first version of a class has no transform function, and does not count. */
-export const isRelease = ({ to, transform }: Migrated): boolean => `./${transform}` === installingModule(to)
-
-export const isReleaseRollback = (upgrade: Migrated): boolean =>
-  `./${upgrade.transform}` === restoringModule(upgrade.to, false) || runsRevert(upgrade)
-
-/**
- * Returns the name of a module that `deploy` generates if a release takes over the clients of a faulty version's adapter. The
- * module `passing` is a past adapter that translates nothing.
- */
-export const supersedingModule = (className: string, role: 'past' | 'passing' | 'future'): `./${string}` =>
-  `./${className}.superseding-${role}.js`
-
-/** Whether a version translates the requests of older clients. */
-export const isTranslating = ({ to, past }: Pick<ClassUpgrade, 'to' | 'past'>): boolean =>
-  past !== null && past !== 'subtype' && `./${past.module}` !== supersedingModule(to, 'passing')

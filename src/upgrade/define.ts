@@ -12,13 +12,13 @@ import { defaultSchedule, immediately } from '../schedule/dsl.ts'
 import { DURATION_FORM, parseDuration } from '../schedule/duration.ts'
 import { type Condition, MAX_CONSTRAINTS, type Schedule, scheduleSchema, whenSchema } from '../schedule/schedule.ts'
 import { type Access, accessSchema } from './access-control.ts'
-import { type Application, type ApplicationFields, installingModule } from './application.ts'
+import type { Application, ApplicationFields } from './application.ts'
 import { MAX_CLASSES, MAX_METHODS, MAX_REPLACED, type MethodDeclaration } from './manifest.ts'
+import { encodeModule, type GeneratedModule } from './module-names.ts'
 import { type Needs, needsSchema } from './permissions.ts'
 import type { Value } from './plain-value.ts'
 import { needsWith, type ObjectProgram, objectProgramSchema, type Program, type TransformProgram } from './program.ts'
 import { transformProgramSchema } from './program-fields.ts'
-import { moduleOfRelease } from './same-release.ts'
 import { isOfRecipe } from './server.ts'
 import { describeServer, type ServerProgram, type ServerRecipe, serverProgramSchema } from './server-recipe.ts'
 import { type UnitProgram, type UnitRecipe, unitProgramSchema } from './unit-recipe.ts'
@@ -461,28 +461,30 @@ function scheduleFor({ schedule, server, undo }: ClassInput, isNew: boolean, rep
 /** Replaces each program with the path of the module that `pack` will generate for it, and adds the program to `programs`. */
 function withModules(name: string, input: ClassInput, again: number | undefined, programs: Record<string, Program>) {
   type Given = string | TransformProgram | ObjectProgram | ServerProgram | UnitProgram
-  const named = (given: Given, role: Program['role'], suffix: string = role) => {
+  const named = (given: Given, role: Program['role'], generated: GeneratedModule) => {
     if (typeof given === 'string') return given
-    const module = moduleOfRelease(input.becomes ?? name, role === 'object' ? again : undefined, suffix)
+    const module = encodeModule(input.becomes ?? name, generated)
     programs[module] = { role, ...given } as Program
     return module
   }
   const { object, server, transform, undo, ways = {} } = input
   return {
     object:
-      server === undefined ? named(object!, 'object') : named(server, hasUnit(server) ? 'unit' : 'server', 'server'),
-    transform: transform === undefined ? null : named(transform, 'transform'),
-    ...(undo === undefined || isUndoRule(undo) ? {} : { undo: named(undo, 'transform', 'undo') }),
+      server === undefined
+        ? named(object!, 'object', { role: 'program', repeats: again })
+        : named(server, hasUnit(server) ? 'unit' : 'server', { role: 'server' }),
+    transform: transform === undefined ? null : named(transform, 'transform', { role: 'command' }),
+    ...(undo === undefined || isUndoRule(undo) ? {} : { undo: named(undo, 'transform', { role: 'reverseCommand' }) }),
     ways: Object.entries(ways).map(([from, way]) => ({
       from,
-      transform: way === null ? null : named(way, 'transform', `from-${from}`)
+      transform: way === null ? null : named(way, 'transform', { role: 'wayCommand', from })
     }))
   }
 }
 
 /** An application's own migration tool converts the data of any earlier version, so every way uses the same transform function. */
 function applicationMigrations(name: string, { becomes = name, ways = {} }: ClassInput) {
-  const transform = installingModule(becomes)
+  const transform = encodeModule(becomes, { role: 'install' })
   return { transform, ways: Object.keys(ways).map((from) => ({ from, transform })) }
 }
 

@@ -5,8 +5,8 @@
  * Whether an entry is valid never depends on this rule, because peers of all releases have to judge the upgrade log alike.
  */
 import { memoize } from '../caches.ts'
-import { isRelease, isReleaseRollback, runsRevert } from './application.ts'
 import type { Entry } from './manifest.ts'
+import { decodeMigration, decodeVersion } from './module-names.ts'
 import type { LineageVersion, Schema, Step } from './version-schema.ts'
 
 export interface HeldVersion {
@@ -22,9 +22,9 @@ interface Hop {
 /** Whether the step to a version only replaces the code, or runs a migration that any later release runs too. */
 function isSkippable(schema: Schema, lineage: string, target: LineageVersion, from: string): boolean {
   const { upgrade } = target
-  if (!isRelease(upgrade) && !isReleaseRollback(upgrade)) return false
+  if (!decodeVersion(upgrade).isOfApplication) return false
   const way = schema.wayTo(lineage, target, from)
-  return way !== undefined && !runsRevert({ to: upgrade.to, transform: way.transform })
+  return way !== undefined && decodeMigration(upgrade.to, way.transform) !== 'revert'
 }
 
 /** A rollback that has a way from an earlier version makes the releases in between needless. Removes those from the end of `hops`. */
@@ -50,7 +50,7 @@ export function listStops(
   const hops: Hop[] = []
   for (const target of schema.versions(lineage)) {
     if (target.version <= held.version || target.version > last || schema.replaced.has(target.entry.hash)) continue
-    if (isReleaseRollback(target.upgrade)) dropBypassed(hops, held, target)
+    if (decodeVersion(target.upgrade).kind === 'rollback') dropBypassed(hops, held, target)
     const from = hops.at(-1)?.target.entry.hash ?? held.entry
     hops.push({ target, isSkippable: isSkippable(schema, lineage, target, from) && !mustStop(target) })
   }
@@ -60,7 +60,7 @@ export function listStops(
   for (const { target, isSkippable } of hops.toReversed()) {
     const isSkipped: boolean = isCovered && isSkippable
     if (!isSkipped) stops.push(target)
-    isCovered = isSkipped || isRelease(target.upgrade)
+    isCovered = isSkipped || decodeVersion(target.upgrade).kind === 'release'
   }
   return stops.reverse()
 }
@@ -68,7 +68,7 @@ export function listStops(
 /** Returns the migration with which a peer gets from `held` to `target` in one step, or undefined if there is none. */
 export function findWay(schema: Schema, lineage: string, target: LineageVersion, held: HeldVersion): Step['way'] {
   const way = schema.wayTo(lineage, target, held.entry)
-  if (way !== undefined || !isRelease(target.upgrade)) return way
+  if (way !== undefined || decodeVersion(target.upgrade).kind !== 'release') return way
   const [first, ...others] = listStops(schema, lineage, held, target.version)
   return first === target && others.length === 0 ? { transform: target.upgrade.transform } : undefined
 }
@@ -82,14 +82,14 @@ export const listSuperseded = memoize((schema: Schema): ReadonlySet<Entry> => {
   for (const versions of schema.lineages.values()) {
     let laterReleases = 0
     for (const { upgrade, entry } of versions.toReversed()) {
-      const isOfRelease = isRelease(upgrade) || isReleaseRollback(upgrade)
-      const isSkipped = isOfRelease && !runsRevert(upgrade) && laterReleases >= CURRENT_RELEASES
+      const { kind, isOfApplication, runsRevert } = decodeVersion(upgrade)
+      const isSkipped = isOfApplication && !runsRevert && laterReleases >= CURRENT_RELEASES
       if (isSkipped) superseded.add(entry)
       else inUse.add(entry)
       if (schema.replaced.has(entry.hash)) continue
-      const isAppendedRevert = runsRevert(upgrade) && entry.manifest.replaces === undefined
-      if (isRelease(upgrade)) laterReleases += 1
-      else if (!isOfRelease || isAppendedRevert) laterReleases = 0
+      const isAppendedRevert = runsRevert && entry.manifest.replaces === undefined
+      if (kind === 'release') laterReleases += 1
+      else if (!isOfApplication || isAppendedRevert) laterReleases = 0
     }
   }
   return new Set([...superseded].filter((entry) => !inUse.has(entry)))

@@ -6,8 +6,8 @@ import { hash } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import { join, relative, resolve } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
-import { supersedingModule } from '../../../src/upgrade/application.ts'
 import type { ModulePath } from '../../../src/upgrade/define.ts'
+import { decodeVersion, encodeModule } from '../../../src/upgrade/module-names.ts'
 import { unreadable } from '../../os/system-errors.ts'
 import { withExactValues } from '../pack/derived.ts'
 import { isFile, isInside } from '../pack/file-trees.ts'
@@ -98,12 +98,9 @@ function findSuperseded(history: ReleaseHistory, correction: Correction | undefi
   if (by === undefined) return undefined
   if (restored !== undefined) return { by, older: listSameApi(first!, later), isUndone: true }
   if (!hasAdapter(by)) return undefined
-  const written = releases.findLast(({ upgrade }) => !isSuperseding(upgrade)) ?? releases[0]!
+  const written = releases.findLast(({ upgrade }) => decodeVersion(upgrade).past !== 'superseding') ?? releases[0]!
   return { by, older: [versions[versions.indexOf(written) - 1]!.version], isUndone: false }
 }
-
-const isSuperseding = ({ to, past }: ServiceVersion['upgrade']): boolean =>
-  typeof past === 'object' && `./${past?.module}` === supersedingModule(to, 'past')
 
 /** The command of a correction need not name the adapters again, because the repository shows whether they are still wanted. */
 async function findAgain(service: ServiceFile, record: ReleaseRecord | undefined, history: ReleaseHistory) {
@@ -118,14 +115,14 @@ const SHARED = "import { PassingService, sharedService } from 'upstart-peer/http
 
 /** @param bypassed the previous version, if its own clients already use the API of the new release */
 function supersede(name: string, own: Adapters | undefined, older: readonly number[], bypassed: number | undefined) {
-  const past = supersedingModule(name, own === undefined ? 'passing' : 'past')
+  const past = encodeModule(name, { role: own === undefined ? 'supersedingPassing' : 'supersedingPast' })
   const exported = (adapter: string): string =>
     `${SHARED}export default sharedService(${adapter}, [${older.join(', ')}], ${bypassed})\n`
   if (own === undefined) return { past, texts: { [past]: exported('PassingService') } }
   const texts = { [past]: withExactValues(own.past, `import Past from '${own.past}'\n${exported('Past')}`) }
   if (own.future === undefined || bypassed === undefined) return { past, future: own.future, texts }
   // Until a peer has upgraded, the previous version serves the new API. Only the rollback needs the author's adapter.
-  const future = supersedingModule(name, 'future')
+  const future = encodeModule(name, { role: 'supersedingFuture' })
   const text = `${SHARED}export { default as Future } from '${own.future}'\nexport default PassingService\n`
   return { past, future, texts: { ...texts, [future]: withExactValues(own.future, text) } }
 }

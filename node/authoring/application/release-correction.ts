@@ -6,8 +6,8 @@ import { Refusal } from '../../../src/errors.ts'
 import { formatSome } from '../../../src/format.ts'
 import { option, step, upstart } from '../../../src/remedy.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
-import { isRelease, isReleaseRollback } from '../../../src/upgrade/application.ts'
 import { MAX_REPLACED, MAX_WAYS, type Manifest } from '../../../src/upgrade/manifest.ts'
+import { decodeVersion } from '../../../src/upgrade/module-names.ts'
 import { isGone, nameOf } from '../../operator/peer-status.ts'
 import {
   findOpenAbort,
@@ -31,8 +31,7 @@ export interface Correction {
 }
 
 /** Only the application's own tool converts the data of any earlier version, so no other migration may be skipped. */
-const isHandWritten = ({ upgrade }: ServiceVersion): boolean =>
-  upgrade.transform !== null && !isRelease(upgrade) && !isReleaseRollback(upgrade)
+const isHandWritten = ({ upgrade }: ServiceVersion): boolean => decodeVersion(upgrade).kind === 'hand-written'
 
 /** Returns the oldest version that holds up the service. A fault in a version that the fleet has moved beyond holds up nothing. */
 function findStopped(history: ReleaseHistory): ServiceVersion | undefined {
@@ -52,7 +51,7 @@ async function findFirst(history: ReleaseHistory): Promise<number | undefined> {
   if (stopped === undefined) return history.fleet.firstFaulty
   const restored = findRestored(stopped, history.entries)
   if (restored !== undefined) return restored.entry.content.version + 1
-  const record = isRelease(stopped.upgrade) ? await history.recordOf(stopped) : undefined
+  const record = decodeVersion(stopped.upgrade).kind === 'release' ? await history.recordOf(stopped) : undefined
   return record?.corrects ?? stopped.version
 }
 

@@ -2,13 +2,12 @@
 import { Refusal } from '../../../src/errors.ts'
 import { advise, option, step, system, upstart } from '../../../src/remedy.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
-import { isTranslating } from '../../../src/upgrade/application.ts'
 import type { ClassUpgrade, Manifest } from '../../../src/upgrade/manifest.ts'
+import { decodeVersion } from '../../../src/upgrade/module-names.ts'
 import { findServer } from '../../../src/upgrade/server.ts'
 import { isGone } from '../../operator/peer-status.ts'
 import type { Status } from '../../operator/status.ts'
 import { findOpenAbort } from '../../operator/version-remedies.ts'
-import { isProgram } from '../pack/former-code.ts'
 import { findRestored } from '../pack/restored-class.ts'
 import { isPlainService } from '../pack/rollback-plan.ts'
 import { type ReleaseRecord, type RemoteUpgrade, readRecord } from './packed-release.ts'
@@ -32,7 +31,7 @@ export interface ServiceVersion {
   remote: RemoteUpgrade
 }
 
-export const hasAdapter = ({ upgrade }: ServiceVersion): boolean => isTranslating(upgrade)
+export const hasAdapter = ({ upgrade }: ServiceVersion): boolean => decodeVersion(upgrade).isTranslating
 
 function listVersions(upgrades: readonly RemoteUpgrade[], name: string): ServiceVersion[] {
   return upgrades.flatMap((remote) => {
@@ -65,7 +64,7 @@ export class ReleaseHistory {
     this.object =
       fleet.status.log.flatMap(({ classes }) => classes).findLast((one) => one.name === name)?.object ?? name
     const { upgrade } = this.newest ?? {}
-    if (upgrade === undefined || (isProgram(upgrade) && isPlainService(upgrade.interface))) return
+    if (upgrade === undefined || (decodeVersion(upgrade).isProgram && isPlainService(upgrade.interface))) return
     const kind = findServer(upgrade) === undefined ? 'has methods' : 'is a server'
     throw new Refusal('Usage', `the fleet's service ${name} ${kind}, and a service file describes only HTTP services`, {
       fix: 'choose another "name", or keep releasing it from numbered directories'

@@ -11,11 +11,11 @@ import { UNKNOWN } from '../../../src/spec/invisibility/value-types.ts'
 import { keyOf } from '../../../src/spec/model/deep-equality.ts'
 import type { CheckedCode, CheckedSimulation } from '../../../src/spec/stages/stage.ts'
 import type { Interface, Simulation } from '../../../src/upgrade/manifest.ts'
+import { decodeVersion } from '../../../src/upgrade/module-names.ts'
 import type { TransformFunction, Value } from '../../../src/versions/author-api.ts'
 import { versionsLike, withoutFormMethods } from '../../../src/versions/form-methods.ts'
 import { sourceParts } from '../../bundles/source-parts.ts'
 import { DERIVED, isStateForm, type StateForm } from '../../library/forms/form.ts'
-import { FORWARDING_PAST } from '../../library/forms/forwarding.ts'
 import { tryForm } from '../../library/forms/laws.ts'
 import { adaptersOf } from '../../library/forms/older-adapters.ts'
 import type { ChainPlan, PlannedVersion } from './chain-input.ts'
@@ -153,8 +153,7 @@ export class ChainCode {
   }
 
   get isForwarding(): boolean {
-    const { past } = this.#plan.versions[this.#plan.target]!.upgrade
-    return past !== 'subtype' && past?.module.endsWith(FORWARDING_PAST) === true
+    return decodeVersion(this.#plan.versions[this.#plan.target]!.upgrade).past === 'forwarding'
   }
 
   get #lastTwo(): PlannedVersion[] {

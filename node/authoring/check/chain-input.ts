@@ -6,12 +6,13 @@ import { join } from 'node:path'
 import type { Signature } from '../../../src/spec/invisibility/value-types.ts'
 import type { CallExamples } from '../../../src/upgrade/define.ts'
 import type { ClassUpgrade, Manifest } from '../../../src/upgrade/manifest.ts'
+import { decodeVersion } from '../../../src/upgrade/module-names.ts'
 import { findServer, findUnit } from '../../../src/upgrade/server.ts'
 import { unpackBundle } from '../../bundles/archive.ts'
 import type { Hashed } from '../../bundles/rollback.ts'
 import { readRollback } from '../../bundles/rollback-code.ts'
 import { hasBundle } from '../../bundles/upgrade-file.ts'
-import { isInternal, isProgram } from '../pack/former-code.ts'
+import { isInternal } from '../pack/former-code.ts'
 import { readParents, unpackUpgrade } from '../pack/parent-files.ts'
 import { findRestored } from '../pack/restored-class.ts'
 import { methodsForClients, typesFile } from '../types/client-plan.ts'
@@ -144,7 +145,7 @@ function listServedVersions(
     if (upgrade === undefined) continue
     const old = source.content.version
     if (isOlder && old <= retired) return { links, gaps: [] }
-    if (isOlder && (isProgram(upgrade) || findServer(upgrade) !== undefined))
+    if (isOlder && (decodeVersion(upgrade).isProgram || findServer(upgrade) !== undefined))
       return { links, gaps: [`version ${old}, because it is a program`] }
     if (isOlder && source.lacksCode === true)
       return { links, gaps: [`versions up to ${old}, because the code of version ${old} is not at hand`] }
@@ -159,7 +160,8 @@ function findObstacle(links: readonly Link[]): string | undefined {
     return 'it is a server under its own systemd unit, and requests to it bypass the peer'
   if (upgrades.some((one) => findServer(one) !== undefined))
     return 'it is a server, and requests to a server bypass the peer ("upstart rehearse" tests its migration and its check hook)'
-  if (upgrades.some(isProgram)) return 'the check does not run programs ("upstart rehearse" runs them on real data)'
+  if (upgrades.some((one) => decodeVersion(one).isProgram))
+    return 'the check does not run programs ("upstart rehearse" runs them on real data)'
   if (upgrades.every((one) => methodsForClients(one.interface, undefined).length === 0))
     return 'the check does not generate HTTP requests ("upstart rehearse --requests" replays recorded ones)'
   if (!CAN_DENY_NETWORK && upgrades.some(({ needs }) => Boolean(needs?.network)))

@@ -3,7 +3,9 @@
  * common, so the bundle then holds those files once. It also stays about as long as the bundle before it, which keeps the
  * boundaries of its pieces in place, so that peers download only what has changed.
  */
-import { type FileRange, isProgramArchive, listArchive } from './shared-files.ts'
+
+import { isProgramArchive } from '../../../src/upgrade/module-names.ts'
+import { type FileRange, listArchive } from './shared-files.ts'
 
 const BLOCK = 512
 const [NAME_BYTES, SIZE_AT, SIZE_BYTES, PREFIX_AT, PREFIX_BYTES] = [100, 124, 11, 345, 155]

@@ -5,11 +5,11 @@ import { onCode } from '../../../src/error-codes.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { combinedCondition, conditionsOf } from '../../../src/schedule/schedule.ts'
 import type { ClassDefinition, UpgradeDefinition } from '../../../src/upgrade/define.ts'
+import { isProgramArchive } from '../../../src/upgrade/module-names.ts'
 import { withScratchDirectory } from '../../files/temporary-directories.ts'
 import { type Built, buildModules, bundledPath } from './build.ts'
 import { type DeclaredClass, readStatics } from './interfaces.ts'
 import { type Inspection, inspect, type ModuleRole, type Statics } from './module-exports.ts'
-import { isProgramArchive } from './shared-files.ts'
 
 export async function findUpgrade(source: string): Promise<string> {
   const candidates = [source, join(source, 'upgrade.ts'), join(source, 'upgrade.js')]

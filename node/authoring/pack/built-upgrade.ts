@@ -2,8 +2,8 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { ClassDefinition, UpgradeDefinition } from '../../../src/upgrade/define.ts'
+import { encodeModule } from '../../../src/upgrade/module-names.ts'
 import { listOwnMethods } from '../../../src/versions/form-methods.ts'
-import { FORWARDING_PAST } from '../../library/forms/forwarding.ts'
 import { type BundledTypes, bundledTypes } from '../types/bundled-types.ts'
 import { typesFile } from '../types/client-plan.ts'
 import { type Declared, isModule, modulesOf, PACKAGE_JSON, readDeclarations } from './author-modules.ts'
@@ -327,7 +327,7 @@ function withForwarding(definition: ClassDefinition, methods: readonly string[],
   const files = new Map<string, Uint8Array>()
   const written = bundledPath(definition.past!)
   const copy = copyModule(`${definition.to}.written`, written, collectModuleFiles(written, modules), files)
-  const past = `./${definition.to}${FORWARDING_PAST}`
+  const past = encodeModule(definition.to, { role: 'forwardingPast' })
   return {
     definition: { ...definition, past },
     texts: { [past]: forwardingText(copy, methods) },

@@ -5,19 +5,16 @@
  */
 import { isDeepStrictEqual } from 'node:util'
 import { defaultSchedule } from '../../../src/schedule/dsl.ts'
-import { isRelease, isTranslating, restoringModule, supersedingModule } from '../../../src/upgrade/application.ts'
 import type { ClassDefinition, UpgradeDefinition } from '../../../src/upgrade/define.ts'
 import type { ClassUpgrade, Interface } from '../../../src/upgrade/manifest.ts'
+import { decodeArchive, decodeModule, decodeVersion, encodeModule } from '../../../src/upgrade/module-names.ts'
 import type { Needs } from '../../../src/upgrade/permissions.ts'
-import { moduleOfRelease } from '../../../src/upgrade/same-release.ts'
 import { findServer, isOfRecipe } from '../../../src/upgrade/server.ts'
 import { hasFormMethods, listOwnMethods, withoutFormMethods } from '../../../src/versions/form-methods.ts'
 import { withScratchDirectory } from '../../files/temporary-directories.ts'
-import { FORWARDING_PAST } from '../../library/forms/forwarding.ts'
 import { type BuiltTransform, type BuiltUpgrade, buildTexts } from './built-upgrade.ts'
 import { copyModule, linkedObjectText, linkedTransformText } from './derived.ts'
-import { PASSING_PAST } from './earlier-versions.ts'
-import { type ClassInForce, collectModuleFiles, formerCode, isProgram } from './former-code.ts'
+import { type ClassInForce, collectModuleFiles, formerCode } from './former-code.ts'
 import { forwardingText } from './old-clients.ts'
 import { type ClassRollback, isPlainService, type RollbackPlan } from './rollback-plan.ts'
 import { isService, releasesOf, sharedServiceText, sharedSimulationText } from './same-release.ts'
@@ -83,9 +80,9 @@ function rollBackApplication(
   { texts, copied }: Parts
 ): ClassDefinition {
   const hasRevert = application!.revert !== undefined
-  const transform = restoringModule(defined.to, hasRevert)
+  const transform = encodeModule(defined.to, { role: hasRevert ? 'revert' : 'restore' })
   const archive = [...copied.keys()].find(
-    (path) => path.startsWith(`${defined.to}.former/`) && path.endsWith('.object.tar')
+    (path) => path.startsWith(`${defined.to}.former/`) && decodeArchive(path) === 'program'
   )
   const older = archive === undefined ? 'undefined' : `[import.meta.dirname, ${JSON.stringify(archive)}]`
   texts[transform] = `import Former from '${former}'
@@ -94,7 +91,7 @@ export default rollbackTo(Former, ${JSON.stringify({ application, environment })
 `
   // Where the faulty version is not an application, the restored code installs itself over it when it starts.
   const ways = new Map<string, string | null>((upgrade.ways ?? []).map(({ entry }) => [entry, null]))
-  for (const one of skipped) ways.set(one.entry.hash, isRelease(one.upgrade) ? transform : null)
+  for (const one of skipped) ways.set(one.entry.hash, decodeVersion(one.upgrade).kind === 'release' ? transform : null)
   for (const way of defined.ways) ways.set(way.from, way.transform)
   return {
     ...defined,
@@ -122,14 +119,17 @@ function reuseWays(
 function rollBackServer({ upgrade, replaced, former, undo }: ChangedClass, parts: Parts): ClassDefinition {
   const old = replaced.upgrade
   const server = findServer(old)
-  const role = server !== undefined ? 'server' : isProgram(old) ? 'object' : 'class'
-  const object = moduleOfRelease(old.to, undefined, role)
+  const role = server !== undefined ? 'server' : decodeVersion(old).isProgram ? 'program' : 'class'
+  const object = encodeModule(old.to, { role })
   parts.texts[object] = again(former)
   const { when, constraints } = defaultSchedule(true)
   return {
     ...commonFields(upgrade, replaced),
     object,
-    transform: undo === undefined ? null : writtenTransform(old.to, undo.module.endsWith('.undo.js'), undo, parts),
+    transform:
+      undo === undefined
+        ? null
+        : writtenTransform(old.to, decodeModule(undo.module).role === 'reverseCommand', undo, parts),
     // Members that are still on the previous version need no migration, so their data stays in place.
     ways: [{ from: replaced.entry.hash, transform: null }],
     future: null,
@@ -147,8 +147,7 @@ function rollBackWithForm(changed: ChangedClass, parts: Parts): ClassDefinition 
   const { from, to, needs } = upgrade
   const since = replaced.entry.content.version
   const newer = copyModule(`${to}.newer`, upgrade.object, collectModuleFiles(upgrade.object, built.modules), copied)
-  const module = (role: string, text: string, release?: number, imports = ''): string => {
-    const name = moduleOfRelease(from!, release, role)
+  const module = (name: string, text: string, imports = ''): string => {
     texts[name] = `import Former from '${former}'
 import Newer from '${newer}'
 import { formOf, linkedClass, linkedTransform, simulationOf, stepTo, throughSkipped, transformBy } from 'upstart-peer/forms/linked'
@@ -160,16 +159,15 @@ export default ${text}
   const back = `{ form, to: 'older', sameAs: ${since} }`
   const transform =
     undo === undefined
-      ? module('conversion', `transformBy([${back}])`)
+      ? module(`./${from}.conversion.js`, `transformBy([${back}])`)
       : module(
-          'conversion',
+          `./${from}.conversion.js`,
           `linkedTransform(undo, Newer, 'older', ${since})`,
-          undefined,
           `import undo from '${copyUndo(from!, undo, copied)}'\n`
         )
   const direct = `transformBy([stepTo(Newer), ${back}])`
   const skipped = (): string => {
-    if (upgrade.future === null || !built.convertedByHand.has(to)) return module('skipped', direct)
+    if (upgrade.future === null || !built.convertedByHand.has(to)) return module(`./${from}.skipped.js`, direct)
     const there = copyModule(
       `${to}.there`,
       upgrade.transform!,
@@ -177,16 +175,19 @@ export default ${text}
       copied
     )
     const imports = `import there from '${there}'\nimport back from '${transform}'\n`
-    return module('skipped', `throughSkipped(${direct}, there, back)`, undefined, imports)
+    return module(`./${from}.skipped.js`, `throughSkipped(${direct}, there, back)`, imports)
   }
   return {
     ...commonFields(upgrade, replaced),
-    object: module('class', `linkedClass(Former, ${since})`, since),
+    object: module(encodeModule(from!, { role: 'class', repeats: since }), `linkedClass(Former, ${since})`),
     transform,
     ways: [{ from: replaced.entry.hash, transform: skipped() }],
-    future: module('future', `simulationOf({ Class: Former, form, as: 'older', role: 'future', sameAs: ${since} })`),
+    future: module(
+      `./${from}.future.js`,
+      `simulationOf({ Class: Former, form, as: 'older', role: 'future', sameAs: ${since} })`
+    ),
     past: forwardBack(
-      module('past', "simulationOf({ Class: Newer, form, as: 'newer', role: 'past' })"),
+      module(`./${from}.past.js`, "simulationOf({ Class: Newer, form, as: 'newer', role: 'past' })"),
       changed,
       parts
     ),
@@ -204,9 +205,9 @@ function forwardBack(past: string, { upgrade, replaced, built }: ChangedClass, {
   const { form, servesOldClients } = built.declared.get(object)!.statics
   const hasEmptyForm = built.former.has(upgrade.from!) && form!.prefixes.length === 0
   const runsClass = hasEmptyForm || 'replicaVote' in upgrade.interface.methods
-  const wasPassed = upgrade.past === 'subtype' || upgrade.past?.module.endsWith(FORWARDING_PAST) === true
+  const wasPassed = upgrade.past === 'subtype' || decodeVersion(upgrade).past === 'forwarding'
   if (!servesOldClients || !runsClass || !wasPassed || built.convertedByHand.has(upgrade.to)) return past
-  const name = `./${upgrade.from}${FORWARDING_PAST}`
+  const name = encodeModule(upgrade.from!, { role: 'forwardingPast' })
   texts[name] = forwardingText(past, listOwnMethods(replaced.upgrade.interface.methods))
   return name
 }
@@ -227,14 +228,14 @@ function rollBackWithSwappedAdapters(changed: ChangedClass, parts: Parts): Class
   const { texts } = parts
   const old = replaced.upgrade
   const since = replaced.entry.content.version
-  const object = moduleOfRelease(from!, since, isProgram(old) ? 'object' : 'class')
+  const object = encodeModule(from!, { role: decodeVersion(old).isProgram ? 'program' : 'class', repeats: since })
   texts[object] = isService(old.interface)
     ? sharedServiceText(former, sameApi ?? [since])
     : linkedObjectText(former, [since])
   return {
     ...commonFields(upgrade, replaced),
     object,
-    transform: undo === undefined ? null : writtenTransform(from!, isProgram(upgrade), undo, parts),
+    transform: undo === undefined ? null : writtenTransform(from!, decodeVersion(upgrade).isProgram, undo, parts),
     ways: [{ from: replaced.entry.hash, transform: handOver(changed, parts) }],
     future: generateFuture(changed, parts),
     past: needsNoAdapter(upgrade, old)
@@ -247,7 +248,7 @@ function rollBackWithSwappedAdapters(changed: ChangedClass, parts: Parts): Class
 
 /** Whether the restored code can serve the clients of a release directly. Peers would need an adapter's bundle forever (SPEC B1). */
 const needsNoAdapter = (release: ClassUpgrade, restored: ClassUpgrade): boolean =>
-  isRelease(release) &&
+  decodeVersion(release).kind === 'release' &&
   release.past === 'subtype' &&
   release.future === null &&
   isDeepStrictEqual(release.interface.methods, restored.interface.methods)
@@ -296,14 +297,14 @@ function generatePast({ upgrade, replaced, built }: ChangedClass, { texts, copie
   if (future !== null) {
     const module = copyModule(`${to}.future`, future.module, collectModuleFiles(future.module, built.modules), copied)
     // The future adapter of a correction translates nothing, and exports the author's adapter under a name.
-    const isSuperseding = `./${future.module}` === supersedingModule(to, 'future')
+    const isSuperseding = decodeVersion(upgrade).future === 'superseding'
     const written = `./${from}.written.js`
     if (isSuperseding) texts[written] = `export { Future as default } from '${module}'\n`
     texts[name] = served(isSuperseding ? written : module)
     return name
   }
   const passing = `./${from}.passing.js`
-  const keepsApi = past !== null && !isTranslating(upgrade)
+  const keepsApi = past !== null && !decodeVersion(upgrade).isTranslating
   const methods = keepsApi ? replaced.upgrade.interface.methods : {}
   texts[passing] = !keepsApi && isPlainService(own) ? AWAY : passingText(to, withoutFormMethods(own.methods), methods)
   texts[name] = served(passing)
@@ -316,7 +317,7 @@ function generatePast({ upgrade, replaced, built }: ChangedClass, { texts, copie
  */
 function passingForms(past: string, { upgrade, replaced }: ChangedClass, { texts }: Parts): string {
   if (upgrade.past !== 'subtype' || !hasFormMethods(replaced.upgrade.interface.methods)) return past
-  const name = `./${upgrade.from}${PASSING_PAST}`
+  const name = encodeModule(upgrade.from!, { role: 'passingPast' })
   texts[name] =
     `import Past from '${past}'\nimport { passingForms } from 'upstart-peer/forms/linked'\nexport default passingForms(Past)\n`
   return name

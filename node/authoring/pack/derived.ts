@@ -12,9 +12,9 @@ import { Refusal } from '../../../src/errors.ts'
 import { formatCommand, upstart } from '../../../src/remedy.ts'
 import type { ClassDefinition } from '../../../src/upgrade/define.ts'
 import type { Interface } from '../../../src/upgrade/manifest.ts'
+import { encodeModule } from '../../../src/upgrade/module-names.ts'
 import { listNeeds, missingPermissions } from '../../../src/upgrade/permissions.ts'
 import { hasFormMethods } from '../../../src/versions/form-methods.ts'
-import { FORWARDING_PAST } from '../../library/forms/forwarding.ts'
 import { acceptsRequests, carriersOf } from '../../library/forms/requests.ts'
 import { type BundledFiles, type ClassInForce, ownText, usesFiles } from './former-code.ts'
 import type { Statics } from './module-exports.ts'
@@ -77,7 +77,7 @@ export function derive(succession: Succession): Derived {
     )
   if (past === null || past === 'form') {
     if (lacking.past === undefined) {
-      next.past = `./${to}${forwarded === undefined ? '.past.js' : FORWARDING_PAST}`
+      next.past = forwarded === undefined ? `./${to}.past.js` : encodeModule(to, { role: 'forwardingPast' })
       if (forwarded === undefined && usesFiles(ownText(codeOf(before, former.files))))
         notes.push(
           `${to}: the class of version ${before.entry.content.version} seems to use context.directory. The directory is not available when that class serves old callers after the upgrade, so their calls will fail. Write "past" by hand, with a class that extends pastOf(${to})`

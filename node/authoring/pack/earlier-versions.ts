@@ -5,15 +5,13 @@
 import { Refusal } from '../../../src/errors.ts'
 import type { ClassDefinition } from '../../../src/upgrade/define.ts'
 import type { Interface } from '../../../src/upgrade/manifest.ts'
+import { decodeVersion } from '../../../src/upgrade/module-names.ts'
 import { hasFormMethods, withoutFormMethods } from '../../../src/versions/form-methods.ts'
 import { hasBundle } from '../../bundles/upgrade-file.ts'
 import { inspectBuilt } from './author-modules.ts'
 import { type BundledFiles, type ClassInForce, formerCode } from './former-code.ts'
 import type { Statics } from './module-exports.ts'
 import { readParents } from './parent-files.ts'
-
-/** The file suffix of a rollback's past simulation object that forwards the requests of derived simulation objects. */
-export const PASSING_PAST = '.passing-past.js'
 
 /** Lists the versions of a class that appear in the given upgrade files, newest first. */
 export async function readLineage(last: ClassInForce, paths: readonly string[]): Promise<ClassInForce[]> {
@@ -70,7 +68,7 @@ export function derivedVersions(lineage: readonly ClassInForce[]): DerivedVersio
   const found: DerivedVersion[] = []
   for (const [at, next] of lineage.entries()) {
     const { past } = next.upgrade
-    if (past === 'subtype' || past?.module.endsWith(PASSING_PAST) === true) continue
+    if (past === 'subtype' || decodeVersion(next.upgrade).past === 'passing') continue
     if (past === null || !hasFormMethods(past.interface.methods)) break
     const version = lineage[at + 1]?.entry.content.version ?? next.entry.content.version - 1
     found.push({ version, next, module: past.module, methods: withoutFormMethods(past.interface.methods) })

@@ -6,11 +6,12 @@ import { existsSync } from 'node:fs'
 import { dirname, join, relative, resolve } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
+import { decodeVersion } from '../../../src/upgrade/module-names.ts'
 import { sourceParts } from '../../bundles/source-parts.ts'
 import { hasBundle } from '../../bundles/upgrade-file.ts'
 import { findUpgrade, readDefinition } from './author-modules.ts'
 import { buildModules, bundledPath } from './build.ts'
-import { formerCode, isProgram } from './former-code.ts'
+import { formerCode } from './former-code.ts'
 import { type Parent, readParents } from './parent-files.ts'
 
 /** Matches the comments that the bundler keeps, which are always on their own lines. */
@@ -32,7 +33,7 @@ export async function editedSources(
   { classes }: Manifest,
   paths: readonly string[]
 ): Promise<string[]> {
-  if (classes.every((one) => one.from === null || isProgram(one))) return []
+  if (classes.every((one) => one.from === null || decodeVersion(one).isProgram)) return []
   const directory = dirname(await findUpgrade(source))
   const notes: string[] = []
   for (const entry of await readParents(paths.filter(hasBundle))) {

@@ -22,9 +22,6 @@ export type LoadedEntry = Envelope<Manifest> & { bundled?: BundledFiles }
 /** File contents by their path in the bundle. */
 export type BundledFiles = ReadonlyMap<string, Uint8Array>
 
-/** Returns whether a class is an external program, judging by the suffix that `pack` gives to a program's wrapper module. */
-export const isProgram = ({ object }: Pick<ClassUpgrade, 'object'>): boolean => object.endsWith('.object.js')
-
 /** Returns whether only other objects of the same class may call a method. */
 export function isInternal({ to, access }: ClassUpgrade, method: string): boolean {
   const { classes, peers, operators } = access?.[method] ?? {}

@@ -8,9 +8,9 @@ import { isDeepStrictEqual } from 'node:util'
 import { formatSome } from '../../../src/format.ts'
 import type { ClassDefinition } from '../../../src/upgrade/define.ts'
 import type { Interface, Simulation } from '../../../src/upgrade/manifest.ts'
+import { decodeModule, type ModuleRole } from '../../../src/upgrade/module-names.ts'
 import { hasFormMethods, listOwnMethods } from '../../../src/versions/form-methods.ts'
-import { FORWARDING_PAST } from '../../library/forms/forwarding.ts'
-import { PASSING_PAST, packedStatics } from './earlier-versions.ts'
+import { packedStatics } from './earlier-versions.ts'
 import type { ClassInForce } from './former-code.ts'
 import type { Statics } from './module-exports.ts'
 import { isSameSignature, type Signatures } from './signatures.ts'
@@ -79,9 +79,11 @@ export interface ServedVersion {
   readStatics(module: string): Promise<Statics>
 }
 
+const FORWARDING_ROLES: ReadonlySet<ModuleRole | undefined> = new Set(['passingPast', 'forwardingPast'])
+
 async function findHandling({ past, readStatics }: ServedVersion): Promise<Handling> {
   if (past === null) return 'translates'
-  if (past === 'subtype' || [PASSING_PAST, FORWARDING_PAST].some((one) => past.module.endsWith(one))) return 'forwards'
+  if (past === 'subtype' || FORWARDING_ROLES.has(decodeModule(past.module).role)) return 'forwards'
   const { methods } = past.interface
   const isReplicated = 'replicaVote' in methods && (await readStatics(past.module)).replicated !== undefined
   return hasFormMethods(methods) || isReplicated ? 'runs its class' : 'translates'
@@ -90,7 +92,8 @@ async function findHandling({ past, readStatics }: ServedVersion): Promise<Handl
 /** The adapter of a rolled-back version cannot forward the methods that this version had added. */
 const keepsSomeMethods = ({ past, delegate }: ServedVersion): boolean =>
   typeof past === 'object' &&
-  past?.module.endsWith(FORWARDING_PAST) === true &&
+  past !== null &&
+  decodeModule(past.module).role === 'forwardingPast' &&
   listOwnMethods(past.interface.methods).some((method) => !Object.hasOwn(delegate.methods, method))
 
 /** Lists the versions before the previous one, newest first. @param lineage the earlier versions of the class, newest first */

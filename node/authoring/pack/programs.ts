@@ -9,8 +9,8 @@ import { basename, join, relative } from 'node:path'
 import { hasCode } from '../../../src/error-codes.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { pathSchema } from '../../../src/names.ts'
+import { archiveOf, decodeModule } from '../../../src/upgrade/module-names.ts'
 import { filesOf, type Program } from '../../../src/upgrade/program.ts'
-import { releaseOf } from '../../../src/upgrade/same-release.ts'
 import { MAX_FILES } from '../../bundles/archive.ts'
 import type { PackedFiles } from '../../library/program/installation.ts'
 import { checkSizes, createTreeArchive, type FoundFile, findFiles, outwardLinks, packageOf } from './file-trees.ts'
@@ -199,7 +199,7 @@ async function packTrees(
     return range
   }
   const bytes = collected?.archive ?? (await createTreeArchive(directory, files, below, borrow))
-  const archive = module.replace(/^\.\//, '').replace(/\.js$/, '.tar')
+  const archive = archiveOf(module)
   shipped.files.set(archive, bytes)
   shipped.packages.set(archive, lenders.size === 0 ? bytesByPackage(files) : {})
   const trees = [...new Set(files.map(({ tree }) => tree))].filter((tree) => tree !== null)
@@ -262,7 +262,7 @@ export function generateWrapper({ role, packed, ...program }: PackedProgram, mod
     imports.push("import { installerOf } from 'upstart-peer/installation'\n")
     values.push(`installerOf(${JSON.stringify(packed)}, ${bundle})`)
   }
-  const release = releaseOf(module)
+  const release = decodeModule(module).repeats
   const made = `${make}(${values.join(', ')})`
   if (release === undefined) return `${imports.join('')}export default ${made}\n`
   imports.push("import { sharedService } from 'upstart-peer/http/shared'\n")

@@ -1,7 +1,7 @@
 /** Adds the settings for rehearsals to a bundle (SPEC Q20). */
 import { Refusal } from '../../../src/errors.ts'
-import { isTranslating } from '../../../src/upgrade/application.ts'
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
+import { decodeVersion } from '../../../src/upgrade/module-names.ts'
 import { findServer } from '../../../src/upgrade/server.ts'
 import {
   CURRENT_RULES,
@@ -37,7 +37,7 @@ export function addRehearsalSettings(
       settings[to].release = {
         data: application.data,
         strict: application.strict,
-        hasAdapter: isTranslating(upgrades[at]!)
+        hasAdapter: decodeVersion(upgrades[at]!).isTranslating
       }
   }
   if (Object.keys(settings).length === 0) return

@@ -1,6 +1,6 @@
 /** Recognizes the classes of a rollback, and finds the versions whose code they restore (SPEC U12). */
-import { isRelease } from '../../../src/upgrade/application.ts'
-import { releaseOf } from '../../../src/upgrade/same-release.ts'
+
+import { decodeVersion } from '../../../src/upgrade/module-names.ts'
 import { findDowngrade } from '../../../src/upgrade/server.ts'
 import type { ClassInForce } from './former-code.ts'
 
@@ -9,8 +9,8 @@ export function findRestored<Entry extends ClassInForce['entry']>(
   { upgrade, entry: { content } }: ClassInForce,
   chain: readonly Entry[]
 ): (ClassInForce & { entry: Entry }) | undefined {
-  if (isRelease(upgrade)) return undefined
-  const version = findDowngrade(upgrade) ?? releaseOf(upgrade.object)
+  if (decodeVersion(upgrade).kind === 'release') return undefined
+  const version = findDowngrade(upgrade) ?? decodeVersion(upgrade).repeats
   const earlier = chain.filter((one) => one.content.version < content.version)
   const entry = earlier.find((one) => one.content.version === version)
   const restored = entry?.content.classes.find(({ to }) => to === upgrade.to)

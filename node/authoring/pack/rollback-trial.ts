@@ -6,13 +6,14 @@ import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import type { ClassUpgrade, Manifest } from '../../../src/upgrade/manifest.ts'
+import { decodeVersion } from '../../../src/upgrade/module-names.ts'
 import { listNeeds, missingPermissions } from '../../../src/upgrade/permissions.ts'
 import { Trial } from '../../attempt/trial.ts'
 import { withProcesses, withScratchDirectory } from '../../files/temporary-directories.ts'
 import { ProcessHost } from '../../host/process-host.ts'
 import { resolveSandbox } from '../../host/sandbox.ts'
 import { writeModules } from './author-modules.ts'
-import { type ClassInForce, formerCode, isProgram } from './former-code.ts'
+import { type ClassInForce, formerCode } from './former-code.ts'
 import { unpackUpgrade } from './parent-files.ts'
 
 /** The timeout for starting an object. An object that takes longer is probably waiting for data that the test does not provide. */
@@ -50,7 +51,7 @@ export async function tryRollback({ path, manifest, before, files }: TrialInit):
     const { bwrap } = await resolveSandbox('auto')
     for (const upgrade of manifest.classes) {
       const former = before.get(upgrade.to)
-      if (former === undefined || (bwrap === null && isProgram(upgrade))) continue
+      if (former === undefined || (bwrap === null && decodeVersion(upgrade).isProgram)) continue
       const failure = await tryStart(upgrade, join(work, 'back'), join(work, upgrade.to))
       if (failure === undefined) continue
       const code = join(work, `${upgrade.to}.former`)

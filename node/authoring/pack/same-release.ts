@@ -4,7 +4,7 @@
  */
 import { HTTP_METHOD } from '../../../src/http-method.ts'
 import type { ClassUpgrade, Interface } from '../../../src/upgrade/manifest.ts'
-import { releaseOf } from '../../../src/upgrade/same-release.ts'
+import { decodeVersion } from '../../../src/upgrade/module-names.ts'
 
 export const isService = ({ methods }: Interface): boolean => Object.hasOwn(methods, HTTP_METHOD)
 
@@ -12,8 +12,8 @@ export const isService = ({ methods }: Interface): boolean => Object.hasOwn(meth
  * Returns the earlier version that a class restores or reintroduces, as a one-element list. The list is empty if there is no
  * such version.
  */
-export function releasesOf({ object }: ClassUpgrade): number[] {
-  const release = releaseOf(object)
+export function releasesOf(upgrade: ClassUpgrade): number[] {
+  const release = decodeVersion(upgrade).repeats
   return release === undefined ? [] : [release]
 }
 

@@ -4,13 +4,13 @@ import { isAbsolute, join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import type { ClassDefinition } from '../../../src/upgrade/define.ts'
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
+import { decodeModule } from '../../../src/upgrade/module-names.ts'
 import { findServer, findUnit } from '../../../src/upgrade/server.ts'
 import { HOOKS, type ServerProgram } from '../../../src/upgrade/server-recipe.ts'
 import type { UnitProgram } from '../../../src/upgrade/unit-recipe.ts'
 import { findNeededPrograms } from '../../os/shell-line.ts'
 import { commandWords } from '../../runtime/server/hook.ts'
 import type { FoundFile } from './file-trees.ts'
-import { isProgram } from './former-code.ts'
 import { newPermissions } from './new-permissions.ts'
 
 export const DIRECT_CLIENTS =
@@ -21,7 +21,7 @@ export const LOCALHOST_WARNING =
 
 /** If a program has network access, suggests turning it into a server. */
 export function adviseServer({ to, object, needs }: ClassUpgrade): string[] {
-  if (needs?.network !== true || !isProgram({ object })) return []
+  if (needs?.network !== true || decodeModule(object).role !== 'program') return []
   return [`${to} may use the network; ${DIRECT_CLIENTS}`]
 }
 

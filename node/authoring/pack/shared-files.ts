@@ -4,15 +4,13 @@
  */
 import { hash } from 'node:crypto'
 import { extract as tarExtract } from 'tar-stream'
+import { isProgramArchive } from '../../../src/upgrade/module-names.ts'
 
 /** A range of bytes in a file of a bundle. */
 export type FileRange = [file: string, offset: number, length: number]
 
 /** Smaller files are not shared, because a reference would save almost nothing. */
 export const LEAST_SHARED_BYTES = 8 * 1024
-
-/** Returns whether a file is a program's archive, judging by the name that `pack` gives to such archives. */
-export const isProgramArchive = (name: string): boolean => /\.(server|object|transform|undo|from-\w+)\.tar$/.test(name)
 
 interface ArchivedFile {
   name: string

@@ -13,6 +13,7 @@ import { Refusal } from '../../../src/errors.ts'
 import type { Observers } from '../../../src/spec/judge/judge.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
+import { decodeVersion } from '../../../src/upgrade/module-names.ts'
 import { missingPermissions, type Needs } from '../../../src/upgrade/permissions.ts'
 import { findDowngrade, findServer } from '../../../src/upgrade/server.ts'
 import type { Schema } from '../../../src/upgrade/version-schema.ts'
@@ -36,7 +37,6 @@ import { readRehearsalSettings } from '../../rehearsal/settings.ts'
 import { Stage } from '../../rehearsal/stage.ts'
 import { describeRollbackDatabase, ENABLE_WAL, findRollbackDatabases } from '../../sqlite/large-databases.ts'
 import { withPlan } from '../check/check-input.ts'
-import { isProgram } from '../pack/former-code.ts'
 import { inspect } from '../pack/module-exports.ts'
 import { emptyResult, fillIn, type Rehearsal } from './result.ts'
 import { checkIsolation, rehearseServer } from './server-rehearsal.ts'
@@ -305,7 +305,11 @@ class ObjectRehearsal {
       ...{ old: await this.#planOld([...reads, ...writes]), next, rollback: back?.plan },
       ...{ reads, writes, credentials: init.requests?.credentials },
       // A bundle without settings does not say whether the class has a form. Programs never have one.
-      declared: { hasForm: !isProgram(upgrade), ...settings, loses: [...settings.loses, ...(init.accepted ?? [])] },
+      declared: {
+        hasForm: !decodeVersion(upgrade).isProgram,
+        ...settings,
+        loses: [...settings.loses, ...(init.accepted ?? [])]
+      },
       ...{ scope: 'all', isIsolated: false, step: this.#progress }
     })
     const { coverage, obstacle, compared, skipped, ignored, collections, oldFailure, converted } = report

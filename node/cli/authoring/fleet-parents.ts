@@ -7,10 +7,9 @@ import { join } from 'node:path'
 import { Refusal, toRefusal } from '../../../src/errors.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
-import { releaseOf } from '../../../src/upgrade/same-release.ts'
+import { decodeVersion } from '../../../src/upgrade/module-names.ts'
 import { findDowngrade, findServer } from '../../../src/upgrade/server.ts'
 import type { LineageVersion, Schema } from '../../../src/upgrade/version-schema.ts'
-import { isProgram } from '../../authoring/pack/former-code.ts'
 import { buildLog } from '../../authoring/pack/parent-files.ts'
 import { ENTRY_SUFFIX, readEntry } from '../../bundles/upgrade-file.ts'
 import { unwritable } from '../../os/system-errors.ts'
@@ -39,10 +38,11 @@ export async function fetchEntries(
 function listRead(schema: Schema, versions: readonly LineageVersion[], firstRevised: number): LineageVersion[] {
   const standing = versions.findLast((one) => one.version < firstRevised && !schema.replaced.has(one.entry.hash))
   // The check runs every version of a class that is still served, but never a program or a server.
-  const isClass = ({ upgrade }: LineageVersion): boolean => !isProgram(upgrade) && findServer(upgrade) === undefined
+  const isClass = ({ upgrade }: LineageVersion): boolean =>
+    !decodeVersion(upgrade).isProgram && findServer(upgrade) === undefined
   const read = new Set(versions.filter((one) => one.version >= (standing?.version ?? 0) || isClass(one)))
   for (const { upgrade } of read) {
-    const origin = findDowngrade(upgrade) ?? releaseOf(upgrade.object)
+    const origin = findDowngrade(upgrade) ?? decodeVersion(upgrade).repeats
     const restored = versions.find(({ version }) => version === origin)
     if (restored !== undefined) read.add(restored)
   }
@@ -79,7 +79,7 @@ export function listNeededParents(
     const { className, upgrade, version } = versions.at(-1)!
     if (removed.includes(object) && version < firstRevisedInUse) return []
     const isOther = changed?.includes(className) === false && version < firstRevised
-    return isOther && (isProgram(upgrade) || findServer(upgrade) !== undefined)
+    return isOther && (decodeVersion(upgrade).isProgram || findServer(upgrade) !== undefined)
       ? []
       : listRead(schema, versions, firstRevised)
   })

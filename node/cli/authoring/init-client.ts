@@ -7,7 +7,7 @@ import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { didYouMean } from '../../../src/did-you-mean.ts'
 import { Refusal } from '../../../src/errors.ts'
-import { releaseOf } from '../../../src/upgrade/same-release.ts'
+import { decodeVersion } from '../../../src/upgrade/module-names.ts'
 import { findDowngrade, findServer } from '../../../src/upgrade/server.ts'
 import { type ClassInForce, classesInForce } from '../../authoring/pack/former-code.ts'
 import { type Parent, readParents, unpackUpgrade } from '../../authoring/pack/parent-files.ts'
@@ -143,7 +143,8 @@ async function planClient(
 ): Promise<{ plan: ClientPlan; lack: string }> {
   const { version, replaces } = entry.content
   // A rollback reuses the code of an earlier version, so the types are in the bundle of that version.
-  const packed = (replaces === undefined ? undefined : (findDowngrade(upgrade) ?? releaseOf(upgrade.object))) ?? version
+  const packed =
+    (replaces === undefined ? undefined : (findDowngrade(upgrade) ?? decodeVersion(upgrade).repeats)) ?? version
   const file = files.find(({ hash, content }) =>
     packed === version ? hash === entry.hash : content.version === packed
   )

@@ -6,8 +6,8 @@ import { join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { shortHash } from '../../../src/names.ts'
 import { type RemedyCommand, upstart } from '../../../src/remedy.ts'
+import { decodeVersion } from '../../../src/upgrade/module-names.ts'
 import { findServer } from '../../../src/upgrade/server.ts'
-import { isProgram } from '../../authoring/pack/former-code.ts'
 import { type Parent, readParents } from '../../authoring/pack/parent-files.ts'
 import { canHaveForms, formedClasses, repackedVersion } from '../../authoring/scaffold/form-scaffold.ts'
 import {
@@ -336,7 +336,7 @@ export async function planNextVersion(groundwork: Groundwork, options: NextOptio
   for (const name of [...wanted, ...added]) {
     const [one, own = []] = [classes.get(name)!, paths.get(name)]
     if (findServer(one.upgrade) !== undefined) next.servers.push(await describeServer(previous, one, own, status))
-    else if (isProgram(one.upgrade)) next.programs.push(await previous.describeProgram(one, own))
+    else if (decodeVersion(one.upgrade).isProgram) next.programs.push(await previous.describeProgram(one, own))
     else next.running.push(await previous.describeClass(one, own))
   }
   if (options.latest === true) {

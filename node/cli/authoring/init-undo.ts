@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { advise, upstart } from '../../../src/remedy.ts'
 import type { ClassUpgrade, Simulation } from '../../../src/upgrade/manifest.ts'
-import { isProgram } from '../../authoring/pack/former-code.ts'
+import { decodeVersion } from '../../../src/upgrade/module-names.ts'
 import type { Parent } from '../../authoring/pack/parent-files.ts'
 import { type Former, formerSources } from '../../authoring/scaffold/rollback-scaffold.ts'
 import {
@@ -54,7 +54,7 @@ export async function undoSources(
         past: await provideSimulation(undone, upgrade, old.upgrade, 'past', shipped)
       }
     }
-    if (isProgram(old.upgrade)) programs.push({ ...(await previous.describeProgram(old)), ...former })
+    if (decodeVersion(old.upgrade).isProgram) programs.push({ ...(await previous.describeProgram(old)), ...former })
     else running.push({ ...(await previous.describeClass(old)), ...former })
   }
   return { sources: { ...formerSources(version, running, programs), ...shipped }, classes: [...running, ...programs] }

@@ -4,12 +4,13 @@
  */
 import { existsSync } from 'node:fs'
 import { cp, mkdir, writeFile } from 'node:fs/promises'
-import { dirname, join, relative } from 'node:path'
+import { basename, dirname, join, relative } from 'node:path'
 import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { formatSome } from '../../../src/format.ts'
 import { shortHash } from '../../../src/names.ts'
 import { placesOf } from '../../../src/schedule/schedule.ts'
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
+import { encodeModule, isCommandModule } from '../../../src/upgrade/module-names.ts'
 import { filesOf, type Program } from '../../../src/upgrade/program.ts'
 import { asCalled } from '../../../src/versions/form-methods.ts'
 import { BANNER } from '../../authoring/pack/build.ts'
@@ -84,9 +85,6 @@ function findHosts({ schedule }: ClassUpgrade): Running['hosts'] {
   if (places.kind !== 'where') return undefined
   return { labels: places.labels, areGroups: schedule.constraints.some(({ kind }) => kind === 'rolling') }
 }
-
-/** Matches the modules that `pack` generates for migrations that are commands. */
-const COMMAND_MODULE = /\.(transform|undo|from-\w+)\.js$/
 
 /** A program as the sources in a directory define it. */
 interface LocalProgram {
@@ -298,7 +296,8 @@ export class PreviousSources {
       else {
         const { reverses, module } = hop
         const author = reverses ?? hop
-        const local = await this.#readProgram(author, reverses === undefined ? module : `${author.upgrade.to}.undo.js`)
+        const reverse = encodeModule(author.upgrade.to, { role: 'reverseCommand' })
+        const local = await this.#readProgram(author, reverses === undefined ? module : basename(reverse))
         return local?.program.role === 'transform'
           ? (this.#copyProgram(author, local) as typeof local.program)
           : undefined
@@ -315,7 +314,7 @@ export class PreviousSources {
     const found = leavesBranch ? await readReverse(hop) : { module: hop.module, files: await readBundle(entry) }
     if (found === undefined) return undefined
     const { module, files } = found
-    if ([...collectModuleFiles(module, files).keys()].some((one) => COMMAND_MODULE.test(one))) return undefined
+    if ([...collectModuleFiles(module, files).keys()].some(isCommandModule)) return undefined
     const below = `former/${leavesBranch ? `undo-${shortHash(entry.hash)}` : `v${to}`}`
     return {
       from,

@@ -11,9 +11,8 @@ import { formatSome } from '../../../src/format.ts'
 import { advise, formatRemedy, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { formatTime } from '../../../src/schedule/duration.ts'
 import type { Trust } from '../../../src/trust/trust.ts'
-import { isReleaseRollback, runsRevert } from '../../../src/upgrade/application.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
-import { releaseOf } from '../../../src/upgrade/same-release.ts'
+import { decodeVersion } from '../../../src/upgrade/module-names.ts'
 import { findDowngrade, findServer } from '../../../src/upgrade/server.ts'
 import { isRollback, writeRollback } from '../../authoring/pack/rollback-file.ts'
 import { openUpgradeFile } from '../../bundles/upgrade-file.ts'
@@ -239,10 +238,10 @@ export async function undo(
 
 /** Returns the first version that a rollback takes back. The rollback of a release also takes back the versions that it has corrected. */
 function findFirstUndone({ log }: Status, undone: LoggedUpgrade, { classes: [upgrade] }: Manifest): number {
-  if (!isReleaseRollback(upgrade!)) return undone.version
-  const restored = releaseOf(upgrade!.object)!
+  const { kind, repeats } = decodeVersion(upgrade!)
+  if (kind !== 'rollback') return undone.version
   const { object } = undone.classes[0]!
-  return log.find(({ version, classes }) => version > restored && classes.some((one) => one.object === object))!.version
+  return log.find(({ version, classes }) => version > repeats! && classes.some((one) => one.object === object))!.version
 }
 
 /**
@@ -291,7 +290,7 @@ function refuseRepetition(status: Status, rollback: LoggedUpgrade, faulty: numbe
 function refuseWithoutRollback(status: Status, undone: LoggedUpgrade, { classes }: Manifest): Refusal {
   const { version, replaces, aborted, servers = [] } = undone
   const problem = `version ${version} (${namesOf(undone)}) was packed without a rollback`
-  const hasOwnCode = classes.every((one) => one.from !== null && releaseOf(one.object) === undefined)
+  const hasOwnCode = classes.every((one) => one.from !== null && decodeVersion(one).repeats === undefined)
   const isLast = undone === status.log.at(-1) && (findOpenAbort(status) ?? undone) === undone
   if (!isLast || !hasOwnCode || replaces.length > 0 || servers.length > 0)
     return new Refusal('Usage', problem, { fix: [replaceVersion(status, version, 'if it is faulty')] })
@@ -345,7 +344,7 @@ async function send(
     classes: classes.map(({ from, to }) => ({ from, to }))
   }
   const missing = lacksSignatures(trust, bytes)
-  const reverting = classes.filter(runsRevert).map(({ to }) => to)
+  const reverting = classes.filter((one) => decodeVersion(one).runsRevert).map(({ to }) => to)
   if (reverting.length > 0) printMessage(terminal, describeRevert(reverting, first, undone))
   for (const warning of unchecked) printMessage(terminal, `warning: ${warning}`)
   if (missing !== undefined) {

@@ -8,12 +8,11 @@ import { isDeepStrictEqual } from 'node:util'
 import { formatSome } from '../../../src/format.ts'
 import { formatStep, stepsOf } from '../../../src/schedule/schedule-steps.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
-import { installingModule } from '../../../src/upgrade/application.ts'
 import type { ClassUpgrade, Manifest } from '../../../src/upgrade/manifest.ts'
+import { decodeMigration, decodeVersion } from '../../../src/upgrade/module-names.ts'
 import { findServer, findUnit } from '../../../src/upgrade/server.ts'
 import { findWay, listStops } from '../../../src/upgrade/skipping.ts'
 import { type LineageVersion, Schema } from '../../../src/upgrade/version-schema.ts'
-import { isProgram } from '../../authoring/pack/former-code.ts'
 import { toLogEntry } from '../../authoring/pack/parent-files.ts'
 import { isGone, isPlacedElsewhere, nameOf, namer } from '../../operator/peer-status.ts'
 import type { PeerStatus, Status } from '../../operator/status.ts'
@@ -113,7 +112,7 @@ class ServicePlanner {
     const isNowhere = noRollbackOn.length > 0 && noRollbackOn.length === upgraded.length
     return {
       class: upgrade.to,
-      kind: server !== undefined ? 'server' : isProgram(upgrade) ? 'program' : 'class',
+      kind: server !== undefined ? 'server' : decodeVersion(upgrade).isProgram ? 'program' : 'class',
       members,
       order: steps.map((step) => namer(this.#input.status.peers)(formatStep(step))),
       rehearsal,
@@ -170,7 +169,7 @@ class ServicePlanner {
       findWay(this.#schema, target.object, target, { version: old.version, entry: old.entry.hash }) ?? {}
     const migrates = transform !== null
     // The transform function of an application installs its code, and only its own tool knows whether it will change data.
-    if (`./${transform}` === installingModule(target.upgrade.to)) {
+    if (decodeMigration(target.upgrade.to, transform ?? null) === 'install') {
       this.#unknown.add('whether a "migrate" command will change the data')
       const changes = ['the code is replaced', ...listSignedChanges(old.upgrade, target.upgrade, false)]
       return { changes, restarts: true, reasons: [], ...UNTRIED }
@@ -229,7 +228,9 @@ class ServicePlanner {
 function listSignedChanges(old: ClassUpgrade, next: ClassUpgrade, migrates: boolean): string[] {
   const [before = {}, after = {}] = [old, next].map((one) => findUnit(one)?.packages)
   const onlyIn = (one: ClassUpgrade, other: ClassUpgrade): string[] =>
-    isProgram(one) ? [] : Object.keys(one.interface.methods).filter((name) => !(name in other.interface.methods))
+    decodeVersion(one).isProgram
+      ? []
+      : Object.keys(one.interface.methods).filter((name) => !(name in other.interface.methods))
   return [
     ...(old.to === next.to ? [] : [`${old.to} is renamed`]),
     ...(migrates ? ['the data is migrated'] : []),

@@ -3,7 +3,7 @@
 import { formatCount, formatSome } from '../../../src/format.ts'
 import { formatCommand, upstart } from '../../../src/remedy.ts'
 import type { UpgradeDefinition } from '../../../src/upgrade/define.ts'
-import { isProgram } from '../../authoring/pack/former-code.ts'
+import { decodeVersion } from '../../../src/upgrade/module-names.ts'
 import { peerArgument } from '../../operator/peer-remedies.ts'
 import { listRehearsals, type PeerRehearsal } from '../../operator/rehearsal-status.ts'
 import type { Forecast, Status } from '../../operator/status.ts'
@@ -50,7 +50,7 @@ export function formatEvidence(all: readonly Evidence[], room: number): string[]
 export function summarizeChecks({ manifest, chains, types, hints, oldClients }: CheckedUpgrade): Evidence {
   const evidence: Required<Evidence> = { checked: [], unchecked: [], urgent: [], notes: [] }
   for (const { className, compared, methods, gaps, findings } of chains) {
-    if (manifest.classes.some((one) => one.to === className && isProgram(one))) continue
+    if (manifest.classes.some((one) => one.to === className && decodeVersion(one).isProgram)) continue
     const specified = manifest.checked?.classes.includes(className) === true ? ', and its specification' : ''
     if (compared > 0) evidence.checked.push(`${formatCount(compared, 'response')} of ${className}${specified}`)
     const missed = new Set(methods.flatMap(({ method, gap }) => (gap === null ? [] : `${method}()`)))

@@ -2,8 +2,8 @@
 
 import { HTTP_METHOD } from '../../../src/http-method.ts'
 import { formatCommand, upstart } from '../../../src/remedy.ts'
-import { isTranslating } from '../../../src/upgrade/application.ts'
 import type { ClassUpgrade, Manifest } from '../../../src/upgrade/manifest.ts'
+import { decodeVersion } from '../../../src/upgrade/module-names.ts'
 import { findServer } from '../../../src/upgrade/server.ts'
 import type { FleetContext } from '../../fleet/context-file.ts'
 import { isGone } from '../../operator/peer-status.ts'
@@ -62,7 +62,7 @@ export function adviseOnNewClients(
   const name = classes[0]!.to
   const listeners = peers.flatMap((peer) => (isGone(peer) ? [] : (peer.listeners ?? [])))
   const own = listeners.filter((one) => one.class === name)
-  if (!isTranslating(classes[0]!) || own.length === 0 || own.some((one) => one.version >= version))
+  if (!decodeVersion(classes[0]!).isTranslating || own.length === 0 || own.some((one) => one.version >= version))
     return { notes: [], next: [] }
   const listener = { flag: 'proxy', pinned: `${name}@${version}`, port: takePort(listPorts(listeners)) }
   return adviseOpening(`the listeners of ${name} keep the old API, so new clients need their own`, listener, hosts)
@@ -82,7 +82,8 @@ export function pinListener(
   const object = objectOf(status, upgrade.to)
   const lineage = earlier?.flatMap((one) => one.classes).filter(({ to }) => objectOf(status, to) === object)
   const hasFirstApi =
-    lineage?.concat(upgrade).some(isTranslating) === false && !status.log.some(({ retired }) => retired)
+    lineage?.concat(upgrade).some((one) => decodeVersion(one).isTranslating) === false &&
+    !status.log.some(({ retired }) => retired)
   return hasFirstApi ? upgrade.to : `${upgrade.to}@${version}`
 }
 

@@ -1,8 +1,8 @@
 /** Reads the signature of a method from the fleet, for `upstart call`. Only the start of the class's bundle is downloaded. */
-import { releaseOf } from '../../../src/upgrade/same-release.ts'
+
+import { decodeVersion } from '../../../src/upgrade/module-names.ts'
 import type { CallRequest } from '../../../src/versions/author-api.ts'
 import { readBundledFile } from '../../authoring/application/packed-release.ts'
-import { isProgram } from '../../authoring/pack/former-code.ts'
 import { typesFile } from '../../authoring/types/client-plan.ts'
 import { signaturesIn } from '../../authoring/types/method-types.ts'
 import type { Status } from '../../operator/status.ts'
@@ -23,9 +23,10 @@ export async function findDeclaredMethod(
   if (logged === undefined) return undefined
   const remote = await source.upgrade(logged.hash)
   const upgrade = remote.envelope.content.classes.find(({ to }) => to === className)
-  if (upgrade === undefined || isProgram(upgrade) || !Object.hasOwn(upgrade.interface.methods, method)) return undefined
+  if (upgrade === undefined || decodeVersion(upgrade).isProgram || !Object.hasOwn(upgrade.interface.methods, method))
+    return undefined
   // A rollback has the types of the version that it restores.
-  const restored = releaseOf(upgrade.object) ?? version
+  const restored = decodeVersion(upgrade).repeats ?? version
   if (restored < version) return await findDeclaredMethod(source, { log }, { ...called, version: restored })
   const types = await readBundledFile(remote, typesFile(className))
   const signatures = types === undefined ? {} : signaturesIn(types, className)

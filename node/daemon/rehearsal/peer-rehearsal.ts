@@ -12,10 +12,9 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { errorMessage } from '../../../src/error-codes.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { exactDuration } from '../../../src/schedule/duration.ts'
-import { isReleaseRollback } from '../../../src/upgrade/application.ts'
 import type { Entry } from '../../../src/upgrade/manifest.ts'
+import { decodeVersion } from '../../../src/upgrade/module-names.ts'
 import type { RehearsalScope } from '../../../src/upgrade/peer-rehearsal.ts'
-import { releaseOf } from '../../../src/upgrade/same-release.ts'
 import type { Schema } from '../../../src/upgrade/version-schema.ts'
 import { planVersion } from '../../attempt/version-plan.ts'
 import { makeDirectories } from '../../files/directories.ts'
@@ -296,6 +295,6 @@ async function planVersions(
   const past = found.schema.past(object, found.version).filter((one) => one >= oldest)
   const undone = { past, current: found.version, future: [] }
   const rollback = await planVersion(found.schema, object, undone, pathOf, { version, future: [] })
-  const { upgrade } = found.schema.at(object, found.version)!
-  return { old, next, rollback, isCorrected: isReleaseRollback(upgrade) && releaseOf(upgrade.object)! < from.version }
+  const { kind, repeats } = decodeVersion(found.schema.at(object, found.version)!.upgrade)
+  return { old, next, rollback, isCorrected: kind === 'rollback' && repeats! < from.version }
 }

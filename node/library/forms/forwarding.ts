@@ -6,9 +6,6 @@ import { DERIVED, isStateForm } from './form.ts'
 import type { AnyClass } from './linked-class.ts'
 import { kindOf } from './requests.ts'
 
-/** The file suffix of a past adapter that forwards every method that its delegate has. */
-export const FORWARDING_PAST = '.forwarding-past.js'
-
 /**
  * Extends a past simulation object that runs the class of its version, so that it passes some methods to its delegate instead.
  * It keeps its view of the state, because older versions and versions with the same code may share that view.

@@ -7,7 +7,7 @@
 import { chmodSync, existsSync, lchownSync, mkdirSync, readdirSync, statSync, writeFileSync } from 'node:fs'
 import { dirname, isAbsolute, join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
-import { releaseOf } from '../../../src/upgrade/same-release.ts'
+import { decodeModule } from '../../../src/upgrade/module-names.ts'
 import { spaceOf } from '../../../src/versions/state-store.ts'
 import type { Mirrored } from '../../files/copy-pass.ts'
 import { giveTree, move } from '../../files/directories.ts'
@@ -220,7 +220,7 @@ export class Export {
     if (server !== undefined) return [buildServerUnit(init, server.recipe), name]
     if (program === undefined) return undefined
     // After a rollback, clients still use the listener of the version that the rollback restored.
-    const port = ports(name, version) ?? ports(name, releaseOf(held.module) ?? version)
+    const port = ports(name, version) ?? ports(name, decodeModule(held.module).repeats ?? version)
     const own = { ...init, program: program.program, port }
     if (program.program.directory !== undefined) return [buildProgramUnit(own), name]
     return [

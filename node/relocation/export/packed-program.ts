@@ -8,8 +8,8 @@ import { readFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { type ParseResult, parse } from '@babel/parser'
 import { Refusal } from '../../../src/errors.ts'
+import { decodeModule } from '../../../src/upgrade/module-names.ts'
 import { type ObjectProgram, objectProgramSchema } from '../../../src/upgrade/program.ts'
-import { releaseOf } from '../../../src/upgrade/same-release.ts'
 import type { ServerProgram } from '../../../src/upgrade/server-recipe.ts'
 import type { UnitProgram } from '../../../src/upgrade/unit-recipe.ts'
 import { sourceParts } from '../../bundles/source-parts.ts'
@@ -27,20 +27,16 @@ export interface PackedProgram {
 type Node = ParseResult['program']['body'][number] | { type: string }
 
 /**
- * `pack` gives every program's module this suffix. The suffix does not prove that a module is a program, because a class's
- * module may have it too.
- */
-const PROGRAM_SUFFIX = '.object.js'
-
-/**
  * Returns the program that a built module describes, or undefined if it is not a program.
  * @throws Refusal if its command cannot be found
  */
 export function programIn(module: string): PackedProgram | undefined {
-  if (!module.endsWith(PROGRAM_SUFFIX)) return undefined
+  const { role, repeats } = decodeModule(module)
+  if (role !== 'program') return undefined
   const { found, bundle } = findInModules(module, programArguments) ?? {}
   if (found === undefined || bundle === undefined) {
-    if (releaseOf(module) === undefined) return undefined
+    // The author of a class may have given its module the name of a program's wrapper.
+    if (repeats === undefined) return undefined
     throw undescribed(module, 'a program')
   }
   const [program, , installer] = found

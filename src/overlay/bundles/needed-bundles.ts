@@ -8,11 +8,10 @@
  */
 import { PHRASES } from '../../earlier-releases.ts'
 import { formatTime } from '../../schedule/duration.ts'
-import { isReleaseRollback } from '../../upgrade/application.ts'
 import type { UpgradeLog } from '../../upgrade/log.ts'
 import { type ClassUpgrade, type Entry, MAX_REPLACED } from '../../upgrade/manifest.ts'
+import { decodeVersion } from '../../upgrade/module-names.ts'
 import { missingPermissions, NETWORK, OUTSIDE_NETWORK } from '../../upgrade/permissions.ts'
-import { releaseOf } from '../../upgrade/same-release.ts'
 import { findServer } from '../../upgrade/server.ts'
 import { listStops } from '../../upgrade/skipping.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
@@ -128,8 +127,8 @@ function findRollbackSource(log: UpgradeLog, lineage: string, newest: LineageVer
   if (upgrade.transform === null && upgrade.past !== null && entry.manifest.replaces?.includes(entry.parent) === true)
     return log.get(entry.parent)
   let origin = newest
-  while (isReleaseRollback(origin.upgrade)) {
-    const restored = log.schema.at(lineage, releaseOf(origin.upgrade.object) ?? 0)
+  while (decodeVersion(origin.upgrade).kind === 'rollback') {
+    const restored = log.schema.at(lineage, decodeVersion(origin.upgrade).repeats ?? 0)
     if (restored === undefined || restored.version >= origin.version) break
     origin = restored
   }

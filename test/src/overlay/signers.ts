@@ -11,8 +11,8 @@ import { hash53 } from '../../../src/overlay/protocol/record-signing.ts'
 import type { Condition, Schedule } from '../../../src/schedule/schedule.ts'
 import type { DirectiveBody, Statement, StatementBody } from '../../../src/statements/statement.ts'
 import type { Ticket } from '../../../src/trust/ticket.ts'
-import { installingModule } from '../../../src/upgrade/application.ts'
 import { type ClassUpgrade, type Entry, MIN_PIECE_BYTES } from '../../../src/upgrade/manifest.ts'
+import { encodeModule } from '../../../src/upgrade/module-names.ts'
 import type { AcceptanceBody } from '../../../src/upgrade/peer-rehearsal.ts'
 import type { Needs } from '../../../src/upgrade/permissions.ts'
 
@@ -119,7 +119,11 @@ export class Signers {
         ? {}
         : { ways: this.entries.map(({ hash }) => ({ entry: hash, transform: 'transform.js' })) }),
       ...(request.isRelease === true &&
-        !isFirst && { transform: installingModule(`${lineage}v${version}`).slice(2), future: null, past: 'subtype' })
+        !isFirst && {
+          transform: encodeModule(`${lineage}v${version}`, { role: 'install' }).slice(2),
+          future: null,
+          past: 'subtype'
+        })
     }
   }
 

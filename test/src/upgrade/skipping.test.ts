@@ -1,17 +1,17 @@
 import assert from 'node:assert/strict'
 import { Generator } from '../../../src/prng.ts'
-import { installingModule, restoringModule } from '../../../src/upgrade/application.ts'
 import type { Entry } from '../../../src/upgrade/manifest.ts'
+import { encodeModule } from '../../../src/upgrade/module-names.ts'
 import { findWay, listStops, listSuperseded } from '../../../src/upgrade/skipping.ts'
 import { Schema } from '../../../src/upgrade/version-schema.ts'
 import { testManifest } from './fleet.ts'
 
 const [FLEET, CLASS] = ['0'.repeat(64), 'IntSet']
 const TRANSFORMS = {
-  release: installingModule(CLASS).slice(2),
-  correction: installingModule(CLASS).slice(2),
-  restore: restoringModule(CLASS, false).slice(2),
-  revert: restoringModule(CLASS, true).slice(2),
+  release: encodeModule(CLASS, { role: 'install' }).slice(2),
+  correction: encodeModule(CLASS, { role: 'install' }).slice(2),
+  restore: encodeModule(CLASS, { role: 'restore' }).slice(2),
+  revert: encodeModule(CLASS, { role: 'revert' }).slice(2),
   written: 'migration.js'
 }
 type Kind = keyof typeof TRANSFORMS

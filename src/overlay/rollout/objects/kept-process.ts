@@ -2,8 +2,9 @@
  * Lets an object take a rollback without a restart, if it has never left the code that the rollback restores (SPEC L27). Nothing
  * is taken out of service, so this needs no permit.
  */
+
+import { decodeVersion } from '../../../upgrade/module-names.ts'
 import { listNeeds } from '../../../upgrade/permissions.ts'
-import { releaseOf } from '../../../upgrade/same-release.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import { commit, enter } from '../../protocol/lifecycle.ts'
 import { type ObjectTraffic, storedBaseline } from '../traffic/own-traffic.ts'
@@ -19,7 +20,7 @@ interface Owner extends FutureSosOwner {
 
 export function keepsProcess(owner: Owner, { upgrade, entry }: LineageVersion): boolean {
   const { object, current, futures } = owner.state
-  if (current === null || entry.manifest.replaces === undefined || releaseOf(upgrade.object) !== current.version)
+  if (current === null || entry.manifest.replaces === undefined || decodeVersion(upgrade).repeats !== current.version)
     return false
   if (!owner.isServing || owner.server !== undefined || owner.restartsFor === entry.hash) return false
   const { schema } = owner.host.log

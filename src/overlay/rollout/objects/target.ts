@@ -8,9 +8,9 @@ import { evaluate } from '../../../schedule/conditions.ts'
 import { type ConstraintFacts, evaluateConstraints } from '../../../schedule/constraints.ts'
 import type { PauseSubject, Statement } from '../../../statements/statement.ts'
 import type { StatementSet } from '../../../statements/statement-set.ts'
-import { isRelease, isReleaseRollback } from '../../../upgrade/application.ts'
 import type { UpgradeLog } from '../../../upgrade/log.ts'
 import type { Entry } from '../../../upgrade/manifest.ts'
+import { decodeVersion } from '../../../upgrade/module-names.ts'
 import { type Accepted, type FindingLevel, isAccepted, isFindingAccepted } from '../../../upgrade/peer-rehearsal.ts'
 import { type HeldVersion, listStops } from '../../../upgrade/skipping.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
@@ -197,7 +197,7 @@ function nextTarget(state: ObjectState, held: HeldVersion, knowledge: ScheduleCo
   }
   const { self: peer, labels } = knowledge
   // A future simulation object hands its state only to the migration of its own version.
-  const maySkip = state.futures.length === 0 && (isRelease(target.upgrade) || isReleaseRollback(target.upgrade))
+  const maySkip = state.futures.length === 0 && decodeVersion(target.upgrade).isOfApplication
   const stops = maySkip ? listNextStops(knowledge, state.object, held, { peer, labels }, knowledge.fleetTime(now)) : []
   const next = stops[0] ?? target
   const obstacle = obstacleTo(next, state, knowledge)

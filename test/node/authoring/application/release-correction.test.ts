@@ -5,8 +5,8 @@ import { ReleaseHistory } from '../../../../node/authoring/application/release-h
 import { createArchive } from '../../../../node/bundles/archive.ts'
 import { RECORD_FILE } from '../../../../node/bundles/release-record.ts'
 import { replacementFor } from '../../../../node/cli/authoring/init-history.ts'
-import { installingModule, restoringModule } from '../../../../src/upgrade/application.ts'
 import { MAX_WAYS } from '../../../../src/upgrade/manifest.ts'
+import { encodeModule } from '../../../../src/upgrade/module-names.ts'
 import { FakeFleet } from '../../cli/fake-fleet.ts'
 
 interface Shipped {
@@ -25,7 +25,7 @@ type Held = [version: number, failed?: number]
 const hashOf = (version: number): string => `h${version}`
 
 function toUpgrade({ name = 'Desk', transform, replaces, restores, corrects }: Shipped, version: number) {
-  const own = restores === undefined ? installingModule(name) : restoringModule(name, false)
+  const own = restores === undefined ? encodeModule(name, { role: 'install' }) : encodeModule(name, { role: 'restore' })
   const upgrade = {
     ...{ from: version === 1 ? null : name, to: name, past: 'subtype', schedule: { constraints: [] } },
     object: `${name}${restores === undefined ? '' : `.as-${restores}`}.object.js`,
