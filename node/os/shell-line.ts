@@ -1,7 +1,7 @@
 /**
- * Finds the programs that a command needs, including the programs of a shell line (SPEC X2). It understands a small part of the
- * shell's grammar: words, quotes, redirections, pipelines and lists. For anything else it reports no programs, because only the
- * shell knows what such a line runs.
+ * Reads a shell line, to find the programs that it needs (SPEC X2) and the way to start it. It understands a small part of the
+ * shell's grammar: words, quotes, redirections, pipelines and lists. For anything else it reports no programs and changes nothing,
+ * because only the shell knows what such a line runs.
  */
 import { basename, isAbsolute } from 'node:path'
 
@@ -13,14 +13,17 @@ export interface NeededProgram {
   isAfterOthers: boolean
 }
 
-interface Word {
+export interface Word {
   /** The word without its quotes. */
   text: string
   /** False if the shell would expand the word. */
   isLiteral: boolean
+  /** The position of the word in the line. */
+  start: number
+  end: number
 }
 
-interface SimpleCommand {
+export interface SimpleCommand {
   /** The operator in front of the command. */
   after: ';' | '&&' | '||' | '|'
   words: Word[]
@@ -38,15 +41,58 @@ const UNKNOWN = setOf(
     'caller chdir command compgen complete compopt continue declare dirs disown enable eval exit fc fg getopts hash help history ' +
     'jobs let local logout mapfile popd pushd read readarray readonly return shopt source suspend times type typeset unalias unset'
 )
+const DEFINING = setOf('trap . source eval alias')
+const PLAIN = /^[\w@%+=:,./-]+( [\w@%+=:,./-]+)*$/
 const ASSIGNMENT = /^[A-Za-z_]\w*\+?=/
 const OPERATOR = /^(?:&&|\|\||[;&|\n])/
 const REDIRECTION = /^\d*(?:>>|[<>]&|>\||<>|[<>])[ \t]*/
+
+/** Whether a name is a keyword or a built-in command, and not a program. */
+export const isOfShell = (name: string): boolean => name === 'exec' || HARMLESS.has(name) || UNKNOWN.has(name)
+
+/** Returns the name of a command and its arguments, without the assignments in front of them. */
+export function withoutAssignments({ words }: SimpleCommand): Word[] {
+  const first = words.findIndex(({ text }) => !ASSIGNMENT.test(text))
+  return first < 0 ? [] : words.slice(first)
+}
+
+/**
+ * Returns the program and the arguments that run a shell line. Where it makes no other difference, the last program replaces the
+ * shell, so that it alone gets the stop signal and can stop its children in its own order. Otherwise the signal terminates the
+ * shell, and `LeftBehind` passes it on.
+ */
+export function toCommandWords(line: string): string[] {
+  const program = findLastProgram(line)
+  if (program === undefined) return ['sh', '-c', line]
+  if (program.start === 0 && PLAIN.test(line)) return line.split(' ')
+  return ['sh', '-c', `${line.slice(0, program.start)}exec ${line.slice(program.start)}`]
+}
+
+/** Returns the name of the last command, if that is certainly a program and the shell has nothing left to do after it. */
+function findLastProgram(line: string): Word | undefined {
+  const commands = parseShellLine(line) ?? []
+  const last = commands.at(-1)
+  if (last === undefined || last.after === '|' || commands.some(mayDefine)) return undefined
+  const [name] = withoutAssignments(last)
+  if (name === undefined || isOfShell(name.text)) return undefined
+  // A variable may name a built-in command, but a path cannot.
+  return name.isLiteral || /\/[\w.-]+$/.test(name.text) ? name : undefined
+}
+
+/** Whether a command may set a trap, or define a function or an alias. It may follow a keyword, as in `then . ./settings`. */
+function mayDefine(command: SimpleCommand): boolean {
+  const name = withoutAssignments(command).find(({ text }) => DEFINING.has(text) || !UNKNOWN.has(text))
+  return DEFINING.has(name?.text ?? '')
+}
 
 /** Returns the programs without which a command cannot succeed. @param words the program and its arguments */
 export function findNeededPrograms(words: readonly string[]): NeededProgram[] {
   const [name, option, line] = words
   const isShell = SHELLS.has(basename(name!)) && option === '-c' && line !== undefined
-  return [{ name: name!, isInLine: false, isAfterOthers: false }, ...(isShell ? programsOf(parse(line) ?? []) : [])]
+  return [
+    { name: name!, isInLine: false, isAfterOthers: false },
+    ...(isShell ? programsOf(parseShellLine(line) ?? []) : [])
+  ]
 }
 
 function programsOf(commands: readonly SimpleCommand[]): NeededProgram[] {
@@ -55,11 +101,11 @@ function programsOf(commands: readonly SimpleCommand[]): NeededProgram[] {
   if (commands.slice(lastList).some(({ after }) => after === '||')) return []
   const found: NeededProgram[] = []
   let [knowsPath, knowsDirectory] = [true, true]
-  for (const [at, { words }] of commands.entries()) {
-    const [first, second] = words.slice(words.findIndex(({ text }) => !ASSIGNMENT.test(text)) >>> 0)
+  for (const [at, command] of commands.entries()) {
+    const [first, second] = withoutAssignments(command)
     const isExec = first?.text === 'exec'
     const program = isExec ? second : first
-    knowsPath &&= !words.some(
+    knowsPath &&= !command.words.some(
       ({ text }) => /^PATH\+?=/.test(text) || (first?.text === 'export' && text.startsWith('$'))
     )
     if (program === undefined) continue
@@ -74,7 +120,7 @@ function programsOf(commands: readonly SimpleCommand[]): NeededProgram[] {
 }
 
 /** Splits a line into its simple commands. Returns undefined if the line has subshells, functions or here-documents. */
-function parse(line: string): SimpleCommand[] | undefined {
+export function parseShellLine(line: string): SimpleCommand[] | undefined {
   const commands: SimpleCommand[] = []
   let after: SimpleCommand['after'] | undefined = ';'
   for (let at = 0; at < line.length; ) {
@@ -99,7 +145,7 @@ function parse(line: string): SimpleCommand[] | undefined {
 }
 
 /** Reads the word that starts at `start`. Returns undefined if there is none, or if it is not understood. */
-function readWord(line: string, start: number): (Word & { end: number }) | undefined {
+function readWord(line: string, start: number): Word | undefined {
   let [text, isLiteral, isQuoted, at] = ['', true, false, start]
   while (at < line.length && (isQuoted || !' \t\n;&|<>()'.includes(line[at]!))) {
     const character = line[at]!
@@ -119,7 +165,7 @@ function readWord(line: string, start: number): (Word & { end: number }) | undef
     at = end
   }
   const hasPattern = text.length > 1 && /[[{]/.test(text)
-  return at === start || isQuoted ? undefined : { text, isLiteral: isLiteral && !hasPattern, end: at }
+  return at === start || isQuoted ? undefined : { text, isLiteral: isLiteral && !hasPattern, start, end: at }
 }
 
 /** Returns the position after the brackets of `$(…)` or `${…}`, or 0 if quotes inside them make that position uncertain. */

@@ -12,8 +12,8 @@ import {
   type ObjectCommand,
   type UpgradeDefinition
 } from '../../../src/upgrade/define.ts'
+import { toCommandWords } from '../../os/shell-line.ts'
 import { isFile } from '../pack/file-trees.ts'
-import { toCommandWords } from '../scaffold/service-scaffold.ts'
 import type { BuildOutput } from './build-command.ts'
 import { checkNativeCode } from './native-code.ts'
 import type { ReleaseRecord } from './packed-release.ts'

@@ -4,6 +4,7 @@ import { Refusal } from '../../../src/errors.ts'
 import { quoted } from '../../../src/shell-words.ts'
 import { isOwnHost } from '../../config/http-address.ts'
 import { addressesOn, formatAddress, isWildcard, withoutCovered } from '../../os/listening-ports.ts'
+import { toCommandWords } from '../../os/shell-line.ts'
 import { isInterpreter } from '../pack/started-program.ts'
 import {
   dataElsewhere,
@@ -83,11 +84,6 @@ export function describeSetup(service: RunningService, version: number): HostSet
   }
 }
 
-/** Matches shell syntax beyond a simple command with arguments. */
-const OPERATORS = /[;|&<>()`\n]/
-const PLAIN = /^[\w@%+=:,./-]+( [\w@%+=:,./-]+)*$/
-const ASSIGNMENT = /^[A-Za-z_]\w*=/
-
 /** Returns the service's command, rewritten to use the port and the paths that the peer provides. */
 async function rewriteCommand(service: RunningService): Promise<string[]> {
   const { directory, port } = service
@@ -113,17 +109,7 @@ async function rewriteCommand(service: RunningService): Promise<string[]> {
   })
   const isNamed = assigned.some(({ name }) => new RegExp(`\\$\\{?${name}\\b`).test(own))
   const variables = assigned.map(({ text }) => text)
-  // Use "export" rather than "env", because the shell would expand the command's variables before "env" could set them.
-  if (isNamed) return ['sh', '-c', `export ${variables.join(' ')} && exec ${toldPort(own)}`]
+  // The shell expands the variables of a command before it makes the assignments in front of that command.
+  if (isNamed) return toCommandWords(`export ${variables.join(' ')} && ${toldPort(own)}`)
   return toCommandWords([...variables, toldPort(own)].join(' '))
-}
-
-/** Returns the program and the arguments that run a shell line. */
-export function toCommandWords(line: string): string[] {
-  if (PLAIN.test(line) && !ASSIGNMENT.test(line)) return line.split(' ')
-  // Use "exec" where possible. A shell between the peer and the service would not forward signals.
-  const steps = line.split(' && ')
-  const last = steps.pop()!
-  if (OPERATORS.test(last)) return ['sh', '-c', line]
-  return ['sh', '-c', [...steps, `exec ${ASSIGNMENT.test(last) ? 'env ' : ''}${last}`].join(' && ')]
 }

@@ -135,7 +135,7 @@ describe('upstart init of an existing service', function () {
       /environment: \{ file: '\/etc\/upstart-peer\/my-notes\.env', names: \['API_KEY', 'PASSWORD'\] \}/
     )
     assert.match(text, /files: \['\.\/service\/deploy\.txt'\]/)
-    assert.match(text, /env HOME_PAGE=\/etc\/motd MAIL_FROM=notes@example\.com node/)
+    assert.match(text, /HOME_PAGE=\/etc\/motd MAIL_FROM=notes@example\.com exec node/)
     assert.match(notes.join(), /API_KEY, PASSWORD: .*\/etc\/upstart-peer\/my-notes\.env/)
     const file = join(directory, 'up/my-notes.env')
     assert.equal(await readFile(file, 'utf8'), 'API_KEY="/Zk3u9XbW+q8="\nPASSWORD="hunter 2"\n')
@@ -206,7 +206,7 @@ describe('upstart init of an existing service', function () {
         'data',
         `['sh', '-c', 'exec .venv/bin/python3 .venv/bin/serve -b :$PORT']`
       ],
-      ['LISTEN=:8123 node server.js', 'data', `['sh', '-c', 'exec env LISTEN=:$PORT node server.js']`],
+      ['LISTEN=:8123 node server.js', 'data', `['sh', '-c', 'LISTEN=:$PORT exec node server.js']`],
       ['cd lib && node ../server.js', 'nothing', `['sh', '-c', 'cd lib && exec node ../server.js']`]
     ]
     for (const [command, writes, expected] of cases) {
@@ -233,7 +233,7 @@ describe('upstart init of an existing service', function () {
     await init(...own, '--env', 'GREETING')
     assert.equal(
       await commandIn(),
-      String.raw`['sh', '-c', 'exec env NODE_ENV=production GREETING=\'a b\' node server.js']`
+      String.raw`['sh', '-c', 'NODE_ENV=production GREETING=\'a b\' exec node server.js']`
     )
     const text = await readFile(join(directory, 'up/v1/upgrade.ts'), 'utf8')
     assert.match(text, /schedule: \{ when: where\(\{ notes: 'here' \}\)/)
