@@ -12,6 +12,7 @@ import { FrameReader, frameOf, frameWith, type Parts, sizeOf } from '../encoding
 import { checkAwaited, onDeadline } from './deadlines.ts'
 import type { HostCall } from './host.ts'
 import { InFlight } from './in-flight.ts'
+import { RateLimit, type ThrottledLog, throttled } from './log-throttle.ts'
 
 /** The handlers by message kind. `id` identifies the request in a later `cancel`. The return value is ignored for notifications. */
 export type Handlers = Record<string, (args: any, id: number) => Promise<unknown> | unknown>
@@ -54,12 +55,25 @@ const CALLS: ReadonlySet<string> = new Set(['call', 'outward', 'visit', 'delegat
 const JOINED_BYTES = 64 * 1024
 /** The estimated memory overhead of a call, in addition to its arguments. */
 const CALL_BYTES = 4096
+/**
+ * The limits on log lines. They bound how much output can be ahead of a response, such as that to a health check. They are below
+ * the limits of an object's log file, which therefore gets every line that is sent.
+ */
+const [LOGGED_PER_SECOND, LOGGED_AT_ONCE] = [750, 10_000]
+/** The lines that are kept from the end of a burst. Ruby prints an error first, and then a stack that may be this long. */
+const LAST_LOGGED = 200
 
 /**
  * One end of the pipe. Both the daemon and the hosted process use this class. Messages are written in order. Each request
  * records whether it was written, so that the error after a failure can say whether the request may have been executed.
  */
 export class IpcChannel {
+  /** Sends a line of output, unless there is too much of it. */
+  readonly log: ThrottledLog = throttled(
+    (message, fields) => this.notify('log', message, fields),
+    new RateLimit(LOGGED_PER_SECOND, LOGGED_AT_ONCE),
+    LAST_LOGGED
+  )
   readonly #stream: Duplex
   readonly #init: IpcChannelInit
   readonly #pending = new InFlight<PendingRequest>()
@@ -180,6 +194,7 @@ export class IpcChannel {
 
   /** Writes the queued messages and closes the pipe. */
   finish(): void {
+    this.log.flush()
     this.#write()
     this.#stream.end()
   }
@@ -287,30 +302,32 @@ export class IpcChannel {
     }
     const handler = Object.hasOwn(this.#init.handlers, kind) ? this.#init.handlers[kind] : undefined
     if (handler === undefined) throw new Refusal('Malformed', `received a message of unknown kind ${kind.slice(0, 40)}`)
-    this.#answer(id, handler, message.slice(2), CALLS.has(kind) ? bytes + CALL_BYTES : 0)
+    this.#answer(id, kind, handler, message.slice(2), CALLS.has(kind) ? bytes + CALL_BYTES : 0)
   }
 
-  #answer(id: number, handler: Handlers[string], args: unknown[], cost: number): void {
+  #answer(id: number, kind: string, handler: Handlers[string], args: unknown[], cost: number): void {
     this.#servingBytes += cost
     let answer: unknown
     try {
       if (this.#servingBytes > this.#init.maxQueuedBytes && cost > 0) throw tooMany()
       answer = handler(args, id)
     } catch (error) {
-      this.#reply(id, cost, failure(id, error))
+      this.#reply(id, kind, cost, failure(id, error))
       return
     }
-    if (!(answer instanceof Promise)) this.#reply(id, cost, [id, 'answer', answer])
+    if (!(answer instanceof Promise)) this.#reply(id, kind, cost, [id, 'answer', answer])
     else
       answer.then(
-        (value) => this.#reply(id, cost, [id, 'answer', value]),
-        (error) => this.#reply(id, cost, failure(id, error))
+        (value) => this.#reply(id, kind, cost, [id, 'answer', value]),
+        (error) => this.#reply(id, kind, cost, failure(id, error))
       )
   }
 
-  #reply(id: number, cost: number, reply: unknown[]): void {
+  #reply(id: number, kind: string, cost: number, reply: unknown[]): void {
     this.#servingBytes -= cost
     if (id === 0 || this.#closed !== null) return
+    // The daemon may kill the process once it has this response. Clients cause the other requests, at any rate.
+    if (!CALLS.has(kind) && kind !== 'connect') this.log.flush()
     try {
       this.#send(reply, null)
     } catch (error) {

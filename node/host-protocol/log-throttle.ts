@@ -1,4 +1,4 @@
-/** Limits the length and rate of log lines from hosted processes, so that an object cannot flood the daemon's log. */
+/** Limits the length and rate of log lines from hosted processes, so that output neither floods a log nor delays anything. */
 import type { Readable } from 'node:stream'
 import { inspect } from 'node:util'
 import type { Value } from '../../src/versions/author-api.ts'
@@ -13,6 +13,11 @@ const LINES_AT_ONCE = 500
 /** How many lines from the end of a throttled burst are kept. That is enough for an error and its stack trace. */
 const LAST_LINES = 30
 const HOLD_MS = 1_000
+/** A longer line counts as several lines, so that a limit bounds the bytes too. */
+const USUAL_LINE_LENGTH = 512
+const DROPPED = 'lines were dropped because of the rate limit'
+/** After a chunk of this size, the reader of a stream lets other work run. */
+const LARGE_CHUNK = 16 * 1024
 
 /**
  * Matches the lines of a crash report that do not state the cause: empty lines, indented lines, closing brackets and the
@@ -36,12 +41,12 @@ export class RateLimit {
     this.#allowance = atOnce
   }
 
-  allows(): boolean {
+  allows(events = 1): boolean {
     const now = performance.now()
     this.#allowance = Math.min(this.#atOnce, this.#allowance + ((now - this.#last) / 1000) * this.#perSecond)
     this.#last = now
-    if (this.#allowance >= 1) {
-      this.#allowance -= 1
+    if (this.#allowance >= events) {
+      this.#allowance -= events
       return true
     }
     this.#refused += 1
@@ -65,24 +70,36 @@ export type ThrottledLog = Log & {
  * Forwards lines up to the limit. Once a line exceeds the limit, all lines are held back for a second. The last of them are then
  * forwarded, because the end of a burst usually holds the error. They follow a line that says how many lines were dropped.
  */
-export function throttled(log: Log, limit = new RateLimit(LINES_PER_SECOND, LINES_AT_ONCE)): ThrottledLog {
-  const held: Parameters<Log>[] = []
-  let dropped = 0
+export function throttled(
+  log: Log,
+  limit = new RateLimit(LINES_PER_SECOND, LINES_AT_ONCE),
+  lastLines = LAST_LINES
+): ThrottledLog {
+  /** A ring buffer. `heldCount` includes the lines that have been overwritten. */
+  let held: Parameters<Log>[] = []
+  let heldCount = 0
+  /** The lines that an earlier throttle has dropped. Its notice would get lost in the burst, so it is added to ours. */
+  let droppedEarlier = 0
   let timer: NodeJS.Timeout | undefined
   const flush = (): void => {
     clearTimeout(timer)
     timer = undefined
-    if (dropped > 0) log('lines were dropped because of the rate limit', { count: dropped })
-    dropped = 0
-    for (const line of held.splice(0)) log(...line)
+    const oldest = heldCount % lastLines
+    const lines = [...held.slice(oldest), ...held.slice(0, oldest)]
+    const count = droppedEarlier + heldCount - lines.length
+    held = []
+    heldCount = 0
+    droppedEarlier = 0
+    if (count > 0) log(DROPPED, { count })
+    for (const line of lines) log(...line)
   }
   const forward: Log = (message, fields) => {
-    const line: Parameters<Log> = [message.slice(0, MAX_LINE_LENGTH), bounded(fields)]
-    if (timer === undefined && limit.allows()) return log(...line)
+    const line: Parameters<Log> = [String(message).slice(0, MAX_LINE_LENGTH), bounded(fields)]
+    if (timer === undefined && limit.allows(1 + Math.floor(line[0].length / USUAL_LINE_LENGTH))) return log(...line)
     timer ??= setTimeout(flush, HOLD_MS).unref()
-    if (held.push(line) <= LAST_LINES) return
-    held.shift()
-    dropped += 1
+    const { count } = line[1]
+    if (message === DROPPED && typeof count === 'number') droppedEarlier += count
+    else held[heldCount++ % lastLines] = line
   }
   return Object.assign(forward, { flush })
 }
@@ -90,13 +107,12 @@ export function throttled(log: Log, limit = new RateLimit(LINES_PER_SECOND, LINE
 /** Limits the number and length of the log fields that a process sends. */
 function bounded(fields: unknown): Record<string, Value> {
   if (typeof fields !== 'object' || fields === null || Array.isArray(fields) || ArrayBuffer.isView(fields)) return {}
-  const few = Object.entries(fields).slice(0, MAX_FIELDS)
-  return Object.fromEntries(
-    few.map(([name, value]) => [
-      name.slice(0, MAX_NAME_LENGTH),
-      shortened(value, name === 'stack' ? MAX_LINE_LENGTH : MAX_FIELD_LENGTH)
-    ])
-  )
+  const few: Record<string, Value> = {}
+  for (const name of Object.keys(fields).slice(0, MAX_FIELDS)) {
+    const length = name === 'stack' ? MAX_LINE_LENGTH : MAX_FIELD_LENGTH
+    few[name.slice(0, MAX_NAME_LENGTH)] = shortened((fields as Record<string, unknown>)[name], length)
+  }
+  return few
 }
 
 function shortened(value: unknown, length: number): Value {
@@ -114,6 +130,10 @@ export function eachLine(stream: Readable, line: (text: string) => void): void {
     rest = lines.pop()!
     for (const text of lines) line(text)
     for (; rest.length > MAX_LINE_LENGTH; rest = rest.slice(MAX_LINE_LENGTH)) line(rest.slice(0, MAX_LINE_LENGTH))
+    if (chunk.length < LARGE_CHUNK) return
+    // Node reads up to 32 chunks of a stream before it turns to anything else, such as a health check.
+    stream.pause()
+    setImmediate(() => stream.resume())
   })
   stream.on('end', () => {
     if (rest !== '') line(rest)

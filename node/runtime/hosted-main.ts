@@ -178,7 +178,7 @@ const passOn = ({ args, ...call }: OutwardCall): Promise<Value> => ask('outward'
 const outward: RuntimeOutward = {
   call: (call) => (callerSide === null ? passOn(call) : callerSide.call(call)),
   members: () => members,
-  log: (message, fields) => conversation.notify('log', message, fields),
+  log: conversation.log,
   counted: (...counted) => conversation.notify('counted', ...counted),
   faulty: (version, reason) => conversation.notify('faulty', version, reason),
   threw: (what, error) => void threw(what, error),
@@ -191,6 +191,8 @@ const outward: RuntimeOutward = {
 }
 
 logChangedValues(outward.log)
+// The last lines before an exit usually state its cause.
+process.on('exit', () => conversation.finish())
 
 /** Logs an error from hosted code with its stack trace. The module that formats errors is loaded when the first error occurs. */
 async function threw(what: string, error: unknown, call?: FailedCall): Promise<void> {

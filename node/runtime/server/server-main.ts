@@ -34,8 +34,11 @@ const conversation: IpcChannel = new IpcChannel(new Socket({ fd: PIPE, readable:
     load: async ([plan]: [ServerPlan]) => {
       if (plan.isOfUnit === true) return await readUnitModule(plan).catch(namingFullDisk)
       server = await ServerRuntime.load(plan, {
-        log: (message, fields) => conversation.notify('log', message, fields),
-        exited: (reason, isKilled) => conversation.notify('exited', reason, isKilled)
+        log: conversation.log,
+        exited: (reason, isKilled) => {
+          conversation.log.flush()
+          conversation.notify('exited', reason, isKilled)
+        }
       })
       flushCompileCache()
       return server.facts

@@ -1,9 +1,10 @@
 /** Tests the limits on the requests that either end of the IPC channel may send (SPEC H4). */
 import assert from 'node:assert/strict'
-import { duplexPair } from 'node:stream'
+import { once } from 'node:events'
+import { duplexPair, PassThrough } from 'node:stream'
 import { Encoded } from '../../../node/encoding/encoded-value.ts'
 import { type Handlers, IpcChannel } from '../../../node/host-protocol/ipc.ts'
-import { RateLimit, throttled } from '../../../node/host-protocol/log-throttle.ts'
+import { eachLine, RateLimit, throttled } from '../../../node/host-protocol/log-throttle.ts'
 import { CallError } from '../../../src/errors.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
 
@@ -85,6 +86,54 @@ describe('host: IPC channel', () => {
     log('at the exit', {})
     log.flush()
     assert.equal(said.at(-1), 'at the exit')
+  })
+
+  it('a second throttle adds the lines that the first has dropped to its own count', () => {
+    const said: Value[] = []
+    const second = throttled((text, { count }) => said.push(count ?? text), new RateLimit(0, 1), 2)
+    const first = throttled(second, new RateLimit(0, 5), 3)
+    for (let line = 0; line < 100; line++) first(String(line), {})
+    first.flush()
+    second.flush()
+    assert.deepEqual(said, ['0', 97, '98', '99'])
+  })
+
+  for (const width of [10, 4000])
+    it(`H4 a response waits for only a small part of a burst of lines with ${width} characters, and follows its end`, async () => {
+      const [one, other] = duplexPair()
+      const init = { maxFrameBytes: 1e6, maxQueuedBytes: 1e6, closed: () => undefined, lost: () => new Error('lost') }
+      const total = width === 10 ? 200_000 : 25_000
+      const line = 'x'.repeat(width)
+      const health = (): void => {
+        for (let count = 1; count < total; count++) hosted.log(line, {})
+        hosted.log('the end', {})
+      }
+      const hosted: IpcChannel = new IpcChannel(other, { ...init, handlers: { health } })
+      const received: string[] = []
+      let dropped = 0
+      const log = ([text, { count }]: [string, { count?: number }]): void => {
+        if (count === undefined) received.push(text)
+        else dropped += count
+      }
+      const ahead = await new IpcChannel(one, { ...init, handlers: { log } })
+        .request('health')
+        .then(() => [...received])
+      assert.ok(ahead.length < total / 10, `${ahead.length} lines`)
+      assert.deepEqual([ahead.at(-1), ahead.length + dropped], ['the end', total])
+    })
+
+  it('other work runs between the large chunks of a stream', async () => {
+    const stream = new PassThrough({ highWaterMark: 1e7 })
+    let lines = 0
+    eachLine(stream, () => {
+      lines += 1
+    })
+    await once(stream, 'resume')
+    for (let chunk = 0; chunk < 10; chunk++) stream.write('line\n'.repeat(10_000))
+    stream.end()
+    assert.equal(lines, 10_000)
+    await once(stream, 'end')
+    assert.equal(lines, 100_000)
   })
 
   it("the number and length of an object's log fields are limited", () => {

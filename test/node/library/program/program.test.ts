@@ -67,6 +67,17 @@ describe('programs as objects', function () {
     assert.ok(!existsSync(environment.HOME), 'its directory goes with it')
   })
 
+  it('the end of a burst of output arrives although the program exits right after it', async () => {
+    const server = `require('http').createServer(({ url }, response) => {
+      if (url !== '/die') return response.end()
+      process.stdout.write('line\\n'.repeat(50_000) + 'the last line\\n', () => process.exit(3))
+    }).listen(process.env.UPSTART_SOCKET)`
+    const object = await start({ command: ['node', '-e', server] })
+    await assert.rejects(caller(object)(1, 'die'), { name: 'OutcomeUnknown' })
+    await object.ended
+    assert.ok(world.said.some(([text]) => text === 'the last line'))
+  })
+
   it('a command can serve as the health check', async () => {
     const health = [
       'sh',
