@@ -4,7 +4,8 @@
  * with a form, callers of the rollback and callers of the restored version share the same state.
  */
 import { isDeepStrictEqual } from 'node:util'
-import { defaultSchedule } from '../../../src/schedule/dsl.ts'
+import { defaultSchedule, guard } from '../../../src/schedule/dsl.ts'
+import type { Schedule } from '../../../src/schedule/schedule.ts'
 import type { ClassDefinition, UpgradeDefinition } from '../../../src/upgrade/define.ts'
 import type { ClassUpgrade, Interface } from '../../../src/upgrade/manifest.ts'
 import { decodeArchive, decodeModule, decodeVersion, encodeModule } from '../../../src/upgrade/module-names.ts'
@@ -97,8 +98,15 @@ export default rollbackTo(Former, ${JSON.stringify({ application, environment })
     ...defined,
     transform,
     ways: [...ways].map(([from, module]) => ({ from, transform: module })),
+    schedule: hasRevert ? withoutFailureLimit(defined.schedule) : defined.schedule,
     needs: hasRevert ? bothNeeds(defined.needs ?? undefined, upgrade.needs) : defined.needs
   }
+}
+
+/** A host that cannot run `revert` fails the rollback and keeps serving (SPEC Y32). That must not hold up the other hosts. */
+function withoutFailureLimit({ when, constraints }: Schedule): Schedule {
+  const others = constraints.filter(({ kind }) => kind !== 'guard')
+  return { when, constraints: [...others, guard({ unhealthyAbove: 0, worseThanBaseline: true })] }
 }
 
 /** Peers that have not installed a replacement reach its rollback with the migrations of that replacement. */
