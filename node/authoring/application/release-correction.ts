@@ -116,7 +116,14 @@ export async function findCorrection(history: ReleaseHistory): Promise<Correctio
   // The rollback needs a way from the good version and from each faulty one.
   if (faulty.length >= MAX_WAYS)
     throw new Refusal('StaleParent', `${faulty.length} versions in a row were faulty, and a release cannot skip more`, {
-      fix: [option('roll-back', null, step('roll back', upstart`undo`), step('deploy again', upstart`deploy`))]
+      fix: [
+        option(
+          'roll-back',
+          null,
+          step('roll back', upstart`undo ${history.newest!.upgrade.to}`),
+          step('deploy again', upstart`deploy`)
+        )
+      ]
     })
   return { good, faulty, replaced, ways: listWays(history, replaced) }
 }

@@ -84,14 +84,19 @@ export const undoCommand = defineCommand<UndoOptions>({
   options: (command) =>
     withSigning(withFleet(command))
       .alias('rollback')
-      .argument('[service]', 'act only if the newest version upgrades this service')
+      .argument(
+        '[service]',
+        'act only if the newest version upgrades this service (default: that of the service file here, if any)'
+      )
       .option(
         '--append',
         'if other services have later versions, ship the previous code of this service as an ordinary version after them'
       )
       .addOption(outOption('upgrade file to write (default: undo-N.upgrade)')),
-  run: async (options, [name], { connect, terminal }) =>
-    (await import('./undo.ts')).undo(connect, name, options, terminal)
+  run: async (options, [given], { connect, terminal }) => {
+    const name = given ?? (await (await import('./service-files.ts')).findOwnService())
+    return await (await import('./undo.ts')).undo(connect, name, options, terminal)
+  }
 })
 
 export const initCommand = defineCommand<InitOptions>({

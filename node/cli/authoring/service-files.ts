@@ -1,8 +1,8 @@
-/** Finds the service file that `deploy` means. Numbered directories are found by `service-directories.ts`. */
+/** Finds the service file that `deploy` or `undo` means. Numbered directories are found by `service-directories.ts`. */
 import { lstatSync, statSync } from 'node:fs'
 import { dirname, relative, resolve } from 'node:path'
-import { Refusal } from '../../../src/errors.ts'
-import { option, step, upstart } from '../../../src/remedy.ts'
+import { Refusal, toRefusal } from '../../../src/errors.ts'
+import { advise, option, step, upstart } from '../../../src/remedy.ts'
 import {
   findServiceFile,
   hasServiceFile,
@@ -97,4 +97,34 @@ export async function selectServiceFile(
   const meant = name === undefined ? listCandidates(contextFile) : await listNamed(name, contextFile)
   if (meant.length === 0) return undefined
   return await readServiceIn(chooseService(meant, (directory) => upstart`deploy ${directory}`))
+}
+
+/** Lists the directories of the service files that the current directory belongs to, or that its repository has below it. */
+function listOwn(): string[] {
+  const enclosing = findEnclosing(resolve('.'))
+  if (enclosing === '.') return [enclosing]
+  if (isVersionDirectory('.') || findNewestVersion('.') > 0) return []
+  if (enclosing !== undefined && !isInOtherProject(enclosing)) return [enclosing]
+  const isInRepository = findUpwards('.git', '.') !== undefined
+  return isInRepository && listServices(undefined).length === 0 ? listServices(undefined, hasServiceFile) : []
+}
+
+async function readName(directory: string): Promise<string> {
+  const service = await readServiceIn(directory).catch(toRefusal)
+  if (!(service instanceof Refusal)) return service.settings.name
+  throw new Refusal(service.code, service.problem, {
+    fix: advise('roll-back', 'to roll back without reading that file, name the service', upstart`undo SERVICE`)
+  })
+}
+
+/**
+ * Returns the service that `undo` means without a name, or undefined if it means the newest version of the fleet.
+ * @throws Refusal if the directory does not say which service that is. The newest version may belong to another team.
+ */
+export async function findOwnService(): Promise<string | undefined> {
+  const names = [...new Set(await Promise.all(listOwn().map(readName)))]
+  if (names.length <= 1) return names[0]
+  throw new Refusal('Usage', 'this repository has several services, so the command could mean any of them', {
+    fix: names.map((name) => option('roll-back', `for ${name}`, step('name the service', upstart`undo ${name}`)))
+  })
 }

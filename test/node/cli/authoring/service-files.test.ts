@@ -2,13 +2,13 @@ import assert from 'node:assert/strict'
 import { mkdtempSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { selectServiceFile } from '../../../../node/cli/authoring/service-files.ts'
+import { findOwnService, selectServiceFile } from '../../../../node/cli/authoring/service-files.ts'
 import { removeDirectory } from '../../../harness/removal.ts'
 import { Repository } from '../../../harness/repository.ts'
 
 const describing = (name: string): string => `name: ${name}\ncommand: node server.js\nhosts: one\n`
 
-describe('the service file that deploy means', () => {
+describe('the service file that deploy or undo means', () => {
   const start = process.cwd()
   let top: Repository
   beforeEach(() => {
@@ -56,5 +56,29 @@ describe('the service file that deploy means', () => {
     assert.equal(await select('billing'), undefined)
     new Repository(top.path('billing')).commit('first')
     await assert.rejects(select('billing'), NEIGHBOUR)
+  })
+
+  const findOwn = (directory: string): Promise<string | undefined> => {
+    process.chdir(top.path(directory))
+    return findOwnService()
+  }
+
+  it('C37: undo means the service of the directory, and never that of a neighbour', async () => {
+    top.write({ 'mail/upstart-service.yml': describing('Mail'), 'shop/db/v1/upgrade.ts': '' })
+    const directories = { shop: 'Shop', 'shop/lib': 'Shop', mail: 'Mail', billing: undefined, 'shop/db': undefined }
+    for (const [directory, name] of Object.entries(directories)) assert.equal(await findOwn(directory), name, directory)
+  })
+
+  it('C37: at the top of a repository, undo means its only service, and asks if there are several', async () => {
+    assert.equal(await findOwn('.'), undefined)
+    top.commit('first')
+    assert.equal(await findOwn('.'), 'Shop')
+    top.write({ 'mail/upstart-service.yaml': describing('Mail') })
+    await assert.rejects(findOwn('.'), /several services.*upstart undo Mail.*upstart undo Shop/s)
+  })
+
+  it('C37: undo does not turn to the whole fleet if the service file is broken', async () => {
+    top.write({ 'shop/upstart-service.yaml': 'name: [' })
+    await assert.rejects(findOwn('shop'), /upstart-service\.yaml.*upstart undo SERVICE/s)
   })
 })
