@@ -3,6 +3,7 @@
  * that the status shows. `init` and `deploy` find the directory of the service themselves.
  */
 
+import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
 import { advise, option, type Remedy, type RemedyOption, type RemedyStep, step, upstart } from '../../src/remedy.ts'
 import { findFailure, isGone, isSwitching } from './peer-status.ts'
 import { listHalting } from './rehearsal-status.ts'
@@ -10,7 +11,7 @@ import { findMembers, forbidRollback, isFinishing, listRefusingGroups } from './
 import type { LoggedUpgrade, Status } from './status.ts'
 import { findSuccessor } from './upgrade-end.ts'
 
-type Known = Pick<Status, 'log' | 'fork' | 'peers' | 'health' | 'halts' | 'tally'>
+type Known = Pick<Status, 'at' | 'log' | 'fork' | 'peers' | 'health' | 'halts' | 'tally'>
 
 /** Returns the first aborted version that nothing replaces. No peer installs that version, nor any later one. */
 export const findOpenAbort = (status: Pick<Known, 'log'>): LoggedUpgrade | undefined =>
@@ -38,12 +39,36 @@ export const hasFailed = (status: Known, upgrade: LoggedUpgrade): boolean =>
 const hasHalt = ({ halts = [] }: Known, upgrade: LoggedUpgrade): boolean =>
   halts.some(({ version }) => version === upgrade.version)
 
-/** Whether a version has halted, failed or been aborted. */
+/** `migrate` has no time limit, and no peer can tell a slow run from one that hangs. After this long, the operator may decide. */
+const LONG_MIGRATION_MS = 10_000
+
+/** Lists the peers that do not serve an application, because they have been migrating to this version for a long time. */
+export function listLongMigrations(status: Known, upgrade: LoggedUpgrade): { peer: string; object: string }[] {
+  if (!isOfApplication(status, upgrade)) return []
+  const { object } = upgrade.classes[0]!
+  const isLong = ({ version, phase, target, since }: ObjectRecord): boolean => {
+    // A first installation runs `migrate` as a part of the start, which may well be slow if the version works elsewhere.
+    const isFirst = version === 0 && phase === 'proving'
+    const isMigrating = isFirst ? !isInstalled(status, upgrade) : phase === 'transforming'
+    const sinceMs = since === undefined ? 0 : Date.parse(status.at) - 1000 * since
+    return target === upgrade.version && isMigrating && sinceMs >= LONG_MIGRATION_MS
+  }
+  return status.peers
+    .filter((one) => !isGone(one) && !one.missed)
+    .filter(({ objects }) => objects[object] !== undefined && isLong(objects[object]))
+    .map(({ peer }) => ({ peer, object }))
+}
+
+const isInstalled = (status: Known, upgrade: LoggedUpgrade): boolean =>
+  listRecords(status, upgrade).some(({ version }) => version >= upgrade.version)
+
+/** Whether a version has halted, failed or been aborted, or may hang in its migration. */
 export const isFaulty = (status: Known, upgrade: LoggedUpgrade): boolean =>
   upgrade.aborted ||
   hasFailed(status, upgrade) ||
   listHalting(status, upgrade.version).length > 0 ||
-  hasHalt(status, upgrade)
+  hasHalt(status, upgrade) ||
+  listLongMigrations(status, upgrade).length > 0
 
 /** Whether a version is the rollback of a server, and the rules of the undone version keep members from installing it. */
 export function isRefusedRollback(status: Known, { servers = [], replaces, version }: LoggedUpgrade): boolean {
@@ -145,19 +170,21 @@ export const stepsToRepeat = (version: number, deploy = DEPLOY): RemedyStep[] =>
   deploy
 ]
 
+/** Whether a version is a release from a service file, or the rollback of one. */
+const isOfApplication = ({ log }: Pick<Known, 'log'>, { fromServiceFile, replaces, classes }: LoggedUpgrade): boolean =>
+  classes.length === 1 &&
+  (fromServiceFile === true || log.some((one) => one.fromServiceFile === true && replaces.includes(one.hash)))
+
 /**
  * Whether `deploy` gets past a version by itself (SPEC U34). It does if the service comes from a service file, unless an abort
  * also stops a version of another service.
  */
 export function isCorrectedByDeploy(status: Pick<Known, 'log'>, upgrade: LoggedUpgrade): boolean {
   const { object } = upgrade.classes[0]!
-  const isRelease = ({ fromServiceFile, replaces, classes }: LoggedUpgrade): boolean =>
-    classes.length === 1 &&
-    (fromServiceFile === true || status.log.some((one) => one.fromServiceFile === true && replaces.includes(one.hash)))
   const aborted = findOpenAbort(status)?.version ?? Number.POSITIVE_INFINITY
   return (
-    isRelease(upgrade) &&
-    isRelease(findNewestOf(status, object)!) &&
+    isOfApplication(status, upgrade) &&
+    isOfApplication(status, findNewestOf(status, object)!) &&
     status.log.every(({ version, classes }) => version < aborted || classes.every((one) => one.object === object))
   )
 }

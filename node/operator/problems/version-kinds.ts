@@ -15,7 +15,7 @@ import { IF_FAULTY, remedyForKill } from '../remedies.ts'
 import type { Symptom, VersionHealth } from '../status.ts'
 import type { HaltStatus } from '../traffic-status.ts'
 import { isAwayAsPlanned } from '../turns.ts'
-import { leaveVersion, replaceVersion } from '../version-remedies.ts'
+import { leaveVersion, listLongMigrations, replaceVersion, stepToDeploy } from '../version-remedies.ts'
 import { derivedKind, type Known } from './kind-definition.ts'
 import type { Problem, Subject } from './problem.ts'
 
@@ -155,6 +155,26 @@ export const VERSION_KINDS = {
     }
   }),
 
+  'long-migration': derivedKind({
+    title: 'the service is down while its migration runs',
+    concern: 'version',
+    find: ({ status }) =>
+      status.log
+        .filter(({ aborted }) => !aborted)
+        .flatMap((upgrade) =>
+          listLongMigrations(status, upgrade).map((one) => ({
+            subject: { ...one, version: upgrade.version },
+            severity: 'poor',
+            facts: {}
+          }))
+        ),
+    groupBy: byVersion,
+    text: ({ subject }, { status, peers }) =>
+      `${subject.object} does not serve on ${namesIn(status, peers)}, because the migration to version ${subject.version} is still running`,
+    remedy: (problem, { status, peers }) => remedyForLongMigration(status, versionIn(problem), peers[0]),
+    example: { subject: { peer: 'PEER', object: 'Cart', version: 2 }, severity: 'poor', facts: {} }
+  }),
+
   killed: derivedKind({
     title: 'a server was killed when it was stopped for an upgrade, so the roll-out is halted',
     concern: 'halt',
@@ -226,6 +246,18 @@ export const VERSION_KINDS = {
       detail: 'the health check failed'
     }
   })
+}
+
+/** A peer abandons a version that is aborted or replaced. Only the newest version is certain to be replaced by a correction. */
+function remedyForLongMigration(status: Known, { object, version }: OfVersion, peer: string | undefined): Remedy {
+  const newest = status.log.at(-1)
+  const abort = option('abort', 'if it hangs', step('stop it, which keeps the earlier data', upstart`abort ${version}`))
+  const corrections = newest?.version === version ? [stepToDeploy(status, newest, 'deploy a correction')] : []
+  return [
+    seeOutput(status, object, peer),
+    abort,
+    ...corrections.map((one) => option('replace', 'if the fix is ready', one))
+  ]
 }
 
 const listRollbacks = ({ peers }: Known, { object, version }: OfVersion): { peer: string; reason: string }[] =>

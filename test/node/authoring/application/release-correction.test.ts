@@ -87,6 +87,22 @@ describe('the correction of a release', () => {
     assert.deepEqual(await correct([{ aborted: true }, {}], [1]), { good: 1, replaced: [2, 3], ways: ['h1', 'h2'] })
   })
 
+  it('U34: replaces a version whose migration has been running for long, which ends that migration', async () => {
+    const correctDuring = async (phase: 'transforming' | 'proving', seconds: number, ...held: Held[]) => {
+      const history = historyOf([{}], held)
+      const { at, log, peers } = history.fleet.status
+      log[1]!.fromServiceFile = true
+      Object.assign(peers[0]!.objects['Desk']!, { phase, target: 2, since: Date.parse(at) / 1000 - seconds })
+      return (await findCorrection(history))?.replaced.map(({ content }) => content.version)
+    }
+    assert.deepEqual(await correctDuring('transforming', 60, [1], [2]), [2])
+    assert.equal(await correctDuring('transforming', 1, [1]), undefined)
+    assert.equal(await correctDuring('proving', 60, [1]), undefined)
+    // On a new host, `migrate` is a part of the start.
+    assert.deepEqual(await correctDuring('proving', 60, [0]), [2])
+    assert.equal(await correctDuring('proving', 60, [0], [2]), undefined)
+  })
+
   it('U34: ignores a failure in a version that the fleet has moved beyond', async () => {
     assert.equal(await correct([{}, {}, {}], [1, 2], [4]), undefined)
     assert.equal((await correct([{}, {}, {}], [1, 2], [3, 4]))!.good, 3)
