@@ -143,9 +143,9 @@ export class Delivery {
   async awaitOutcome(manifest: Manifest): Promise<Answer> {
     const { version } = this.#init
     const asks = this.#init.offersAcceptance === true && this.#steps.options.undoOnFailure !== true
-    let waited = await this.#init.report.wait(version, this.#steps.options)
+    let waited = await this.#init.report.waitAndWatch(manifest, this.#steps.options)
     while (asks && waited.json.outcome !== 'done' && (await offerToAccept(this.#steps, version)))
-      waited = await this.#init.report.wait(version, this.#steps.options)
+      waited = await this.#init.report.waitAndWatch(manifest, this.#steps.options)
     const { outcome, reason, remedy } = waited.json
     const json = { outcome, version, path: this.#keptFile, reason, next: [], remedy }
     const undoes = this.#steps.options.undoOnFailure === true && outcome !== 'done'

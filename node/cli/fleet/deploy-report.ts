@@ -12,12 +12,15 @@ import { formatCommand, formatRemedy, upstart, usualOptions } from '../../../src
 import type { UpgradeDefinition } from '../../../src/upgrade/define.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { describeRoutine } from '../../authoring/pack/interfaces.ts'
+import { countdown } from '../../host-protocol/deadlines.ts'
 import type { Obstacle } from '../../operator/peer-obstacles.ts'
 import { listRehearsals } from '../../operator/rehearsal-status.ts'
-import type { Status } from '../../operator/status.ts'
+import type { PeerStatus, Status } from '../../operator/status.ts'
 import { unobservedIn } from '../../operator/unobserved.ts'
 import { type CheckedUpgrade, describePacked } from '../authoring/pack.ts'
 import { type Answer, noteLines, withNotes } from '../command-output.ts'
+import { askEach, dialAddresses } from '../connection.ts'
+import { readRoot } from '../options.ts'
 import { openPeerProgress } from '../peer-progress.ts'
 import { remedyLines } from '../remedy-text.ts'
 import { forecastDeployment } from '../rollout/obstacles.ts'
@@ -27,7 +30,7 @@ import {
   describeServers,
   describeUncheckedReplacement
 } from '../rollout/server-summary.ts'
-import { type WaitOptions, type WaitResult, wait } from '../watching/wait.ts'
+import { type Review, type WaitOptions, type WaitResult, wait } from '../watching/wait.ts'
 import { describeHalt } from './deploy-halt.ts'
 import type { PlanInput } from './deploy-plan.ts'
 import {
@@ -42,12 +45,14 @@ import { adviseOnListeners, hostKindOf, type ListenerAdvice } from './missing-li
 import type { OpenListener } from './practice-fleet.ts'
 import { describeRehearsals, warnOfMissingGuards, warnOfMissingSpace } from './rehearsal-verdict.ts'
 import type { Steps } from './steps.ts'
+import { TrafficWatch } from './traffic-watch.ts'
 
 const POLL_MS = 1_000
 const MAX_LINES = 10
 /** The lines that name the fleet, the release and the result. */
 const FIXED_LINES = 3
 
+type Waiting = Omit<WaitOptions, 'interval'>
 type ReportedSteps = Steps<Steps['options'] & { dryRun?: boolean }>
 
 export class DeployReport {
@@ -59,6 +64,7 @@ export class DeployReport {
   readonly #evidence: Evidence[] = []
   /** The versions that precede a release from a service file. */
   readonly #earlier: readonly Manifest[] | undefined
+  #watch: TrafficWatch | undefined
   /** What follows the result of a success. */
   readonly #closing: ListenerAdvice = { notes: [], next: [] }
   /** The warnings and notes of the present step. */
@@ -121,8 +127,42 @@ export class DeployReport {
     this.#warn(obstacles.map(({ text, remedy }) => `${text}; ${formatRemedy(remedy)}`))
   }
 
+  /** Waits until the peers run the version that is deployed, and then until the last of them has shown that it works. */
+  async waitAndWatch(manifest: Manifest, given: Waiting): Promise<Answer<WaitResult>> {
+    this.#watch ??= new TrafficWatch(manifest, this.#before)
+    const watch = this.#watch
+    const { version } = manifest
+    const timeLeft = countdown(given.for)
+    let latest = this.#before
+    const observe: Review = (forecast, status) => {
+      latest = status
+      watch.observe(status)
+      return forecast
+    }
+    let waited = await this.wait(version, given, observe)
+    for (const watched of watch.listWatched(latest)) {
+      if (waited.json.outcome !== 'done') break
+      const review: Review = (forecast, status, isLast) => {
+        observe(forecast, status, isLast)
+        return forecast.outcome === 'done' ? watch.review(status, watched, forecast, isLast) : forecast
+      }
+      const peer = [...(await this.#findAddresses(watched.peer)), ...(given.peer ?? [])]
+      waited = await this.wait(version, { ...given, peer, for: Math.max(0, Math.ceil(timeLeft())) }, review)
+    }
+    if (waited.json.outcome !== 'waits for you') return waited
+    return { ...waited, json: { ...waited.json, halt: waited.json.halt ?? watch.findHalt(latest) ?? null } }
+  }
+
+  /** A peer has fresher counts of its own calls than others have. Returns no address if it cannot be reached from here. */
+  async #findAddresses(peer: PeerStatus): Promise<string[]> {
+    const { connect, options } = this.#steps
+    if (peer.self) return []
+    const responses = await askEach(connect, await readRoot(options.root), [peer], (one) => one.status())
+    return responses.length === 0 ? [] : dialAddresses(peer)
+  }
+
   /** Waits for the outcome of a version. Without `--verbose`, only a terminal shows the progress, and it is erased afterwards. */
-  async wait(version: number, given: Omit<WaitOptions, 'interval'>): Promise<Answer<WaitResult>> {
+  async wait(version: number, given: Waiting, review?: Review): Promise<Answer<WaitResult>> {
     const { connect, terminal, options } = this.#steps
     const waiting = [connect, String(version), { ...given, interval: POLL_MS, json: false }, terminal] as const
     const isBrief = options.verbose !== true
@@ -136,7 +176,7 @@ export class DeployReport {
     terminal.progress?.('')
     process.once('SIGINT', interrupt)
     try {
-      return await wait(...waiting, isBrief ? (frame) => progress?.show(frame) : undefined)
+      return await wait(...waiting, isBrief ? (frame) => progress?.show(frame) : undefined, review)
     } finally {
       process.off('SIGINT', interrupt)
       progress?.erase()
@@ -215,7 +255,11 @@ export class DeployReport {
       ...describeServers(manifest)
     ]
     const urgent = [...this.#remarks.splice(0), ...noteLines(remarks)]
-    const evidence = [...this.#evidence, summarizeRollout(status, this.#definition), { urgent }]
+    const canaries = (status.canaries ?? []).filter(
+      ({ object, peers }) => !peers.every((peer) => this.#watch?.covers(object, peer))
+    )
+    const rollout = summarizeRollout({ ...status, canaries }, this.#definition)
+    const evidence = [...this.#evidence, ...(this.#watch?.summarize(status) ?? []), rollout, { urgent }]
     const room = MAX_LINES - FIXED_LINES - this.#remarkLines - urls.length - notes.length - next.length
     const lines = formatEvidence(evidence, steps.options.verbose === true ? Number.POSITIVE_INFINITY : room)
     const text = [...lines, ...urls, waited.forecast.text].join('\n')

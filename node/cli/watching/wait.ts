@@ -78,10 +78,14 @@ const SETTLED_MS = 15_000
 /** How long the fault of a host must persist before it is reported, so that a restart ends no wait. */
 const RECOVERY_MS = 120_000
 
+/** Lets a command demand more of a roll-out than the forecast does. @param isLast whether the time has run out */
+export type Review = (forecast: Forecast, status: Status, isLast: boolean) => Forecast
+
 /** Adds to the forecast of one upgrade what else `wait` reports. */
-export function readOutcome(told: Status, name: string): UpgradeReading {
+export function readOutcome(told: Status, name: string, review?: Review, isLast = false): UpgradeReading {
   const status = withProblems(told)
-  const found = forecast(status, name)
+  const usual = forecast(status, name)
+  const found = review?.(usual, status, isLast) ?? usual
   const { version, hash, done, of, cause, remedy, keys, mayRecover } = found
   const outcome = found.outcome ?? undefined
   const canaries = (status.canaries ?? []).filter((one) => one.version === version)
@@ -152,7 +156,7 @@ export async function pollOutcome<Read extends Reading>(
   connect: Connect,
   options: WaitOptions,
   terminal: Terminal,
-  read: (status: Status) => Read | Promise<Read>,
+  read: (status: Status, isLast: boolean) => Read | Promise<Read>,
   show = ({ reading: { text, done, of } }: Poll<Read>): void => terminal.progress?.(text, of === 0 ? 0 : done / of)
 ): Promise<Read & { outcome: Outcome }> {
   const timeLeft = countdown(options.for)
@@ -160,11 +164,12 @@ export async function pollOutcome<Read extends Reading>(
     const settling = new Settling(options.settle)
     let silence: string | undefined
     for (let status = await connection.status(); ; ) {
-      const reading = await read(status)
+      const isLast = timeLeft() <= 0
+      const reading = await read(status, isLast)
       const isFinal = silence === undefined && settling.isFinal(reading, Date.parse(status.at))
       show({ status, reading, silence, isFinal })
       if (isFinal) return { ...reading, outcome: reading.outcome! }
-      if (timeLeft() <= 0) {
+      if (isLast) {
         const text = `after ${formatDuration(options.for)} ${reading.text}${silence === undefined ? '' : `; ${silence}`}`
         return { ...reading, outcome: 'time is over', text }
       }
@@ -199,13 +204,14 @@ export async function wait(
   upgrade: string | undefined,
   options: WaitOptions,
   terminal: Terminal,
-  show?: (frame: ProgressFrame) => void
+  show?: (frame: ProgressFrame) => void,
+  review?: Review
 ): Promise<Answer<WaitResult>> {
   // A version number is not validated, because the upgrade may not have reached this peer yet.
   let name = /^[1-9]\d{0,6}$/.test(upgrade ?? '') ? upgrade : undefined
-  const read = async (status: Status): Promise<UpgradeReading> => {
+  const read = async (status: Status, isLast: boolean): Promise<UpgradeReading> => {
     name ??= await nameOfUpgrade(upgrade, status)
-    return readOutcome(status, name)
+    return readOutcome(status, name, review, isLast)
   }
   // A script that runs `wait --json` may read stdout and stderr together.
   const isQuiet = options.json === true && terminal.screen?.() === undefined
