@@ -1,0 +1,48 @@
+/** What the life of an application needs to know about that application. Everything else is the same for all of them. */
+import type { Http } from './http.ts'
+import type { Project } from './project.ts'
+import type { ServiceFile } from './service-file.ts'
+
+/** A client of the running application. Each method throws if a request fails. */
+export interface Session {
+  /** Stores a key, which has the form `key-NUMBER`. */
+  write(key: string): Promise<void>
+  /** Returns a string that contains every key that is stored completely. */
+  dump(): Promise<string>
+  /** Returns a string that tells the releases apart. */
+  readRelease(): Promise<string>
+}
+
+/** Changes the project for a release. @returns what `readRelease` returns once that release runs */
+export type Change = (project: Project) => Promise<string>
+
+export type Obstacle = 'halted' | 'dead'
+
+export interface Driver {
+  /** The name on the command line and in the table. */
+  name: string
+  /** The most edits that the generated service file may need. There is no limit if `init --app` does not know the framework. */
+  editLimit?: number
+  /** Matches the command lines of the application's own processes. */
+  processes: RegExp
+  /** The paths that a browser would load. The client requests them in turn. */
+  pages: readonly string[]
+  /** What the application prints when the faulty release starts. */
+  cause: string
+  /** Whether the old code cannot run on the migrated data. The operator then accepts that halt, and `undo` restores the data. */
+  isIrreversible?: true
+
+  /** Installs what is missing in the cache, and writes the first release. */
+  create: Change
+  changeCode: Change
+  addFault(project: Project): void
+  removeFault(project: Project): void
+  addMigration: Change
+
+  /** Adds what a user sees to be missing when reading the generated file. */
+  complete(file: ServiceFile, project: Project): void
+  /** The edits with which a user would get past a wrong halt, and those that would revive a dead application. */
+  workarounds: { [Kind in Obstacle]?: (file: ServiceFile) => void }
+
+  connect(http: Http): Promise<Session>
+}

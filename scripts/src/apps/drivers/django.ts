@@ -1,0 +1,141 @@
+/**
+ * A new Django project with SQLite, uploads, the admin site and Gunicorn. Its build runs pip as usual, but pip finds wheels that
+ * are made from Debian's packages, so that no package index is needed.
+ */
+import { cpSync, mkdirSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { removeDirectory } from '../../../../test/harness/removal.ts'
+import type { Driver } from '../driver.ts'
+import { textFile } from '../http.ts'
+import type { Project } from '../project.ts'
+
+const PACKAGES = ['django', 'asgiref', 'sqlparse', 'pytz', 'gunicorn']
+const LOCATE = `import sys, importlib, importlib.metadata as m
+for name in sys.argv[1:]: print(name, m.version(name), importlib.import_module(name).__path__[0])`
+const WHEEL = 'Wheel-Version: 1.0\nGenerator: scripts/apps\nRoot-Is-Purelib: true\nTag: py3-none-any\n'
+const FAULT = 'import payment_gateway\n'
+
+const SETTINGS = `
+DEBUG = False
+ALLOWED_HOSTS = ['127.0.0.1', 'localhost']
+INSTALLED_APPS += ['notes']
+MEDIA_ROOT = BASE_DIR / 'media'
+STATIC_ROOT = BASE_DIR / 'staticfiles'
+`
+
+const MODELS = `from django.db import models
+
+
+class Note(models.Model):
+    title = models.CharField(max_length=40)
+    file = models.FileField(upload_to='notes')
+`
+
+const urls = (release: string): string => `from django.contrib import admin
+from django.http import HttpResponse
+from django.urls import path
+from django.views.decorators.csrf import csrf_exempt
+from notes.models import Note
+
+
+@csrf_exempt
+def create(request):
+    Note.objects.create(title=request.POST['title'], file=request.FILES['file'])
+    return HttpResponse(status=201)
+
+
+def is_complete(note):
+    with note.file.open('r') as file:
+        return file.read() == note.title
+
+
+urlpatterns = [
+    path('admin/', admin.site.urls),
+    path('notes', create),
+    path('notes/<int:id>', lambda request, id: HttpResponse(Note.objects.get(id=id).title)),
+    path('dump', lambda request: HttpResponse(' '.join(one.title for one in Note.objects.all() if is_complete(one)))),
+    path('release', lambda request: HttpResponse('${release}')),
+]
+`
+
+function label(project: Project, release: string): string {
+  project.write({ 'desk/urls.py': urls(release) })
+  return release
+}
+
+/** Makes pip find the wheels. @returns the lines of `requirements.txt` */
+async function provideWheels(project: Project): Promise<string[]> {
+  const located = (await project.run('python3', '-c', LOCATE, ...PACKAGES)).trim().split('\n')
+  const packages = located.map((line) => line.split(' ') as [name: string, version: string, path: string])
+  const versions = packages.map(([, version]) => version).join('-')
+  const wheels = await project.cached(`wheels-${versions}`, async (directory) => {
+    for (const [name, version, path] of packages) {
+      const unpacked = join(directory, name)
+      const details = join(unpacked, `${name}-${version}.dist-info`)
+      mkdirSync(details, { recursive: true })
+      cpSync(path, join(unpacked, name), {
+        recursive: true,
+        dereference: true,
+        filter: (one) => !one.endsWith('__pycache__')
+      })
+      writeFileSync(join(details, 'METADATA'), `Metadata-Version: 2.1\nName: ${name}\nVersion: ${version}\n`)
+      writeFileSync(join(details, 'WHEEL'), WHEEL)
+      await project.run('python3', '-m', 'wheel', 'pack', '--dest-dir', directory, unpacked)
+      removeDirectory(unpacked)
+    }
+  })
+  const pip = { PIP_NO_INDEX: '1', PIP_FIND_LINKS: wheels, PIP_DISABLE_PIP_VERSION_CHECK: '1' }
+  Object.assign(project.shell.environment, pip)
+  return packages.map(([name, version]) => `${name}==${version}\n`)
+}
+
+export const django: Driver = {
+  name: 'django',
+  editLimit: 2,
+  processes: /^\S*python3 \S* ?\S*gunicorn/,
+  pages: ['/notes/1', '/admin/login/'],
+  cause: "No module named 'payment_gateway'",
+
+  async create(project) {
+    await project.require(
+      'python3 -c "import django, gunicorn, pip, wheel"',
+      'run "apt-get install python3-django python3-gunicorn python3-pip python3-wheel"'
+    )
+    const requirements = await provideWheels(project)
+    await project.run('python3', '-m', 'django', 'startproject', 'desk', '.')
+    await project.run('python3', 'manage.py', 'startapp', 'notes')
+    project.write({
+      '.gitignore': '__pycache__\n/db.sqlite3\n/media\n/packages\n/staticfiles\n',
+      'requirements.txt': requirements.join(''),
+      'desk/settings.py': project.read('desk/settings.py') + SETTINGS,
+      'notes/models.py': MODELS
+    })
+    const release = label(project, 'first')
+    await project.run('python3', 'manage.py', 'makemigrations')
+    return release
+  },
+
+  changeCode: async (project) => label(project, 'second'),
+  // Only the server imports this module, so the build and the migration succeed.
+  addFault: (project) => project.write({ 'desk/wsgi.py': FAULT + project.read('desk/wsgi.py') }),
+  removeFault: (project) => project.replace('desk/wsgi.py', FAULT, ''),
+
+  async addMigration(project) {
+    project.write({ 'notes/models.py': `${MODELS}    due = models.DateField(null=True)\n` })
+    await project.run('python3', 'manage.py', 'makemigrations')
+    return label(project, 'third')
+  },
+
+  complete(file) {
+    file.fill('migrate', 'python3 manage.py migrate')
+    file.list('data', ['db.sqlite3', 'media'])
+  },
+
+  workarounds: {},
+
+  connect: async (http) => ({
+    write: async (key) => void (await http.postForm('/notes', { title: key, file: textFile(key) })),
+    dump: () => http.get('/dump'),
+    readRelease: () => http.get('/release')
+  })
+}

@@ -1,0 +1,88 @@
+/** A new Rails application with a scaffold, SQLite, Puma, Sprockets and Active Storage. All gems come from Debian. */
+import type { Driver } from '../driver.ts'
+import { textFile } from '../http.ts'
+import type { Project } from '../project.ts'
+
+const OMITTED = ['bundle', 'javascript', 'webpack-install', 'spring', 'listen', 'system-test', 'jbuilder']
+const UNUSED_FRAMEWORKS = ['action-mailer', 'action-mailbox', 'action-text', 'action-cable']
+/** The gems of the template that Debian's `ruby-rails` does not depend on. */
+const OPTIONAL_GEMS = /^\s*gem '(sass-rails|byebug|web-console|rack-mini-profiler|tzinfo-data)'.*\n/gm
+
+const controller = (release: string): string => `class ReportsController < ApplicationController
+  def release
+    render plain: "${release}"
+  end
+
+  def dump
+    notes = Note.with_attached_file.select { |note| note.file.download == note.title }
+    render plain: notes.map(&:title).join("\\n")
+  end
+end
+`
+
+function label(project: Project, release: string): string {
+  project.write({ 'app/controllers/reports_controller.rb': controller(release) })
+  return release
+}
+
+export const rails: Driver = {
+  name: 'rails',
+  editLimit: 2,
+  processes: /^puma /,
+  pages: ['/notes/new', '/notes/1'],
+  cause: 'uninitialized constant Invoice::Auditable',
+
+  async create(project) {
+    await project.require(
+      `ruby -e '%w[rails sqlite3 puma bootsnap bundler].each { |name| gem name }'`,
+      'run "apt-get install ruby-rails ruby-sqlite3 puma ruby-bootsnap"'
+    )
+    await project.run('rails', 'new', '.', ...[...OMITTED, ...UNUSED_FRAMEWORKS].map((one) => `--skip-${one}`))
+    project.replace('Gemfile', OPTIONAL_GEMS, '')
+    await project.run('bundle', 'install', '--local')
+    await project.run('bin/rails', 'generate', 'scaffold', 'Note', 'title:string', 'file:attachment')
+    await project.run('bin/rails', 'active_storage:install')
+    await project.run('bin/rails', 'db:migrate')
+    const routes = `get "release" => "reports#release"\n  get "dump" => "reports#dump"`
+    project.replace('config/routes.rb', 'resources :notes', `resources :notes\n  ${routes}`)
+    project.secrets['RAILS_MASTER_KEY'] = project.read('config/master.key')
+    project.secrets['SECRET_KEY_BASE'] = crypto.randomUUID()
+    return label(project, 'first')
+  },
+
+  changeCode: async (project) => label(project, 'second'),
+  // Only the server loads all models, so the build and the migration succeed.
+  addFault: (project) => project.write({ 'app/models/invoice.rb': 'class Invoice\n  include Auditable\nend\n' }),
+  removeFault: (project) => project.remove('app/models/invoice.rb'),
+
+  async addMigration(project) {
+    await project.run('bin/rails', 'generate', 'migration', 'AddDueToNotes', 'due:date')
+    await project.run('bin/rails', 'db:migrate')
+    return label(project, 'third')
+  },
+
+  complete(file) {
+    file.fill('command', 'bin/rails server --binding 127.0.0.1')
+    file.fill('migrate', 'bin/rails db:migrate')
+    file.fill('build', 'RAILS_ENV=production bin/rails assets:precompile')
+    file.define({ RAILS_ENV: 'production' })
+    file.list('include', ['public/assets'])
+    file.list('data', ['db/production.sqlite3', 'storage'])
+  },
+
+  workarounds: {
+    halted: (file) => file.list('scratch', ['/tmp']),
+    dead: (file) => file.prepend('rm -f tmp/pids/server.pid')
+  },
+
+  async connect(http) {
+    const { headers, body } = await http.send('GET', '/notes/new')
+    http.headers['cookie'] = headers['set-cookie']![0]!.split(';')[0]!
+    http.headers['x-csrf-token'] = /name="csrf-token" content="([^"]+)"/.exec(body)![1]!
+    return {
+      write: async (key) => void (await http.postForm('/notes', { 'note[title]': key, 'note[file]': textFile(key) })),
+      dump: () => http.get('/dump'),
+      readRelease: () => http.get('/release')
+    }
+  }
+}

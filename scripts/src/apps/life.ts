@@ -1,0 +1,113 @@
+/**
+ * The steps that every application goes through. The migration comes last among the releases, so that `undo` has to start the old
+ * code after it.
+ */
+import { errorMessage } from '../../../src/error-codes.ts'
+import type { Write } from './client.ts'
+import type { Change } from './driver.ts'
+import { explain, type Operator, SERVICE } from './operator.ts'
+
+interface Step {
+  name: string
+  /** Whether requests may fail in this step. */
+  isDisruptive?: true
+  run(operator: Operator): Promise<void>
+  /** Whether the step may drop an acknowledged write. */
+  givesUp?(write: Write, operator: Operator): boolean
+}
+
+async function releaseFirst(operator: Operator): Promise<void> {
+  operator.release = await operator.driver.create(operator.project)
+  operator.project.commit('Create the application')
+  const port = await operator.setUp()
+  await operator.deploy()
+  await operator.startClient(port)
+}
+
+async function releaseChange(operator: Operator, change: Change, mayBeIrreversible = false): Promise<void> {
+  const release = await change(operator.project)
+  await operator.deploy(mayBeIrreversible)
+  await operator.reviewRehearsal()
+  operator.previousRelease = operator.release
+  operator.release = release
+}
+
+async function restart(operator: Operator): Promise<void> {
+  const exit = await operator.fleet.attempt('restart', SERVICE, '--for', '5m')
+  if (exit.code !== 0) operator.note(operator.report.wrongHalts, explain(exit))
+}
+
+async function releaseFault(operator: Operator): Promise<void> {
+  const { driver, project, report } = operator
+  driver.addFault(project)
+  const exit = await operator.attemptDeploy()
+  if (exit.code === 0) throw new Error('"deploy" reports success for a release that cannot start')
+  operator.note(report.rightHalts, explain(exit))
+  if (!exit.output.includes(driver.cause)) operator.note(report.faults, `the halt does not show "${driver.cause}"`)
+}
+
+async function releaseCorrection(operator: Operator): Promise<void> {
+  operator.driver.removeFault(operator.project)
+  await operator.deploy()
+}
+
+async function undo(operator: Operator): Promise<void> {
+  const { driver, fleet, report } = operator
+  const flags = driver.isIrreversible ? ['--restore-data', '--yes'] : []
+  const sent = await fleet.attempt('undo', SERVICE, ...flags, '--out', '../undo.upgrade')
+  if (sent.code !== 0) return operator.note(report.wrongHalts, explain(sent))
+  const { head } = await fleet.readStatus()
+  const waited = await fleet.attempt('wait', String(head.version), '--for', '15m')
+  if (waited.code !== 0) return operator.note(report.wrongHalts, explain(waited))
+  operator.release = operator.previousRelease
+}
+
+/** A restored copy has every write that the old release acknowledged before the migration. */
+function isAfterMigration({ step, release }: Write, { driver, previousRelease }: Operator): boolean {
+  if (!driver.isIrreversible) return false
+  return step === 'undo' || (step === 'migration' && release !== previousRelease)
+}
+
+async function backUp({ fleet }: Operator): Promise<void> {
+  await fleet.run('backup', '../backup', '--data', await fleet.findData())
+}
+
+async function restore({ fleet }: Operator): Promise<void> {
+  await fleet.run('fleet', 'stop')
+  await fleet.run('restore', '../backup', '--data', await fleet.findData(), '--replace')
+  await fleet.start()
+}
+
+const STEPS: readonly Step[] = [
+  { name: 'first release', run: releaseFirst },
+  { name: 'code', run: (operator) => releaseChange(operator, operator.driver.changeCode) },
+  { name: 'kill', isDisruptive: true, run: ({ fleet, driver }) => fleet.kill(driver.processes) },
+  { name: 'restart', run: restart },
+  { name: 'faulty release', isDisruptive: true, run: releaseFault },
+  { name: 'correction', run: releaseCorrection },
+  {
+    name: 'migration',
+    run: (operator) => releaseChange(operator, operator.driver.addMigration, operator.driver.isIrreversible)
+  },
+  { name: 'undo', run: undo, givesUp: isAfterMigration },
+  { name: 'backup', run: backUp },
+  { name: 'restore', isDisruptive: true, run: restore, givesUp: ({ step }) => step === 'backup' || step === 'restore' }
+]
+
+/** Fills the operator's report. After each step, the expected release must serve, and must have the acknowledged writes. */
+export async function live(operator: Operator, progress: (step: string) => void): Promise<void> {
+  const { report } = operator
+  try {
+    for (const step of STEPS) {
+      progress(step.name)
+      operator.begin(step.name)
+      if (step.isDisruptive) report.disruptive.add(step.name)
+      await step.run(operator)
+      await operator.awaitService()
+      await operator.audit((write) => step.givesUp?.(write, operator) === true)
+    }
+  } catch (error) {
+    operator.note(report.faults, `the life stopped here: ${errorMessage(error)}`)
+  }
+  await operator.finish()
+}
