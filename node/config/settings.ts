@@ -373,7 +373,7 @@ export const configurationSchema = z.strictObject({
   proxyWaitMs: duration(0, 3_600_000).default(null).register(fieldHelp, {
     value: 'DURATION',
     about:
-      'how long requests to a --proxy and connections to the ports of a server wait while their service changes version, such as 30s',
+      'how long requests to a --proxy and connections to the ports of a server wait while their service changes version or restarts, such as 30s',
     otherwise: '5m'
   }),
   recordRequests: path('specify a file').nullable().default(null).register(fieldHelp, {

@@ -22,7 +22,7 @@ import type { RunningCore } from '../running-core.ts'
 import type { Running } from './object-service.ts'
 import { candidates, isRemoved } from './service-directory.ts'
 
-/** How long to wait at most for a process to restart and for a simulation object to start, in milliseconds. */
+/** How long to wait at most for a process that keeps failing and for a simulation object to start, in milliseconds. */
 const [RESTART_MS, SIMULATE_MS] = [5_000, 30_000]
 
 export interface HttpRoutesInit
@@ -87,13 +87,18 @@ export class HttpRoutes {
     const object = core.resolve(className, version)?.object
     if (object !== undefined && version > (core.objects.get(object)?.record().highest ?? version))
       post({ type: 'wanted', object, version })
-    const begun = performance.now()
+    const deadline = performance.now() + waitMs
     for (;;) {
       const route = this.route(className, version)
       if (route.by !== 'waiting') return route
-      const leftMs = Math.min(waitMs, route.maxMs) - (performance.now() - begun)
-      if (leftMs <= 0 || signal.aborted) return { by: 'refusal', refusal: route.refusal }
-      await changes.until(() => this.route(className, version).by !== 'waiting' || undefined, leftMs, signal)
+      // A route's own limit counts from when it begins to apply, for example from the failure of a long start.
+      const leftMs = Math.min(route.maxMs, deadline - performance.now())
+      const hasChanged = (): true | undefined => {
+        const next = this.route(className, version)
+        return next.by !== 'waiting' || next.maxMs !== route.maxMs || undefined
+      }
+      if (leftMs > 0) await changes.until(hasChanged, leftMs, signal)
+      if (leftMs <= 0 || !hasChanged()) return { by: 'refusal', refusal: route.refusal }
     }
   }
 
@@ -139,7 +144,7 @@ export class HttpRoutes {
       return unavailable(`${object} is not installed here yet: ${hosted.reason || 'the installation has not started'}`)
     if (core.adoptions.get(object)?.step === 'returned')
       return unavailable(`${object} has stopped here: ${hosted.reason}`)
-    if (hosted.service !== 'serving') return waiting(`${object} is being restarted`, RESTART_MS)
+    if (hosted.service !== 'serving') return this.#planRestart(object, hosted)
     if (version > hosted.record().highest) return this.#planFuture(resolved, hosted, current.version)
     // A direct connection would still serve a retired version, whereas a call is refused with `Retired` (SPEC R6).
     if (version < hosted.record().lowest) return { by: 'calls', peer: core.id }
@@ -147,6 +152,17 @@ export class HttpRoutes {
     const isReplaced = version === current.version && resolved.entry.hash !== current.entry
     if (isReplaced) return { by: 'calls', peer: core.id }
     return { by: 'direct', object, isTranslated: this.#isTranslated(resolved, current) }
+  }
+
+  /**
+   * A stop and a start have time limits of their own, so requests wait for them as they do for an upgrade. They wait only briefly
+   * for an object that keeps failing, so that clients and load balancers can turn elsewhere.
+   */
+  #planRestart(object: string, { service, isUnstable, reason }: HostedObject): Route {
+    const isStopping = service === 'stopped' && this.#init.core.outage?.work === 'restart'
+    const isStarting = service === 'starting' && !isUnstable
+    const text = reason === '' ? `${object} is being restarted` : `${object} is being restarted: ${reason}`
+    return waiting(text, isStopping || isStarting ? Number.POSITIVE_INFINITY : RESTART_MS)
   }
 
   #routeToReturningService(object: string, service: ReturningService): Route {
