@@ -2,7 +2,7 @@
 import { type FastifyInstance, type FastifyReply, type FastifyRequest, fastify } from 'fastify'
 import type { Logger } from 'pino'
 import type { Place } from '../config/http-address.ts'
-import { bodyText, HttpError, INTERNAL_ERROR, problemHeaders, problemOf } from '../http1/problem.ts'
+import { bodyText, HttpError, INTERNAL_ERROR, type Problem, problemHeaders, problemOf } from '../http1/problem.ts'
 import { originProblem } from './request-origin.ts'
 
 export interface ApplicationInit {
@@ -16,6 +16,8 @@ export interface ApplicationInit {
   headersMs: number
   /** The time limit for receiving a whole request, in milliseconds, or 0 if the handler enforces its own limit. */
   requestMs: number
+  /** Returns what the client is told about a problem. @default the whole problem */
+  show?(problem: Problem): Problem
 }
 
 /** Replaces Fastify's schema compiler, which is slow to load and which these servers do not use. */
@@ -29,7 +31,8 @@ export function createApplication({
   allowedHosts,
   log,
   headersMs,
-  requestMs
+  requestMs,
+  show = (problem) => problem
 }: ApplicationInit): FastifyInstance {
   const answerError = (error: Error, request: FastifyRequest, reply: FastifyReply): void => {
     const problem = problemOf(error)
@@ -41,7 +44,7 @@ export function createApplication({
     reply
       .code(problem.status)
       .headers(request.raw.complete ? headers : { ...headers, connection })
-      .send(Buffer.from(bodyText(problem)))
+      .send(Buffer.from(bodyText(show(problem))))
   }
   const app = fastify({
     http: { headersTimeout: headersMs, connectionsCheckingInterval: headersMs, maxHeaderSize: 16 * 1024 },

@@ -304,10 +304,22 @@ export interface ResponseHead {
   upgrade: string | undefined
   /** The name of the error, if a simulation object responded with an error. */
   failure: string | undefined
+  /** The message of that error, if it is withheld from the client. */
+  cause: string | undefined
 }
 
 /** The header in which a simulation object reports the name of its error to the peer's listener. It is not forwarded to clients. */
-export const ERROR_HEADER = 'upstart-error'
+const ERROR_HEADER = 'upstart-error'
+/** Like `ERROR_HEADER`, for the message of the error in base64url. */
+const CAUSE_HEADER = 'upstart-cause'
+const MAX_CAUSE_LENGTH = 2_000
+
+/** Returns the headers that `failure` and `cause` are read from. The header `connection` names them, so they stop at the listener. */
+export function failureHeaders(name: string, cause: string | undefined): Record<string, string> {
+  const headers: Record<string, string> = { [ERROR_HEADER]: name }
+  if (cause !== undefined) headers[CAUSE_HEADER] = Buffer.from(cause.slice(0, MAX_CAUSE_LENGTH)).toString('base64url')
+  return { connection: Object.keys(headers).join(', '), ...headers }
+}
 
 /** Whether the response is an event stream. Such a stream never ends by itself, and its client reconnects if it is closed. */
 export const isEventStream = ({ text }: ResponseHead): boolean => /^content-type:[\t ]*text\/event-stream/im.test(text)
@@ -383,12 +395,18 @@ function responseOf({ minor, code, reason = ' ', lines }: ResponseParts, method:
     length: typeof framing === 'number' ? framing : undefined,
     body: new BodyReader(framing, false),
     failure: connection.has(ERROR_HEADER) ? failureIn(lines) : undefined,
+    cause: connection.has(CAUSE_HEADER) ? causeIn(lines) : undefined,
     keepsAlive: framing !== 'until close' && (minor === '1' ? !connection.has('close') : connection.has('keep-alive')),
     upgrade
   }
 }
 
 const failureIn = (lines: string): string | undefined => /^upstart-error:[\t ]*(\w+)/im.exec(lines)?.[1]
+
+function causeIn(lines: string): string | undefined {
+  const encoded = /^upstart-cause:[\t ]*([\w-]+)/im.exec(lines)?.[1]
+  return encoded && Buffer.from(encoded, 'base64url').toString().slice(0, MAX_CAUSE_LENGTH)
+}
 
 /** An incremental parser that finds the end of a body and strips its chunked framing. The input may be split at any byte. */
 export class BodyReader {

@@ -1,6 +1,7 @@
 /** Converts errors to HTTP responses in the problem details format (RFC 9457). */
 import { type ServerResponse, STATUS_CODES } from 'node:http'
 import type { FastifyError } from 'fastify'
+import { PHRASES } from '../../src/earlier-releases.ts'
 import { CallError, type CallErrorName, type Executed, encodeError } from '../../src/errors.ts'
 import { tokensIn } from './message.ts'
 
@@ -115,6 +116,23 @@ export function problemOf(error: unknown): Problem {
 export function serviceProblemOf(error: unknown): Problem {
   const problem = problemOf(error)
   return problem.title === 'ApplicationError' ? { ...problem, status: 500 } : problem
+}
+
+/** What clients learn instead of the messages of these errors, which may quote a program's output or name paths and peers. */
+const PUBLIC_DETAILS: ReadonlyMap<string | undefined, string> = new Map<CallErrorName, string>([
+  ['Unavailable', 'the service is unavailable'],
+  ['Misplaced', 'the service is unavailable'],
+  ['OutcomeUnknown', 'the service did not complete the request'],
+  ['DeadlineExceeded', 'the service did not respond in time']
+])
+
+/** Splits a problem into what a listener's clients may see, and the cause that is withheld from them, if there is one (SPEC Y8). */
+export function withholdCause(problem: Problem): { shown: Problem; cause?: string } {
+  const text = PUBLIC_DETAILS.get(problem.title)
+  if (text === undefined) return { shown: problem }
+  const isUnexecuted = problem.status === 503 || problem.executed === 'no'
+  const detail = `${text}; ${isUnexecuted ? PHRASES.notExecuted : PHRASES.maybeExecuted}`
+  return { shown: { ...problem, detail }, cause: problem.detail }
 }
 
 /** HTTP methods are case-sensitive, but the class `Request` either converts these methods to upper case or throws an error for them. */

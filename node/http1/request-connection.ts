@@ -5,7 +5,7 @@
  */
 import { STATUS_CODES } from 'node:http'
 import { type Connection, readFrom } from './connection.ts'
-import { type BodyReader, ERROR_HEADER, pairsIn, readRequestHead } from './framing.ts'
+import { type BodyReader, failureHeaders, pairsIn, readRequestHead } from './framing.ts'
 import {
   type Body,
   BytesBody,
@@ -16,7 +16,7 @@ import {
   type HttpRequest,
   type HttpResponse
 } from './message.ts'
-import { HttpError, type Problem, problemResponse, serviceProblemOf, untranslatable } from './problem.ts'
+import { HttpError, type Problem, problemResponse, serviceProblemOf, untranslatable, withholdCause } from './problem.ts'
 import { lasting } from './reused-buffer.ts'
 import { StreamedBody } from './streamed-body.ts'
 
@@ -192,10 +192,9 @@ export class RequestConnection {
   }
 
   #refuse(method: string, error: unknown): void {
-    const problem = serviceProblemOf(error)
-    const { title = 'Fault' } = problem
-    // The extra header tells the listener the error's name, so that it can count the object's failures.
-    this.#socket.write(problemResponse(problem, method, { connection: ERROR_HEADER, [ERROR_HEADER]: title }))
+    const { shown, cause } = withholdCause(serviceProblemOf(error))
+    // The extra headers let the listener count the object's failures, and log their causes.
+    this.#socket.write(problemResponse(shown, method, failureHeaders(shown.title ?? 'Fault', cause)))
   }
 
   #send(method: string, { status, reason, headers, body }: HttpResponse): Promise<void> | undefined {

@@ -8,6 +8,7 @@ import { setTimeout as delay, setImmediate } from 'node:timers/promises'
 import type { Logger } from 'pino'
 import { Refusal } from '../../../src/errors.ts'
 import { isOwnHost, type Pinned, pin, pinnedOf } from '../../config/http-address.ts'
+import { type Problem, withholdCause } from '../../http1/problem.ts'
 import { pollUntil } from '../../os/polling.ts'
 import type { HeldSockets } from '../held-sockets.ts'
 import { formatListenerUrl, isAddressMissing, openPort } from '../listener.ts'
@@ -16,6 +17,7 @@ import type { CallingPeer } from './calls.ts'
 import { MemoryBudget } from './memory-budget.ts'
 import { RequestOrder } from './request-order.ts'
 import type { RequestRecorder } from './request-recorder.ts'
+import { logWithheldCauses } from './withheld-causes.ts'
 
 export type Flag = 'gateway' | 'proxy'
 
@@ -331,7 +333,13 @@ async function callServer(
   const { createApplication } = await import('../base-server.ts')
   const { addCalls } = await import('./calls.ts')
   const limits = { headersMs: HEADERS_MS, requestMs: CALL_REQUEST_MS }
-  const app = createApplication({ place: pinned.place, flag: 'gateway', allowedHosts, log, ...limits })
+  const logCause = logWithheldCauses(pinned, log)
+  const show = (problem: Problem): Problem => {
+    const { shown, cause } = withholdCause(problem)
+    if (cause !== undefined) logCause(cause)
+    return shown
+  }
+  const app = createApplication({ place: pinned.place, flag: 'gateway', allowedHosts, log, show, ...limits })
   addCalls(app, pinned, peer, budget)
   await app.ready()
   return app.server

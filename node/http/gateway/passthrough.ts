@@ -23,7 +23,7 @@ import {
   without,
   withoutEmptyLines
 } from '../../http1/framing.ts'
-import { type Problem, problemOf, problemResponse } from '../../http1/problem.ts'
+import { type Problem, problemOf, problemResponse, withholdCause } from '../../http1/problem.ts'
 import { ignoreFailedWrites } from '../../http1/service-address.ts'
 import { joinTaps, type Tap } from '../../http1/tap.ts'
 import type { RequestOrder, Turn } from './request-order.ts'
@@ -74,6 +74,8 @@ export interface ProxyListener {
   readonly order: RequestOrder
   /** Counts a request that was refused before it reached an object. */
   countRefusal(refusal: CallError): void
+  /** Logs why a request has failed. Its client is not told. */
+  logCause(cause: string): void
   /** Returns the service for a `calls` route. */
   calledService(peer: string | null): Service
   onForeignProtocol(protocol: ForeignProtocol, client: Socket): void
@@ -409,7 +411,9 @@ export class ProxyConnection implements PassedRequest {
 
   /** Sends an error response and discards further input. Many clients read the response only after sending the whole request. */
   #refuse(problem: Problem, method = ''): void {
-    this.#client.end(problemResponse(problem, method))
+    const { shown, cause } = withholdCause(problem)
+    if (cause !== undefined) this.#listener.logCause(cause)
+    this.#client.end(problemResponse(shown, method))
     this.#discardRest()
   }
 
@@ -576,6 +580,7 @@ export class ProxyConnection implements PassedRequest {
     exchange.response = response
     exchange.partial = EMPTY
     watchResponse(exchange, response)
+    if (response.cause !== undefined) this.#listener.logCause(response.cause)
     // A client that has not received `100 Continue` will not send its body.
     const isUnsent = head.expects && !head.body.isOver
     // HTTP/1.0 has no transfer codings (RFC 9112, 6.1).

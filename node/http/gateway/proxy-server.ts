@@ -10,6 +10,7 @@ import { admitSocket, originProblem } from '../request-origin.ts'
 import { ProxyConnection, type ProxyListener, type Route, type Service, type SettledRoute } from './passthrough.ts'
 import { CalledService, type ProxyServerInit } from './proxy.ts'
 import type { RequestOrder } from './request-order.ts'
+import { type LogCause, logWithheldCauses } from './withheld-causes.ts'
 
 /** The maximum number of concurrent connections. At the limit, an idle connection is closed to make room for a new one. */
 const MAX_CONNECTIONS = 8192
@@ -28,6 +29,7 @@ export class ProxyServer implements ProxyListener {
   readonly server: Server
   readonly tap: ProxyListener['tap']
   readonly order: RequestOrder
+  readonly logCause: LogCause
   isClosing = false
   /** The number of requests that have arrived. */
   requests = 0
@@ -46,6 +48,7 @@ export class ProxyServer implements ProxyListener {
     this.#init = init
     this.order = order
     const { recorder, pinned } = init
+    this.logCause = logWithheldCauses(pinned, init.log)
     this.tap = recorder && ((head) => recorder.tap(pinned, head))
     this.server = createServer({
       allowHalfOpen: true,

@@ -40,7 +40,9 @@ describe('HTTP listeners', function () {
     await writeFile(join(source, 'upgrade.ts'), upgrade)
     await (await fleet.client()).injectUpgrade(await fleet.pack('', source))
     await until('it waits', () => host.status().objects['Value']?.phase === 'waiting')
-    assert.match(await ask('one'), /^HTTP\/1\.1 503 .*retry-after: 1\r\n.*is not installed here yet/s)
+    const answer = await ask('one')
+    assert.match(answer, refused)
+    assert.match(answer, /"detail":"the service is unavailable; not executed"/)
     assert.match(await ask('nine'), refused)
   })
 

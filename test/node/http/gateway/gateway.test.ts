@@ -93,6 +93,7 @@ describe('the gateway', function () {
       const problem = (await json(answer)) as { title: string; detail: string; executed?: string }
       assert.deepEqual([answer.statusCode, problem.title], [status, title], problem.detail)
       if (title === 'Malformed') assert.equal(problem.executed, 'no', problem.detail)
+      if (status === 503) assert.equal(problem.detail, 'the service is unavailable; not executed')
     }
     assert.equal((await asked(calls, '/call/Value/get')).statusCode, 405)
   })

@@ -9,6 +9,8 @@ import { RequestWatch } from '../../../../node/calls/request-watch.ts'
 import type { CallingPeer } from '../../../../node/http/gateway/calls.ts'
 import { type Gateway, openGateway } from '../../../../node/http/gateway/gateway.ts'
 import type { PassedRequest, SettledRoute } from '../../../../node/http/gateway/passthrough.ts'
+import { connectionPair } from '../../../../node/http1/connection.ts'
+import { RequestConnection } from '../../../../node/http1/request-connection.ts'
 import { CallError } from '../../../../src/errors.ts'
 import { until } from '../../../harness/fleet.ts'
 import { callingPeer } from './calling-peer.ts'
@@ -26,6 +28,8 @@ describe('requests that pass through', () => {
   let held: (() => void)[] | undefined
   /** The number of times that a route has been looked up. */
   let routed: number
+  /** The lines of the peer's log. */
+  let said: string[]
   beforeEach(() => {
     held = undefined
     routed = 0
@@ -62,10 +66,10 @@ describe('requests that pass through', () => {
         end: (request) => void running.delete(request)
       }
     }
-    const said: string[] = []
+    said = []
     const log = pino({ level: 'info' }, { write: (line) => void said.push(line) })
     const peer: CallingPeer = {
-      ...callingPeer(async () => null),
+      ...callingPeer(() => Promise.reject(new CallError('Unavailable', 'secret of another peer'))),
       route: () => {
         routed += 1
         return held === undefined ? route : { by: 'waiting', maxMs: 1, refusal: new CallError('Unavailable', 'held') }
@@ -321,5 +325,35 @@ describe('requests that pass through', () => {
     route = { by: 'refusal', refusal: new CallError('Unavailable', 'no version 9', { retryAfterMs: 1000 }) }
     const answer = await text(send(port, `GET / HTTP/1.1\r\n${HOST}\r\n`))
     assert.match(answer, /^HTTP\/1\.1 503 Service Unavailable\r\n.*retry-after: 1\r\n/s)
+  })
+
+  it('Y8 the cause of a 502, 503 or 504 goes to the log once, and on no route to the client', async () => {
+    const port = await serve(answering([]))
+    const { service } = route as Extract<SettledRoute, { by: 'connection' }>
+    const fail = (error: Error) => () => Promise.reject(error)
+    const translating = (error: Error): SettledRoute => {
+      const connect = async () => {
+        const [near, far] = connectionPair()
+        new RequestConnection(far, fail(error))
+        return near
+      }
+      return { by: 'connection', service: { ...service, connect } }
+    }
+    const routes: [SettledRoute, status: number, cause: string][] = [
+      [{ by: 'refusal', refusal: new CallError('Unavailable', 'secret 1') }, 503, 'secret 1'],
+      [{ by: 'connection', service: { ...service, connect: fail(new Error('secret 2')) } }, 503, 'secret 2'],
+      [translating(new CallError('OutcomeUnknown', 'secret 3\r\nä')), 502, 'secret 3\\r\\nä'],
+      [translating(new CallError('DeadlineExceeded', 'secret 4')), 504, 'secret 4'],
+      [{ by: 'calls', peer: null }, 503, 'secret of another peer']
+    ]
+    for (const [one, status, cause] of routes) {
+      route = one
+      for (const _ of [1, 2]) {
+        const answer = await text(send(port, `GET / HTTP/1.1\r\n${HOST}Connection: close\r\n\r\n`))
+        assert.match(answer, new RegExp(`^HTTP/1.1 ${status} .*"detail":"the service `, 's'))
+        assert.doesNotMatch(answer, /secret|upstart-cause/)
+      }
+      assert.equal(said.filter((line) => line.includes(cause)).length, 1, cause)
+    }
   })
 })
