@@ -200,6 +200,7 @@ export type RefusalName =
   | 'NoSpace'
   | 'Quarantined'
   | 'StrayFiles'
+  | 'PeerTooOld'
   | 'CheckFailed'
   | 'StillNeeded'
   | 'HostFailed'
@@ -345,6 +346,11 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
     meaning: 'The upgrade needs the state of a future adapter that missed calls.',
     retry: 'no',
     fix: 'Run `upstart retry VERSION --discard-future` to restart the adapter without its state.'
+  },
+  PeerTooOld: {
+    meaning: 'The service file uses a key that the release of upstart-peer on one of its hosts does not support.',
+    retry: 'yes, once the peers have been updated',
+    fix: 'Run `upstart host update`, or remove the key.'
   },
   StrayFiles: {
     meaning:

@@ -1,6 +1,6 @@
 /**
  * Runs a program from a service file (SPEC Y30 to Y32). Such an application is an ordinary program with a directory, whose
- * migration and rollback are generated. This file is the entry point of the generated modules.
+ * migration and rollback are generated. The peer runs this code, and bundles contain a copy (`compiled-entry.ts`).
  */
 import { errorMessage } from '../../src/error-codes.ts'
 import { FIRST_INSTALLATION, START_EARLY } from '../../src/http-method.ts'
@@ -12,7 +12,7 @@ import { makeDirectories } from '../files/directories.ts'
 import { PACKAGES } from '../files/state-files.ts'
 import { installWithoutCache, type PackedFiles } from '../library/program/installation.ts'
 import { installedArchive, isMissing, readRecord, writeRecord } from '../library/program/installation-record.ts'
-import { objectOf } from '../library/program/object.ts'
+import { objectOf, type Supervision } from '../library/program/object.ts'
 import { type ApplicationCommands, NOT_RUN, runDataCommand } from './application-commands.ts'
 import { readMigration, writeMigration } from './application-record.ts'
 import { ApplicationRollback, type OlderCode } from './application-rollback.ts'
@@ -28,10 +28,15 @@ type ObjectClass = new (context: ObjectContext) => HostedObject
 type InstallationContext = Pick<ObjectContext, 'peer' | 'group' | 'version' | 'directory' | 'log'>
 
 /** Creates a class whose objects run the application. @param bundle the directory that contains the archive */
-export function applicationOf(program: ObjectProgram & ApplicationCommands, bundle: string, packed: PackedFiles) {
+export function applicationOf(
+  program: ObjectProgram & ApplicationCommands,
+  bundle: string,
+  packed: PackedFiles,
+  supervision?: Supervision
+) {
   const { application, environment } = program
   const code: ApplicationCode = { application, environment, bundle, packed }
-  return class extends objectOf(program, bundle) {
+  return class extends objectOf(program, bundle, undefined, supervision) {
     static [CODE] = code
     /** The transform function that takes the state of any earlier version to this version. */
     static upgrade = inPlace((context) => new ApplicationUpgrade(code, context))

@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import type { Logger } from 'pino'
 import { HTTP_METHOD, isFailureStatus } from '../../src/http-method.ts'
 import { MAX_PREVIOUS_STATES } from '../../src/overlay/protocol/annex.ts'
+import type { ForcedStop } from '../../src/overlay/protocol/annex-reports.ts'
 import { CHANGED_VALUE } from '../../src/versions/exact-values.ts'
 import { type Calls, createCalls } from '../calls/connections.ts'
 import { Router } from '../calls/router.ts'
@@ -177,9 +178,22 @@ function createSupervisor(
     isServedElsewhere: (object, { isFromGateway }) =>
       (isFromGateway !== true || locality.scopeOf(object) !== 'this peer') &&
       isServedElsewhere(core, object, (peer) => network.reachable(peer)),
-    cut: (object, calls) =>
-      logs.objects.warn({ object, calls }, 'calls that exceeded the drain timeout were aborted (OutcomeUnknown)')
+    forced: reportForcedStops(logs.objects, loop)
   })
+}
+
+/** The report is posted before the upgrade continues, so that whoever sees the new version has the report too. */
+function reportForcedStops(log: Logger, loop: Below['loop']): ObjectSupervisorInit['forced'] {
+  let forcedStops: Record<string, ForcedStop> = {}
+  return (object, stop) => {
+    const { cut: calls, killedAfterMs } = stop
+    if (calls !== undefined)
+      log.warn({ object, calls }, 'calls that exceeded the drain timeout were aborted (OutcomeUnknown)')
+    if (killedAfterMs !== undefined)
+      log.warn({ object, killedAfterMs }, 'the application did not exit after SIGTERM, and was killed')
+    forcedStops = { ...forcedStops, [object]: { ...stop, at: Date.now() } }
+    loop.post({ type: 'annex', fields: { forcedStops } })
+  }
 }
 
 function createPreviousStates(data: string, log: Logger, loop: Below['loop']): PreviousStates {

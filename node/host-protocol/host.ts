@@ -7,6 +7,7 @@ import type { Socket } from 'node:net'
 import type { Crash } from '../../src/errors.ts'
 import type { FailureStatus } from '../../src/http-method.ts'
 import type { ScheduleFacts } from '../../src/schedule/custom-api.ts'
+import type { ApplicationDescription } from '../../src/upgrade/application-description.ts'
 import type { Interface } from '../../src/upgrade/manifest.ts'
 import type { Needs } from '../../src/upgrade/permissions.ts'
 import type { Value } from '../../src/versions/author-api.ts'
@@ -37,7 +38,15 @@ export interface LinkPlan {
   intercepts: string[]
 }
 
-export interface ObjectPlan {
+/** The fields that a host adds to a plan before it sends the plan to a hosted process. */
+export interface ApplicationSetting {
+  /** The description of the module, if it belongs to an application. A bundle of release 0.5.0 has none. */
+  application?: ApplicationDescription | undefined
+  /** Whether the sandbox has the mounts of `stable-paths.ts`. */
+  hasStablePaths?: boolean
+}
+
+export interface ObjectPlan extends ApplicationSetting {
   /** The name of the object on this node. It stays the same across versions. */
   object: string
   peer: string
@@ -54,7 +63,7 @@ export interface ObjectPlan {
   needs?: Needs | undefined
 }
 
-export interface TransformPlan {
+export interface TransformPlan extends ApplicationSetting {
   object: string
   peer: string
   group: string | null
@@ -159,12 +168,16 @@ export interface Stopped {
    * sentence for the operator that says what was killed and why.
    */
   killed?: string
+  /** Set if an application had to be killed, to the time that it had after SIGTERM, in milliseconds. */
+  killedAfterMs?: number
 }
 
 /** One object's process. Calls are accepted only between `serve` and `stop`. */
 export interface ObjectProcess {
   /** Opens the state and starts all links. The object accepts no calls yet, and may only call observers on other objects. */
   start(): Promise<Started>
+  /** How long the object may take to start and to stop. It is set only for applications. */
+  readonly application?: Pick<ApplicationDescription, 'startMs' | 'stopMs'> | undefined
   /** Whether `start` is running an application's first migration, which has no time limit. */
   readonly isInstalling?: boolean
   /** Throws if the `health` method of any link throws. */

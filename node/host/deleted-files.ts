@@ -3,6 +3,7 @@
  * a file was deleted, moved or replaced makes no difference to the next start, so all of them are called deleted. Linux only. Paths
  * are byte paths, relative to the state directory.
  */
+
 import { constants, fstatSync, lstatSync, opendirSync, readdirSync, realpathSync, type Stats, statSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
@@ -11,6 +12,7 @@ import { unlessCode, unlessMissing } from '../../src/error-codes.ts'
 import { bytePath, systemPath } from '../files/byte-paths.ts'
 import { HeldFile } from '../files/held-directory.ts'
 import { isScratchFile } from '../files/state-files.ts'
+import { STABLE_ATTEMPT } from '../host-protocol/stable-paths.ts'
 import { isOpenForWriting } from '../os/open-files.ts'
 import { readProcessFile, readProcessLink, unlessUnreadable } from '../os/processes.ts'
 import { isDatabase, isWal, readJournalMode } from '../sqlite/file-format.ts'
@@ -92,11 +94,12 @@ async function listOpenFiles(
   earlier: ReadonlyMap<number, Sighting>
 ): Promise<Map<number, OpenFile>> {
   // A sandbox shows the path that was mounted, and any other process shows the real path.
-  const prefixes = [directory, resolveLinks(directory)].map((one) => `${bytePath(one)}/`)
+  const usual = [directory, resolveLinks(directory)].map((one) => `${bytePath(one)}/`)
   const watched = new Set([...earlier.values()].flatMap(({ sources }) => sources))
   const files = new Map<number, OpenFile>()
   const byLink = new Map<string, OpenFile>()
   for (const pid of pids) {
+    const prefixes = seesAtStablePath(pid, directory) ? [...usual, `${STABLE_ATTEMPT}/`] : usual
     for (const descriptor of unlessUnreadable(() => readdirSync(`/proc/${pid}/fd`)) ?? []) {
       const holder = { pid, descriptor }
       const link = readProcessLink(pid, `fd/${descriptor}`, 'latin1')
@@ -117,6 +120,15 @@ async function listOpenFiles(
     await setImmediate()
   }
   return files
+}
+
+/** Every application has its own directory at the same path, so the path alone does not tell whose file a process has open. */
+function seesAtStablePath(pid: number, directory: string): boolean {
+  const [seen, real] = [`/proc/${pid}/root${STABLE_ATTEMPT}`, directory].map((one) =>
+    unlessUnreadable(() => statSync(one))
+  )
+  if (seen == null || real == null) return false
+  return seen.dev === real.dev && seen.ino === real.ino
 }
 
 /** Compares the open files with the state directory, and with the last scan. */

@@ -1,4 +1,5 @@
 /** The host that runs each object, transform and probe in a separate process (SPEC H1). */
+
 import { existsSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
 import type { Socket } from 'node:net'
@@ -11,12 +12,15 @@ import { DEFAULT_HEALTH_PATH, type FailureStatus, HTTP_METHOD } from '../../src/
 import { nameSchema, versionSchema } from '../../src/names.ts'
 import type { ScheduleFacts } from '../../src/schedule/custom-api.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
+import { checkFeatures, withDefaults } from '../../src/upgrade/application-description.ts'
 import { grantedNeeds, type Needs } from '../../src/upgrade/permissions.ts'
 import { MAX_HELP_LENGTH, MAX_SERIES } from '../../src/versions/class-metrics.ts'
+import { readDescription } from '../bundles/description-file.ts'
 import { Encoded } from '../encoding/encoded-value.ts'
 import { makeDurableDirectory } from '../files/state-files.ts'
 import { within } from '../host-protocol/deadlines.ts'
 import type {
+  ApplicationSetting,
   CallerSideOutward,
   CallerSidePlan,
   CallerSideProcess,
@@ -27,6 +31,7 @@ import type {
   ObjectProcess,
   Outward,
   Started,
+  Stopped,
   TransformPlan,
   TransformProcess
 } from '../host-protocol/host.ts'
@@ -90,6 +95,8 @@ const startedSchema = z.strictObject({
   healthPath: z.string().max(200).optional()
 })
 
+const stoppedSchema = z.strictObject({ cut: z.int().min(0), isKilled: z.boolean() })
+
 const followedSchema = z.strictObject({ count: z.int(), left: z.int() })
 
 const reasonsSchema = z.array(z.string())
@@ -123,6 +130,8 @@ interface Places {
   writable: string[]
   readable: string[]
   needs?: Needs | undefined
+  /** The directory that an application would see at its stable path. */
+  attemptDirectory?: string
   /** The modules that decide whether the root file system is read-only. @default it is writable */
   modules?: string[]
   /** The object for which files on a writable root file system are reported. @default they are not reported */
@@ -142,6 +151,9 @@ export interface InspectingProcess {
 /** The rate limits on the output that is stored for `upstart logs`. */
 const KEPT_PER_SECOND = 1000
 const KEPT_AT_ONCE = 20_000
+
+/** The times that release 0.5.0 compiled into the bundles of applications. */
+const COMPILED_APPLICATION = { startMs: 50_000, stopMs: 4_000 }
 
 const NOTHING: Reach = { writable: [], readable: [], network: false }
 
@@ -174,6 +186,7 @@ export class ProcessHost implements ServerHost {
     // The sandbox can only mount directories that exist when the process starts.
     await makeDurableDirectory(plan.attemptDirectory)
     const current = plan.links.find((link) => link.role === 'current')
+    const setting = await this.#settingOf(current?.module)
     const checks = new HealthCheckLines((line) => this.#keep(plan.object, line))
     const log = this.#logOf(plan.object, titleOf(current), (message, fields) => outward.log(message, fields), checks)
     const role = ['object', plan.object, String(current?.version)]
@@ -182,6 +195,7 @@ export class ProcessHost implements ServerHost {
     const modules = links.flatMap(({ module }) => module ?? [])
     const places = {
       writable: [plan.attemptDirectory],
+      attemptDirectory: plan.attemptDirectory,
       readable: modulesOf(links),
       needs,
       modules,
@@ -201,20 +215,29 @@ export class ProcessHost implements ServerHost {
     void hosted.ended.then(() => gone.abort())
     this.#note(plan.object, `${titleOf(current)} starts`)
     void hosted.ended.then((reason) => this.#note(plan.object, `${titleOf(current)} has ended: ${reason}`))
-    const hasInstallation = (await this.#ready(hosted, 'warm', plan)) === true
+    const isApplication = (await this.#ready(hosted, 'warm', { ...plan, ...setting })) === true
     return new ChildObject(
       hosted,
       plan,
       outward,
       this.#settings,
       (module) => this.probe(module),
-      hasInstallation,
+      isApplication ? (setting.application ?? COMPILED_APPLICATION) : undefined,
       checks
     )
   }
 
+  /** @throws Error if the module belongs to an application that needs a later release */
+  async #settingOf(module: string | null | undefined): Promise<ApplicationSetting> {
+    const written = module == null ? undefined : readDescription(module)
+    const application = written && withDefaults(written)
+    if (application !== undefined) checkFeatures(application)
+    return { application, hasStablePaths: (await resolveSandbox(this.#settings.sandbox)).bwrap !== null }
+  }
+
   async warmTransform(plan: TransformPlan, log: Log = () => undefined): Promise<TransformProcess> {
     const { newDirectory, oldDirectory, module, needs } = plan
+    const setting = await this.#settingOf(module)
     await makeDurableDirectory(newDirectory)
     let report: ((fraction: number) => void) | undefined
     const said = this.#logOf(plan.object, `transform ${plan.object}@${plan.to}`, log)
@@ -228,8 +251,8 @@ export class ProcessHost implements ServerHost {
     const settings = plan.isForServer === true ? this.#serverSettings : this.#settings
     const modules = module === null ? [] : [module]
     const places = { writable: [newDirectory], readable, needs, modules, seesHardware: plan.isForServer === true }
-    const hosted = await this.#start(role, places, said, handlers, settings)
-    await this.#ready(hosted, 'warm-transform', plan)
+    const hosted = await this.#start(role, { ...places, attemptDirectory: newDirectory }, said, handlers, settings)
+    await this.#ready(hosted, 'warm-transform', { ...plan, ...setting })
     const { conversation } = hosted
     const { reserveBytes } = this.#settings
     const step = (progress: typeof report, kind: string, ...args: unknown[]) => {
@@ -463,7 +486,7 @@ export class ProcessHost implements ServerHost {
   }
 
   async #prepareSandbox(places: Places, settings: Settings): Promise<{ reach: Reach; temporary?: HeldTemporary }> {
-    const { writable, modules = [], seesHardware = false, temporaryOf } = places
+    const { writable, attemptDirectory, modules = [], seesHardware = false, temporaryOf } = places
     const { network, files } = grantedNeeds(places.needs, settings.allowed)
     // One module from an earlier release is enough to keep the root writable, because all modules share the process.
     const hasReadOnlyRoot = modules.length > 0 && (await Promise.all(modules.map(readRootMark))).every(Boolean)
@@ -471,7 +494,16 @@ export class ProcessHost implements ServerHost {
     this.#etc.update()
     const readable = [settings.compiledDirectory, ...settings.codeDirectories, ...places.readable, ...files]
     const [{ substitutes }, etcDirectory] = [settings, this.#etc.directory]
-    const reach = { writable, readable, substitutes, network, hasReadOnlyRoot, seesHardware, etcDirectory }
+    const reach = {
+      writable,
+      attemptDirectory,
+      readable,
+      substitutes,
+      network,
+      hasReadOnlyRoot,
+      seesHardware,
+      etcDirectory
+    }
     if (temporaryOf === undefined) return { reach }
     const temporary = this.#temporaries.acquire(...temporaryOf)
     return { reach: { ...reach, temporaryDirectory: temporary.directory }, temporary }
@@ -567,7 +599,7 @@ class ChildObject implements ObjectProcess {
   readonly #outward: Outward
   readonly #settings: Settings
   readonly #probe: (module: string) => Promise<void>
-  readonly #hasInstallation: boolean
+  readonly application: ObjectProcess['application']
   readonly #checks: HealthCheckLines
   readonly #locking: CallLane
   readonly #concurrent: CallLane
@@ -579,6 +611,7 @@ class ChildObject implements ObjectProcess {
   healthPath: string | undefined
   #serving = false
   #stopping = false
+  #hasEnded = false
 
   constructor(
     hosted: HostedProcess,
@@ -586,10 +619,10 @@ class ChildObject implements ObjectProcess {
     outward: Outward,
     settings: Settings,
     probe: (module: string) => Promise<void>,
-    hasInstallation: boolean,
+    application: ObjectProcess['application'],
     checks: HealthCheckLines
   ) {
-    this.#hasInstallation = hasInstallation
+    this.application = application
     this.#hosted = hosted
     this.#plan = plan
     this.#outward = outward
@@ -600,7 +633,10 @@ class ChildObject implements ObjectProcess {
     this.#links = plan.links
     this.#locking = new CallLane(plan.object)
     this.#concurrent = new CallLane(plan.object)
-    void hosted.ended.then(() => this.#refuseWaiting())
+    void hosted.ended.then(() => {
+      this.#hasEnded = true
+      this.#refuseWaiting()
+    })
     this.#tellMembers()
   }
 
@@ -619,13 +655,14 @@ class ChildObject implements ObjectProcess {
   }
 
   async start(): Promise<Started> {
-    if (this.#hasInstallation) {
+    if (this.application !== undefined) {
       this.isInstalling = true
       await this.#hosted.conversation.request('install').finally(() => {
         this.isInstalling = false
       })
     }
-    const answer = startedSchema.parse(await this.#ask(this.#settings.startTimeoutMs, 'start'))
+    const timeoutMs = this.#settings.startTimeoutMs + (this.application?.startMs ?? 0)
+    const answer = startedSchema.parse(await this.#ask(timeoutMs, 'start'))
     this.acceptsConnections = answer.acceptsConnections
     this.failureStatuses = answer.failureStatuses
     this.healthPath = answer.healthPath
@@ -731,12 +768,12 @@ class ChildObject implements ObjectProcess {
     return encodedSchema.parse(await this.#ask(this.#settings.startTimeoutMs, 'changes'))
   }
 
-  async stop(boundMs: number, ended?: () => Promise<void>): Promise<{ cut: number }> {
+  async stop(boundMs: number, ended?: () => Promise<void>): Promise<Stopped> {
     this.#serving = false
     this.#stopping = true
     this.#refuseWaiting()
     const { conversation } = this.#hosted
-    const bound = boundMs + this.#settings.stopGraceMs
+    const bound = boundMs + this.#settings.stopGraceMs + (this.application?.stopMs ?? 0)
     try {
       const late = () => new Error(`it did not stop within ${exactDuration(bound)}`)
       const stopped = await within(conversation.request('stop', boundMs), bound, late).finally(() => {
@@ -744,14 +781,20 @@ class ChildObject implements ObjectProcess {
       })
       await ended?.()
       await this.#hosted.halt('the peer stopped it')
-      return stopped as { cut: number }
+      const { cut, isKilled } = stoppedSchema.parse(stopped)
+      return isKilled ? { cut, ...this.#killed } : { cut }
     } catch (error) {
       // Kill the process, and count its running calls as aborted.
       this.#outward.log('stop failed', { reason: (error as Error).message })
       const cut = this.#hosted.conversation.calls
+      const hadExited = this.#hasEnded
       await this.#hosted.kill('the peer stopped it')
-      return { cut }
+      return hadExited ? { cut } : { cut, ...this.#killed }
     }
+  }
+
+  get #killed(): Pick<Stopped, 'killedAfterMs'> {
+    return this.application === undefined ? {} : { killedAfterMs: this.application.stopMs }
   }
 
   kill(reason = 'the peer terminated it'): Promise<void> {

@@ -13,6 +13,8 @@ export interface Reach {
   writable: string[]
   /** For some of the readable directories, the directory that is mounted in its place. @default none */
   substitutes?: ReadonlyMap<string, string> | undefined
+  /** The writable directory that is also mounted at `STABLE_ATTEMPT`. @default none of the stable paths exists */
+  attemptDirectory?: string | undefined
   network: NetworkAccess
   /** Whether writes outside of the writable and the temporary directories fail. @default they succeed, and are kept in memory */
   hasReadOnlyRoot?: boolean

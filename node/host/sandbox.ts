@@ -11,6 +11,7 @@ import { fileURLToPath } from 'node:url'
 import { cached } from '../../src/caches.ts'
 import { Refusal } from '../../src/errors.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
+import { STABLE_ATTEMPT, STABLE_TEMPORARY } from '../host-protocol/stable-paths.ts'
 import { findProgram } from '../os/processes.ts'
 import { isAtLimit, obstacle } from '../os/system-errors.ts'
 import { PACKAGE_DIRECTORY } from '../startup/package.ts'
@@ -157,9 +158,15 @@ export function commandLine(
       `--allow outside-network needs nested sandboxes, but ${bwrap} does not support them; install a bubblewrap that is not setuid, or use --allow network`
     )
   const reach = { ...confinement, writable: [...writable, workDirectory] }
-  const flags = bubblewrapFlags(reach, addsCapabilities, isOutside ? nameServerFlags(workDirectory) : [])
+  const last = [...stablePathFlags(confinement), ...(isOutside ? nameServerFlags(workDirectory) : [])]
+  const flags = bubblewrapFlags(reach, addsCapabilities, last)
   const outer = isOutside ? [...OUTER_FLAGS, bwrap] : []
   return { command: bwrap, args: [...outer, ...flags, '--chdir', workDirectory, '--', ...node] }
+}
+
+function stablePathFlags({ attemptDirectory, workDirectory }: Confinement): string[] {
+  if (attemptDirectory === undefined) return []
+  return ['--bind', attemptDirectory, STABLE_ATTEMPT, '--bind', workDirectory, STABLE_TEMPORARY]
 }
 
 /** Returns the command line that runs a module of upstart-peer itself, with access to one directory. */

@@ -370,6 +370,8 @@ function peerStatus(
     lastBackupAt: backupAt === undefined ? null : new Date(backupAt * 1000).toISOString(),
     ...(architecture === undefined ? {} : { architecture }),
     ...(rebootNeed === undefined ? {} : { rebootNeed }),
+    ...(annex.forcedStops && { forcedStops: annex.forcedStops }),
+    ...(annex.isUnconfined && { isUnconfined: true }),
     ...readRehearsals(annex),
     ...(previousStates === undefined ? {} : { previousStates: [...previousStates] }),
     traffic: peerTraffic(peer, record),

@@ -8,6 +8,7 @@ import type {
   ReportedPreviousState
 } from '../../src/overlay/protocol/annex.ts'
 import type {
+  ForcedStop,
   PatchReport,
   ReportedPort,
   ReportedTurn,
@@ -185,6 +186,10 @@ export interface PeerStatus {
   rehearsals?: Record<string, RehearsalResult & { ranked?: RankedFinding[]; notCompared?: string[] }>
   /** For each object whose rehearsal would not fit on the peer's disk, the free space that it needs in MiB. */
   rehearsalNeedsMib?: Record<string, number>
+  /** For each object, the last stop that has cut off requests or killed an application. Releases up to 0.5.0 omit this field. */
+  forcedStops?: Record<string, ForcedStop>
+  /** Present if the peer runs code without a sandbox. Releases up to 0.5.0 omit this field. */
+  isUnconfined?: true
   /** Why the peer's host needs a reboot. Only a peer that runs under systemd reports this. */
   rebootNeed?: string
   /** The last patch of the peer's host, and its timer. Releases up to 0.4.0 omit this field. */

@@ -13,6 +13,7 @@ import { Encoded } from '../encoding/encoded-value.ts'
 import { logChangedValues } from '../encoding/value-codec.ts'
 import { countdown } from '../host-protocol/deadlines.ts'
 import {
+  type ApplicationSetting,
   type CallerSidePlan,
   type LinkPlan,
   LOG_ARGUMENTS,
@@ -60,6 +61,7 @@ let callerSideLinks: CallerSideLinks | null = null
 let callerSide: CallerSideObjects | null = null
 const modules: Pick<LinkPlan, 'module'>[] = []
 let errors: ThrownErrors | undefined
+let isApplicationKilled = false
 
 const conversation = new IpcChannel(new Socket({ fd: PIPE, readable: true, writable: true }), {
   maxFrameBytes,
@@ -72,10 +74,11 @@ const conversation = new IpcChannel(new Socket({ fd: PIPE, readable: true, writa
   handlers: {
     warm: async ([plan]: [ObjectPlan]) => {
       modules.push(...plan.links)
+      await offerRuntime(plan)
       object = await reported('import failed', ObjectRuntime.warm(plan, outward))
       if (plan.ahead) await ahead(runObjectOnce)
       flushCompileCache()
-      return object.hasInstallation
+      return object.isApplication
     },
     install: () => reported('the installation failed', runtime().install()).catch(rethrowHostFailure),
     start: async () => {
@@ -105,7 +108,7 @@ const conversation = new IpcChannel(new Socket({ fd: PIPE, readable: true, writa
       const stopped = await runtime().stop(boundMs)
       // The daemon kills this process once it gets this response, so wait until the responses to pending calls have been sent.
       await new Promise(setImmediate)
-      return stopped
+      return { ...stopped, isKilled: isApplicationKilled }
     },
     members: ([list]: [GroupMember[]]) => {
       members = list
@@ -132,6 +135,7 @@ const conversation = new IpcChannel(new Socket({ fd: PIPE, readable: true, writa
     'warm-transform': async ([plan]: [TransformPlan]) => {
       // This is loaded on demand, because processes that run objects do not need the code that copies state.
       const transforms = await import('./transform.ts')
+      await offerRuntime(plan)
       transform = await transforms.Transform.warm(plan, {
         log: outward.log,
         progress: (fraction) => conversation.notify('progress', fraction)
@@ -165,6 +169,7 @@ const conversation = new IpcChannel(new Socket({ fd: PIPE, readable: true, writa
     compile: async () => {
       // A sandboxed process cannot write to the cache, so every upgrade would otherwise compile these modules again.
       await Promise.all([import('./transform.ts'), import('../sqlite/changed-keys.ts')])
+      await Promise.all([import('../application/peer-runtime.ts'), import('../application/stale-files.ts')])
       flushCompileCache()
     },
     probe: async ([module]: [string]) => {
@@ -193,6 +198,16 @@ const outward: RuntimeOutward = {
 logChangedValues(outward.log)
 // The last lines before an exit usually state its cause.
 process.on('exit', () => conversation.finish())
+
+/** Lets the modules of an application run the peer's code, which other objects need not load. */
+async function offerRuntime({ application }: ApplicationSetting): Promise<void> {
+  if (application === undefined) return
+  const runtime = await import('../application/peer-runtime.ts')
+  runtime.offerRuntime(application, () => {
+    isApplicationKilled = true
+    outward.log('the application did not exit within "stopsWithin" after SIGTERM, and was killed', {})
+  })
+}
 
 /** Logs an error from hosted code with its stack trace. The module that formats errors is loaded when the first error occurs. */
 async function threw(what: string, error: unknown, call?: FailedCall): Promise<void> {

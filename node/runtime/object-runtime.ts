@@ -2,6 +2,7 @@
  * Runs one object (SPEC H3). The runtime holds the object's state and the chain of versions that it serves: the current
  * version plus its simulation objects. It runs either in a hosted process or inside the daemon.
  */
+
 import { once } from 'node:events'
 import { existsSync, readdirSync, writeFileSync } from 'node:fs'
 import type { Socket } from 'node:net'
@@ -46,6 +47,7 @@ import { connectFailure, connectTo, type ServiceAddress } from '../http1/service
 import type { Step } from '../http1/tunnel.ts'
 import { filesOf, ObjectState, STORE_CHANGED } from '../sqlite/object-state.ts'
 import type { RequestService } from './request-service.ts'
+import { enterStablePaths } from './stable-paths.ts'
 
 /** `node:crypto` is loaded on first use, because loading it takes a tenth of the start of a process. */
 export const newCallId = (): string => process.getBuiltinModule('node:crypto').randomUUID()
@@ -70,6 +72,13 @@ type Construct = (context: SimulationContext) => HostedObject
 /** Wraps the constructor of a link. Upgrade checks use this hook. */
 export type Wrap = (construct: Construct, link: LinkPlan) => Construct
 
+interface Application {
+  /** The application's directory, as the application sees it. */
+  directory: string
+  /** Makes that directory ready for a start. */
+  install(): Promise<void>
+}
+
 const unwrapped: Wrap = (construct) => construct
 
 /**
@@ -86,7 +95,7 @@ export class ObjectRuntime {
   #chain: Chain | null = null
   #state: ObjectState | null = null
   #object: HostedObject | undefined
-  #install: (() => Promise<void>) | undefined
+  #application: Application | undefined
   /** The HTTP endpoint for each version that a simulation object serves. */
   readonly #services = new Map<number, Promise<RequestService>>()
 
@@ -103,14 +112,16 @@ export class ObjectRuntime {
    */
   static async warm(plan: ObjectPlan, outward: RuntimeOutward, wrap = unwrapped): Promise<ObjectRuntime> {
     const code = new Map<LinkPlan, Code | null>()
-    let install: (() => Promise<void>) | undefined
+    let application: Application | undefined
     for (const link of plan.links) {
       const ClassOfLink = link.module === null ? null : await importDefault(link.module)
       code.set(link, ClassOfLink && (await prepareCode(ClassOfLink, link, outward)))
       const { peer, group, attemptDirectory } = plan
-      const directory = filesOf(attemptDirectory, spaceOf(link.role, link.version))
-      const log = outward.log.bind(outward)
       if (link.role !== 'current') continue
+      const isApplication = ClassOfLink?.[FIRST_INSTALLATION] !== undefined
+      const seen = isApplication ? enterStablePaths(plan, attemptDirectory) : attemptDirectory
+      const directory = filesOf(seen, spaceOf(link.role, link.version))
+      const log = outward.log.bind(outward)
       const context = {
         peer,
         group,
@@ -119,20 +130,26 @@ export class ObjectRuntime {
         log: (message: string, fields = {}) => log(message, fields)
       }
       await ClassOfLink?.[START_EARLY]?.(context)
-      if (ClassOfLink?.[FIRST_INSTALLATION] !== undefined) install = () => ClassOfLink[FIRST_INSTALLATION](context)
+      if (!isApplication) continue
+      const { removeStaleFiles } = await import('../application/stale-files.ts')
+      const install = async (): Promise<void> => {
+        await ClassOfLink[FIRST_INSTALLATION](context)
+        removeStaleFiles(directory, context.log)
+      }
+      application = { directory, install }
     }
     const runtime = new ObjectRuntime(plan, outward, code, wrap)
-    runtime.#install = install
+    runtime.#application = application
     return runtime
   }
 
-  /** Whether `install` has to be called before `start`. */
-  get hasInstallation(): boolean {
-    return this.#install !== undefined
+  /** Whether the object is an application, for which `install` has to be called before `start`. */
+  get isApplication(): boolean {
+    return this.#application !== undefined
   }
 
   async install(): Promise<void> {
-    await this.#install?.()
+    await this.#application?.install()
   }
 
   async start(): Promise<Started> {
@@ -370,7 +387,8 @@ export class ObjectRuntime {
   }
 
   #linkInit(link: LinkPlan, code: Code | null): LinkInit {
-    const directory = filesOf(this.#plan.attemptDirectory, spaceOf(link.role, link.version))
+    const own = link.role === 'current' ? this.#application?.directory : undefined
+    const directory = own ?? filesOf(this.#plan.attemptDirectory, spaceOf(link.role, link.version))
     makeDirectories(directory)
     if (link.interface.methods[HTTP_METHOD]?.concurrent === true) this.#rawVersions.add(link.version)
     const init = { ...link, directory, hasFiles: () => readdirSync(directory).length > 0 }

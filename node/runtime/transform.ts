@@ -3,6 +3,7 @@
  * syncs the new directory before reporting success. The old state is never modified, so an interruption leaves incomplete files
  * only in the new directory. Most of the copying happens while the old object is still serving.
  */
+
 import { existsSync, readdirSync, realpathSync, statSync } from 'node:fs'
 import { basename, dirname, join, relative, resolve } from 'node:path'
 import { Refusal } from '../../src/errors.ts'
@@ -36,6 +37,7 @@ import { filesOf, ObjectState, STATE_FILE, type StateChanges } from '../sqlite/o
 import { ChangeSpool } from './change-spool.ts'
 import { staleSymlinkTargets } from './earlier-releases.ts'
 import { importDefault } from './object-runtime.ts'
+import { enterStablePaths } from './stable-paths.ts'
 import { ConvertedAhead, CopiedAhead, type Followed } from './store-ahead.ts'
 import { missedCalls, OBJECT, type TransformOutward, TransformStores } from './transform-stores.ts'
 
@@ -441,10 +443,14 @@ export class Transform {
 
 function createInPlace(
   code: TransformFunction | null,
-  { peer, group, from, to, oldDirectory, newDirectory }: TransformPlan,
+  plan: TransformPlan,
   outward: TransformOutward
 ): InPlaceTransform | undefined {
-  return (code as { [IN_PLACE]?: MakeInPlace } | null)?.[IN_PLACE]?.({
+  const make = (code as { [IN_PLACE]?: MakeInPlace } | null)?.[IN_PLACE]
+  if (make === undefined) return undefined
+  const { peer, group, from, to, oldDirectory } = plan
+  const newDirectory = enterStablePaths(plan, plan.newDirectory)
+  return make({
     ...{ peer, group, from, to },
     original: filesOf(oldDirectory, OBJECT),
     directory: filesOf(newDirectory, OBJECT),

@@ -2,7 +2,9 @@
  * Describes a program whose code is replaced by each version, while its data stays (SPEC Y30). A service file is turned into such a
  * description. `pack` compiles the description into the modules of the bundle, so the manifest has no field for it.
  */
+
 import { z } from 'zod'
+import { parseDuration } from '../schedule/duration.ts'
 import { commandSchema, MAX_VARIABLES, variableNameSchema } from './program-fields.ts'
 
 const MAX_PATHS = 64
@@ -27,6 +29,10 @@ export interface ApplicationFields {
   revert?: string[]
   /** Whether every difference that a rehearsal finds halts the roll-out. @default false */
   strict?: boolean
+  /** How long the program may take to become healthy, like '5m'. It needs peers of release 0.6.0. @default '1m' */
+  startsWithin?: string
+  /** How long the program may take to exit after SIGTERM, before it is killed. It needs peers of release 0.6.0. @default '30s' */
+  stopsWithin?: string
 }
 
 const dataPathSchema = z
@@ -41,6 +47,12 @@ const scratchPatternSchema = z
   .string()
   .max(200)
   .regex(/^(?!!|\.?\/?$|(.*\/)?\.\.(\/|$))[^\0]+$/, 'expected a pattern as in .gitignore, like "*.bak" or "/var/cache"')
+
+function timeLimitSchema(most: string): z.ZodString {
+  const advice = `expected a duration from 1s to ${most}; write it with its unit, such as 90s or 5m`
+  const isAllowed = (ms = 0): boolean => ms >= 1_000 && ms <= parseDuration(most)!
+  return z.string(advice).refine((text) => isAllowed(parseDuration(text) ?? undefined), advice)
+}
 
 export const applicationSchema = z
   .strictObject({
@@ -58,7 +70,9 @@ export const applicationSchema = z
       .default({}),
     migrate: commandSchema.optional(),
     revert: commandSchema.optional(),
-    strict: z.boolean().default(false)
+    strict: z.boolean().default(false),
+    startsWithin: timeLimitSchema('1d').optional(),
+    stopsWithin: timeLimitSchema('1h').optional()
   })
   .refine(({ migrate, revert }) => migrate !== undefined || revert === undefined, '"revert" needs "migrate"')
 

@@ -17,7 +17,7 @@ export interface ReleaseHosts {
 }
 
 /** The first release of upstart-peer whose peers can install and rehearse a service file. */
-const NEEDED_RELEASE = [0, 5] as const
+const NEEDED_RELEASE = '0.5.0'
 
 const namesOf = (peers: readonly PeerStatus[]): string => formatSome(peers.map(nameOf).sort())
 
@@ -99,14 +99,16 @@ export const listArchitectures = ({ peers }: ReleaseHosts): string[] => [
   ...new Set(peers.map(({ architecture = process.arch }) => architecture))
 ]
 
-function isRecent({ release }: PeerStatus): boolean {
+/** Whether a peer is known to run a release of upstart-peer, or a later one. */
+export function isAtLeast({ release }: PeerStatus, needed: string): boolean {
   const [major = 0, minor = 0] = (release ?? '').split('.').map(Number)
-  return major > NEEDED_RELEASE[0] || (major === NEEDED_RELEASE[0] && minor >= NEEDED_RELEASE[1])
+  const [neededMajor = 0, neededMinor = 0] = needed.split('.').map(Number)
+  return major === neededMajor ? minor >= neededMinor : major > neededMajor
 }
 
 /** @throws Refusal if a peer that would run the service is not known to be recent enough. The other peers only pass it on. */
 export function checkPeerReleases({ peers }: ReleaseHosts): void {
-  const earlier = peers.filter((peer) => !isRecent(peer))
+  const earlier = peers.filter((peer) => !isAtLeast(peer, NEEDED_RELEASE))
   if (earlier.length === 0) return
   // A peer that has just restarted knows the other peers before their reports arrive.
   if (earlier.every(({ release }) => release == null))
@@ -123,7 +125,7 @@ export function checkPeerReleases({ peers }: ReleaseHosts): void {
   const listed = earlier.map((peer) => `${nameOf(peer)} (${peer.release?.split('+')[0] ?? 'release not known'})`)
   throw new Refusal(
     'Usage',
-    `nothing was signed, because a service file needs upstart-peer ${NEEDED_RELEASE.join('.')}.0 or newer on ${formatSome(listed.sort())}`,
+    `nothing was signed, because a service file needs upstart-peer ${NEEDED_RELEASE} or newer on ${formatSome(listed.sort())}`,
     { fix: advise('repair', 'update the peers', upstart`host update`) }
   )
 }

@@ -2,6 +2,7 @@
  * Turns a service file and the contents of its directory into the definition of the fleet's next version (SPEC U30 to U34). The
  * definition is what an `upgrade.ts` would export, and `pack` builds it in the same way.
  */
+
 import { hash } from 'node:crypto'
 import { extname, join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
@@ -17,6 +18,7 @@ import { isFile } from '../pack/file-trees.ts'
 import type { BuildOutput } from './build-command.ts'
 import { checkNativeCode } from './native-code.ts'
 import type { ReleaseRecord } from './packed-release.ts'
+import { checkPeerFeatures, describeLackingProtections } from './peer-features.ts'
 import { type AdapterOptions, type AdapterPlan, planAdapters, readAdapters } from './release-adapters.ts'
 import { buildContents, type ReleaseContents } from './release-contents.ts'
 import { type Correction, describeCorrection, findCorrection } from './release-correction.ts'
@@ -63,7 +65,7 @@ function markDirectory(directory: string, path: string): string {
 
 function describeProgram({ settings, directory }: ServiceFile, strict: boolean): ObjectCommand {
   const { command, health, healthPath, port, secrets, writesWithin, failureStatuses } = settings
-  const { data, scratch, variables, migrate, revert } = settings
+  const { data, scratch, variables, migrate, revert, startsWithin, stopsWithin } = settings
   return {
     command: toWords(command),
     directory: './.',
@@ -79,6 +81,8 @@ function describeProgram({ settings, directory }: ServiceFile, strict: boolean):
       scratch,
       variables,
       strict,
+      ...(startsWithin !== undefined && { startsWithin }),
+      ...(stopsWithin !== undefined && { stopsWithin }),
       ...(migrate !== undefined && { migrate: toWords(migrate) }),
       ...(revert !== undefined && { revert: toWords(revert) })
     }
@@ -125,6 +129,7 @@ export async function planRelease(
   const history = new ReleaseHistory(fleet, settings.name)
   const hosts = chooseHosts(service, fleet.status.peers, history.object, options.defaultPeer)
   checkPeerReleases(hosts)
+  checkPeerFeatures(service, hosts)
   const given = await readAdapters(service, options, history)
   const contents = await buildContents(service, output)
   const record: ReleaseRecord = {
@@ -168,6 +173,6 @@ export async function planRelease(
     restored: correction === undefined ? previous : correction.good,
     faulty,
     texts,
-    notes: [...corrected, ...contents.notes, ...ancestry, ...notes]
+    notes: [...corrected, ...contents.notes, ...ancestry, ...notes, ...describeLackingProtections(hosts)]
   }
 }

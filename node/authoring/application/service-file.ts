@@ -44,6 +44,9 @@ const SYNONYMS: Readonly<Record<string, string>> = {
   ignore: 'exclude',
   files: 'include',
   listen: 'port',
+  startTimeout: 'startsWithin',
+  stopTimeout: 'stopsWithin',
+  stop_grace_period: 'stopsWithin',
   permissions: 'needs'
 }
 /** Keys that would apply to one release only. */
@@ -178,6 +181,12 @@ export const serviceSchema = mapping({
     .optional()
     .describe('A shell line that exits with 0 if the service is healthy. It replaces `healthPath`.'),
   port: z.int().min(1).max(MAX_PORT).optional().describe('The fixed port of a service that ignores $PORT.'),
+  startsWithin: application.startsWithin.describe(
+    'How long the service may take to become healthy. The default is 1m.'
+  ),
+  stopsWithin: application.stopsWithin.describe(
+    'How long the service may take to exit after SIGTERM. The default is 30s.'
+  ),
   writesWithin: program.writesWithin.describe(
     'How long the service needs after a response to write its data, up to 3s.'
   ),

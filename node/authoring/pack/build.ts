@@ -45,7 +45,7 @@ const ownPackage = (own: Own): Plugin => ({
     )
     for (const namespace of ['program', 'generated'])
       onResolve({ filter: /^upstart-peer\/application$/, namespace }, () =>
-        core(`../node/application/application${EXTENSION}`)
+        core(`../node/application/compiled-entry${EXTENSION}`)
       )
     onResolve({ filter: /^\./, namespace: 'upstart-peer' }, ({ importer, path }) => core(join(dirname(importer), path)))
     // The examples and fixtures in this repository import the package's sources by path. These imports must resolve to the same

@@ -1,12 +1,15 @@
 /** Extracts the code of a class, and the files that it needs, from the upgrade file of an earlier version. */
+
 import { hash } from 'node:crypto'
 import { readdir, readFile } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { Readable } from 'node:stream'
+import { pipe } from 'it-pipe'
 import { Refusal } from '../../../src/errors.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { ClassUpgrade, Manifest } from '../../../src/upgrade/manifest.ts'
 import { Names } from '../../bundles/archive.ts'
+import { findText, toEntries } from '../../bundles/archive-stages.ts'
 import { openUpgradeFile, readEntry } from '../../bundles/upgrade-file.ts'
 import { listArchive } from './shared-files.ts'
 
@@ -54,6 +57,24 @@ export async function formerCode({ upgrade, entry }: ClassInForce, paths: readon
     `this upgrade needs the code of ${upgrade.to} from version ${entry.content.version}`,
     { fix: "pass that version's upgrade file with --parent" }
   )
+}
+
+/**
+ * Reads one file of an earlier version's bundle. Returns null if the bundle has no such file, and undefined if the upgrade is not
+ * among the files.
+ */
+export async function readFormerText(
+  { hash, bundled }: ClassInForce['entry'],
+  files: readonly string[],
+  name: string
+): Promise<string | null | undefined> {
+  if (bundled !== undefined) return bundled.has(name) ? new TextDecoder().decode(bundled.get(name)) : null
+  for (const path of files) {
+    if ((await readEntry(path)).hash !== hash) continue
+    await using file = await openUpgradeFile(path)
+    return (await pipe(file.bundle(), toEntries, findText(name))) ?? null
+  }
+  return undefined
 }
 
 /** Reads the files of an upgrade's bundle into memory, which is much faster than unpacking them to disk. */

@@ -29,6 +29,7 @@ import { carriersOf } from '../../library/forms/requests.ts'
 import { type Declared, findUpgrade, readDefinition } from './author-modules.ts'
 import { type BuiltFile, bundledPath, describeOwnFile, largestFirst } from './build.ts'
 import { type BuiltUpgrade, buildUpgrade } from './built-upgrade.ts'
+import { addDescriptions } from './description-file.ts'
 import { keepWritableRoots } from './earlier-releases.ts'
 import { type ClassInForce, classesInForce } from './former-code.ts'
 import { checkClass, forwardingWarnings, interceptionWarnings } from './interfaces.ts'
@@ -421,6 +422,7 @@ export async function packBuilt(
   if (options.isRollback !== true) addRehearsalSettings(built, upgrades, options.isRehearsed === true)
   const restored = options.isDerived === true ? listRestored(options) : new Map<string, ClassInForce>()
   await addRoutingFile(built, upgrades, restored, options.files ?? [])
+  await addDescriptions(built, upgrades, restored, options.files ?? [])
   // A derived rollback has the code of the version that it restores.
   const formerTable = (restored.get(upgrades[0]!.to) ?? [...before.values()][0])?.entry.content.bundle
   // Hashing a large bundle takes long, and a derived rollback needs no more than some hash for the upgrade that it replaces.

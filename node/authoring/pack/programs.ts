@@ -9,6 +9,8 @@ import { basename, join, relative } from 'node:path'
 import { hasCode } from '../../../src/error-codes.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { pathSchema } from '../../../src/names.ts'
+import type { Application } from '../../../src/upgrade/application.ts'
+import { describeApplication } from '../../../src/upgrade/application-description.ts'
 import { archiveOf, decodeModule } from '../../../src/upgrade/module-names.ts'
 import { filesOf, type Program } from '../../../src/upgrade/program.ts'
 import { MAX_FILES } from '../../bundles/archive.ts'
@@ -247,23 +249,47 @@ const unitText = (recipe: object): string => `export default class Server {
 }
 `
 
+/** The expression that creates the default export of a wrapper module, and the imports that it needs. */
+interface WrapperCall {
+  imports: string[]
+  made: string
+}
+
+const BUNDLE = 'import.meta.dirname'
+
+function programCall(role: 'object' | 'transform', program: object, packed: PackedFiles | undefined): WrapperCall {
+  const values = [JSON.stringify(program), BUNDLE]
+  const imports = [`import { ${role}Of } from 'upstart-peer/${role}'\n`]
+  if (packed !== undefined) {
+    imports.push("import { installerOf } from 'upstart-peer/installation'\n")
+    values.push(`installerOf(${JSON.stringify(packed)}, ${BUNDLE})`)
+  }
+  return { imports, made: `${role}Of(${values.join(', ')})` }
+}
+
+function applicationCall(program: { application: Application }, packed: PackedFiles): WrapperCall {
+  const { compiled, written } = describeApplication(program.application)
+  // An application's packages are installed like any other files, because `migrate` and `revert` need them too.
+  const files = JSON.stringify({ ...packed, trees: [] })
+  const values = [
+    JSON.stringify({ ...program, application: compiled }),
+    BUNDLE,
+    files,
+    JSON.stringify(written.requires)
+  ]
+  const imports = ["import { applicationOf } from 'upstart-peer/application'\n"]
+  return { imports, made: `applicationOf(${values.join(', ')})` }
+}
+
 /** Returns the source of a program's wrapper module. @param module the name of the wrapper module */
 export function generateWrapper({ role, packed, ...program }: PackedProgram, module: string): string {
   if (role === 'server') return serverText({ ...program, packed })
   if (role === 'unit') return unitText({ recipe: program, packed })
-  const isApplication = 'application' in program && program.application !== undefined
-  const make = isApplication ? 'applicationOf' : `${role}Of`
-  const bundle = 'import.meta.dirname'
-  const values = [JSON.stringify(program), bundle]
-  const imports = [`import { ${make} } from 'upstart-peer/${isApplication ? 'application' : role}'\n`]
-  // An application's packages are installed like any other files, because `migrate` and `revert` need them too.
-  if (isApplication) values.push(JSON.stringify({ ...packed, trees: [] }))
-  else if (packed !== undefined) {
-    imports.push("import { installerOf } from 'upstart-peer/installation'\n")
-    values.push(`installerOf(${JSON.stringify(packed)}, ${bundle})`)
-  }
+  const { imports, made } =
+    'application' in program && program.application !== undefined
+      ? applicationCall({ ...program, application: program.application }, packed!)
+      : programCall(role, program, packed)
   const release = decodeModule(module).repeats
-  const made = `${make}(${values.join(', ')})`
   if (release === undefined) return `${imports.join('')}export default ${made}\n`
   imports.push("import { sharedService } from 'upstart-peer/http/shared'\n")
   return `${imports.join('')}export default sharedService(${made}, [${release}])\n`

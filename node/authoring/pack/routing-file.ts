@@ -1,13 +1,9 @@
-/** Records in a bundle which of its classes any member of a group can serve (SPEC N29). */
-import { pipe } from 'it-pipe'
 import { Refusal } from '../../../src/errors.ts'
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
 import { findServer } from '../../../src/upgrade/server.ts'
-import { findText, toEntries } from '../../bundles/archive-stages.ts'
-import { openUpgradeFile, readEntry } from '../../bundles/upgrade-file.ts'
 import { ROUTING_FILE, type RoutingFile, readSharing } from '../../calls/sharing.ts'
 import type { BuiltUpgrade } from './built-upgrade.ts'
-import type { ClassInForce } from './former-code.ts'
+import { type ClassInForce, readFormerText } from './former-code.ts'
 
 /**
  * @param restored the classes whose code a derived rollback restores. If an earlier release packed that code, the rollback stays
@@ -26,7 +22,7 @@ export async function addRoutingFile(
   for (const [at, { to, object }] of built.classes.entries()) {
     if (findServer(upgrades[at]!) !== undefined) continue
     const former = restored.get(to)
-    const before = former && readSharing(former.upgrade, await readRoutingFile(former.entry, files))
+    const before = former && readSharing(former.upgrade, await readFormerText(former.entry, files, ROUTING_FILE))
     if (before === 'undeclared') continue
     const { interchangeable } = built.declared.get(object)!.statics
     // This is only a warning, because classes written for earlier releases may use the name for their own purposes.
@@ -35,19 +31,4 @@ export async function addRoutingFile(
     classes[to] = { interchangeable: interchangeable === true || before === 'replicated' }
   }
   if (Object.keys(classes).length > 0) built.modules.set(ROUTING_FILE, Buffer.from(JSON.stringify({ classes })))
-}
-
-/** Returns null if the upgrade has no routing file, and undefined if the upgrade is not among the files. */
-async function readRoutingFile(
-  { hash, bundled }: ClassInForce['entry'],
-  files: readonly string[]
-): Promise<string | null | undefined> {
-  if (bundled !== undefined)
-    return bundled.has(ROUTING_FILE) ? new TextDecoder().decode(bundled.get(ROUTING_FILE)) : null
-  for (const path of files) {
-    if ((await readEntry(path)).hash !== hash) continue
-    await using file = await openUpgradeFile(path)
-    return (await pipe(file.bundle(), toEntries, findText(ROUTING_FILE))) ?? null
-  }
-  return undefined
 }

@@ -13,6 +13,7 @@ import type { UpgradeDefinition } from '../../../src/upgrade/define.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { describeRoutine } from '../../authoring/pack/interfaces.ts'
 import { countdown } from '../../host-protocol/deadlines.ts'
+import { describeForcedStops } from '../../operator/forced-stops.ts'
 import type { Obstacle } from '../../operator/peer-obstacles.ts'
 import { listRehearsals } from '../../operator/rehearsal-status.ts'
 import type { PeerStatus, Status } from '../../operator/status.ts'
@@ -220,6 +221,8 @@ export class DeployReport {
     const warnings = status.alarms
       .filter(({ name, at }) => name === 'HookTrialFailed' && !this.#before.alarms.some((one) => one.at === at))
       .map(({ text }) => text)
+    const objects = status.log.find((one) => one.version === version)?.classes.map(({ object }) => object) ?? []
+    warnings.push(...objects.flatMap((object) => describeForcedStops(this.#before, status, object)))
     this.#warn(warnings)
     const answer = { ...outcome, json: { ...outcome.json, rehearsals, ...(warnings.length > 0 && { warnings }) } }
     if (waited.outcome === 'done') return await this.#succeed(answer, waited, manifest, status)

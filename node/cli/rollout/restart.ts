@@ -13,6 +13,7 @@ import { encodeRestartOrder } from '../../../src/statements/restart-order.ts'
 import { statementBodySchema } from '../../../src/statements/statement.ts'
 import { signForcedRestart } from '../../../src/trust/forced-restart.ts'
 import { signStatement } from '../../../src/trust/signed-metadata.ts'
+import { describeForcedStops } from '../../operator/forced-stops.ts'
 import { nameIn, nameOf } from '../../operator/peer-status.ts'
 import { runsServer } from '../../operator/repairs.ts'
 import { findMembers } from '../../operator/server-rollback.ts'
@@ -168,6 +169,7 @@ async function drive({ plan, connection, status: first, sign, options, terminal 
     }
   } finally {
     progress.close()
+    for (const warning of describeForcedStops(first, status, plan.object)) printMessage(terminal, `warning: ${warning}`)
   }
 }
 

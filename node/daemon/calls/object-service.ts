@@ -201,9 +201,11 @@ export class ObjectService {
     return this.#state.name === 'down' && this.#last !== undefined
   }
 
-  /** How long the server may take to stop, in milliseconds, or 0 if the object is not a server. */
+  /** How long a server or an application may take to stop, in milliseconds, or 0 for any other object. */
   get stopMs(): number {
-    return ('running' in this.#state ? this.#state.running.process.stopMs : undefined) ?? 0
+    if (!('running' in this.#state)) return 0
+    const { stopMs, application } = this.#state.running.process
+    return stopMs ?? application?.stopMs ?? 0
   }
 
   get unavailability(): Unavailability {
@@ -262,7 +264,7 @@ export class ObjectService {
   /** Stops the object, and refuses all calls from now on. */
   async close(boundMs: number): Promise<void> {
     this.#gate.shut(new CallError('Unavailable', 'this peer is stopping', { retryAfterMs: 1000 }))
-    // A server that is already stopping for an upgrade gets its full stop timeout.
+    // A server or an application that is already stopping for an upgrade gets its full stop timeout.
     if (this.#state.name === 'stopping' && this.stopMs > 0) await this.#state.running.process.ended
     await this.stop(boundMs)
   }

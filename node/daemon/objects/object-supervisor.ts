@@ -9,6 +9,7 @@ import { dirname, join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { errorMessage } from '../../../src/error-codes.ts'
 import { CallError, Refusal } from '../../../src/errors.ts'
+import type { ForcedStop } from '../../../src/overlay/protocol/annex-reports.ts'
 import { type Event, type HookCommand, type HostCommand, isHook } from '../../../src/overlay/protocol/events.ts'
 import { advise, formatRemedy, ITS_HOST, upstart } from '../../../src/remedy.ts'
 import { exactDuration } from '../../../src/schedule/duration.ts'
@@ -34,6 +35,7 @@ import {
   type ObjectProcess,
   type Outward,
   type Started,
+  type Stopped,
   type TransformProcess
 } from '../../host-protocol/host.ts'
 import { repeatWithoutOverlap } from '../../os/repeating.ts'
@@ -148,8 +150,8 @@ export interface ObjectSupervisorInit extends ObjectServiceInit {
   replaced?(): string | undefined
   /** Called when an object has to start, but cannot do so until the daemon is restarted. */
   mustEnd?(reason: string): void
-  /** Called when calls were aborted because they exceeded the drain timeout. Their callers receive OutcomeUnknown. */
-  cut?(object: string, calls: number): void
+  /** Called when a stop has killed an application, or has aborted calls. Their callers receive OutcomeUnknown. */
+  forced?(object: string, stop: Omit<ForcedStop, 'at'>): void
 }
 
 interface Hosted {
@@ -502,16 +504,26 @@ export class ObjectSupervisor {
     const attempt = service.running?.attempt
     if (restarts === true && server?.unit !== undefined)
       server.unit.restartDueUntil = performance.now() + RESTART_DUE_MS
-    const stopped = service.stop(boundMs, async () => await next?.copyLast())
+    const stopped = this.#stop(name, service, boundMs, async () => await next?.copyLast())
     if (attempt !== undefined) this.#init.stops?.(name, attempt)
-    const { cut, killed } = await stopped
-    if (cut > 0) this.#init.cut?.(name, cut)
+    const { killed } = await stopped
     // The copy for an upgrade lacks the files that have only now come back.
     if ((await stateGuard?.settle(name)) && next !== undefined) throw new NotStarted(FILES_DELETED)
     // If the stop is neither for an upgrade nor for a restart, the object is stopping permanently, and the service that takes
     // its data back needs the ports.
     if (next === undefined && restarts !== true) await server?.ports.close()
     return killed === undefined ? {} : { killed }
+  }
+
+  /** Stops an object, and reports what the stop has cut short. */
+  async #stop(object: string, service: ObjectService, drainMs: number, ended?: () => Promise<void>): Promise<Stopped> {
+    const version = service.running?.version
+    const stopped = await service.stop(drainMs, ended)
+    const { cut, killedAfterMs } = stopped
+    const forced = { ...(cut > 0 && { cut }), ...(killedAfterMs !== undefined && { killedAfterMs }) }
+    if (version !== undefined && Object.keys(forced).length > 0)
+      this.#init.forced?.(object, { version, drainMs, ...forced })
+    return stopped
   }
 
   async #transform(hosted: Hosted, command: CommandOf<'transform'>): Promise<void> {
@@ -617,8 +629,7 @@ export class ObjectSupervisor {
     server?.unit?.close()
     await stateGuard?.look(name, false)
     try {
-      const { cut } = await service.stop(boundMs)
-      if (cut > 0) this.#init.cut?.(name, cut)
+      await this.#stop(name, service, boundMs)
     } finally {
       await server?.ports.close()
     }

@@ -44,7 +44,7 @@ const REBOOT_NEED_MS = 60_000
 /** A bundle counts as lost once a peer has asked for it in vain for this long. */
 const LOST_AFTER_MS = 60_000
 
-type Below = Pick<Resources, 'snapshot' | 'store' | 'options' | 'bundles'> &
+type Below = Pick<Resources, 'snapshot' | 'store' | 'options' | 'bundles' | 'sandbox'> &
   Pick<RunningCore, 'core' | 'upcalls' | 'now' | 'changes'> &
   Pick<Monitors, 'annex' | 'problems'> &
   Pick<ObjectsAndCalls, 'objects' | 'stateGuard'> &
@@ -55,7 +55,7 @@ export function connectReports(below: Below): LostPeers {
   watchData(below)
   watchObjects(below)
   watchDisk(below)
-  annex.addFields(() => ({ architecture: process.arch }))
+  annex.addFields(() => ({ architecture: process.arch, isUnconfined: below.sandbox.bwrap === null || undefined }))
   problems.add(() => below.stateGuard.problems())
   // Only systemd sets this variable. A peer on a developer's machine has no business reporting that machine's updates.
   if (process.env['NOTIFY_SOCKET']) watchRebootNeed(below)

@@ -35,8 +35,6 @@ const SOCKET = 'http.sock'
 const CALLS_SOCKET = 'calls.sock'
 /** The request that tells an early-started program that its state is now ready. */
 const START_REQUEST = { method: 'POST', path: '/start', headers: {} }
-/** The time that a program has to become healthy. It is slightly shorter than the host's own timeout. */
-const START_MS = 50_000
 const [FIRST_PAUSE_MS, MAX_PAUSE_MS] = [5, 100]
 /** The timeout of the health command. It is slightly shorter than the host's timeout, so that the command's output can be reported. */
 const HEALTH_MS = 4_500
@@ -45,16 +43,32 @@ const HEALTH_MS = 4_500
  * the program is not accepting connections.
  */
 const LIMITS: ReadonlySet<unknown> = new Set(['EMFILE', 'ENFILE', 'ENOMEM'])
-/** The delay between SIGTERM and SIGKILL, and the total time for stopping, which is shorter than the host's timeout. */
-const [KILL_MS, STOP_MS] = [4_000, 4_500]
+/** The total time that a program has for stopping, which is shorter than the host's timeout. */
+const STOP_MS = 4_500
 /** The maximum time to wait for a busy service to become idle before sending SIGTERM. */
 const IDLE_MS = 1_000
+
+/** How long the peer waits for a program. */
+export interface Supervision {
+  /** The time that the program has to become healthy, in milliseconds. */
+  startMs: number
+  /** The delay between SIGTERM and SIGKILL, in milliseconds. */
+  stopMs: number
+  /** What the author can do if the program needs longer to start. */
+  slowStartFix?: string
+  /** Called if the program, or a process that it left behind, had to be killed. */
+  onKilled?(): void
+}
+
+/** These times are slightly shorter than the timeouts of the hosts of all releases. */
+const USUAL: Supervision = { startMs: 50_000, stopMs: 4_000 }
 
 /** Creates a class whose objects run the given program. @param bundle the directory that contains the program's files */
 export function objectOf(
   program: ObjectProgram,
   bundle: string,
-  installer?: Installer
+  installer?: Installer,
+  supervision = USUAL
 ): new (
   context: ObjectContext
 ) => HostedObject {
@@ -72,7 +86,7 @@ export function objectOf(
     [FAILURE_STATUSES] = program.failureStatuses;
     [HEALTH_PATH] = program.healthPath
     constructor(context: ObjectContext) {
-      super(context, program, bundle, installer, early)
+      super(context, program, bundle, supervision, installer, early)
     }
   }
   for (const method of Object.keys(program.methods)) {
@@ -95,6 +109,7 @@ class ProgramObject implements HostedObject {
   readonly #context: ObjectContext
   readonly #program: ObjectProgram
   readonly #bundle: string
+  readonly #supervision: Supervision
   readonly #installer: Installer | undefined
   readonly #tunnels: HttpTunnels
   readonly #outgoing: OutgoingCalls
@@ -109,9 +124,11 @@ class ProgramObject implements HostedObject {
     context: ObjectContext,
     program: ObjectProgram,
     bundle: string,
+    supervision: Supervision,
     installer?: Installer,
     early?: ProgramObject
   ) {
+    this.#supervision = supervision
     this.#early = early
     this.#context = context
     this.#program = program
@@ -195,7 +212,10 @@ class ProgramObject implements HostedObject {
           'the program is still busy but has to be stopped; data that it has not written yet will be lost'
         )
     }
-    await this.#process?.stop(Math.min(KILL_MS, end - performance.now()))
+    const { stopMs, onKilled } = this.#supervision
+    // A host that has chosen the time allows for it. Otherwise the wait for the writes has to fit into the host's timeout too.
+    const graceMs = this.#supervision === USUAL ? Math.min(stopMs, end - performance.now()) : stopMs
+    if ((await this.#process?.stop(graceMs))?.isKilled === true) onKilled?.()
     this.#outgoing.close()
   }
 
@@ -259,7 +279,8 @@ class ProgramObject implements HostedObject {
 
   /** @throws Error if the program exits or does not become healthy in time. If it exited, the message includes its last output. */
   async #waitUntilHealthy(program: ProgramProcess): Promise<void> {
-    const end = performance.now() + START_MS
+    const { startMs, slowStartFix } = this.#supervision
+    const end = performance.now() + startMs
     for (let pauseMs = FIRST_PAUSE_MS; ; pauseMs = Math.min(2 * pauseMs, MAX_PAUSE_MS)) {
       try {
         return await this.health()
@@ -273,7 +294,9 @@ class ProgramObject implements HostedObject {
         }
         if (performance.now() > end) {
           await program.stop(0)
-          const text = `the program did not become healthy within ${START_MS / 1000} s: ${(cause as Error).message}${this.#portHint()}`
+          // The fix comes before the cause, because a peer publishes only the beginning of a long reason.
+          const fix = slowStartFix === undefined ? '' : ` (${slowStartFix})`
+          const text = `the program did not become healthy within ${startMs / 1000} s${fix}: ${(cause as Error).message}${this.#portHint()}`
           throw cause instanceof NotStarted ? new NotStarted(text) : new Error(text, { cause })
         }
         await delay(pauseMs)

@@ -146,9 +146,10 @@ export class ProgramProcess {
   }
 
   /** Sends SIGTERM, and kills the program and the processes that it leaves behind if they are still running after `graceMs`. */
-  async stop(graceMs: number): Promise<void> {
-    await this.#command.stop('SIGTERM', graceMs)
+  async stop(graceMs: number): Promise<{ isKilled: boolean }> {
+    const { exit, killed } = await this.#command.stop('SIGTERM', graceMs)
     await this.ended
+    return { isKilled: exit.cause === 'timeout' || killed.length > 0 }
   }
 }
 

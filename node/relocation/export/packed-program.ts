@@ -8,10 +8,12 @@ import { readFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { type ParseResult, parse } from '@babel/parser'
 import { Refusal } from '../../../src/errors.ts'
+import { withDescribedFields } from '../../../src/upgrade/application-description.ts'
 import { decodeModule } from '../../../src/upgrade/module-names.ts'
 import { type ObjectProgram, objectProgramSchema } from '../../../src/upgrade/program.ts'
 import type { ServerProgram } from '../../../src/upgrade/server-recipe.ts'
 import type { UnitProgram } from '../../../src/upgrade/unit-recipe.ts'
+import { readDescription } from '../../bundles/description-file.ts'
 import { sourceParts } from '../../bundles/source-parts.ts'
 import type { PackedFiles } from '../../library/program/installation.ts'
 import type { PackedServer } from '../../runtime/server/server-runtime.ts'
@@ -43,7 +45,10 @@ export function programIn(module: string): PackedProgram | undefined {
   const packed = installer as PackedFiles | undefined
   // Leave `files` out of the validation. It holds paths within the bundle, which the schema for authors rejects.
   const { files = [], ...others } = program as Partial<ObjectProgram>
-  return { program: { ...objectProgramSchema.parse(others), files }, packed, bundle }
+  const parsed = { ...objectProgramSchema.parse(others), files }
+  const written = readDescription(module)
+  if (parsed.application && written) parsed.application = withDescribedFields(parsed.application, written)
+  return { program: parsed, packed, bundle }
 }
 
 /** Returns the server that a built module describes. @throws Refusal if it has no recipe */

@@ -6,6 +6,7 @@ import { errorMessage } from '../../../src/error-codes.ts'
 import { parseDuration } from '../../../src/schedule/duration.ts'
 import type { ObjectProgram } from '../../../src/upgrade/program.ts'
 import type { ServerProgram } from '../../../src/upgrade/server-recipe.ts'
+import { STABLE_DIRECTORY } from '../../host-protocol/stable-paths.ts'
 import {
   formatVariables,
   hostVariables,
@@ -58,15 +59,17 @@ export function buildProgramUnit(init: UnitInit): ServiceUnit {
   const { command, listen, environment } = program
   const unit = unitName(name)
   const listens = listen === 'socket' ? null : (port ?? (typeof listen === 'number' ? listen : ANY_PORT))
+  const stopsWithin = program.application?.stopsWithin
+  const stopLimit = stopsWithin === undefined ? [] : [stopTimeoutLine(stopsWithin)]
   const written = formatUnit(init, {
     command,
     environment,
     defaults: program.application?.variables ?? {},
     variables: listens === null ? { UPSTART_SOCKET: `/run/${unit}/http.sock` } : { PORT: String(listens) },
     ofUnit: [],
-    ofService: [...(listens === null ? [`RuntimeDirectory=${unit}`] : []), 'Restart=on-failure']
+    ofService: [...(listens === null ? [`RuntimeDirectory=${unit}`] : []), 'Restart=on-failure', ...stopLimit]
   })
-  return { ...written, port: listens, notes: listProgramNotes(name, program, port, listens) }
+  return { ...written, port: listens, notes: listProgramNotes(init, listens) }
 }
 
 /** Generates the unit of a server. The returned `port` is the server's own port for the first entry in the recipe's `ports`. */
@@ -84,7 +87,7 @@ export function buildServerUnit(init: Omit<UnitInit, 'program' | 'port'>, recipe
       `KillSignal=${stop.signal}`,
       '# Only the main process gets the signal, so that it can stop its children in order.',
       'KillMode=mixed',
-      `TimeoutStopSec=${Math.ceil(parseDuration(stop.within)! / 1000)}s`,
+      stopTimeoutLine(stop.within),
       'Restart=always',
       'RestartSec=1s',
       'LimitNOFILE=65536'
@@ -103,6 +106,8 @@ export function buildServerUnit(init: Omit<UnitInit, 'program' | 'port'>, recipe
   ]
   return { ...written, port: Object.values(ports)[0] ?? null, notes }
 }
+
+const stopTimeoutLine = (limit: string): string => `TimeoutStopSec=${Math.ceil(parseDuration(limit)! / 1000)}s`
 
 const unitName = (name: string): string => name.replace(/([a-z\d])([A-Z])/g, '$1-$2').toLowerCase()
 
@@ -200,12 +205,7 @@ function nodeNotes(name: string, command: readonly string[]): string[] {
 }
 
 /** Returns notes on the things that the peer used to provide for the program. The operator now has to provide them. */
-function listProgramNotes(
-  name: string,
-  program: ObjectProgram,
-  known: number | undefined,
-  port: number | null
-): string[] {
+function listProgramNotes({ name, program, directory, port: known }: UnitInit, port: number | null): string[] {
   const { command, listen, calls, early } = program
   const called = Object.keys(calls).join(', ')
   return [
@@ -216,6 +216,8 @@ function listProgramNotes(
       known === undefined &&
       `if clients reached ${name} on a port other than ${port}, change PORT in its unit`,
     typeof listen === 'number' && port !== listen && `if ${name} ignores PORT, it will listen on ${listen}`,
+    program.application !== undefined &&
+      `in a sandbox, ${name} ran in ${STABLE_DIRECTORY}. If it has stored absolute paths, add "BindPaths=${directory}:${STABLE_DIRECTORY}" to its unit`,
     ...nodeNotes(name, command)
   ].filter((note) => note !== false)
 }

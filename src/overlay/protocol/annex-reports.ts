@@ -107,6 +107,20 @@ const operatorTicketSchema = z.object({ peer: peerIdSchema, number: count, expir
 /** A state from before a hand-written migration, which the peer keeps until a time in Unix seconds. */
 const previousStateSchema = z.object({ object: nameSchema, version: versionSchema, until: count.max(2 ** 40) })
 
+/** The last stop of an object that has cut off requests, or that has killed an application. */
+const forcedStopSchema = z.object({
+  /** When the stop ended, as a Unix time in milliseconds. */
+  at: count.max(Date.UTC(9999, 0)),
+  /** The version that was stopped. */
+  version: versionSchema,
+  /** The time that running requests had to finish, and the number of requests that did not. */
+  drainMs: count,
+  cut: count.optional(),
+  /** The time that the application had after SIGTERM. It is present only if the application was killed. */
+  killedAfterMs: count.optional()
+})
+export type ForcedStop = Readonly<z.infer<typeof forcedStopSchema>>
+
 /**
  * The facts of an object's wait for which its record has no field (`ReasonFacts`). `kind` repeats the record's kind, so that an
  * annex that lags behind its record is recognized. The times are in Unix seconds.
@@ -213,6 +227,7 @@ export const reportFields = {
   /** For each object, the result of its last rehearsal. */
   rehearsals: lenient(byObjectSchema(rehearsalResultSchema)),
   health: lenient(byObjectSchema(objectHealthSchema)),
+  forcedStops: lenient(byObjectSchema(forcedStopSchema)),
   /** When the last good backup was made, in seconds since 1970. */
   backupAt: lenient(count.max(Date.UTC(9999, 0) / 1000)),
   listeners: lenient(z.array(listenerSchema).max(MAX_LISTENERS)),
@@ -227,6 +242,8 @@ export const reportFields = {
   boot: lenient(z.string().max(8)),
   /** The CPU architecture of the peer's host, such as `x64`. */
   architecture: lenient(z.string().regex(/^\w{1,12}$/)),
+  /** Present if the peer runs code without a sandbox. */
+  isUnconfined: lenient(z.literal(true)),
   recentTurns: lenient(z.array(recentTurnSchema).max(MAX_RECENT_TURNS)),
   /** The lists behind `rehearsals`. They are reports of their own, so that a long list never displaces a result. */
   findings: lenient(z.array(rankedFindingSchema.extend({ object: nameSchema }))),

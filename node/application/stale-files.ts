@@ -1,0 +1,81 @@
+/**
+ * Removes the pid files and the sockets that an earlier process has left in an application's directory (SPEC Y35). Each sandbox
+ * numbers its processes from 1, so the id in a pid file usually belongs to the new process itself, which then refuses to start. A
+ * copy for a rehearsal and a restored backup have such files too, because they are taken while the application runs.
+ */
+
+import { type Dirent, lstatSync, opendirSync, readFileSync } from 'node:fs'
+import { basename, dirname, join } from 'node:path'
+import { unlessCode } from '../../src/error-codes.ts'
+import { ApplicationPaths } from '../../src/upgrade/application-paths.ts'
+import { makeDirectories, moveDurably } from '../files/directories.ts'
+import { removeFile } from '../files/removed-trees.ts'
+import { SAVED } from '../library/program/installation-plan.ts'
+import { readMigration } from './application-record.ts'
+
+/** The search is part of the downtime, so it is bounded. It goes breadth first, because such files are never deep inside uploads. */
+const [MAX_DEPTH, MAX_ENTRIES, MAX_PER_DIRECTORY] = [5, 20_000, 2_000]
+const SKIPPED: ReadonlySet<string> = new Set(['node_modules', '__pycache__', SAVED])
+
+/** Linux has process ids up to 4,194,304. A process that was killed early may have left the file empty. */
+const PROCESS_ID = /^\s*\d{0,7}\s*$/
+const MAX_PID_FILE_BYTES = 16
+const SAVED_PID_FILES = join(SAVED, 'pid-files')
+
+/** An entry may be unreadable, or have a name that is not UTF-8. The application then reports the file itself if it is in its way. */
+const unlessUnreachable = <Result>(work: () => Result, otherwise: Result): Result =>
+  unlessCode(work, otherwise, 'ENOENT', 'EACCES')
+
+/** Must be called only while no process of the application runs in the directory. */
+export function removeStaleFiles(directory: string, log: (message: string) => void): void {
+  const paths = new ApplicationPaths({ data: readMigration(directory)?.data ?? [], scratch: [] })
+  const clear = (path: string, entry: Dirent): void => {
+    const file = join(directory, path)
+    if (entry.isSocket()) return removeFile(file)
+    if (!entry.isFile() || !isPidFile(file)) return
+    if (paths.isScratch(path)) return removeFile(file)
+    // Nothing has declared that this file may be dropped, so it is only moved out of the way.
+    const saved = join(SAVED_PID_FILES, path)
+    makeDirectories(dirname(join(directory, saved)))
+    moveDurably(file, join(directory, saved))
+    log(`${path} is the pid file of an earlier process, and has been moved to ${saved}`)
+  }
+  for (const [path, entry] of listEntries(directory)) unlessUnreachable(() => clear(path, entry), undefined)
+}
+
+/** A pid file may lie among the data, so its name alone does not decide. It must hold nothing but a process id. */
+function isPidFile(file: string): boolean {
+  if (!isNamedAsPidFile(file) || lstatSync(file).size > MAX_PID_FILE_BYTES) return false
+  return PROCESS_ID.test(readFileSync(file, 'latin1'))
+}
+
+function isNamedAsPidFile(file: string): boolean {
+  const name = basename(file)
+  if (/(^|\.)pid(file)?$/.test(name)) return true
+  return basename(dirname(file)) === 'pids' && !name.startsWith('.')
+}
+
+function* listEntries(root: string): Iterable<[path: string, entry: Dirent]> {
+  const directories = [{ below: '', depth: 1 }]
+  let left = MAX_ENTRIES
+  for (const { below, depth } of directories) {
+    if (left <= 0) return
+    for (const entry of unlessUnreachable(() => readFirstEntries(join(root, below)), [])) {
+      left -= 1
+      const path = join(below, entry.name)
+      if (!entry.isDirectory()) yield [path, entry]
+      else if (depth < MAX_DEPTH && !SKIPPED.has(entry.name)) directories.push({ below: path, depth: depth + 1 })
+    }
+  }
+}
+
+function readFirstEntries(directory: string): Dirent[] {
+  using opened = opendirSync(directory)
+  const entries: Dirent[] = []
+  while (entries.length < MAX_PER_DIRECTORY) {
+    const entry = opened.readSync()
+    if (entry === null) break
+    entries.push(entry)
+  }
+  return entries
+}

@@ -1,0 +1,56 @@
+/** Compares what a service file needs with what its hosts provide (SPEC U35). */
+import { Refusal } from '../../../src/errors.ts'
+import { formatSome } from '../../../src/format.ts'
+import { advise, upstart } from '../../../src/remedy.ts'
+import { FEATURES, listFeatures } from '../../../src/upgrade/application-description.ts'
+import { nameOf } from '../../operator/peer-status.ts'
+import type { PeerStatus } from '../../operator/status.ts'
+import { isAtLeast, type ReleaseHosts } from './release-hosts.ts'
+import type { ServiceFile } from './service-file.ts'
+
+/** The first release whose peers run applications with their own code, instead of the copy in the bundle. */
+const OWN_RUNTIME = '0.6.0'
+
+/** What the copy in the bundle cannot provide. */
+const PROTECTIONS = [
+  'a working directory that keeps its path',
+  'the removal of stale pid files',
+  '30s instead of 4s to stop',
+  'reports of kills and cut requests',
+  'X-Forwarded-For'
+]
+
+const namesOf = (peers: readonly PeerStatus[]): string => formatSome(peers.map(nameOf).sort())
+
+/**
+ * Peers of release 0.5.0 never read the description of a version, so the roll-out would halt on them.
+ * @throws Refusal PeerTooOld if the service file uses a key that one of its hosts does not support
+ */
+export function checkPeerFeatures({ settings, placeOf }: ServiceFile, { peers }: ReleaseHosts): void {
+  for (const feature of listFeatures(settings)) {
+    const { since, keys } = FEATURES[feature]
+    const earlier = peers.filter((peer) => !isAtLeast(peer, since))
+    if (earlier.length === 0) continue
+    const key = keys.find((one) => settings[one] !== undefined)!
+    const problem = `${placeOf(key)}: nothing was signed, because "${key}" needs upstart-peer ${since} or newer on ${namesOf(earlier)}`
+    throw new Refusal('PeerTooOld', problem, {
+      fix: advise('repair', 'remove the key, or update the peers', upstart`host update`)
+    })
+  }
+}
+
+/** Returns notes on the hosts where the application cannot rely on everything that the manual promises. */
+export function describeLackingProtections({ peers }: ReleaseHosts): string[] {
+  const earlier = peers.filter((peer) => !isAtLeast(peer, OWN_RUNTIME))
+  const unconfined = peers.filter(({ isUnconfined }) => isUnconfined === true)
+  const notes: string[] = []
+  if (earlier.length > 0)
+    notes.push(
+      `upstart-peer 0.5.0 on ${namesOf(earlier)} lacks these protections until "upstart host update": ${PROTECTIONS.join(', ')}`
+    )
+  if (unconfined.length > 0)
+    notes.push(
+      `without a sandbox on ${namesOf(unconfined)}, the path of the working directory changes with each release and may contain a hidden directory, so the application must not store absolute paths`
+    )
+  return notes
+}

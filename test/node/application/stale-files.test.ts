@@ -1,0 +1,51 @@
+import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import { existsSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from 'node:fs'
+import { createServer } from 'node:net'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { writeMigration } from '../../../node/application/application-record.ts'
+import { removeStaleFiles } from '../../../node/application/stale-files.ts'
+import { writeFiles } from '../library/program/application-fixture.ts'
+
+describe('the stale files of an application', () => {
+  let directory: string
+  let said: string[]
+  const has = (path: string) => existsSync(join(directory, path))
+  const clear = () => removeStaleFiles(directory, (message) => said.push(message))
+
+  beforeEach(() => {
+    directory = mkdtempSync(join(tmpdir(), 'stale-'))
+    said = []
+    writeMigration(directory, { archive: '', data: ['data'] })
+  })
+  afterEach(() => rmSync(directory, { recursive: true }))
+
+  it('Y35: pid files and sockets are removed', async () => {
+    const files = { 'tmp/pids/server.pid': '17', 'tmp/pids/worker': '18\n', 'gunicorn.pid': '' }
+    writeFiles(directory, { ...files, 'data/': '' })
+    const server = createServer().listen(join(directory, 'data/control.sock'))
+    await once(server, 'listening')
+    clear()
+    const left = [...Object.keys(files), 'data/control.sock'].filter(has)
+    server.close()
+    assert.deepEqual([left, said], [[], []])
+  })
+
+  it('Y35: a pid file among the data is moved, and not deleted', () => {
+    writeFiles(directory, { 'data/run/app.pid': '17\n' })
+    clear()
+    clear()
+    assert.equal(has('data/run/app.pid'), false)
+    assert.equal(readFileSync(join(directory, '.upstart-saved/pid-files/data/run/app.pid'), 'utf8'), '17\n')
+    assert.equal(said.length, 1)
+  })
+
+  it('Y35: a file stays unless both its name and its contents are those of a pid file', () => {
+    const files = { 'data/heater.pid': 'kp=2.5', 'data/count': '17', 'data/rapid': '17', 'tmp/pids/.keep': '' }
+    writeFiles(directory, files)
+    symlinkSync('count', join(directory, 'data/link.pid'))
+    clear()
+    assert.ok([...Object.keys(files), 'data/link.pid'].every(has))
+  })
+})

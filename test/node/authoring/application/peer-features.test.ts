@@ -1,0 +1,31 @@
+import assert from 'node:assert/strict'
+import { checkPeerFeatures, describeLackingProtections } from '../../../../node/authoring/application/peer-features.ts'
+import { parseServiceFile } from '../../../../node/authoring/application/service-file.ts'
+import type { PeerStatus } from '../../../../node/operator/status.ts'
+
+const service = (more = '') => parseServiceFile('file', Buffer.from(`name: Desk\ncommand: x\nhosts: each\n${more}`))
+const peer = (name: string, release: string, more = {}) =>
+  ({ peer: `id-${name}`, name, release, ...more }) as PeerStatus
+const hosts = (...peers: PeerStatus[]) => ({ peers, labels: undefined })
+
+describe('the features of the hosts of a release', () => {
+  const mixed = hosts(peer('old', '0.5.0+ed1b6303'), peer('new', '0.6.0+1a2b'))
+
+  it('U35: a new key is refused while a host runs release 0.5.0', () => {
+    checkPeerFeatures(service(), mixed)
+    checkPeerFeatures(service('stopsWithin: 1m'), hosts(peer('new', '0.6.0'), peer('later', '1.0.0')))
+    assert.throws(() => checkPeerFeatures(service('stopsWithin: 1m'), mixed), {
+      name: 'PeerTooOld',
+      message: /^file:4:\d+: .*"stopsWithin" needs upstart-peer 0.6.0 or newer on old \S+;.*upstart host update/
+    })
+  })
+
+  it('U35: the notes name only the hosts that lack something', () => {
+    assert.deepEqual(describeLackingProtections(hosts(peer('new', '0.6.0'))), [])
+    const [earlier, unconfined] = describeLackingProtections(
+      hosts(...mixed.peers, peer('open', '0.6.0', { isUnconfined: true }))
+    )
+    assert.match(earlier!, /^upstart-peer 0.5.0 on old \S+ lacks .*stale pid files/)
+    assert.match(unconfined!, /^without a sandbox on open \S+, the path/)
+  })
+})
