@@ -1,7 +1,8 @@
 /** Finds native code that was built for another platform than the hosts have, such as packages that were installed on a laptop. */
 import { Refusal } from '../../../src/errors.ts'
-import { formatSome } from '../../../src/format.ts'
 import { packageOf } from '../pack/file-trees.ts'
+import { describeFiles } from '../pack/secrets.ts'
+import { type InstalledPackage, InstalledPackages, type PackageFile } from './installed-packages.ts'
 
 const ELF = 0x7f454c46
 const ELF_BIG_ENDIAN = 2
@@ -38,37 +39,78 @@ function platformOf(path: string, contents: Buffer): string | undefined {
   return WINDOWS_MODULE.test(path) && contents.toString('latin1', 0, 2) === 'MZ' ? 'Windows' : undefined
 }
 
-const PLATFORM_WORDS =
-  /[-_.]?(linux(musl)?|darwin|macos|win(32|dows)?|android|x86[-_]64|x64|amd64|aarch64|arm(64|v\d+l?)?|ia32|i[36]86|x86|universal|gnu|musl|msvc)(?![a-z])/gi
+const SYSTEM_NAMES = 'linux(musl)?|darwin|mac(osx?)?|osx|win(32|64|dows)?|android|(free|open|net)bsd|sunos'
+const CPU_NAMES =
+  'x86[-_]64|x64|amd64|aarch64|arm(64|v\\d+l?)?|ia32|i[36]86|x86|ppc64(le)?|s390x|riscv64|loong64|universal'
+const ABI_NAMES = '(gnu|musl)?(eabi(hf)?)|gnu|glibc|musl|msvc'
+const PLATFORM_WORDS = new RegExp(`[-_.+]?(?<![a-z])(${SYSTEM_NAMES}|${CPU_NAMES}|${ABI_NAMES})(?![a-z])`, 'gi')
+const SYSTEM_WORD = new RegExp(`(?<![a-z])(${SYSTEM_NAMES})(?![a-z])`, 'i')
+/** The extensions of code that is loaded into the service's own process. */
+const LIBRARY = /\.(node|pyd|bundle|dylib|so(\.\d+)*)$/
+const TEST_DIRECTORY = /(^|\/)(tests?|__tests__|spec|fixtures|examples?)\//
+
+const withoutPlatform = (name: string): string => name.replaceAll(PLATFORM_WORDS, '').replaceAll(/\/+/g, '/')
 
 /**
  * Names the group of files that are alternatives for different platforms. A package often brings builds for all platforms, or
  * has one sibling package for each.
  */
-const familyOf = (path: string, installedIn: string | null): string => {
-  const inPackage = installedIn === null ? undefined : path.slice(installedIn.length + 1).split('/')[0]
-  return (packageOf(path) ?? inPackage ?? path).replaceAll(PLATFORM_WORDS, '')
+function familyOf({ path, tree }: PackageFile, owner: InstalledPackage | undefined): string {
+  const inTree = tree === null ? undefined : path.slice(tree.length + 1).split('/')[0]
+  return withoutPlatform(owner?.name ?? packageOf(path) ?? inTree ?? path.replace(LIBRARY, ''))
+}
+
+const excludesLinux = (systems: readonly string[]): boolean =>
+  systems.includes('!linux') || (!systems.includes('linux') && systems.some((one) => !one.startsWith('!')))
+
+/** Whether npm would leave a package out on Linux and install nothing in its place, as with `fsevents`. */
+function isSkippedOnLinux({ name, systems = [] }: InstalledPackage, packages: InstalledPackages): boolean {
+  if (!excludesLinux(systems)) return false
+  const users = packages.listManifests().filter((one) => name in one.dependencies || name in one.optionalDependencies)
+  const isSubstitute = (other: string): boolean =>
+    /linux/.test(other) && withoutPlatform(other) === withoutPlatform(name)
+  const canDoWithout = users.map(
+    ({ optionalDependencies: optional }) => name in optional && !Object.keys(optional).some(isSubstitute)
+  )
+  return canDoWithout.length > 0 && canDoWithout.every(Boolean)
+}
+
+/** Whether a package works on Linux although it has no build of this file for the hosts. */
+function isDispensable(path: string, owner: InstalledPackage, packages: InstalledPackages): boolean {
+  const inner = path.startsWith(`${owner.root}/`) ? path.slice(owner.root.length + 1) : path
+  if (owner.platforms === 'any' || TEST_DIRECTORY.test(inner)) return true
+  // A portable package keeps a helper for one system under the name of that system, and starts it only there.
+  if (owner.platforms === 'same') return !LIBRARY.test(inner) && SYSTEM_WORD.test(inner)
+  return isSkippedOnLinux(owner, packages)
 }
 
 /**
  * @param architectures the CPU architectures of the hosts
- * @throws Refusal if a package or a program has native code, but none for one of the architectures
+ * @throws Refusal that lists all native files of the packages and programs that have no build for one of the architectures
  */
-export function checkNativeCode(
-  files: readonly { path: string; tree: string | null; contents?: Buffer }[],
-  architectures: readonly string[]
-): void {
-  const native = files.flatMap(({ path, tree, contents }) => {
-    const platform = contents && platformOf(path, contents)
-    return platform === undefined ? [] : [{ path, platform, family: familyOf(path, tree) }]
+export function checkNativeCode(files: readonly PackageFile[], architectures: readonly string[]): void {
+  const packages = new InstalledPackages(files)
+  const native = files.flatMap((file) => {
+    const platform = file.contents && platformOf(file.path, file.contents)
+    if (platform === undefined) return []
+    const owner = packages.ownerOf(file)
+    return [{ path: file.path, platform, owner, family: familyOf(file, owner) }]
   })
   const families = [...Map.groupBy(native, ({ family }) => family).values()]
+  const lacking: string[] = []
+  const foreign = new Map<string, string>()
   for (const wanted of architectures.map((architecture) => `Linux ${architecture}`)) {
-    const foreign = families.filter((builds) => builds.every(({ platform }) => platform !== wanted)).flat()
-    if (foreign.length === 0) continue
-    const listed = formatSome(foreign.map(({ path, platform }) => `${path} (${platform})`))
-    throw new Refusal('Usage', `the service runs on ${wanted}, but has native code for another platform: ${listed}`, {
-      fix: `run "upstart deploy" with a fresh build on ${wanted}, for example in CI, or add the files to "exclude" if the service does not use them`
-    })
+    const needed = families
+      .filter((builds) => builds.every(({ platform }) => platform !== wanted))
+      .flat()
+      .filter(({ path, owner }) => owner === undefined || !isDispensable(path, owner, packages))
+    if (needed.length > 0) lacking.push(wanted)
+    for (const { path, platform } of needed) foreign.set(path, platform)
   }
+  if (lacking.length === 0) return
+  const hosts = lacking.join(' and ')
+  const problem = `the service runs on ${hosts}, but has native code for another platform: ${describeFiles(foreign)}`
+  throw new Refusal('Usage', problem, {
+    fix: `run "upstart deploy" with a fresh build on ${hosts}, for example in CI, or add the files to "exclude" if the service does not use them`
+  })
 }

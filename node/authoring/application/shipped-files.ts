@@ -28,9 +28,10 @@ import {
   PYTHON_ENVIRONMENT,
   SYSTEM
 } from '../pack/file-trees.ts'
-import { isEnvironmentFile, isInstalledCode, isTemplate, PROGRAM, secretIn } from '../pack/secrets.ts'
+import { isEnvironmentFile, isTemplate, PROGRAM } from '../pack/secrets.ts'
 import type { Checkout } from './git.ts'
 import type { ServiceFile } from './service-file.ts'
+import { screenSecrets } from './shipped-secrets.ts'
 
 export interface ShippedFiles {
   /** Each directory comes before its entries. */
@@ -52,8 +53,6 @@ const isUpgradeFile = (name: string): boolean =>
 const [EXECUTABLE, PLAIN] = [0o755, 0o644]
 const ENVIRONMENT_FILE = 'an environment file'
 const SQLITE_HEADER = 'SQLite format 3\0'
-/** The files of installed packages that may be keys. Their other files are public, and are needed whatever they contain. */
-const KEY_FILE = /\.(pem|key|der|p12|pfx|jks|ppk)$|^id_\w+$/
 
 function listParents(path: string): string[] {
   const parent = dirname(path)
@@ -228,37 +227,12 @@ class Selection {
   }
 }
 
-/**
- * Reads the files, and leaves out those that hold secrets.
- * @param left receives each omitted file with a description
- * @throws Refusal if source code contains a private key, because the service would not work without that file
- */
-function readWithoutSecrets(service: ServiceFile, selection: Selection, left: Map<string, string>): FoundFile[] {
+/** Reads the files, except for the environment files that only a symlink reveals. */
+function readFiles(service: ServiceFile, selection: Selection, left: Map<string, string>): FoundFile[] {
   return selection.files.flatMap((one) => {
-    const { path, type, tree, outside } = one
-    if (type !== 'file') return [one]
-    if (selection.linkedEnvironments.has(path)) {
-      left.set(path, ENVIRONMENT_FILE)
-      return []
-    }
-    const contents = readContents(service, path)
-    const isCode = PROGRAM.test(path) || isInstalledCode(path)
-    const isScanned = tree === null || isInstalledCode(path) || KEY_FILE.test(basename(path))
-    const secret = isScanned ? (secretIn(path, contents) ?? (outside && secretIn(outside, contents))) : undefined
-    const isNamed = service.settings.include.includes(path)
-    const kept = [{ ...one, contents }]
-    if (!secret || (secret.kind === 'secret' && (isNamed || tree !== null))) return kept
-    if (secret.kind === 'key' && isCode) {
-      if (isNamed && tree !== null) return kept
-      const fix =
-        tree === null
-          ? 'read the key from a file on each host, and name that file under "needs"'
-          : 'if it is the test key of a published package, list that very file in "include"'
-      throw new Refusal('Usage', `${path} contains ${secret.what}, which every peer of the fleet would get`, {
-        fix: `${fix}. If the service does not use the file, add it to "exclude"`
-      })
-    }
-    if (tree === null) left.set(path, secret.what)
+    if (one.type !== 'file') return [one]
+    if (!selection.linkedEnvironments.has(one.path)) return [{ ...one, contents: readContents(service, one.path) }]
+    left.set(one.path, ENVIRONMENT_FILE)
     return []
   })
 }
@@ -294,7 +268,7 @@ export async function collectFiles(service: ServiceFile, checkout: Checkout | un
   selection.walk(listed)
   checkSizes(selection.files, service.path)
   const left = new Map(selection.environments.map((path) => [path, ENVIRONMENT_FILE]))
-  const files = readWithoutSecrets(service, selection, left)
+  const { files, notes } = screenSecrets(service, readFiles(service, selection, left), left)
   if (files.every(({ type }) => type === 'directory'))
     throw new Refusal('Usage', `${service.path}: there are no files to ship`, { fix: 'correct "exclude"' })
   const hasCommit = (await checkout?.readCommit()) !== undefined
@@ -302,5 +276,5 @@ export async function collectFiles(service: ServiceFile, checkout: Checkout | un
   const hasUncommitted =
     changed.some((path) => path === basename(service.path) || !selection.isBelowOmitted(path)) ||
     files.some(({ path }) => listed?.get(path) === false && !selection.isIncluded(path))
-  return { files, hasUncommitted, notes: listNotes(files, left) }
+  return { files, hasUncommitted, notes: [...listNotes(files, left), ...notes] }
 }

@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict'
-import { generateKeyPairSync } from 'node:crypto'
+import { generateKeyPairSync, hash } from 'node:crypto'
 import { chmodSync, mkdtempSync, rmSync, symlinkSync, utimesSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Checkout } from '../../../../node/authoring/application/git.ts'
-import { checkNativeCode } from '../../../../node/authoring/application/native-code.ts'
 import { buildContents } from '../../../../node/authoring/application/release-contents.ts'
 import { readServiceFile } from '../../../../node/authoring/application/service-file.ts'
+import type { Refusal } from '../../../../src/errors.ts'
 import { removeDirectory } from '../../../harness/removal.ts'
 import { Repository } from '../../../harness/repository.ts'
 
@@ -86,11 +86,62 @@ include: [out/lib]\nexclude: ['*.map', /docs]`,
 
   it('U31: a private key in source code is refused, and only that of a package can be included', async () => {
     app.write({ 'node_modules/ssh/keys.js': `exports.key = \`${KEY}\`` })
-    await assert.rejects(build(), { name: 'Usage', message: /node_modules\/ssh\/keys.js contains a private key/ })
+    await assert.rejects(build(), { name: 'Usage', message: /get node_modules\/ssh\/keys.js \(a private key/ })
     app.write({ [FILE]: `${BASE}include: [node_modules/ssh/keys.js, own.js]`, 'own.js': '' })
     assert.deepEqual(await shipped(), ['node_modules/ssh/keys.js', 'own.js'])
     app.write({ 'own.js': `exports.key = \`${KEY}\`` })
-    await assert.rejects(build(), { name: 'Usage', message: /^own.js contains a private key/ })
+    await assert.rejects(build(), { name: 'Usage', message: /get own.js \(a private key\);/ })
+  })
+
+  const SOURCE = `key = \`${KEY}\``
+  const wheel = (name: string, files: Record<string, string>): Record<string, string> => {
+    const lines = Object.entries(files).map(
+      ([path, text]) => `${path},sha256=${hash('sha256', text, 'base64url')},1\r\n`
+    )
+    const all = { ...files, [`${name}-1.0.dist-info/RECORD`]: lines.join('') }
+    return Object.fromEntries(Object.entries(all).map(([path, text]) => [`packages/${path}`, text]))
+  }
+
+  it('U31: a package from npm, PyPI or RubyGems is shipped whole, with its test keys', async () => {
+    const files = {
+      'node_modules/@a/ssh/package.json': '{}',
+      'node_modules/@a/ssh/lib/probe.js': SOURCE,
+      'node_modules/@a/ssh/default.key': KEY,
+      'node_modules/.pnpm/mail@1/node_modules/mail/package.json': '{}',
+      'node_modules/.pnpm/mail@1/node_modules/mail/tls.js': SOURCE,
+      ...wheel('tls', { 'tls/testing.py': SOURCE, 'tls/server.pem': KEY }),
+      'vendor/ruby/3.1.0/specifications/net-ssh-7.0.gemspec': '',
+      'vendor/ruby/3.1.0/gems/net-ssh-7.0/lib/probe.rb': SOURCE,
+      'vendor/ruby/3.1.0/gems/net-ssh-7.0/templates/credentials.yml': ''
+    }
+    app.write(files)
+    assert.deepEqual((await shipped()).sort(), Object.keys(files).sort())
+    assert.match((await build()).notes.join(), /packages contain private keys.*: mail, @a\/ssh, tls, net-ssh$/)
+  })
+
+  it("U31: the user's own keys stay out of the directories of packages, and one refusal lists them all", async () => {
+    const lock = { packages: { 'node_modules/copied': { resolved: 'file:../copied' } } }
+    const sources = ['node_modules/copied/a.js', 'node_modules/inner/a.js', 'packages/own/a.py', 'packages/tls/a.py']
+    app.write({ ...wheel('tls', { 'tls/a.py': 'as published' }), ...wheel('own', { 'own/a.py': SOURCE }) })
+    app.write({
+      ...Object.fromEntries([...sources, 'lib/gems/own-1.0/a.rb'].map((path) => [path, SOURCE])),
+      'node_modules/.package-lock.json': JSON.stringify(lock),
+      'node_modules/copied/package.json': '{}',
+      'node_modules/inner/package.json': '{ "private": true }',
+      'packages/own-1.0.dist-info/direct_url.json': '{}',
+      '../linked/package.json': '{}',
+      '../linked/a.js': SOURCE
+    })
+    symlinkSync('../../linked', app.path('node_modules/linked'))
+    const all = [...sources, 'lib/gems/own-1.0/a.rb', 'node_modules/linked/a.js'].sort()
+    const problem = `every peer of the fleet would get ${all.map((path) => `${path} (a private key)`).join(', ')}`
+    await assert.rejects(build(), (error: Refusal) => error.problem === problem)
+    app.write(Object.fromEntries(all.map((path) => [path, ''])))
+    const data = ['node_modules/deploy_key', 'node_modules/linked/credentials.json', 'packages/tls/server.txt']
+    app.write({ [data[0]!]: KEY, [data[1]!]: '{}', [data[2]!]: KEY })
+    const { files, notes } = await build()
+    assert.ok(files.every(({ path }) => !data.includes(path)))
+    for (const path of data) assert.ok(notes.join().includes(path), path)
   })
 
   it('U31: "include" refuses what is missing, and what is never shipped', async () => {
@@ -180,34 +231,5 @@ include: [out/lib]\nexclude: ['*.map', /docs]`,
     assert.equal(await compare(second), 'older')
     app.commit('other')
     assert.equal(await compare(second), 'diverged')
-  })
-})
-
-describe('native code', () => {
-  const elf = (machine: number): Buffer => Buffer.from([0x7f, 69, 76, 70, 2, 1, ...Array(12).fill(0), machine, 0])
-  const starting = (hex: string): Buffer => Buffer.from(hex.padEnd(40, '0'), 'hex')
-  const [INTEL, ARM, MAC, WINDOWS] = [elf(62), elf(183), starting('cffaedfe'), starting('4d5a')]
-  const check = (files: Record<string, Buffer>, ...architectures: string[]): void =>
-    checkNativeCode(
-      Object.entries(files).map(([path, contents]) => ({ path, contents, tree: path.split('/')[0]! })),
-      architectures
-    )
-
-  it('U31: code for another system or another CPU is refused', () => {
-    for (const foreign of [MAC, WINDOWS, ARM])
-      assert.throws(() => check({ 'node_modules/a/a.node': foreign, 'node_modules/b/b.node': INTEL }, 'x64'), {
-        name: 'Usage',
-        message: /runs on Linux x64, .* node_modules\/a\/a.node \(\w/
-      })
-    assert.throws(() => check({ 'packages/yaml/_yaml.so': INTEL }, 'x64', 'arm64'), { message: /runs on Linux arm64/ })
-  })
-
-  it('U31: builds for several platforms, Windows launchers and Java classes are accepted', () => {
-    check({ 'node_modules/a/prebuilds/darwin/a.node': MAC, 'node_modules/a/prebuilds/linux-x64/a.node': INTEL }, 'x64')
-    check(
-      { 'node_modules/@img/sharp-darwin-arm64/a.node': MAC, 'node_modules/@img/sharp-linux-x64/a.node': INTEL },
-      'x64'
-    )
-    check({ 'packages/pip/t64.exe': WINDOWS, 'classes/Main.class': starting('cafebabe00000041') }, 'x64')
   })
 })

@@ -1,0 +1,71 @@
+/** Keeps the user's keys and passwords out of a release (SPEC U31). A package from a registry is shipped as it was published. */
+import { Refusal } from '../../../src/errors.ts'
+import type { FoundFile } from '../pack/file-trees.ts'
+import { describeFiles, isInstalledCode, PROGRAM, type Secret, secretIn } from '../pack/secrets.ts'
+import { type InstalledPackage, InstalledPackages } from './installed-packages.ts'
+import type { ServiceFile } from './service-file.ts'
+
+function findSecret({ path, outside, contents }: FoundFile): Secret | undefined {
+  if (contents === undefined) return undefined
+  return secretIn(path, contents) ?? (outside === undefined ? undefined : secretIn(outside, contents))
+}
+
+/** Decides about a file that is not from a registry. @param isNamed whether `include` names that very file */
+function decide(
+  { path, tree }: FoundFile,
+  { kind }: Secret,
+  owner: InstalledPackage | undefined,
+  isNamed: boolean
+): 'ship' | 'omit' | 'refuse' {
+  if (kind === 'secret') {
+    // A mere name means little among packages whose origin is unknown, and they may need the file.
+    const isOfUnknownPackage = tree !== null && owner === undefined
+    return isNamed || isOfUnknownPackage ? 'ship' : 'omit'
+  }
+  if (isNamed && tree !== null) return 'ship'
+  // The service would not work without its source code.
+  return PROGRAM.test(path) || isInstalledCode(path) ? 'refuse' : 'omit'
+}
+
+function refuseKeys(refused: ReadonlyMap<FoundFile, string>): never {
+  const files = [...refused.keys()]
+  const fixes = [
+    'read each key from a file on each host, and name that file under "needs"',
+    ...(files.some(({ tree }) => tree !== null)
+      ? ['If it is the test key of a package, list that very file in "include"']
+      : []),
+    'If the service does not use a file, add it to "exclude"'
+  ]
+  const listed = describeFiles(files.map((one) => [one.path, refused.get(one)!]))
+  throw new Refusal('Usage', `every peer of the fleet would get ${listed}`, { fix: fixes.join('. ') })
+}
+
+/**
+ * Leaves out the files that hold secrets.
+ * @param left receives each omitted file with a description
+ * @throws Refusal that lists all source files that contain a private key
+ */
+export function screenSecrets(
+  { settings }: ServiceFile,
+  found: readonly FoundFile[],
+  left: Map<string, string>
+): { files: FoundFile[]; notes: string[] } {
+  const packages = new InstalledPackages(found)
+  const refused = new Map<FoundFile, string>()
+  const withKeys = new Set<string>()
+  for (const file of found) {
+    const secret = findSecret(file)
+    if (secret === undefined) continue
+    const owner = packages.ownerOf(file)
+    if (owner?.isFromRegistry === true) {
+      if (secret.kind === 'key') withKeys.add(owner.name)
+      continue
+    }
+    const decision = decide(file, secret, owner, settings.include.includes(file.path))
+    if (decision === 'refuse') refused.set(file, secret.what)
+    if (decision === 'omit') left.set(file.path, secret.what)
+  }
+  if (refused.size > 0) refuseKeys(refused)
+  const note = `these installed packages contain private keys, probably for tests, which every peer gets: ${[...withKeys].join(', ')}`
+  return { files: found.filter(({ path }) => !left.has(path)), notes: withKeys.size === 0 ? [] : [note] }
+}
