@@ -1,3 +1,4 @@
+/** The transform function of an application's release (SPEC Y30, Y31). */
 import { setTimeout as delay } from 'node:timers/promises'
 import { ApplicationPaths } from '../../src/upgrade/application-paths.ts'
 import type { InPlaceContext, InPlaceOutcome, InPlaceTransform } from '../../src/versions/in-place-transform.ts'

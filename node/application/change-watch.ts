@@ -1,5 +1,5 @@
 /**
- * Finds out whether a command changes an application's data (SPEC Y31). This happens during the downtime, so the cost must not
+ * Finds out whether a command or a start changes an application's data (SPEC Y31). This happens during the downtime, so the cost must not
  * depend on the size of a file. A file counts as unchanged if its status proves that nobody has written to it. A few small files
  * are hashed instead, because some tools rewrite a file, or take a lock in a database, even if they have nothing to do.
  */
@@ -8,8 +8,7 @@ import { readFileSync, readlinkSync, type Stats } from 'node:fs'
 import { resolve } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { errorMessage } from '../../src/error-codes.ts'
-import type { Application } from '../../src/upgrade/application.ts'
-import { ApplicationPaths, withoutCompanionSuffix } from '../../src/upgrade/application-paths.ts'
+import { ApplicationPaths, type PathLists, withoutCompanionSuffix } from '../../src/upgrade/application-paths.ts'
 import { bytePath, shownPath } from '../files/byte-paths.ts'
 import { formatStamp, stampOf } from '../files/copied-files.ts'
 import { syncAll } from '../files/file-sync.ts'
@@ -40,11 +39,7 @@ export class ChangeWatch {
   #hasReliableStamps = false
 
   /** @param directory a private copy that is already durable, and that no other process is using */
-  static async begin(
-    directory: string,
-    application: Application,
-    log: (message: string) => void
-  ): Promise<ChangeWatch> {
+  static async begin(directory: string, application: PathLists, log: (message: string) => void): Promise<ChangeWatch> {
     const watch = new ChangeWatch(directory, application)
     watch.#checkpoint(log)
     watch.#hashSmallFiles()
@@ -52,7 +47,7 @@ export class ChangeWatch {
     return watch
   }
 
-  private constructor(directory: string, application: Application) {
+  private constructor(directory: string, application: PathLists) {
     this.#directory = resolve(directory)
     this.#paths = new ApplicationPaths(application)
     this.#durable = this.#list()

@@ -101,10 +101,12 @@ export class FreshDirectory {
     isDataChanged: boolean,
     migration: Pick<MigrationRecord, 'changedBy' | 'migrated'>
   ): InPlaceOutcome {
-    const { directory, log } = this.#context
+    const { directory, log, guardsStart } = this.#context
     writeMigration(directory, { archive: this.#code.packed.sha256, ...migration, data, received: this.#received })
     const dropped = scratch.filter((path) => sourceOfCache(path) === undefined)
     if (dropped.length > 0) log(`these scratch files were dropped: ${listPaths(dropped)}`)
-    return { isDataChanged, replaced: [] }
+    if (data.length === 0) return { isDataChanged, replaced: [], isStateless: true }
+    // A peer of release 0.5.0 keeps the earlier data, and waits for an unfinished rehearsal, only if it is told of a change.
+    return { isDataChanged: isDataChanged || guardsStart !== true, replaced: [] }
   }
 }

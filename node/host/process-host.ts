@@ -103,7 +103,13 @@ const reasonsSchema = z.array(z.string())
 
 const transformedSchema = z.object({
   unkept: reasonsSchema,
-  outcome: z.object({ isDataChanged: z.boolean(), replaced: z.array(z.string()).max(100) }).optional()
+  outcome: z
+    .object({
+      isDataChanged: z.boolean(),
+      replaced: z.array(z.string()).max(100),
+      isStateless: z.literal(true).optional()
+    })
+    .optional()
 })
 
 const metricNameSchema = z.string().regex(/^[a-z][a-z0-9_]{0,63}$/)

@@ -3,7 +3,8 @@
  * finds in them: a journal can name another file to delete, and a directory can be a symlink that leads out of the copy.
  */
 import { getOrInsert } from '../../src/caches.ts'
-import { ObjectState } from '../sqlite/object-state.ts'
+import { ChangeWatch } from '../application/change-watch.ts'
+import { filesOf, ObjectState } from '../sqlite/object-state.ts'
 import type { Outcome } from './coverage.ts'
 import { type FormResult, REHEARSED } from './form-trial.ts'
 import { type Inventory, takeInventory } from './inventory.ts'
@@ -28,7 +29,21 @@ const inventories = new Map<string, Inventory>()
 const inventoryOf = (state: string, { data }: Reading): Inventory =>
   getOrInsert(inventories, state, () => takeInventory(state, data))
 
+const watches = new Map<string, ChangeWatch>()
+
 const INSPECTIONS = {
+  async beginWatch(state: string, data: readonly string[]): Promise<null> {
+    // A database that cannot be checkpointed counts as changed if the start checkpoints it.
+    watches.set(state, await ChangeWatch.begin(filesOf(state, 'object'), { data, scratch: [] }, () => undefined))
+    return null
+  },
+  /** Returns whether the data has changed since `beginWatch`. */
+  async endWatch(state: string): Promise<boolean> {
+    const watch = watches.get(state)
+    if (watch === undefined) throw new Error('the data was not being watched')
+    watches.delete(state)
+    return await watch.end()
+  },
   count(snapshot: string, upgraded: string, reading: Reading): Counted {
     const [before, after] = [inventoryOf(snapshot, reading), takeInventory(upgraded, reading.data)]
     const { findings, gaps } = compareCounts(before, after, reading.isLegacy)

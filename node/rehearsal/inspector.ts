@@ -24,14 +24,14 @@ export class Inspector implements AsyncDisposable {
   async run<Name extends keyof Inspections>(
     name: Name,
     ...args: Parameters<Inspections[Name]>
-  ): Promise<ReturnType<Inspections[Name]>> {
+  ): Promise<Awaited<ReturnType<Inspections[Name]>>> {
     const { host, snapshot, work, signal } = this.#plan
     signal?.throwIfAborted()
     signal?.addEventListener('abort', this.#stop)
     try {
       // SQLite has to write to a copy in order to recover it.
       this.#process ??= host.warmInspection(MODULE, [snapshot, work])
-      return (await (await this.#process).run(name, ...args)) as ReturnType<Inspections[Name]>
+      return (await (await this.#process).run(name, ...args)) as Awaited<ReturnType<Inspections[Name]>>
     } catch (cause) {
       await this[Symbol.asyncDispose]()
       throw new NotInspected(`a copy of the state could not be read: ${errorMessage(cause)}`, { cause })

@@ -215,20 +215,38 @@ class Rehearsal {
     const { next, rollback, isIsolated } = this.#plan
     const { legs } = this.#steps
     const [version, directory] = [after === 'upgrade' ? next : rollback!, await this.#stage.newDirectory()]
+    const isMigrationOnly = noService !== undefined
+    let isWatched = false
     const migrated: Run['migrated'] = async ({ isDataChanged, replacedFiles }) => {
       if (after === 'rollback' || isDataChanged === undefined) return
-      this.#installation = { isDataChanged, replacedFiles }
+      const data = this.#reading.data
+      const isKnown = isDataChanged || data?.length === 0
+      this.#installation = { ...(isKnown && { isDataChanged }), replacedFiles }
       await this.#checkpoint()
+      if (!isKnown && !isMigrationOnly && data !== undefined) isWatched = await this.#watchStart(directory, data)
     }
-    const run = { version, from, directory, migrated, isMigrationOnly: noService !== undefined }
+    const run = { version, from, directory, migrated, isMigrationOnly }
     const excuse = after === 'rollback' && this.#hasFailed('upgrade') ? NOT_STARTED : undefined
     const noData = await this.#steps.try(after, () => this.#stage.run({ ...run, leg: legs[after]! }), excuse)
+    if (noData === undefined && isWatched) await this.#judgeStart(directory)
     if (noData === undefined) return { directory, noData, noService }
     await this.#stage.remove(directory)
     const isFailedStart = noService === undefined && this.#hasFailed(after) && this.#stage.step !== MIGRATION
     if (isIsolated && isFailedStart && (after === 'upgrade' || !this.#isLegacy))
       return await this.#migrate(after, from, noData)
     return { directory, noData, noService: noData }
+  }
+
+  /** Many applications migrate their data when they start. Returns false if the data cannot be watched. */
+  async #watchStart(directory: string, data: readonly string[]): Promise<boolean> {
+    return (await this.#inspect(() => this.#inspector.run('beginWatch', directory, data))) === undefined
+  }
+
+  async #judgeStart(directory: string): Promise<void> {
+    await this.#inspect(async () => {
+      this.#installation.isDataChanged = await this.#inspector.run('endWatch', directory)
+    })
+    await this.#checkpoint()
   }
 
   #hasFailed(moment: Moment): boolean {

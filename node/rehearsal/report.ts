@@ -122,7 +122,7 @@ export interface RehearsalReport {
   coverage: Coverage
   /** Null unless a lack of time or space, or an error, kept some of the stored data from being compared. */
   obstacle: Obstacle | null
-  /** Whether the `migrate` command of a service file has changed the data. It is missing until that command has run. */
+  /** Whether the `migrate` command or the start of a release has changed the data. It is missing as long as that is unknown. */
   isDataChanged?: boolean
   /** Some of the shipped files that the service had rewritten, and that a release from a service file replaces. */
   replacedFiles?: readonly string[]

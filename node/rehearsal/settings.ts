@@ -30,7 +30,7 @@ const settingsSchema = z.object({
   limitMs: z.number().positive().optional(),
   /** Whether the class may have a new form, whose round trip can be tested. */
   hasForm: z.boolean().optional(),
-  /** Whether the author has written a migration. A peer then does not upgrade by itself unless it has compared its data. */
+  /** Whether the version may migrate data. A peer then does not upgrade by itself unless it has compared its data. */
   hasMigration: z.boolean().optional(),
   /** It is present only for a release from a service file, which has a verdict of its own (`release-verdict.ts`). */
   release: releaseRulesSchema.optional(),

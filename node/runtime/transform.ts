@@ -455,6 +455,7 @@ function createInPlace(
     original: filesOf(oldDirectory, OBJECT),
     directory: filesOf(newDirectory, OBJECT),
     spare: join(newDirectory, SPARE),
+    guardsStart: true,
     log: (message, fields = {}) => outward.log(message, fields)
   })
 }

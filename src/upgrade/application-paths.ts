@@ -79,13 +79,22 @@ function belongsTo(entry: string, path: string): boolean {
   return withoutCompanionSuffix(suffix) === ''
 }
 
+export interface PathLists {
+  data: readonly string[]
+  scratch: readonly string[]
+}
+
+/** Whether a release can change data. Many applications migrate when they start, without a `migrate` command. */
+export const mayMigrate = ({ data, migrate }: { data: readonly string[]; migrate?: unknown }): boolean =>
+  data.length > 0 || migrate !== undefined
+
 /** All paths are relative to the application's directory, and have no trailing slash. */
 export class ApplicationPaths {
   readonly #data: readonly string[]
   readonly #scratch: RegExp
   readonly #ownScratch: readonly RegExp[]
 
-  constructor({ data, scratch }: { data: readonly string[]; scratch: readonly string[] }) {
+  constructor({ data, scratch }: PathLists) {
     this.#data = data.map(withoutTrailingSlash)
     this.#scratch = matchAny([...DEFAULT_SCRATCH, ...scratch])
     this.#ownScratch = scratch.map((pattern) => new RegExp(toExpression(pattern), 's'))

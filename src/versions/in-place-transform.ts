@@ -19,12 +19,16 @@ export interface InPlaceContext {
   directory: string
   /** A path on the same file system for work in progress. The host deletes what is left there once the new version serves. */
   spare: string
+  /** Whether the host treats the start of a version as a possible migration. Release 0.5.0 does not. */
+  guardsStart?: true
   log(message: string, fields?: Record<string, Value>): void
 }
 
 export interface InPlaceOutcome {
-  /** Whether the application's own command has changed any data. */
+  /** Whether the application's own command has changed any data. Without `guardsStart`, it is also true if the start may do so. */
   isDataChanged: boolean
+  /** It is set if the application lists no data, so that its start has nothing to change. */
+  isStateless?: true | undefined
   /** The rewritten shipped files that were replaced. Only the code that release 0.5.0 compiled into bundles lists any. */
   replaced: string[]
 }

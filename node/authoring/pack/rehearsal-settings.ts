@@ -1,5 +1,6 @@
 /** Adds the settings for rehearsals to a bundle (SPEC Q20). */
 import { Refusal } from '../../../src/errors.ts'
+import { mayMigrate } from '../../../src/upgrade/application-paths.ts'
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
 import { decodeVersion } from '../../../src/upgrade/module-names.ts'
 import { findServer } from '../../../src/upgrade/server.ts'
@@ -31,7 +32,7 @@ export function addRehearsalSettings(
     const chosen = rehearse ?? (isRehearsed ? { peers: 'canaries' as const } : undefined)
     if (chosen === undefined && changed.length + loses.length === 0 && application === undefined) continue
     const hasForm = isNewForm || (replicated?.forms.length ?? 0) > 1
-    const hasMigration = built.migratedByHand.has(to) || application?.migrate !== undefined
+    const hasMigration = built.migratedByHand.has(to) || (application !== undefined && mayMigrate(application))
     settings[to] = { rules: CURRENT_RULES, ...chosen, hasForm, hasMigration, changes: changed, loses: [...loses] }
     if (application !== undefined)
       settings[to].release = {

@@ -2,6 +2,7 @@
 
 import { formatCount, formatSome } from '../../../src/format.ts'
 import { formatCommand, upstart } from '../../../src/remedy.ts'
+import { mayMigrate } from '../../../src/upgrade/application-paths.ts'
 import type { UpgradeDefinition } from '../../../src/upgrade/define.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import type { RankedFinding } from '../../../src/upgrade/peer-rehearsal.ts'
@@ -39,7 +40,7 @@ export function warnOfMissingSpace(definition: UpgradeDefinition, { peers, log }
     const short = peers.filter((one) => !isGone(one) && one.rehearsalNeedsMib?.[object] !== undefined)
     if (short.length === 0) return []
     const needed = Math.max(...short.map((one) => one.rehearsalNeedsMib![object]!)).toLocaleString('en')
-    const hasMigration = application ? application.migrate : [{ transform }, ...ways].some((way) => way.transform)
+    const hasMigration = application ? mayMigrate(application) : [{ transform }, ...ways].some((way) => way.transform)
     const effect = hasMigration ? 'halts the roll-out until you decide' : 'upgrades without a rehearsal'
     return `there is too little disk space to rehearse ${to} on ${formatSome(short.map(nameOf))}, and a canary without that space ${effect}; make sure that ${needed} MiB are free there`
   })

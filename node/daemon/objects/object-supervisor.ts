@@ -127,7 +127,7 @@ export interface ObjectSupervisorInit extends ObjectServiceInit {
   post(event: Extract<Event, { type: 'done' | 'died' | 'copy-lost' | 'readiness' }>): void
   /** Preserves the states of failed attempts that clients may have seen. @default the states are deleted */
   kept?: KeptStates
-  /** Keeps the old state after a hand-written migration. @default the state is deleted */
+  /** Keeps the old state after a migration. @default the state is deleted */
   previous?: PreviousStates
   /** Finds deleted files before a stop, and puts them back after it. @default they are lost */
   stateGuard?: Pick<StateGuard, 'look' | 'lookAtAll' | 'settle' | 'onEnded'>
@@ -176,6 +176,14 @@ interface Hosted {
    * the crash, so the version no longer hosts any.
    */
   aloneAt?: number
+  lastRehearsal?: RehearsedStart
+}
+
+/** What the rehearsal of an entry has observed on the state of an attempt. */
+interface RehearsedStart {
+  entry: string
+  attempt: number
+  isDataUnchanged: boolean
 }
 
 /**
@@ -302,6 +310,11 @@ export class ObjectSupervisor {
 
   sampleOf(object: string): RequestSample {
     return this.#hosted(object).sample
+  }
+
+  /** The note is not durable. After a restart, the state from before the release is merely kept without need. */
+  noteRehearsal(object: string, rehearsal: RehearsedStart): void {
+    this.#hosted(object).lastRehearsal = rehearsal
   }
 
   /** Counts a request that was refused before it reached the object. */
@@ -463,10 +476,17 @@ export class ObjectSupervisor {
       progress: (fraction) => progress?.(object, fraction),
       copyLost: () => post({ type: 'copy-lost', object, attempt }),
       beforeMigration: (from) => this.#init.previous?.mark(this.directoryOf(object, from.attempt), from.version),
+      isStartHarmless: (from) => this.#isStartHarmless(hosted, from.attempt, version),
       afterHarmlessMigration: (from) => this.#init.previous?.unmark(this.directoryOf(object, from.attempt)),
       beforeStart: () =>
         this.#isExposed(object, version) ? this.#init.kept?.mark(this.directoryOf(object, attempt), version) : undefined
     })
+  }
+
+  /** Every start may be a migration, and the rehearsal of another peer says nothing about the data of this peer (SPEC Y31). */
+  #isStartHarmless({ name, lastRehearsal }: Hosted, attempt: number, version: number): boolean {
+    if (lastRehearsal?.isDataUnchanged !== true || lastRehearsal.attempt !== attempt) return false
+    return lastRehearsal.entry === this.#init.schema(name, version).at(name, version)?.entry.hash
   }
 
   /** Returns true if clients could connect to a version directly during its health check (SPEC L22). Servers do not run at that stage. */

@@ -76,6 +76,8 @@ export interface UpgradeAttemptInit {
   copyLost(): void
   /** Called when a hand-written migration is about to read the old state. The commit waits for the returned promise. */
   beforeMigration?(from: OldState): Promise<unknown> | undefined
+  /** Whether a rehearsal has observed that the start of an application's new version leaves this state's data unchanged. */
+  isStartHarmless?(from: OldState): boolean
   /** Called if that migration is known to have lost nothing, so that the old state need not be kept. */
   afterHarmlessMigration?(from: OldState): void
   /** Called when the new state is complete and the object is about to start on it. The commit waits for the returned promise. */
@@ -269,7 +271,9 @@ export class UpgradeAttempt {
       isHandWritten ? this.#init.beforeMigration?.(from) : undefined,
       this.#driver.migrate(warm, this.#init.progress, this.#state.name === 'caught up')
     ])
-    if (outcome?.isDataChanged === false && outcome.replaced.length === 0) this.#init.afterHarmlessMigration?.(from)
+    if (outcome === undefined || outcome.isDataChanged || outcome.replaced.length > 0) return
+    if (outcome.isStateless === true || this.#init.isStartHarmless?.(from) === true)
+      this.#init.afterHarmlessMigration?.(from)
   }
 
   async prove(versions: Versions): Promise<void> {

@@ -37,7 +37,7 @@ export async function rehearseHosted(
   const { current, futures, withheld } = hosted.state
   const hasSandbox = sandbox.bwrap !== null
   const subject = subjectOf({ ...order, entry, hasSandbox })
-  // The correction of a release that is down must not wait for an operator. The peer keeps the old state if `migrate` changes it.
+  // The correction of a release that is down must not wait for an operator. The peer keeps the old state.
   const isRepair = subject.isRelease === true && hosted.isReplaced
   if (running === undefined || current === null)
     return describeInterrupted(subject, { why: 'the old version is not serving', obstacle: isRepair ? null : 'error' })
@@ -47,7 +47,7 @@ export async function rehearseHosted(
       obstacle: null
     })
   const from = objects.directoryOf(object, running.attempt)
-  return await rehearseOnPeer({
+  const rehearsed = await rehearseOnPeer({
     ...order,
     peer: core.id,
     group,
@@ -78,6 +78,8 @@ export async function rehearseHosted(
         log: (message, fields) => logs.objects.info({ object, fields }, message)
       })
   })
+  objects.noteRehearsal(object, { entry: hash, attempt: running.attempt, isDataUnchanged: rehearsed.isDataUnchanged })
+  return rehearsed
 }
 
 /** Returns the schema as of a version. The rollback of that version can follow it even if the log has later versions. */

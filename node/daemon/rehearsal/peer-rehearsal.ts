@@ -6,12 +6,14 @@
  * A busy host must not upgrade untested, so a rehearsal that starves at its low CPU priority starts again at the normal priority.
  * It has to start again, because only root can raise the priority of a running process.
  */
+
 import { freemem } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { errorMessage } from '../../../src/error-codes.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { exactDuration } from '../../../src/schedule/duration.ts'
+import { mayMigrate } from '../../../src/upgrade/application-paths.ts'
 import type { Entry } from '../../../src/upgrade/manifest.ts'
 import { decodeVersion } from '../../../src/upgrade/module-names.ts'
 import type { RehearsalScope } from '../../../src/upgrade/peer-rehearsal.ts'
@@ -111,13 +113,16 @@ export function subjectOf(
   init: Pick<PeerRehearsalInit, 'object' | 'entry' | 'scope' | 'settings' | 'limitMs' | 'hasSandbox'>
 ): Subject {
   const scope = init.hasSandbox ? init.scope : 'conversions'
-  const mustCompareData = scope !== 'conversions' && init.settings.hasMigration === true
+  const { hasMigration, release } = init.settings
+  // Release 0.5.0 has set `hasMigration` only for a `migrate` command.
+  const mayChangeData = hasMigration === true || (release !== undefined && mayMigrate(release))
+  const mustCompareData = scope !== 'conversions' && mayChangeData
   return {
     object: init.object,
     version: init.entry.version,
     scope,
     mustCompareData,
-    isRelease: init.settings.release !== undefined,
+    isRelease: release !== undefined,
     limitMs: init.limitMs
   }
 }

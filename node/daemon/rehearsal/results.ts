@@ -60,6 +60,8 @@ export interface Rehearsed {
   result: RehearsalResult
   lists: RehearsalLists
   details: RehearsalDetails
+  /** Whether it was observed that neither `migrate` nor the start of a release changes this peer's data. */
+  isDataUnchanged: boolean
 }
 
 export interface Subject extends Pick<RehearsalResult, 'version' | 'scope'> {
@@ -120,7 +122,7 @@ function describeObstacle({ isRelease, limitMs }: Subject, observed: Observed, o
   const general = `the migrated data was not compared in full, because ${OBSTACLES[obstacle]}`
   if (!observed.isAtLimit || limitMs === undefined) return general
   const isUnfinished = isRelease === true && observed.isDataChanged === undefined
-  const cause = isUnfinished ? `${OBSTACLES.time} before "migrate" had finished, so it may change data` : general
+  const cause = isUnfinished ? `${OBSTACLES.time} before the new version had started, so it may change data` : general
   const file = isRelease === true ? 'the service file' : 'upgrade.ts'
   return `${cause}; write rehearse: { limit: '${exactDuration(LIMIT_FACTOR * limitMs)}' } in ${file}`
 }
@@ -174,6 +176,7 @@ function conclude(subject: Subject, observed: Observed): Rehearsed {
   const findings = detailed.slice(0, MAX_LISTED)
   return {
     result,
+    isDataUnchanged: isDataChanged === false,
     lists: { findings: halting, notCompared: skipped.map((one) => clip(one, MAX_GAP_TEXT)) },
     details: { object, version, compared: compared ?? 'nothing', findings, counts, failures, skipped, ignored }
   }

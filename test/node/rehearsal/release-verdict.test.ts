@@ -135,8 +135,8 @@ async function rehearse(release: Release) {
   }
   const report = await rehearseObject(plan as unknown as RehearsalPlan).finally(() => removeDirectory(work))
   const subject = { object: 'Shop', version: 2, scope: 'all', mustCompareData: true, isRelease: !isNumbered } as const
-  const { result, lists, details } = describeReport({ ...subject, limitMs: 300_000 }, report, [])
-  return { result, details, halts: lists.findings.map(({ id }) => id.replace('Shop:', '')) }
+  const { result, lists, details, isDataUnchanged } = describeReport({ ...subject, limitMs: 300_000 }, report, [])
+  return { result, details, isDataUnchanged, halts: lists.findings.map(({ id }) => id.replace('Shop:', '')) }
 }
 
 /** Each release, with the ids of the findings that halt it, and the number of changes that are reported. */
@@ -275,17 +275,29 @@ describe('Q40 the verdict on a release from a service file', function () {
     assert.match(verdicts.get('the same behaviour')!.result.skipped.join(), /table orders token.* also vary/)
   })
 
-  it('halts at the time limit only if the migration has changed something, or has not run', async () => {
-    const migrate = 'ALTER TABLE orders ADD city'
-    assert.deepEqual((await rehearse({ lastStart: 2 })).halts, [])
-    assert.deepEqual((await rehearse({ lastStart: 2, migrate })).halts, ['not-compared:time'])
-    assert.deepEqual((await rehearse({ lastStart: 1 })).halts, ['not-compared:time'])
+  it('halts at the time limit unless neither "migrate" nor the start has changed the data', async () => {
+    const change = 'ALTER TABLE orders ADD city'
+    assert.deepEqual((await rehearse({ lastStart: 3 })).halts, [])
+    assert.deepEqual((await rehearse({ lastStart: 2, data: [] })).halts, [])
+    for (const release of [
+      { lastStart: 3, migrate: change },
+      { lastStart: 3, start: change },
+      { lastStart: 2 },
+      { lastStart: 1 }
+    ])
+      assert.deepEqual((await rehearse(release)).halts, ['not-compared:time'], JSON.stringify(release))
   })
 
-  it('says whether "migrate" had finished at the time limit, and how to raise the limit', async () => {
+  it('Y31: counts the data as unchanged only after a start that has left it so', async () => {
+    assert.equal(verdicts.get('the same behaviour')!.isDataUnchanged, true)
+    for (const what of ['filled blanks', 'a failed start', 'changed values if every start changes some data'])
+      assert.equal(verdicts.get(what)!.isDataUnchanged, false, what)
+  })
+
+  it('says whether the new version had started at the time limit, and how to raise the limit', async () => {
     const fix = "; write rehearse: { limit: '20m' } in the service file"
     assert.deepEqual((await rehearse({ isSlow: true })).result.findings, [
-      `the rehearsal ran out of time before "migrate" had finished, so it may change data${fix}`
+      `the rehearsal ran out of time before the new version had started, so it may change data${fix}`
     ])
     assert.deepEqual((await rehearse({ lastStart: 2, migrate: 'CREATE TABLE more (a)' })).result.findings, [
       `the migrated data was not compared in full, because the rehearsal ran out of time${fix}`

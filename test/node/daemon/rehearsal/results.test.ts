@@ -101,7 +101,7 @@ describe('the result of a rehearsal on a peer', () => {
     assert.deepEqual(ranks(reportOf([])), [])
   })
 
-  it('lets a release pass that was killed at the time limit, once "migrate" is known to have changed nothing', () => {
+  it('lets a release pass that was killed at the time limit, once it is known to have changed nothing', () => {
     const subject = { ...SUBJECT, isRelease: true, limitMs: 600_000 }
     const end = { why: 'the time was over', obstacle: 'time', isAtLimit: true } as const
     const interim = { ...reportOf([], 'error'), isDataChanged: false, replacedFiles: ['db/schema.rb'] }
@@ -110,7 +110,7 @@ describe('the result of a rehearsal on a peer', () => {
     assert.match(notes.join(), /had rewritten db\/schema.rb/)
     assert.match(
       describeInterrupted(subject, end).result.findings.join(),
-      /before "migrate" had finished.*limit: '40m'/
+      /before the new version had started.*limit: '40m'/
     )
   })
 

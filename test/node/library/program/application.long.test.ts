@@ -63,12 +63,12 @@ describe('an application on a real peer', function () {
     })
   }
 
-  it('Y31: the old state is kept only if the migration has changed something', async () => {
+  it('Y31: without a rehearsal, the old state is kept even if "migrate" has changed nothing', async () => {
     await send('c', { migrate: ['true'] })
     await writeDuring(20, write, () => peer.settle(SETTLE_MS))
     assert.equal(await read('code'), 'c')
     assert.equal((await readSteps()).length, 4)
-    assert.deepEqual(keptVersions(), [1])
+    assert.deepEqual(keptVersions(), [1, 2])
   })
 
   it('Y32: "undo" warns of "revert", which then runs in the newer code', async () => {

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import { START_EARLY } from '../../../../src/http-method.ts'
 import { fitLines } from '../../../../src/upgrade/peer-rehearsal.ts'
-import { Site, shell } from './application-fixture.ts'
+import { type Files, Site, shell } from './application-fixture.ts'
 
 const sql = (statements: string): string[] => [
   'node',
@@ -43,7 +43,8 @@ describe('an application from a service file', function () {
     it('Y30: a rewritten shipped file halts before the stop, and keeps its contents once it is data', async () => {
       await site.install(await site.version({ 'orders.json': '[]', a: '1' }, { data: [] }))
       site.write({ 'orders.json': '[1]' })
-      for (const files of [{ 'orders.json': '[]' }, { 'orders.json': '[0]' }, { a: '2' }])
+      const releases: Files[] = [{ 'orders.json': '[]' }, { 'orders.json': '[0]' }, { a: '2' }]
+      for (const files of releases)
         await assert.rejects(site.upgrade(await site.version(files, { data: [] }), assert.fail), {
           name: 'StrayFiles',
           message: /written orders\.json, .*"data: \[orders\.json\]"/
