@@ -66,6 +66,7 @@ const LAYERS = {
     'node/authoring/pack',
     'node/authoring/scaffold',
     'node/authoring/application',
+    'node/authoring/application/guess',
     'node/authoring/check',
     'node/authoring/rehearse',
     'node/authoring/dev',

@@ -1,11 +1,10 @@
 /** Implements `init --app`, which writes the service file of an application. */
-import { existsSync } from 'node:fs'
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { formatCommand, upstart } from '../../../src/remedy.ts'
-import { SERVICE_FILE } from '../../authoring/application/service-file.ts'
-import { guessService } from '../../authoring/application/service-guess.ts'
+import { guessService } from '../../authoring/application/guess/service-guess.ts'
+import { findServiceFile, SERVICE_FILE } from '../../authoring/application/service-file.ts'
 import { writeWhole } from '../../files/whole-file.ts'
 import { unreadable, unwritable } from '../../os/system-errors.ts'
 import { type Answer, noteLines, type Terminal } from '../command-output.ts'
@@ -34,7 +33,8 @@ export async function initApp(named: string | undefined, options: ServiceOptions
   const directory = named ?? '.'
   const path = join(directory, SERVICE_FILE)
   await readdir(directory).catch(unreadable(directory, 'name the directory of the application'))
-  if (existsSync(path)) throw new Refusal('Usage', `${path} exists`, { fix: 'edit it, or remove it first' })
+  const existing = findServiceFile(directory)
+  if (existing !== undefined) throw new Refusal('Usage', `${existing} exists`, { fix: 'edit it, or remove it first' })
   const hosts = await chooseHosts(options, terminal)
   const data = options.writes?.filter((one) => one !== 'nothing')
   const {

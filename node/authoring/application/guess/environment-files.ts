@@ -1,0 +1,22 @@
+/** Reads a project's .env files, which are never shipped. Only the path of a database is ever copied from them. */
+import { parseEnv } from 'node:util'
+import { type Findings, noteIf, type Values } from './findings.ts'
+import type { Project } from './project.ts'
+
+/** The files that apply in production, with the one that takes precedence first. */
+const FILES = ['.env.production.local', '.env.production', '.env.local', '.env']
+const TEMPLATES = ['.env.example', '.env.sample']
+
+export function findVariable(project: Project, name: string): string | undefined {
+  return [...FILES, ...TEMPLATES].map((file) => parseEnv(project.read(file))[name]).find((value) => value)
+}
+
+export function noteEnvironmentFiles(project: Project, { variables = {}, secrets }: Values): Findings {
+  const provided = ['PORT', ...Object.keys(variables), ...(secrets?.names ?? [])]
+  const notes = FILES.flatMap((file) => {
+    const names = Object.keys(parseEnv(project.read(file))).filter((name) => !provided.includes(name))
+    const note = `${file} is never shipped. Give the hosts what they need of it with "variables" or "secrets": ${names.join(', ')}`
+    return noteIf(names.length > 0, note)
+  })
+  return { notes }
+}

@@ -1,0 +1,76 @@
+/** Finds the database and the migration of a project that uses Drizzle or Prisma. */
+import { dirname, isAbsolute, join } from 'node:path'
+import { keepDatabases, parseDatabaseUrl, toServer, UNKNOWN_DATABASE } from './databases.ts'
+import { findVariable } from './environment-files.ts'
+import { type Findings, guessed } from './findings.ts'
+import type { Project } from './project.ts'
+
+export interface DatabaseTool {
+  source: string
+  data: Findings[]
+  /** The line that applies the migrations, if the project has any. */
+  migrate: string | undefined
+  /** The line that generates the client, which the build needs. */
+  generate?: string
+  /** The generated files. */
+  include?: string[]
+}
+
+const VARIABLE = /process\.env\.(\w+)|(?:process\.env\[|\benv\()['"](\w+)['"]/
+const readString = (code: string, key: string): string | undefined =>
+  new RegExp(String.raw`\b${key}\s*[:=]\s*['"]([^'"\n]+)['"]`).exec(code)?.[1]
+
+/**
+ * Reads the setting `url`, which is a string, an environment variable, or a variable with a default.
+ * @param base the directory that a relative path refers to
+ */
+function findSqliteFile(project: Project, source: string, base: string): Findings[] {
+  const [, expression = ''] = /\burl\s*[:=]\s*([^,}\n]*)/.exec(project.readCode(source)) ?? []
+  const [, dotted, indexed] = VARIABLE.exec(expression) ?? []
+  const variable = dotted ?? indexed
+  const [, literal] = /(?:^|\?\?|\|\|)\s*['"]([^'"]+)['"]\s*$/.exec(expression) ?? []
+  const assigned = variable === undefined ? undefined : findVariable(project, variable)
+  const url = assigned ?? literal
+  const database = parseDatabaseUrl(url)
+  if (database.kind !== 'file') return [keepDatabases(source, [database])]
+  const path = isAbsolute(database.path) ? database.path : join(base, database.path)
+  const variables = assigned === undefined ? {} : { [variable!]: assigned }
+  return [keepDatabases(source, [{ kind: 'file', path }]), { guesses: guessed(source, { variables }) }]
+}
+
+function findDrizzle(project: Project): DatabaseTool | undefined {
+  const [source] = project.list('drizzle.config.{ts,js,mjs,cjs}')
+  if (source === undefined) return undefined
+  const code = project.readCode(source)
+  const server = toServer(readString(code, 'dialect') ?? '')
+  return {
+    source,
+    data: server === UNKNOWN_DATABASE ? findSqliteFile(project, source, '.') : [keepDatabases(source, [server])],
+    migrate: project.has(readString(code, 'out') ?? 'drizzle') ? 'drizzle-kit migrate' : undefined
+  }
+}
+
+function findPrisma(project: Project): DatabaseTool | undefined {
+  const source = project.find('prisma/schema.prisma', 'schema.prisma', 'prisma/schema/schema.prisma')
+  if (source === undefined) return undefined
+  const code = project.readCode(source)
+  const [datasource = ''] = /\bdatasource\s[^}]*/.exec(code) ?? []
+  const server = toServer(readString(datasource, 'provider') ?? '')
+  // Since Prisma 7, the URL is in the configuration file, and a path is relative to that file.
+  const [configuration = source] = /\burl\b/.test(datasource) ? [] : project.list('prisma.config.{ts,js,mjs}')
+  const output = readString(code, 'output')
+  const isMigrated = project.has('prisma/migrations') || project.has(join(dirname(source), 'migrations'))
+  return {
+    source,
+    data:
+      server === UNKNOWN_DATABASE
+        ? findSqliteFile(project, configuration, dirname(configuration))
+        : [keepDatabases(source, [server])],
+    migrate: isMigrated ? 'prisma migrate deploy' : undefined,
+    generate: 'node_modules/.bin/prisma generate',
+    include: output === undefined ? [] : [join(dirname(source), output)]
+  }
+}
+
+export const findDatabaseTool = (project: Project): DatabaseTool | undefined =>
+  findDrizzle(project) ?? findPrisma(project)

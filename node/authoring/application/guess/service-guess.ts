@@ -1,0 +1,148 @@
+/**
+ * Guesses a service file from the files that common frameworks have, for `init --app`. It reads source code and never runs it, so
+ * each value comes with its origin, which the user is asked to check. What cannot be known, or is left out, gets a note.
+ */
+import { basename } from 'node:path'
+import { nameSchema } from '../../../../src/names.ts'
+import { formatCommand, upstart } from '../../../../src/remedy.ts'
+import { explainNoMigration } from './databases.ts'
+import { noteEnvironmentFiles } from './environment-files.ts'
+import { asDatabases, searchData } from './file-search.ts'
+import {
+  combine,
+  type Findings,
+  type Framework,
+  type Guess,
+  guessed,
+  type Key,
+  noteIf,
+  toValues,
+  type Values
+} from './findings.ts'
+import { NodeProject } from './node.ts'
+import { NodePackage } from './node-package.ts'
+import { fromProcfile, readProcesses } from './procfile.ts'
+import { Project } from './project.ts'
+import { findRequirements, forPythonHosts, readPython } from './python.ts'
+import { isRails, readRails } from './rails.ts'
+import { formatServiceFile, listMissing } from './service-text.ts'
+import { findVendorProgram } from './vendor-program.ts'
+
+export interface GuessedService {
+  text: string
+  name: string | undefined
+  guesses: Guess[]
+  /** The required keys that the user has to fill in. */
+  missing: Key[]
+  notes: string[]
+}
+
+/** The files that list packages which no guessed `build` installs, unless they belong to the chosen framework. */
+const OTHER_MANIFESTS = ['Gemfile', 'go.mod', 'Cargo.toml', 'composer.json', 'pom.xml', 'build.gradle', 'mix.exs']
+
+function isPython(project: Project, node: NodePackage | undefined): boolean {
+  if (project.has('manage.py') || project.has('alembic.ini')) return true
+  if (findRequirements(project) === undefined) return false
+  const web = readProcesses(project).get('web')
+  if (node === undefined) return true
+  return web === undefined ? node.script('start') === undefined : forPythonHosts(web).includes('python3')
+}
+
+function chooseFramework(project: Project, node: NodePackage | undefined): Framework {
+  if (isRails(project)) return readRails(project)
+  const hasPython = isPython(project, node)
+  const unused = project.find(...OTHER_MANIFESTS) ?? (hasPython ? undefined : findRequirements(project))
+  if (unused !== undefined)
+    project.notes.add(`nothing was guessed from ${unused}. If the service needs it, extend "build" and "include"`)
+  if (hasPython) return readPython(project)
+  if (node !== undefined) return new NodeProject(node)
+  return { data: [], forHosts: forPythonHosts, findCommands: () => [], findBuild: () => [] }
+}
+
+/** Converts a name such as `@acme/help-desk` to `HelpDesk`. */
+function toServiceName(text: string): string | undefined {
+  const words = basename(text).match(/[A-Za-z][A-Za-z0-9]*/g) ?? []
+  return nameSchema.safeParse(words.map((word) => word[0]!.toUpperCase() + word.slice(1)).join('')).data
+}
+
+function findName(project: Project, packageName = ''): Findings {
+  return {
+    guesses: [
+      ...guessed('package.json', { name: toServiceName(packageName) }),
+      ...guessed('the name of the directory', { name: toServiceName(project.directory) })
+    ]
+  }
+}
+
+function findSecrets(findings: readonly Findings[], service = 'service'): Findings {
+  const { source, names = [] } = findings.find(({ secrets }) => secrets !== undefined)?.secrets ?? {}
+  if (names.length === 0) return {}
+  const file = `/etc/upstart-peer/${service.replaceAll(/(?<=[a-z\d])(?=[A-Z])/g, '-').toLowerCase()}.env`
+  const allow = formatCommand(upstart`host add --set ${`allow+=${file}`}`)
+  return {
+    guesses: guessed(source!, { secrets: { file, names } }),
+    notes: [`set ${names.join(' and ')} in ${file} on each host, and run "${allow}"`]
+  }
+}
+
+/** The Procfile's `release` may be anything, so it may not do what the framework's migration does. */
+function noteReplacedMigration(findings: readonly Findings[]): string[] {
+  const [chosen, replaced] = findings.flatMap(({ guesses = [] }) => guesses.filter(({ key }) => key === 'migrate'))
+  if (replaced === undefined || /migrat|db:prepare|upgrade/.test(String(chosen!.value))) return []
+  return [`"migrate" is the release process of the Procfile. If that does not migrate, append: ${replaced.value}`]
+}
+
+/** The output of the build would otherwise end up in the next commit. */
+function noteUnignored(project: Project, { include = [] }: Values): string[] {
+  const missing = include.filter((path) => !project.isIgnored(path))
+  return noteIf(missing.length > 0, `add ${missing.join(' and ')} to .gitignore`)
+}
+
+/** @param given the values from the command line, which take precedence */
+export function guessService(directory: string, given: Values): GuessedService {
+  const project = new Project(directory)
+  const node = NodePackage.find(project)
+  const framework = chooseFramework(project, node)
+  const stated: Findings = { guesses: guessed('', given), databases: asDatabases(given.data ?? []) }
+
+  const isConfigured = framework.data.some(({ databases = [] }) => databases.some(({ kind }) => kind !== 'unknown'))
+  // The databases and the directories that lie in a Rails project are those of development.
+  const searched = isRails(project) ? [] : searchData(project, isConfigured)
+  const data = [stated, ...framework.data, ...searched]
+  const hasData = toValues(combine(data)).data !== undefined
+
+  const commands = [fromProcfile(project, (line) => framework.forHosts(line)), ...framework.findCommands(hasData)]
+  const named = findName(project, framework instanceof NodeProject ? node!.manifest.name : undefined)
+  const { migrate, ...chosen } = toValues(combine([...data, ...commands, named]))
+  const objection = migrate && explainNoMigration(migrate, framework.data, [stated, ...searched])
+  const migration = objection === undefined ? migrate : undefined
+
+  const findings = [
+    ...data,
+    ...commands,
+    named,
+    given.command === undefined ? findVendorProgram(project, node, chosen.command) : {},
+    findSecrets(commands, chosen.name),
+    ...framework.findBuild({ ...chosen, migrate: migration })
+  ]
+  const guesses = combine(findings).filter(({ key }) => key !== 'migrate' || migration !== undefined)
+  const values = toValues(guesses)
+  const revert = migration && commands.find((one) => one.revert !== undefined)?.revert
+  const notes = [
+    ...noteUnignored(project, values),
+    ...[...findings, noteEnvironmentFiles(project, values)].flatMap((one) => one.notes ?? []),
+    ...noteIf(!hasData, 'no data was found. List the files and directories that the service writes in "data"'),
+    ...(objection === undefined ? noteReplacedMigration(commands) : [objection]),
+    ...noteIf(
+      revert !== undefined,
+      '"revert" is only a comment, because a reverse migration drops what was written to new tables and columns'
+    )
+  ]
+  return {
+    text: formatServiceFile(guesses, revert),
+    name: values.name,
+    guesses: guesses.filter(({ source }) => source !== ''),
+    missing: listMissing(guesses),
+    notes: [...new Set([...project.notes, ...notes])]
+  }
+}
