@@ -200,6 +200,7 @@ export type RefusalName =
   | 'NoSpace'
   | 'Quarantined'
   | 'StrayFiles'
+  | 'UnknownRevert'
   | 'PeerTooOld'
   | 'CheckFailed'
   | 'StillNeeded'
@@ -357,6 +358,12 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
       'The service has written files that its service file does not list, and the new version would drop them. The old version keeps serving.',
     retry: 'yes, if the files have been removed',
     fix: 'Add the files to `data` or to `scratch` in `upstart-service.yaml`, and deploy again.'
+  },
+  UnknownRevert: {
+    meaning:
+      'The host was new, restored or late when it installed a release, so `revert` might also reverse the migrations of earlier releases. The release keeps serving there.',
+    retry: 'no',
+    fix: 'Deploy a commit that works on the current data.'
   },
   CheckFailed: {
     meaning: 'The code of the upgrade violates its specification.',

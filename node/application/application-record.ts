@@ -5,7 +5,9 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { unlessCode } from '../../src/error-codes.ts'
+import { addHop, type Hop, type MigrationHistory, NO_MIGRATIONS } from '../../src/upgrade/migration-history.ts'
 import { writeAtomically } from '../files/whole-file.ts'
+import type { Columns } from './sqlite-columns.ts'
 
 /** The name of the record in the application's directory. */
 export const MIGRATION_RECORD = '.upstart-release.json'
@@ -17,6 +19,10 @@ export interface MigrationRecord {
   archive: string
   /** The last version whose `migrate` has changed the data on this host, unless `revert` has run since. */
   changedBy?: number | undefined
+  /** The code that release 0.5.0 compiled into bundles drops this field and the next one. */
+  history?: MigrationHistory | undefined
+  /** The columns that existed before `migrate` changed the data, for the latest such versions that have a `revert`. */
+  columnsBefore?: Record<number, Columns> | undefined
   /** The entries of `data` that were kept for this version. A later version must not drop one merely by omitting it. */
   data: readonly string[]
   /** When `migrate` began and ended, as Unix times in milliseconds. It tells that command's files from those of the service. */
@@ -35,3 +41,25 @@ export function readMigration(directory: string): MigrationRecord | undefined {
 
 export const writeMigration = (directory: string, record: MigrationRecord): void =>
   writeAtomically(join(directory, MIGRATION_RECORD), JSON.stringify(record))
+
+/** The fields of the record from which a rollback decides about `revert`. */
+export type RevertFacts = Pick<MigrationRecord, 'changedBy' | 'history' | 'columnsBefore'>
+
+/** The number of versions whose `columnsBefore` are kept. A rollback needs more than one only after faulty corrections. */
+const MAX_COLUMN_LISTS = 4
+
+/** A record of release 0.5.0 has only the last change, and does not say which version the data was at before it. */
+export function historyOf({ history, changedBy }: RevertFacts = {}): MigrationHistory {
+  if (history !== undefined) return history
+  return changedBy === undefined ? NO_MIGRATIONS : addHop(NO_MIGRATIONS, [0, changedBy], true)
+}
+
+/** Returns the facts after a version has been installed. @param columns those before its `migrate`, if it has a `revert` */
+export function recordHop(earlier: RevertFacts = {}, hop: Hop, isChanged: boolean, columns?: Columns): RevertFacts {
+  const { changedBy, columnsBefore } = earlier
+  const history = addHop(historyOf(earlier), hop, isChanged)
+  if (!isChanged) return { changedBy, history, columnsBefore }
+  const [, to] = hop
+  const lists = Object.entries({ ...columnsBefore, ...(columns && { [to]: columns }) })
+  return { changedBy: to, history, columnsBefore: Object.fromEntries(lists.slice(-MAX_COLUMN_LISTS)) }
+}

@@ -4,6 +4,7 @@
  * before it stops.
  */
 
+import type { RehearsalResult } from '../../src/upgrade/peer-rehearsal.ts'
 import { isGone } from './peer-status.ts'
 import type { LoggedUpgrade, PeerStatus, Status } from './status.ts'
 import { findSuccessor } from './upgrade-end.ts'
@@ -50,27 +51,46 @@ function findCompleteGroups(status: Known, upgrade: LoggedUpgrade) {
   )
 }
 
+/** Peers of release 0.5.0 do not publish `isReversible`, but a rehearsal that has left nothing out includes the rollback. */
+function showsReversible({ isReversible, isIrreversible, scope, totals }: RehearsalResult): boolean {
+  const isComplete = scope === 'all' && totals?.notCompared === 0
+  return isReversible ?? (isComplete && isIrreversible !== true)
+}
+
+/** Returns the version, among those that a rollback takes back, on whose data the old code is known to fail on some member. */
+function findFailedRollback(status: Known, upgrade: LoggedUpgrade, object: string): number | undefined {
+  const { version, corrects = version, irreversible } = upgrade
+  const results = status.peers.flatMap(({ rehearsals }) => rehearsals?.[object] ?? [])
+  const published = results.filter((one) => one.isIrreversible).map((one) => one.version)
+  const isDisproved = results.some((one) => one.version === version && showsReversible(one))
+  const running = findMembers(status, object).map((one) => one.objects[object]!.version)
+  const isAffected = (failed: number, runs: number): boolean => {
+    if (runs === version && failed < version) return !isDisproved
+    return failed <= runs && runs <= version
+  }
+  return [...published, irreversible ?? 0]
+    .filter((failed) => corrects <= failed && failed <= version)
+    .find((failed) => running.some((runs) => isAffected(failed, runs)))
+}
+
 /**
  * Returns the object whose old code failed in the rehearsal of the rollback, once some peer has installed the release. Until then
- * no data has been migrated, and a rollback only withdraws the release.
+ * no data has been migrated, and a rollback only withdraws the release. The finding also holds for a correction of that release,
+ * until a rehearsal of the correction has shown otherwise.
  */
-export function findIrreversible(status: Known, { version, classes }: LoggedUpgrade): string | undefined {
-  return classes
-    .map(({ object }) => object)
-    .find(
-      (object) =>
-        status.peers.some(
-          ({ rehearsals: { [object]: result } = {} }) => result?.version === version && result.isIrreversible
-        ) && findMembers(status, object).some((one) => one.objects[object]!.version === version)
-    )
+export function findIrreversible(status: Known, upgrade: LoggedUpgrade): string | undefined {
+  return upgrade.classes.find(({ object }) => findFailedRollback(status, upgrade, object) !== undefined)?.object
 }
 
 /** Returns the reason why all members would refuse a rollback, as a sentence without a full stop, or undefined if some would accept it. */
 export function forbidRollback(status: Known, upgrade: LoggedUpgrade): string | undefined {
   if (isDowngrade(upgrade)) return undefined
   const irreversible = findIrreversible(status, upgrade)
-  if (irreversible !== undefined)
-    return `its rehearsal showed that the previous code of ${irreversible} does not work on the migrated data`
+  if (irreversible !== undefined) {
+    const failed = findFailedRollback(status, upgrade, irreversible)
+    const rehearsal = failed === upgrade.version ? 'its rehearsal' : `it corrects version ${failed}, whose rehearsal`
+    return `${rehearsal} showed that the previous code of ${irreversible} does not work on the migrated data`
+  }
   const never = upgrade.servers?.find(({ undo }) => undo === 'never')
   if (never !== undefined)
     return `the author of version ${upgrade.version} has ruled out a downgrade of ${never.object} (undo: 'never')`

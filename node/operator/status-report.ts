@@ -13,6 +13,7 @@ import { isLeftOut, replacedHolders } from '../../src/trust/rotation.ts'
 import type { Entry, Manifest } from '../../src/upgrade/manifest.ts'
 import { decodeVersion } from '../../src/upgrade/module-names.ts'
 import { findDowngrade, findServer, findUnit, finishTarget } from '../../src/upgrade/server.ts'
+import { readRollbackFacts } from '../bundles/release-record.ts'
 import { canRollBack } from '../bundles/rollback.ts'
 import type { Sandbox } from '../host/sandbox.ts'
 import { type FailedAddress, mostTelling } from '../network/dial-failure.ts'
@@ -171,6 +172,7 @@ function plainStatus(init: StatusInit): Status {
     log: log.chain.map((entry) => ({
       ...loggedUpgrade(peer, entry, usage),
       ...(isFromServiceFile(entry, init) && { fromServiceFile: true as const }),
+      ...readRollbackFacts(init.recordIn?.(entry.manifest)),
       ...(entry.hash === log.head.hash ? rollbackOf(entry, init) : {})
     })),
     fork: log.fork.map(({ version, hash }) => ({ version, hash })),
@@ -373,6 +375,7 @@ function peerStatus(
     ...(annex.forcedStops && { forcedStops: annex.forcedStops }),
     ...(annex.isUnconfined && { isUnconfined: true }),
     ...readRehearsals(annex),
+    ...(annex.migrations && { migrations: annex.migrations }),
     ...(previousStates === undefined ? {} : { previousStates: [...previousStates] }),
     traffic: peerTraffic(peer, record),
     faults: (faults ?? []).map((fault) => ({ ...fault, fix: '' })),

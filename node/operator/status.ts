@@ -9,6 +9,7 @@ import type {
 } from '../../src/overlay/protocol/annex.ts'
 import type {
   ForcedStop,
+  MigrationReport,
   PatchReport,
   ReportedPort,
   ReportedTurn,
@@ -196,6 +197,8 @@ export interface PeerStatus {
   patch?: PatchReport
   /** The states from before hand-written migrations that the peer still keeps. Omitted if there are none. */
   previousStates?: ReportedPreviousState[]
+  /** For each application, its latest releases on this peer, as pairs of versions, by whether `migrate` has changed the data. */
+  migrations?: Record<string, MigrationReport>
   /** When the peer's last good backup was made, or null if it reports none. Releases up to 0.2.0 omit this field. */
   lastBackupAt?: string | null
   /** The traffic of each object for which the peer reports it. Peers of earlier releases omit this field. */
@@ -262,6 +265,10 @@ export interface LoggedUpgrade {
   schedules?: Record<string, Schedule>
   /** Whether the version is a release from a service file. For a first version, it is set only if the peer has its bundle. */
   fromServiceFile?: true
+  /** For a correction, the first faulty version. It is set only if the peer has the bundle, and so is `irreversible`. */
+  corrects?: number | undefined
+  /** The newest earlier release of the service whose rollback has failed in a rehearsal. */
+  irreversible?: number | undefined
   /** Whether the peer or one of its neighbours has the whole bundle. Releases up to 0.4.0 omit this field. */
   available?: true
   /** The rehearsal results by object. It is empty if none were recorded. */

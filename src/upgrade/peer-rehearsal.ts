@@ -66,6 +66,8 @@ export const rehearsalResultSchema = z.object({
   changes: lines.optional(),
   /** Present if the old code did not work after the rollback of a release from a service file. An acceptance does not remove it. */
   isIrreversible: z.literal(true).optional(),
+  /** For such a release, whether the old code was seen to serve the requests after the rollback. Release 0.5.0 lacks this field. */
+  isReversible: z.boolean().optional(),
   /** What was not compared, and why. */
   skipped: lines,
   /** The number of findings of each rank that are neither accepted nor excused. Release 0.3.0 lacks this field. */

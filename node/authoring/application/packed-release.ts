@@ -29,7 +29,9 @@ const recordSchema = z.object({
   past: z.string().optional(),
   future: z.string().optional(),
   /** If the release is a correction, the number of the first faulty version. */
-  corrects: versionSchema.optional()
+  corrects: versionSchema.optional(),
+  /** The newest earlier release of the service whose rollback has failed in a rehearsal. */
+  irreversible: versionSchema.optional()
 })
 
 export type ReleaseRecord = z.infer<typeof recordSchema>

@@ -128,8 +128,27 @@ export async function findCorrection(history: ReleaseHistory): Promise<Correctio
   return { good, faulty, replaced, ways: listWays(history, replaced) }
 }
 
-/** Says what the correction does on each kind of peer. */
-export function describeCorrection({ fleet, object }: ReleaseHistory, { good, faulty }: Correction): string[] {
+/**
+ * Returns the newest release whose rollback has failed in a rehearsal (SPEC Q40). A peer publishes only its last rehearsal, so each
+ * release hands the finding on to the next one, whose rollback may have to take back the same migration.
+ */
+export async function findIrreversibleRelease(history: ReleaseHistory): Promise<number | undefined> {
+  const { fleet, newest, object } = history
+  if (newest === undefined) return undefined
+  const published = fleet.status.peers.flatMap(({ rehearsals }) => {
+    const result = rehearsals?.[object]
+    return result?.isIrreversible === true ? [result.version] : []
+  })
+  const recorded = (await history.recordOf(newest))?.irreversible ?? 0
+  return Math.max(recorded, ...published) || undefined
+}
+
+/** Says what the correction does on each kind of peer. @param irreversible the result of `findIrreversibleRelease` */
+export function describeCorrection(
+  { fleet, object }: ReleaseHistory,
+  { good, faulty }: Correction,
+  irreversible = 0
+): string[] {
   const versions = [...new Set(faulty.map(({ version }) => version))]
   const peers = fleet.status.peers.filter((peer) => !isGone(peer) && peer.objects[object] !== undefined)
   const running = Map.groupBy(peers, ({ objects }) => objects[object]!.version)
@@ -142,6 +161,11 @@ export function describeCorrection({ fleet, object }: ReleaseHistory, { good, fa
   const rollback = good === undefined ? '' : `, and its rollback restores version ${good.version}`
   return [
     `this release corrects ${corrected}${rollback}`,
+    ...(versions.includes(irreversible) && reached.length > 0
+      ? [
+          `version ${irreversible} cannot be rolled back, so neither can this release, unless a rehearsal shows otherwise`
+        ]
+      : []),
     ...(reached.length === 0
       ? []
       : [`these peers go forward on their current data, without reversing any migration: ${reached.join('; ')}`]),

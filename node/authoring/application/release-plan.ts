@@ -21,7 +21,7 @@ import type { ReleaseRecord } from './packed-release.ts'
 import { checkPeerFeatures, describeLackingProtections } from './peer-features.ts'
 import { type AdapterOptions, type AdapterPlan, planAdapters, readAdapters } from './release-adapters.ts'
 import { buildContents, type ReleaseContents } from './release-contents.ts'
-import { type Correction, describeCorrection, findCorrection } from './release-correction.ts'
+import { type Correction, describeCorrection, findCorrection, findIrreversibleRelease } from './release-correction.ts'
 import { type FleetUpgrades, ReleaseHistory, type ServiceVersion } from './release-history.ts'
 import { checkPeerReleases, chooseHosts, listArchitectures, scheduleRelease } from './release-hosts.ts'
 import type { ServiceFile } from './service-file.ts'
@@ -158,7 +158,8 @@ export async function planRelease(
   const ancestry = await history.checkAncestry(contents, faulty, options.force === true)
   checkNativeCode(contents.files, listArchitectures(hosts))
   const { own, texts, notes, ...modules } = await planAdapters(service, given, history, correction)
-  const corrected = correction === undefined ? [] : describeCorrection(history, correction)
+  const irreversible = await findIrreversibleRelease(history)
+  const corrected = correction === undefined ? [] : describeCorrection(history, correction, irreversible)
   return {
     ...release,
     isUnchanged: false,
@@ -168,6 +169,7 @@ export async function planRelease(
       adapter: own?.sha256 ?? null,
       past: own?.past,
       future: own?.future,
+      irreversible,
       corrects: faulty[0]?.version
     },
     restored: correction === undefined ? previous : correction.good,

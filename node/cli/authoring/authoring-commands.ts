@@ -74,6 +74,7 @@ export const undoCommand = defineCommand<UndoOptions>({
     replaces: 'the version that it undoes, or null with `--append`',
     classes: '`from` and `to`',
     injected: 'false if signatures are missing',
+    'staying?': 'the ids of the peers that keep the undone release, because its `revert` is not safe there',
     answer: '',
     next: 'the commands to run next',
     remedy: '',

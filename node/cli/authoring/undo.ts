@@ -14,6 +14,7 @@ import type { Trust } from '../../../src/trust/trust.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { decodeVersion } from '../../../src/upgrade/module-names.ts'
 import { findDowngrade, findServer } from '../../../src/upgrade/server.ts'
+import { readRecord } from '../../authoring/application/packed-release.ts'
 import { isRollback, writeRollback } from '../../authoring/pack/rollback-file.ts'
 import { openUpgradeFile } from '../../bundles/upgrade-file.ts'
 import { removeFile } from '../../files/removed-trees.ts'
@@ -43,10 +44,13 @@ import { findUpgradeObstacles, withObstacles } from '../rollout/obstacles.ts'
 import { describeUncheckedReplacement } from '../rollout/server-summary.ts'
 import { keptUpgradePath } from './kept-upgrades.ts'
 import { adviseSigning, withNextSteps } from './next-steps.ts'
+import { describeStayingHosts, objectToUnattended, predictUndo, type UndoOutlook } from './undo-outlook.ts'
 
 export interface UndoOptions extends ConnectionOptions, SigningOptions {
   out?: string
   append?: boolean
+  /** Set by `deploy`, which cannot ask whether data may be dropped. */
+  undoOnFailure?: boolean
 }
 
 export type UndoResult = { version: number; hash: string; injected: boolean; obstacles?: Obstacle[] }
@@ -100,10 +104,17 @@ export function findVersionToUndo(status: Status, name: string | undefined): Log
     throw new Refusal('Usage', 'version 1 cannot be rolled back, because there is no earlier version', {
       fix: [replaceVersion(status, 1, 'if it is faulty')]
     })
+  checkReversible(status, undone)
+  return undone
+}
+
+/** @throws Refusal if the previous version is known not to work on the current data */
+function checkReversible(status: Status, undone: LoggedUpgrade): void {
+  const { version, corrects = version } = undone
   const forbidden = forbidRollback(status, undone)
-  if (forbidden === undefined) return undone
+  if (forbidden === undefined) return
   const migrated = findIrreversible(status, undone)
-  const kept = migrated === undefined ? '' : `; ${describeKeptState(status, migrated, version)}`
+  const kept = migrated === undefined ? '' : `; ${describeKeptState(status, migrated, corrects)}`
   throw new Refusal('Usage', `version ${version} cannot be undone: ${forbidden}${kept}`, {
     fix: [
       replaceVersion(status, version, 'to keep the current data'),
@@ -179,6 +190,9 @@ export async function undo(
     const upgrade = await connection.upgrade(undone.hash)
     const trust = await connection.trust()
     trust.openEntry(upgrade.envelope.bytes)
+    // The status lacks these facts if its peer runs release 0.5.0, or does not have the bundle.
+    const { corrects, irreversible } = (undone.fromServiceFile && (await readRecord(upgrade))) ?? {}
+    checkReversible(status, { ...undone, corrects, irreversible })
     const earlier = status.log.filter(({ version }) => version < undone.version)
     const before = await fetchIfKept(
       earlier.slice(-1).find(({ hash }) => undone.replaces.includes(hash)),
@@ -215,9 +229,19 @@ export async function undo(
         ? refuseRepetition(status, undone, previous.envelope.content.version)
         : refuseWithoutRollback(status, undone, upgrade.envelope.content)
     }
-    const first = findFirstUndone(status, undone, manifest)
+    const outlook = predictUndo(status, undone, manifest.classes[0]!)
+    const objection = options.undoOnFailure === true ? objectToUnattended(status, undone, outlook) : undefined
+    if (objection !== undefined) {
+      removeFile(path)
+      throw objection
+    }
     const unchecked = manifest.replaces === undefined ? [] : describeUncheckedReplacement(status, manifest.classes)
-    const answer = await send(connection, trust, { path, manifest, undone: undone.version, first, unchecked }, terminal)
+    const answer = await send(
+      connection,
+      trust,
+      { path, manifest, undone: undone.version, outlook, unchecked },
+      terminal
+    )
     if (isKeptAside && answer.json.injected) removeFile(path)
     const others = name === undefined ? warnOfOthers(status, undone) : []
     const noted = withNotes(answer, [
@@ -234,14 +258,6 @@ export async function undo(
     const advised = withObstacles(withNextSteps(noted, next), obstacles)
     return { ...advised, json: { ...answer.json, ...advised.json } }
   })
-}
-
-/** Returns the first version that a rollback takes back. The rollback of a release also takes back the versions that it has corrected. */
-function findFirstUndone({ log }: Status, undone: LoggedUpgrade, { classes: [upgrade] }: Manifest): number {
-  const { kind, repeats } = decodeVersion(upgrade!)
-  if (kind !== 'rollback') return undone.version
-  const { object } = undone.classes[0]!
-  return log.find(({ version, classes }) => version > repeats! && classes.some((one) => one.object === object))!.version
 }
 
 /**
@@ -305,8 +321,8 @@ function refuseWithoutRollback(status: Status, undone: LoggedUpgrade, { classes 
 }
 
 /** Only each peer knows whether `migrate` has changed its data, so the warning states the condition. */
-const describeRevert = (names: readonly string[], first: number, undone: number): string =>
-  `warning: this rollback runs the "revert" command of ${names.join(', ')} on each host where version ${first}${first < undone ? ' or a later one' : ''} has migrated the data. Whatever was written to new tables and columns since then is dropped`
+const describeRevert = (name: string, first: number, undone: number): string =>
+  `warning: this rollback runs the "revert" command of ${name} on each host where version ${first}${first < undone ? ' or a later one' : ''} has migrated the data. Whatever was written to new tables and columns since then is dropped`
 
 /** A script cannot be asked, and has asked for the rollback. @throws Refusal if the operator does not agree */
 async function confirmLoss(terminal: Terminal, path: string): Promise<void> {
@@ -321,7 +337,7 @@ interface PreparedRollback {
   path: string
   manifest: Manifest
   undone: number
-  first: number
+  outlook: UndoOutlook
   /** The warnings of servers that it stops without their `beforeStop` hook. */
   unchecked: string[]
 }
@@ -329,30 +345,32 @@ interface PreparedRollback {
 async function send(
   connection: Connection,
   trust: Trust,
-  { path, manifest, undone, first, unchecked }: PreparedRollback,
+  { path, manifest, undone, outlook, unchecked }: PreparedRollback,
   terminal: Terminal
 ): Promise<Answer<UndoResult & { answer: string | null }>> {
   await using file = await openUpgradeFile(path)
   const { hash, bytes } = file.envelope
   const { version, classes } = manifest
+  const { first, mayRevert } = outlook
   const effect = `restores the code from before version ${first} (${classes.map(({ to }) => to).join(', ')})`
   const json = {
     path,
     version,
     hash,
     replaces: manifest.replaces === undefined ? null : undone,
-    classes: classes.map(({ from, to }) => ({ from, to }))
+    classes: classes.map(({ from, to }) => ({ from, to })),
+    ...(outlook.hosts.stays && { staying: outlook.hosts.stays.map(({ peer }) => peer) })
   }
   const missing = lacksSignatures(trust, bytes)
-  const reverting = classes.filter((one) => decodeVersion(one).runsRevert).map(({ to }) => to)
-  if (reverting.length > 0) printMessage(terminal, describeRevert(reverting, first, undone))
-  for (const warning of unchecked) printMessage(terminal, `warning: ${warning}`)
+  if (mayRevert) printMessage(terminal, describeRevert(classes[0]!.to, first, undone))
+  for (const warning of [...describeStayingHosts(outlook, undone), ...unchecked])
+    printMessage(terminal, `warning: ${warning}`)
   if (missing !== undefined) {
     const remedy = adviseSigning(path, step('send it', upstart`inject ${path}`))
     const text = `${path}: version ${version} ${effect}\nnot sent yet: ${missing}`
     return withNextSteps({ json: { ...json, injected: false, answer: null }, text }, remedy)
   }
-  if (reverting.length + unchecked.length > 0) await confirmLoss(terminal, path)
+  if (mayRevert || unchecked.length > 0) await confirmLoss(terminal, path)
   const answer = await connection.injectUpgrade(file, (done, of) =>
     terminal.progress?.(`sending version ${version}`, done / of)
   )

@@ -23,6 +23,7 @@ import { type ClientReportsInit, connectClientReports } from './client-reports.t
 import { DeafNeighbours } from './deaf-neighbours.ts'
 import { DiskMarks, type StoredMarks } from './disk-marks.ts'
 import { LostPeers } from './lost-peers.ts'
+import { watchMigrations } from './migration-reports.ts'
 import { publishPatches } from './patch-reports.ts'
 import { publishTurns } from './recent-turns.ts'
 import { SERVER_KILLS, type ServerKills, ServerTroubles } from './server-troubles.ts'
@@ -68,6 +69,7 @@ export function connectReports(below: Below): LostPeers {
   publishTurns(below)
   publishVoting(below)
   publishPatches(below)
+  publishMigrations(below)
 
   const lostPeers = new LostPeers({ core, stored: (snapshot.get(LOST_PEERS) ?? []) as LostPeer[], now })
   upcalls.on('settled', () => lostPeers.onSettled())
@@ -77,6 +79,11 @@ export function connectReports(below: Below): LostPeers {
     return fields
   })
   return lostPeers
+}
+
+function publishMigrations({ core, objects, annex, options: { log } }: Below): void {
+  const filesOf = (object: string, attempt: number): string => objects.filesOf(object, attempt)
+  annex.addFields(watchMigrations({ core, filesOf, warn: (fields, message) => log.warn(fields, message) }))
 }
 
 /** Reports on the data directory: its backups, a recent restore, and the space that bundles use. */

@@ -18,6 +18,7 @@ export const MAX_OLD_CALLS = 8
 export const MAX_OPERATOR_TICKETS = 8
 export const MAX_RECENT_TURNS = 4
 export const MAX_TURN_NOTE = 60
+export const MAX_REPORTED_HOPS = 4
 export const MAX_GAPS = 3
 export const MAX_FORGOTTEN = 4
 const MAX_FAULT_FIELDS = 8
@@ -198,6 +199,12 @@ export const patchReportSchema = z.object({
   run: patchRunSchema.optional()
 })
 
+const hopsSchema = z.array(z.tuple([count, versionSchema]).readonly()).max(MAX_REPORTED_HOPS)
+
+/** The end of an application's `MigrationHistory`, as of the version that the peer runs. */
+export const migrationReportSchema = z.object({ version: versionSchema, changed: hopsSchema, unchanged: hopsSchema })
+
+export type MigrationReport = Readonly<z.infer<typeof migrationReportSchema>>
 export type PatchReport = Readonly<z.infer<typeof patchReportSchema>>
 export type PatchTimer = Readonly<z.infer<typeof patchTimerSchema>>
 export type PatchRun = Readonly<z.infer<typeof patchRunSchema>>
@@ -228,6 +235,7 @@ export const reportFields = {
   rehearsals: lenient(byObjectSchema(rehearsalResultSchema)),
   health: lenient(byObjectSchema(objectHealthSchema)),
   forcedStops: lenient(byObjectSchema(forcedStopSchema)),
+  migrations: lenient(byObjectSchema(migrationReportSchema)),
   /** When the last good backup was made, in seconds since 1970. */
   backupAt: lenient(count.max(Date.UTC(9999, 0) / 1000)),
   listeners: lenient(z.array(listenerSchema).max(MAX_LISTENERS)),

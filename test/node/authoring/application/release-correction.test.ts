@@ -1,6 +1,10 @@
 /** Which versions the next release of a service corrects, in the states that the tests on real peers do not reach. */
 import assert from 'node:assert/strict'
-import { describeCorrection, findCorrection } from '../../../../node/authoring/application/release-correction.ts'
+import {
+  describeCorrection,
+  findCorrection,
+  findIrreversibleRelease
+} from '../../../../node/authoring/application/release-correction.ts'
 import { ReleaseHistory } from '../../../../node/authoring/application/release-history.ts'
 import { createArchive } from '../../../../node/bundles/archive.ts'
 import { RECORD_FILE } from '../../../../node/bundles/release-record.ts'
@@ -16,6 +20,7 @@ interface Shipped {
   /** For a rollback, the version that it restores. */
   restores?: number
   corrects?: number
+  irreversible?: number
   aborted?: boolean
 }
 
@@ -24,7 +29,7 @@ type Held = [version: number, failed?: number]
 
 const hashOf = (version: number): string => `h${version}`
 
-function toUpgrade({ name = 'Desk', transform, replaces, restores, corrects }: Shipped, version: number) {
+function toUpgrade({ name = 'Desk', transform, replaces, restores, corrects, irreversible }: Shipped, version: number) {
   const own = restores === undefined ? encodeModule(name, { role: 'install' }) : encodeModule(name, { role: 'restore' })
   const upgrade = {
     ...{ from: version === 1 ? null : name, to: name, past: 'subtype', schedule: { constraints: [] } },
@@ -32,7 +37,14 @@ function toUpgrade({ name = 'Desk', transform, replaces, restores, corrects }: S
     transform: version === 1 ? null : (transform ?? own.slice(2)),
     interface: { methods: { http: {} } }
   }
-  const record = { contents: '0'.repeat(64), commit: null, hasUncommitted: false, adapter: null, corrects }
+  const record = {
+    contents: '0'.repeat(64),
+    commit: null,
+    hasUncommitted: false,
+    adapter: null,
+    corrects,
+    irreversible
+  }
   const content = { version, replaces: replaces?.map(hashOf), classes: [upgrade], bundle: { pieces: ['0'.repeat(64)] } }
   return {
     envelope: { hash: hashOf(version), content },
@@ -140,5 +152,17 @@ describe('the correction of a release', () => {
     const said = describeCorrection(history, (await findCorrection(history))!).join('\n')
     assert.deepEqual(said.match(/version \d on web-\d/g), ['version 2 on web-2', 'version 3 on web-3'])
     assert.doesNotMatch(said, /web-1/)
+  })
+
+  it('Q40: hands on the finding that a release cannot be rolled back, also after the peers have stopped publishing it', async () => {
+    const history = historyOf([{ aborted: true }], [[2]])
+    assert.equal(await findIrreversibleRelease(history), undefined)
+    const result = { version: 2, scope: 'all', findings: [], notes: [], skipped: [], isIrreversible: true }
+    Object.assign(history.fleet.status.peers[0]!, { rehearsals: { Desk: result } })
+    assert.equal(await findIrreversibleRelease(history), 2)
+    const notes = describeCorrection(history, (await findCorrection(history))!, 2)
+    assert.match(notes.join(), /version 2 cannot be rolled back, so neither can this release/)
+    const corrected = historyOf([{}, { replaces: [2], corrects: 2, irreversible: 2 }], [[3]])
+    assert.equal(await findIrreversibleRelease(corrected), 2)
   })
 })

@@ -1,0 +1,97 @@
+/**
+ * Predicts what the rollback of an application does on each host, from the histories that the hosts publish (SPEC Y32). Each host
+ * decides for itself. The prediction selects the warnings of `undo`, and keeps `--undo-on-failure` from dropping data.
+ */
+import { Refusal } from '../../../src/errors.ts'
+import { formatSome } from '../../../src/format.ts'
+import { option, step, upstart } from '../../../src/remedy.ts'
+import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
+import { hasNoMigration, judgeRevert } from '../../../src/upgrade/migration-history.ts'
+import { decodeVersion } from '../../../src/upgrade/module-names.ts'
+import { isGone, isPlacedElsewhere, isSwitching, nameOf } from '../../operator/peer-status.ts'
+import type { LoggedUpgrade, PeerStatus, Status } from '../../operator/status.ts'
+import { stepToDeploy } from '../../operator/version-remedies.ts'
+
+/**
+ * - `safe`: the host starts the old code without `revert`, or still runs that code.
+ * - `reverts`: the host runs `revert`.
+ * - `stays`: the host keeps serving the undone version.
+ * - `unknown`: the host is unreachable, is changing its version, or does not publish its history.
+ */
+type HostOutcome = 'safe' | 'reverts' | 'stays' | 'unknown'
+
+export interface UndoOutlook {
+  /** The first version that the rollback takes back. It is older than the undone version if that is a correction. */
+  first: number
+  /** The hosts, by what `revert` means for them. It is empty if the rollback has no `revert`. */
+  hosts: Partial<Record<HostOutcome, PeerStatus[]>>
+  /** Whether some host may run `revert`. */
+  mayRevert: boolean
+}
+
+function predictHost(status: Status, peer: PeerStatus, object: string, restored: number, undone: number): HostOutcome {
+  const record = peer.objects[object]!
+  const histories = status.peers.flatMap((one) => (isGone(one) ? [] : (one.migrations?.[object] ?? [])))
+  const history = peer.migrations?.[object]
+  const isCurrent = history?.version === record.version
+  const verdict = record.version <= restored ? 'needless' : isCurrent ? judgeRevert(history, restored) : undefined
+  if (verdict === 'exact') return 'reverts'
+  if (verdict === 'unknown') return hasNoMigration(histories, restored, record.version) ? 'safe' : 'stays'
+  if (verdict === undefined) return 'unknown'
+  const isSettled = !peer.missed && (record.phase === 'returning' || !isSwitching(record))
+  const mayMigrate = record.version < undone && !isSettled
+  return mayMigrate && !hasNoMigration(histories, restored, undone) ? 'unknown' : 'safe'
+}
+
+/** @param rollback the first class of the rollback, which is the only one for an application */
+export function predictUndo(status: Status, undone: LoggedUpgrade, rollback: ClassUpgrade): UndoOutlook {
+  const { kind, repeats, runsRevert } = decodeVersion(rollback)
+  if (kind !== 'rollback') return { first: undone.version, hosts: {}, mayRevert: false }
+  const restored = repeats!
+  const { object } = undone.classes.find(({ name }) => name === rollback.from) ?? undone.classes[0]!
+  const isOwn = ({ classes }: LoggedUpgrade): boolean => classes.some((one) => one.object === object)
+  const first = status.log.find((one) => one.version > restored && isOwn(one))!.version
+  if (!runsRevert) return { first, hosts: {}, mayRevert: false }
+  const isHost = (peer: PeerStatus): boolean => {
+    const record = peer.objects[object]
+    return !isGone(peer) && record !== undefined && !isPlacedElsewhere(record)
+  }
+  const hosts = Object.groupBy(status.peers.filter(isHost), (one) =>
+    predictHost(status, one, object, restored, undone.version)
+  )
+  // In a large fleet, the status lists only some of the hosts.
+  const isComplete = status.tally.by === 'records'
+  return { first, hosts, mayRevert: !isComplete || hosts.reverts !== undefined || hosts.unknown !== undefined }
+}
+
+export function describeStayingHosts({ hosts: { stays } }: UndoOutlook, version: number): string[] {
+  if (stays === undefined) return []
+  const [they, their] = stays.length === 1 ? ['it', 'its'] : ['they', 'their']
+  return [
+    `${stays.map(nameOf).sort().join(', ')} will not be rolled back, because ${they} ran the migrations of version ${version} together with earlier ones, which "revert" might reverse too. The service keeps running there on ${their} current data. To replace the code there, deploy a commit that works on that data`
+  ]
+}
+
+/** Returns a refusal if the rollback needs the decision of an operator, which `deploy --undo-on-failure` cannot ask for. */
+export function objectToUnattended(
+  status: Status,
+  undone: LoggedUpgrade,
+  { first, hosts, mayRevert }: UndoOutlook
+): Refusal | undefined {
+  const { name, object } = undone.classes[0]!
+  const isInstalled = status.peers.some((peer) => !isGone(peer) && peer.objects[object]?.version === undone.version)
+  if (first < undone.version && !isInstalled)
+    return new Refusal(
+      'Usage',
+      `no host has installed this correction, and its rollback would also take back version ${first}`,
+      { fix: [option('replace', 'to correct it', stepToDeploy(status, undone))] }
+    )
+  if (!mayRevert) return undefined
+  const affected = hosts.reverts ?? hosts.unknown
+  const where = affected === undefined ? '' : ` on ${formatSome(affected.map(nameOf).sort())}`
+  return new Refusal(
+    'Usage',
+    `its rollback ${hosts.reverts === undefined ? 'might' : 'would'} run "revert"${where}, which drops what was written to new tables and columns`,
+    { fix: [option('roll-back', 'if that data may be dropped', step('roll back', upstart`undo ${name}`))] }
+  )
+}

@@ -1,0 +1,118 @@
+/** SPEC Y32 and Q40: what `undo` knows about each host before it sends the rollback of a release. */
+import assert from 'node:assert/strict'
+import { findVersionToUndo } from '../../../../node/cli/authoring/undo.ts'
+import { describeStayingHosts, objectToUnattended, predictUndo } from '../../../../node/cli/authoring/undo-outlook.ts'
+import type { LoggedUpgrade, Status } from '../../../../node/operator/status.ts'
+import type { ClassUpgrade } from '../../../../src/upgrade/manifest.ts'
+import type { MigrationHistory } from '../../../../src/upgrade/migration-history.ts'
+import { encodeModule } from '../../../../src/upgrade/module-names.ts'
+import { FakeFleet } from '../fake-fleet.ts'
+
+const NAME = 'IntSet'
+
+interface Host {
+  runs: number
+  /** @default the host publishes none */
+  history?: Partial<MigrationHistory>
+  phase?: string
+  missed?: boolean
+  rehearsal?: object
+}
+
+/** Version 1 is the last good one. */
+function statusOf(newest: number, hosts: Host[], logged: Partial<LoggedUpgrade> = {}): Status {
+  const { status } = new FakeFleet()
+  const [[first], [peer]] = [status.log, status.peers]
+  const log = Array.from({ length: newest }, (_, at) => ({ ...first!, version: at + 1, hash: `h${at + 1}` }))
+  Object.assign(log.at(-1)!, logged)
+  const peers = hosts.map(({ runs, history, phase = 'idle', missed = false, rehearsal }, at) => ({
+    ...peer!,
+    name: `web-${at + 1}`,
+    missed,
+    objects: { [NAME]: { ...peer!.objects[NAME]!, version: runs, phase } },
+    ...(history && { migrations: { [NAME]: { version: runs, changed: [], unchanged: [], ...history } } }),
+    ...(rehearsal && { rehearsals: { [NAME]: { scope: 'all', findings: [], notes: [], skipped: [], ...rehearsal } } })
+  }))
+  return { ...status, log, peers: peers as Status['peers'], tally: { ...status.tally, by: 'records' } } as Status
+}
+
+function predict(newest: number, hosts: Host[], role: 'revert' | 'restore' = 'revert') {
+  const status = statusOf(newest, hosts)
+  const object = encodeModule(NAME, { role: 'program', repeats: 1 }).slice(2)
+  const transform = encodeModule(NAME, { role }).slice(2)
+  const rollback = { from: NAME, to: NAME, object, transform, past: null, future: null } as ClassUpgrade
+  const undone = status.log.at(-1)!
+  const outlook = predictUndo(status, undone, rollback)
+  const objection = objectToUnattended(status, undone, outlook)?.message
+  return { outlook, objection, warnings: describeStayingHosts(outlook, newest) }
+}
+
+const MIGRATED: Host = { runs: 2, history: { changed: [[1, 2]] } }
+const UNCHANGED: Host = { runs: 2, history: { unchanged: [[1, 2]] } }
+const NEW: Host = { runs: 2, history: { changed: [[0, 2]] } }
+
+describe('Y32 the outlook of a rollback', () => {
+  it('names the hosts that keep the release, because "revert" might reverse more than that release', () => {
+    const { outlook, warnings } = predict(2, [MIGRATED, NEW, { runs: 1 }, { runs: 2 }])
+    const names = Object.entries(outlook.hosts).map(([outcome, peers]) => [outcome, peers.map(({ name }) => name)])
+    assert.deepEqual(Object.fromEntries(names), {
+      reverts: ['web-1'],
+      stays: ['web-2'],
+      safe: ['web-3'],
+      unknown: ['web-4']
+    })
+    assert.match(warnings.join(), /^web-2 \S+ will not be rolled back/)
+  })
+
+  it('expects no "revert" anywhere if one host has shown that the release has no migration', () => {
+    const { outlook, warnings, objection } = predict(2, [UNCHANGED, NEW, { runs: 1, missed: true }])
+    assert.deepEqual([outlook.mayRevert, warnings, objection], [false, [], undefined])
+  })
+
+  it('keeps --undo-on-failure from a rollback that would or might run "revert"', () => {
+    assert.match(predict(2, [MIGRATED, { runs: 1 }]).objection!, /would run "revert" on web-1.*upstart undo IntSet/s)
+    const unsettled: Host[] = [{ runs: 2 }, { runs: 1, missed: true }, { runs: 1, phase: 'transforming' }]
+    for (const host of unsettled)
+      assert.match(predict(2, [{ runs: 1 }, host]).objection!, /might run "revert" on web-2/)
+    assert.equal(predict(2, [{ runs: 1 }, { runs: 1, phase: 'returning' }]).objection, undefined)
+    assert.equal(predict(2, [MIGRATED], 'restore').objection, undefined)
+  })
+
+  it('keeps --undo-on-failure from taking back the release before a correction that no host has installed', () => {
+    for (const role of ['revert', 'restore'] as const)
+      assert.match(predict(3, [MIGRATED, { runs: 1 }], role).objection!, /no host has installed this correction/)
+    assert.equal(predict(3, [{ runs: 3 }, { runs: 1 }], 'restore').objection, undefined)
+  })
+})
+
+describe('Q40 undo of the correction of a release whose old code failed in the rehearsal', () => {
+  const CORRECTION = { corrects: 2, irreversible: 2 }
+  const REFUSED = /version 3 cannot be undone: it corrects version 2, whose rehearsal showed/
+  const undo =
+    (logged: Partial<LoggedUpgrade>, ...hosts: Host[]) =>
+    () =>
+      findVersionToUndo(statusOf(3, hosts, logged), undefined)
+
+  it('is refused, whether the release has recorded the finding or a peer still publishes it', () => {
+    assert.throws(undo(CORRECTION, { runs: 3, rehearsal: { version: 3, scope: 'data', isReversible: false } }), REFUSED)
+    assert.throws(undo(CORRECTION, { runs: 2 }, { runs: 1 }), REFUSED)
+    assert.throws(undo({ corrects: 2 }, { runs: 3, rehearsal: { version: 2, isIrreversible: true } }), REFUSED)
+  })
+
+  it('is allowed once a rehearsal has shown otherwise, unless a host still runs the corrected release', () => {
+    const shown = { runs: 3, rehearsal: { version: 3, isReversible: true } }
+    assert.doesNotThrow(undo(CORRECTION, shown))
+    assert.throws(undo(CORRECTION, shown, { runs: 2 }), REFUSED)
+  })
+
+  it('trusts a rehearsal of release 0.5.0 only if it has left nothing out', () => {
+    const rehearsed = (notCompared: number): Host => ({ runs: 3, rehearsal: { version: 3, totals: { notCompared } } })
+    assert.doesNotThrow(undo(CORRECTION, rehearsed(0)))
+    assert.throws(undo(CORRECTION, rehearsed(1)), REFUSED)
+  })
+
+  it('is allowed if no host has migrated, or if the rollback does not take back that release', () => {
+    assert.doesNotThrow(undo(CORRECTION, { runs: 1 }))
+    assert.doesNotThrow(undo({ irreversible: 2 }, { runs: 3 }))
+  })
+})
