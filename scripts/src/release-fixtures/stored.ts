@@ -14,9 +14,11 @@ import type { Daemon } from '../../../test/harness/daemons.ts'
 import { LiveFleet } from '../../../test/harness/fleet.ts'
 import { ROLLBACK } from '../../../test/node/cli/authoring/sets-rollback.ts'
 import { storeCluster } from './cluster.ts'
+import { storeDesk } from './desk.ts'
 import { storeJournal } from './journal.ts'
 import { storeLedger } from './ledger.ts'
 import { storeLoss } from './loss.ts'
+import { storePatch } from './patch.ts'
 import { FAR, type Place, peerId, removeCaches, startPeer, until, upstart } from './programs.ts'
 import { storeShop } from './shop.ts'
 import { storeUnit } from './unit.ts'
@@ -220,13 +222,15 @@ export async function store(place: Place, sources: string): Promise<void> {
   } finally {
     await fleet.live.processes.end('SIGTERM')
   }
+  writeFileSync(join(place.directory, 'answers.json'), JSON.stringify(fleet.answers))
+  for (const { name } of fleet.peers) removeCaches(join(place.directory, name))
+  rmSync(join(place.directory, 'fetched.upgrade'))
   await storeShop(place, join(sources, 'programs/shop'))
   await storeLedger(place, join(sources, 'programs/ledger'))
   await storeJournal(place, join(sources, 'programs/journal'))
   await storeLoss(place, join(sources, 'programs/journal'))
   await storeCluster(place, join(sources, 'programs/cluster'))
   await storeUnit(place, join(sources, 'programs/unit'))
-  writeFileSync(join(place.directory, 'answers.json'), JSON.stringify(fleet.answers))
-  for (const { name } of fleet.peers) removeCaches(join(place.directory, name))
-  rmSync(join(place.directory, 'fetched.upgrade'))
+  await storeDesk(place, join(sources, 'programs'))
+  await storePatch(place)
 }
