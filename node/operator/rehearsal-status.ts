@@ -66,8 +66,10 @@ export const countUnlisted = ({ result: { level, totals, ranked = [] } }: PeerRe
     : totals.open - ranked.filter(({ accepted }) => accepted !== true).length
 
 /** Whether a rehearsal halts only because it could not compare the data, and so says nothing against the version. */
-export const isIncomplete = (result: PeerRehearsal['result']): boolean =>
-  result.totals?.open === 1 && listOpenFindings([{ result }])[0]?.rank === 'unknown'
+export function isIncomplete(result: PeerRehearsal['result']): boolean {
+  const unknown = listOpenFindings([{ result }]).filter(({ rank }) => rank === 'unknown')
+  return unknown.length > 0 && unknown.length === result.totals?.open
+}
 
 export const listHalting = (status: Pick<Status, 'peers'>, version: number): PeerRehearsal[] =>
   listRehearsals(status, version).filter(({ result }) => result.level !== undefined)

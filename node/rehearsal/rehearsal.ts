@@ -83,6 +83,7 @@ class Rehearsal {
   /** For a release from a service file, the comparisons before the rollback. */
   readonly #migrated: Outcome[] = []
   #installation: Pick<RehearsalReport, 'isDataChanged' | 'replacedFiles'> = {}
+  readonly #starts: NonNullable<RehearsalReport['starts']> = {}
   /** The changes that the old version makes to its data by merely running. */
   readonly #ownChanges: Outcome[] = []
   /** The run of the old version that shows those changes. There is none if the old version cannot run on the copy at all. */
@@ -135,12 +136,15 @@ class Rehearsal {
   async #tryVersions(): Promise<Why | undefined> {
     const { snapshot, old, rollback, scope, isIsolated, declared } = this.#plan
     const noOld = await this.#steps.tryOld(() => this.#stage.run({ version: old, directory: snapshot }))
+    this.#starts.old = noOld === undefined
     if (noOld === undefined) this.#control = 'due'
+    else await this.#checkpoint()
     const noForm = await this.#tryForm()
     if (noForm !== undefined) return noForm
     if (this.#converted !== null) await this.#checkpoint()
     // If the old version cannot run in isolation, the new version cannot be expected to.
     const upgraded = await this.#migrate('upgrade', snapshot, isIsolated ? noOld : undefined)
+    if (upgraded.noService === undefined) this.#starts.next = true
     if (upgraded.noData !== undefined) return upgraded.noData
     this.#noData = await this.#inspect(async () => {
       this.#counted = await this.#inspector.run('count', snapshot, upgraded.directory, this.#reading)
@@ -361,6 +365,7 @@ class Rehearsal {
       coverage,
       obstacle: findObstacle(coverage),
       ...this.#installation,
+      starts: { ...this.#starts },
       compared: {
         ...replayed.counts,
         ...{ rows: total('row'), entries: total('entry'), files },

@@ -124,6 +124,8 @@ export interface RehearsalReport {
   obstacle: Obstacle | null
   /** Whether the `migrate` command or the start of a release has changed the data. It is missing as long as that is unknown. */
   isDataChanged?: boolean
+  /** Whether the old version has started on the copy, once it has been tried, and whether the new version is known to have. */
+  starts?: { old?: boolean; next?: true }
   /** Some of the shipped files that the service had rewritten, and that a release from a service file replaces. */
   replacedFiles?: readonly string[]
   compared: Compared

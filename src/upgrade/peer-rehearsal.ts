@@ -68,6 +68,8 @@ export const rehearsalResultSchema = z.object({
   isIrreversible: z.literal(true).optional(),
   /** For such a release, whether the old code was seen to serve the requests after the rollback. Release 0.5.0 lacks this field. */
   isReversible: z.boolean().optional(),
+  /** For a release from a service file, which of the old and the new version are known to have started on a copy. */
+  started: z.array(versionSchema).max(2).optional(),
   /** What was not compared, and why. */
   skipped: lines,
   /** The number of findings of each rank that are neither accepted nor excused. Release 0.3.0 lacks this field. */
@@ -83,7 +85,7 @@ export type RehearsalResult = Readonly<z.infer<typeof rehearsalResultSchema>>
 /** A finding that halts unless it is accepted, as a peer publishes it. */
 export const rankedFindingSchema = z.object({
   id: findingIdSchema,
-  /** `unknown` means that the data of a hand-written migration could not be compared. */
+  /** `unknown` means that the data of a migration could not be compared, or that the old version no longer starts on a copy. */
   rank: z.enum([...FINDING_RANKS, 'unknown']),
   /** It is omitted if the annex has no room for it. */
   text: z.string().max(MAX_RESULT_TEXT).optional(),

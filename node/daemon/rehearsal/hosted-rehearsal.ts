@@ -7,6 +7,7 @@ import type { ObjectSupervisor } from '../objects/object-supervisor.ts'
 import { takeSnapshot } from '../objects/snapshot.ts'
 import type { Resources } from '../resources.ts'
 import type { RunningCore } from '../running-core.ts'
+import { findEarlierStarts } from './earlier-starts.ts'
 import { type PeerRehearsalInit, rehearseOnPeer, subjectOf } from './peer-rehearsal.ts'
 import { describeInterrupted, type Rehearsed } from './results.ts'
 
@@ -36,7 +37,9 @@ export async function rehearseHosted(
   const [entry, hosted, running] = [core.log.get(hash)!, core.objects.get(object)!, objects.serving(object)]
   const { current, futures, withheld } = hosted.state
   const hasSandbox = sandbox.bwrap !== null
-  const subject = subjectOf({ ...order, entry, hasSandbox })
+  const hasStarts = current !== null && order.settings.release !== undefined
+  const earlierStarts = hasStarts ? findEarlierStarts(core, object, current.version, entry.version) : undefined
+  const subject = subjectOf({ ...order, entry, hasSandbox, earlierStarts })
   // The correction of a release that is down must not wait for an operator. The peer keeps the old state.
   const isRepair = subject.isRelease === true && hosted.isReplaced
   if (running === undefined || current === null)
@@ -67,6 +70,7 @@ export async function rehearseHosted(
       maxProcessors: options.cpuLimit ?? Number.POSITIVE_INFINITY
     },
     hasSandbox,
+    earlierStarts,
     sample: objects.sampleOf(object),
     log: (message) => logs.objects.info({ object }, message),
     snapshot: (to, signal, onInstant) =>

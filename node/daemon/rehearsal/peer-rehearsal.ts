@@ -74,6 +74,7 @@ export interface PeerRehearsalInit {
   /** The options of the live service's host. The rehearsal uses `directory` for its processes and copies, and then deletes it. */
   host: HostOptions
   hasSandbox: boolean
+  earlierStarts?: Subject['earlierStarts']
   sample: RequestSample
   /** Copies the live state. @param onInstant is called at the instant that the copy shows */
   snapshot(to: string, signal: AbortSignal, onInstant: () => void): Promise<unknown>
@@ -110,7 +111,7 @@ function explainEnd(error: unknown): Interruption {
 }
 
 export function subjectOf(
-  init: Pick<PeerRehearsalInit, 'object' | 'entry' | 'scope' | 'settings' | 'limitMs' | 'hasSandbox'>
+  init: Pick<PeerRehearsalInit, 'object' | 'entry' | 'scope' | 'settings' | 'limitMs' | 'hasSandbox' | 'earlierStarts'>
 ): Subject {
   const scope = init.hasSandbox ? init.scope : 'conversions'
   const { hasMigration, release } = init.settings
@@ -123,6 +124,7 @@ export function subjectOf(
     scope,
     mustCompareData,
     isRelease: release !== undefined,
+    earlierStarts: init.earlierStarts,
     limitMs: init.limitMs
   }
 }

@@ -25,6 +25,7 @@ import {
   worstFirst
 } from '../../rehearsal/findings.ts'
 import { describeCompared, type Obstacle, type RehearsalReport } from '../../rehearsal/report.ts'
+import type { EarlierStarts } from './earlier-starts.ts'
 
 /** The last lines of the code's output that the details include for a failed step. */
 const MAX_OUTPUT_LINES = 20
@@ -70,6 +71,8 @@ export interface Subject extends Pick<RehearsalResult, 'version' | 'scope'> {
   mustCompareData: boolean
   /** Whether the version is a release from a service file, which has no `upgrade.ts` for declarations. @default false */
   isRelease?: boolean
+  /** It is present only for such a release. */
+  earlierStarts?: EarlierStarts | undefined
   /** The time limit of the rehearsal. @default no limit */
   limitMs?: number
 }
@@ -83,6 +86,9 @@ const OBSTACLES: Readonly<Record<Obstacle, string>> = {
   space: 'the host has too little disk space or memory',
   error: 'a step of the rehearsal failed'
 }
+
+const NO_LONGER_STARTS =
+  'the running version used to start on a copy of its data but fails now, so the data may be damaged, and the new version was not started'
 
 /** Why a rehearsal ended before it was complete. */
 export interface Interruption {
@@ -103,6 +109,7 @@ interface Observed extends Pick<RehearsalDetails, 'failures' | 'skipped' | 'igno
   obstacle: Obstacle | null
   isAtLimit: boolean
   isDataChanged: boolean | undefined
+  starts: RehearsalReport['starts']
   replacedFiles?: readonly string[] | undefined
 }
 
@@ -127,9 +134,26 @@ function describeObstacle({ isRelease, limitMs }: Subject, observed: Observed, o
   return `${cause}; write rehearse: { limit: '${exactDuration(LIMIT_FACTOR * limitMs)}' } in ${file}`
 }
 
+/** Lists the reasons for which an operator has to decide, although nothing was found against the version. */
+function listDoubts(subject: Subject, observed: Observed): { name: string; text: string }[] {
+  const { mustCompareData, earlierStarts } = subject
+  const { obstacle, isDataChanged, starts } = observed
+  const doubts = []
+  const mustStart = earlierStarts?.hasOldStarted === true && !earlierStarts.isCorrection
+  if (mustStart && starts?.old === false) doubts.push({ name: 'old-version', text: NO_LONGER_STARTS })
+  if (mustCompareData && isDataChanged !== false && obstacle !== null)
+    doubts.push({ name: obstacle, text: clip(describeObstacle(subject, observed, obstacle)) })
+  return doubts
+}
+
+/** A peer keeps only its newest result, so that result repeats what the earlier ones knew of the old version. */
+function listStarted({ old, next, hasOldStarted }: EarlierStarts, { starts }: Observed): number[] {
+  return [...(hasOldStarted || starts?.old === true ? [old] : []), ...(starts?.next === true ? [next] : [])]
+}
+
 function conclude(subject: Subject, observed: Observed): Rehearsed {
-  const { object, version, scope, mustCompareData, isRelease } = subject
-  const { compared, obstacle, isDataChanged, replacedFiles = [], failures, skipped, ignored } = observed
+  const { object, version, scope, earlierStarts, isRelease } = subject
+  const { compared, isDataChanged, replacedFiles = [], failures, skipped, ignored } = observed
   const counts = { data: 0, failures: 0, values: 0, presentation: 0 }
   const halting: HaltingFinding[] = []
   const detailed: DetailedFinding[] = []
@@ -149,9 +173,8 @@ function conclude(subject: Subject, observed: Observed): Rehearsed {
       declaration: (halts && isRelease !== true && declarationFor(one)) || null
     })
   }
-  if (mustCompareData && isDataChanged !== false && obstacle !== null) {
-    const id = formatId([object, 'not-compared', obstacle])
-    const text = clip(describeObstacle(subject, observed, obstacle))
+  for (const { name, text } of listDoubts(subject, observed).toReversed()) {
+    const id = formatId([object, 'not-compared', name])
     const at = counts.data + counts.failures
     halting.splice(at, 0, { id, rank: 'unknown', text, level: 'data' })
     detailed.splice(at, 0, { id, rank: 'unknown', summary: text, halts: true, examples: [], declaration: null })
@@ -170,6 +193,7 @@ function conclude(subject: Subject, observed: Observed): Rehearsed {
     notes: fitLines([...rewritten, ...noted.map(summarize)]),
     ...(reported.length > 0 && { changes: describeChanges(reported) }),
     ...(sorted.some(({ kind }) => kind === 'irreversible') && { isIrreversible: true }),
+    ...(earlierStarts && { started: listStarted(earlierStarts, observed) }),
     skipped: fitLines(skipped),
     counts
   }
@@ -200,6 +224,7 @@ function observe(report: RehearsalReport): Observed {
     compared: hasCompared ? describeCompared(report) : undefined,
     obstacle,
     isAtLimit: obstacle === 'time',
+    starts: report.starts,
     isDataChanged,
     replacedFiles,
     failures,
@@ -216,7 +241,9 @@ export function withEarlierFindings(report: RehearsalReport, earlier: RehearsalR
     (one) => ![findingId('', one), ...listWiderIds('', one)].some((id) => known.has(id))
   )
   const { isDataChanged = earlier.isDataChanged } = report
-  return { ...report, ...(isDataChanged !== undefined && { isDataChanged }), findings: [...report.findings, ...missed] }
+  const starts = { ...earlier.starts, ...report.starts }
+  const findings = [...report.findings, ...missed]
+  return { ...report, ...(isDataChanged !== undefined && { isDataChanged }), starts, findings }
 }
 
 /** @param limits what the peer left out before the comparison began, and why */
@@ -242,6 +269,7 @@ export function describeInterrupted(
     ...{ compared, replacedFiles, ignored, isAtLimit },
     findings: findings.map((one) => (isAtLimit && one.unconfirmed === 'end' ? { ...one, unconfirmed: 'time' } : one)),
     isDataChanged: interim?.isDataChanged,
+    starts: interim?.starts,
     obstacle: interim?.obstacle === null ? null : obstacle,
     failures: [...failures, ...own],
     skipped: [why, ...skipped]

@@ -35,6 +35,19 @@ describe('the result of a rehearsal on a peer', () => {
     assert.doesNotMatch(JSON.stringify([result, lists]), /secret/)
   })
 
+  it('Q40: waits if the old version no longer starts on the copy, unless it never did or is being corrected', () => {
+    const rehearse = (hasOldStarted: boolean, isCorrection: boolean, starts: RehearsalReport['starts'] = {}) => {
+      const subject = { ...SUBJECT, earlierStarts: { old: 1, next: 2, hasOldStarted, isCorrection } }
+      const { result, lists } = describeReport(subject, { ...reportOf([]), starts }, [])
+      return [lists.findings.map(({ id }) => id), result.started]
+    }
+    assert.deepEqual(rehearse(true, false, { old: false }), [['Shop:not-compared:old-version'], [1]])
+    assert.deepEqual(rehearse(true, true, { old: false }), [[], [1]])
+    assert.deepEqual(rehearse(false, false, { old: false }), [[], []])
+    assert.deepEqual(rehearse(false, false, { old: true, next: true }), [[], [1, 2]])
+    assert.deepEqual(rehearse(true, false), [[], [1]])
+  })
+
   it('gives a finding the same id whatever its counts are, and different findings different ids', () => {
     assert.equal(findingId('Shop', { ...LOST, count: 7, of: 9 }), findingId('Shop', LOST))
     const subjects = ['a b', 'a_b', 'a:b', 'a*b', '$(a)', 'ä', 'ö', '', 'x'.repeat(200), 'x'.repeat(201)]
