@@ -262,7 +262,7 @@ export class DeployReport {
       ({ object, peers }) => !peers.every((peer) => this.#watch?.covers(object, peer))
     )
     const rollout = summarizeRollout({ ...status, canaries }, this.#definition)
-    const evidence = [...this.#evidence, ...(this.#watch?.summarize(status) ?? []), rollout, { urgent }]
+    const evidence = [...this.#evidence, rollout, ...(this.#watch?.summarize(status) ?? []), { urgent }]
     const room = MAX_LINES - FIXED_LINES - this.#remarkLines - urls.length - notes.length - next.length
     const lines = formatEvidence(evidence, steps.options.verbose === true ? Number.POSITIVE_INFINITY : room)
     const text = [...lines, ...urls, waited.forecast.text].join('\n')
