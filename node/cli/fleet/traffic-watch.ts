@@ -165,7 +165,7 @@ export class TrafficWatch {
       !this.#results.has(object) &&
       status.canaries?.some((one) => one.object === object && one.version === this.#version) !== true &&
       listHosted(status, object).every((peer) => peer.traffic?.[object]?.served === 0)
-    const idle = this.#listObjects(status).some(isUnmentioned) ? ['real traffic, because there was none lately'] : []
+    const idle = this.#listObjects(status).some(isUnmentioned) ? ['real traffic, because none was reported lately'] : []
     return [...[...this.#results.values()].map(({ evidence }) => evidence), { unchecked: idle }]
   }
 

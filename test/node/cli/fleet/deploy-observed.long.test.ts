@@ -60,7 +60,7 @@ describe('upstart deploy, and what only the real service shows', function () {
     assert.match(await upstart('status'), /migration to version 2 is still running.*upstart abort 2.*upstart deploy/)
     assert.equal(isMigrating(), true)
     app.commit('Correct it', { ...server('second'), 'migrate.cjs': '' })
-    assert.match(await upstart('deploy desk'), /corrects version 2.*real traffic, because there was none lately/)
+    assert.match(await upstart('deploy desk'), /corrects version 2.*real traffic, because none was reported lately/)
     assert.deepEqual([await request(), isMigrating()], ['second', false])
   })
 

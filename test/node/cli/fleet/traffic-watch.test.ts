@@ -69,7 +69,7 @@ describe('the watch of the last peer (SPEC C61)', () => {
     for (const before of [{}, { served: 500, perSecond: 0 }, { probes: 500, perSecond: 5 }])
       assert.deepEqual(
         follow(before, () => ({})),
-        { seconds: 0, outcome: 'done', said: 'real traffic, because there was none lately' }
+        { seconds: 0, outcome: 'done', said: 'real traffic, because none was reported lately' }
       )
   })
 
