@@ -8,7 +8,7 @@ import type { Session } from './driver.ts'
 import type { Http } from './http.ts'
 
 /** This keeps the client below the 500 requests a minute that Actual allows. */
-const PAUSE_MS = 600
+const PAUSE_MS = 1_000
 const POLL_MS = 100
 
 export interface Write {

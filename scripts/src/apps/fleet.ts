@@ -1,6 +1,6 @@
 /** A practice fleet in the directory of an application. It is operated only through the `upstart` command of one checkout. */
 import { readdirSync, readFileSync } from 'node:fs'
-import { join } from 'node:path'
+import { join, resolve } from 'node:path'
 import { FleetContext } from '../../../node/fleet/context-file.ts'
 import type { Status } from '../../../node/operator/status.ts'
 import { unlessCode } from '../../../src/error-codes.ts'
@@ -51,7 +51,7 @@ export class Fleet {
   /** Returns the data directory of the peer. */
   async findData(): Promise<string> {
     const context = await FleetContext.read(this.#project.path('upstart-fleet.yaml'))
-    return context.pathOf(context.hosts[0]!.name)
+    return resolve(context.pathOf(context.hosts[0]!.name))
   }
 
   /** Sends SIGKILL to those processes of the peer whose command line matches. */

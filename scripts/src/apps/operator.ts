@@ -133,7 +133,7 @@ export class Operator {
 
   /** Waits until the expected release serves the client, and revives the application if necessary. */
   async awaitService(): Promise<void> {
-    const isServing = () => this.#client!.awaitWrites(this.release, 5, PATIENCE_MS)
+    const isServing = () => this.#client!.awaitWrites(this.release, 3, PATIENCE_MS)
     if (await isServing()) return
     const { output } = await this.fleet.attempt('status')
     this.note(this.report.wrongHalts, `"${this.release}" does not serve: ${output.split('\n', 1)[0]}`)
