@@ -87,7 +87,7 @@ export const gitea: Driver = {
   complete(file) {
     file.fill('command', COMMAND)
     file.list('include', ['bin/gitea'])
-    file.list('data', ['data'])
+    file.list('data', ['data', '.ssh/'])
   },
 
   workarounds: { halted: forgetWorkPath, dead: forgetWorkPath },
