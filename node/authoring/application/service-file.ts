@@ -28,7 +28,7 @@ const SERVICE_FILE_NAMES: readonly string[] = [SERVICE_FILE, 'upstart-service.ym
 const MAX_PATHS = 64
 const MAX_LINE = 3900
 
-export const EXTERNAL_DATABASE =
+const EXTERNAL_DATABASE =
   '"migrate" is only for the files in "data". An external database, such as PostgreSQL, is not copied, rehearsed or rolled back'
 
 /** Keys of similar tools and of upgrade.ts, whose spelling does not suggest the right key. */

@@ -9,11 +9,7 @@ const REVERT = `python3 -m alembic downgrade "$(cd "$UPSTART_PREVIOUS_CODE" && p
 export function findAlembicDatabase(project: Project): Findings {
   if (!project.has(SETTINGS)) return {}
   const [, written] = /^sqlalchemy\.url[ \t]*[=:][ \t]*(\S+)/m.exec(project.read(SETTINGS)) ?? []
-  const url = written?.replace('%(here)s/', '')
-  const database = parseDatabaseUrl(url)
-  // The script env.py fills in any other placeholder.
-  const hasPlaceholder = database.kind === 'file' && /[%$]/.test(database.path)
-  return keepDatabases(SETTINGS, [hasPlaceholder ? { kind: 'unknown' } : database])
+  return keepDatabases(SETTINGS, [parseDatabaseUrl(written?.replace('%(here)s/', ''))])
 }
 
 export function findAlembicMigration(project: Project): Findings {

@@ -29,7 +29,8 @@ export function parseDatabaseUrl(url: string | undefined): Database {
   const isSqlite = scheme?.startsWith('sqlite') === true
   if (scheme !== undefined && scheme !== 'file' && !isSqlite) return toServer(scheme)
   const path = isSqlite ? rest!.replace(/^\/\/\/?/, '') : rest!
-  return path === '' ? UNKNOWN_DATABASE : { kind: 'file', path }
+  // These signs belong to a placeholder, or to a connection string, which may have a password.
+  return /^$|[%$=;@]/.test(path) ? UNKNOWN_DATABASE : { kind: 'file', path }
 }
 
 const toEntry = (path: string): string => withoutTrailingSlash(normalize(path))

@@ -1,6 +1,4 @@
 /** Describes a Django project from its production settings. */
-import { isAbsolute, relative } from 'node:path'
-import { isInside } from '../../pack/file-trees.ts'
 import { canBeData, keepDatabases, keepPaths, parseDatabaseUrl, toServer, UNKNOWN_DATABASE } from './databases.ts'
 import { DjangoSettings, findModule } from './django-settings.ts'
 import { type Database, type Findings, guessed, noteIf } from './findings.ts'
@@ -51,9 +49,9 @@ export class Django {
     this.#variables = isDefault && !/\.prod(uction)?$/.test(module) ? {} : { DJANGO_SETTINGS_MODULE: module }
   }
 
+  /** Makes a path, or the path in a URL, relative to the project. */
   #shorten(path: string): string {
-    const { directory } = this.#project
-    return isAbsolute(path) && isInside(directory, path) ? relative(directory, path) : path
+    return path.replace(`${this.#project.directory}/`, '')
   }
 
   #toDatabase(value: Value): Database {
@@ -63,8 +61,8 @@ export class Django {
     }
     const engine = entry('ENGINE')
     if (engine !== undefined && !/sqlite|spatialite/.test(engine)) return toServer(engine)
-    const database = parseDatabaseUrl(typeof value === 'string' ? value : engine && entry('NAME'))
-    return database.kind === 'file' ? { kind: 'file', path: this.#shorten(database.path) } : database
+    const url = typeof value === 'string' ? value : engine && entry('NAME')
+    return parseDatabaseUrl(url && this.#shorten(url))
   }
 
   findData(): Findings[] {

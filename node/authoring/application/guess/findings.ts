@@ -42,7 +42,8 @@ export interface Framework {
   data: Findings[]
   /** Rewrites a line of the Procfile for the hosts, which do not have the launchers of the packages in their PATH. */
   forHosts(line: string): string
-  findCommands(hasData: boolean): Findings[]
+  /** @param known what the command line, the Procfile and the search for data have settled */
+  findCommands(known: Values): Findings[]
   findBuild(chosen: Values): Findings[]
 }
 

@@ -1,6 +1,6 @@
 /** Finds the database and the migration of a project that uses Drizzle or Prisma. */
 import { dirname, isAbsolute, join } from 'node:path'
-import { keepDatabases, parseDatabaseUrl, toServer, UNKNOWN_DATABASE } from './databases.ts'
+import { canBeData, keepDatabases, parseDatabaseUrl, toServer, UNKNOWN_DATABASE } from './databases.ts'
 import { findVariable } from './environment-files.ts'
 import { type Findings, guessed } from './findings.ts'
 import type { Project } from './project.ts'
@@ -34,7 +34,9 @@ function findSqliteFile(project: Project, source: string, base: string): Finding
   const database = parseDatabaseUrl(url)
   if (database.kind !== 'file') return [keepDatabases(source, [database])]
   const path = isAbsolute(database.path) ? database.path : join(base, database.path)
-  const variables = assigned === undefined ? {} : { [variable!]: assigned }
+  // The options of a URL may include a key, and every peer can read the variables.
+  const isCopied = assigned !== undefined && !assigned.includes('?') && canBeData(path)
+  const variables = isCopied ? { [variable!]: assigned } : {}
   return [keepDatabases(source, [{ kind: 'file', path }]), { guesses: guessed(source, { variables }) }]
 }
 

@@ -73,9 +73,22 @@ export class NodeProject implements Framework {
     return { notes: noteIf(scripts.length > 0, note) }
   }
 
-  findCommands(hasData: boolean): Findings[] {
+  #findCommand(hasData: boolean): string | undefined {
     const start = this.#next === undefined ? this.#chooseStart() : this.#next.chooseStart(hasData)
-    const command = start && withPortVariable(this.#node.project, this.forHosts(start))
+    return start && withPortVariable(this.#node.project, this.forHosts(start))
+  }
+
+  #noteIgnoredPort(command: string): string[] {
+    const [, file = ''] = /\bnode ([\w./-]+)$/.exec(command) ?? []
+    const code = this.#node.project.readCode(file)
+    return noteIf(
+      /\.listen\(\s*\d|\bport\s*=\s*\d/i.test(code) && !/\benv\b/.test(code),
+      `${file} seems to listen on a fixed port. Let it use process.env.PORT, or add that port as "port"`
+    )
+  }
+
+  findCommands(known: Values): Findings[] {
+    const command = known.command === undefined ? this.#findCommand(known.data !== undefined) : undefined
     return [{ guesses: guessed(SOURCE, { command, variables: { NODE_ENV: 'production' } }) }, this.#findMigration()]
   }
 
@@ -109,7 +122,9 @@ export class NodeProject implements Framework {
     ]
     const hasOwnCopy = isStandalone && migrate === ''
     const isShipped = needed.length > 0 || (node.packages.length > 0 && !hasOwnCopy)
-    const { steps, isPruned } = planInstallation(node, compile, needed.length > 0 || !isShipped)
+    // Removing packages may remove the generated client too.
+    const keepsTools = needed.length > 0 || generate !== undefined || !isShipped
+    const { steps, isPruned } = planInstallation(node, compile, keepsTools)
     const packages = isShipped ? ['node_modules', ...(this.#tool?.include ?? [])] : []
     const isIdle = !isShipped && compile.length === 0
     return [
@@ -124,6 +139,7 @@ export class NodeProject implements Framework {
             isPruned,
             `"build" removes the development packages from node_modules, and "${choosePackageManager(node).name} install" restores them`
           ),
+          ...this.#noteIgnoredPort(command),
           ...noteIf(DEVELOPMENT_SERVER.test(command), '"command" starts a server for development. Replace it')
         ]
       },

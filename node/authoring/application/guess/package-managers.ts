@@ -27,7 +27,7 @@ const UNLOCKED_NPM: PackageManager = {
 const PNPM: PackageManager = {
   name: 'pnpm',
   installAll: 'CI=true NODE_ENV=development pnpm install --frozen-lockfile',
-  installProduction: 'CI=true pnpm install --frozen-lockfile --prod'
+  prune: 'CI=true pnpm prune --prod --ignore-scripts'
 }
 const YARN_1: PackageManager = {
   name: 'yarn',

@@ -66,7 +66,8 @@ function isDirect(node: NodePackage, { words: [program, ...args] }: Call): boole
 }
 
 export function forNodeHosts(node: NodePackage, written: string): string {
-  const line = expandCalls(node, written, 0)
+  // Environment files are never shipped.
+  const line = expandCalls(node, written, 0).replaceAll(/--env-file(?=[= ]\.env)/g, '--env-file-if-exists')
   if (/(^|[\s(])(npm|npx|yarn|pnpm|bun)\s|\$\{?npm_/.test(line))
     node.project.notes.add(`the hosts have no package manager for Node.js, so rewrite this line: ${line}`)
   if (node.programs.size === 0 && node.packages.length === 0) return line

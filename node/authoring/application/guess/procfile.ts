@@ -14,14 +14,15 @@ export function readProcesses(project: Project): Map<string, string> {
   return processes
 }
 
-export function fromProcfile(project: Project, forHosts: (line: string) => string): Findings {
+/** @param hasCommand whether the user has given the command, which replaces the web process */
+export function fromProcfile(project: Project, forHosts: (line: string) => string, hasCommand: boolean): Findings {
   const processes = readProcesses(project)
   const lineOf = (type: string): string | undefined => {
     const line = processes.get(type)
     // A Procfile is written for bash, and the hosts run sh.
     return line && forHosts(renamePrograms(line, (name) => (name === 'source' ? '.' : undefined)))
   }
-  const web = lineOf('web')
+  const web = hasCommand ? undefined : lineOf('web')
   const others = [...processes].filter(([type]) => type !== 'web' && type !== 'release')
   return {
     guesses: guessed('Procfile', { command: web && withPortVariable(project, web), migrate: lineOf('release') }),

@@ -109,9 +109,9 @@ export function guessService(directory: string, given: Values): GuessedService {
   // The databases and the directories that lie in a Rails project are those of development.
   const searched = isRails(project) ? [] : searchData(project, isConfigured)
   const data = [stated, ...framework.data, ...searched]
-  const hasData = toValues(combine(data)).data !== undefined
 
-  const commands = [fromProcfile(project, (line) => framework.forHosts(line)), ...framework.findCommands(hasData)]
+  const procfile = fromProcfile(project, (line) => framework.forHosts(line), given.command !== undefined)
+  const commands = [procfile, ...framework.findCommands(toValues(combine([...data, procfile])))]
   const named = findName(project, framework instanceof NodeProject ? node!.manifest.name : undefined)
   const { migrate, ...chosen } = toValues(combine([...data, ...commands, named]))
   const objection = migrate && explainNoMigration(migrate, framework.data, [stated, ...searched])
@@ -131,7 +131,10 @@ export function guessService(directory: string, given: Values): GuessedService {
   const notes = [
     ...noteUnignored(project, values),
     ...[...findings, noteEnvironmentFiles(project, values)].flatMap((one) => one.notes ?? []),
-    ...noteIf(!hasData, 'no data was found. List the files and directories that the service writes in "data"'),
+    ...noteIf(
+      values.data === undefined,
+      'no data was found. List the files and directories that the service writes in "data"'
+    ),
     ...(objection === undefined ? noteReplacedMigration(commands) : [objection]),
     ...noteIf(
       revert !== undefined,

@@ -51,7 +51,7 @@ describe('init --app in a Node.js project', () => {
   })
 
   for (const [file, text, expected] of [
-    ['pnpm-lock.yaml', '', /^CI=true NODE_ENV=development pnpm install .* && pnpm run build && .* --prod$/],
+    ['pnpm-lock.yaml', '', /^CI=true NODE_ENV=development pnpm install .* && pnpm run build && .* pnpm prune --prod/],
     ['yarn.lock', '# yarn lockfile v1', /^yarn install .* --production=false && yarn run build && .* --production$/],
     ['yarn.lock', '__metadata:\n  version: 6', /^yarn install --immutable && yarn run build$/],
     ['yarn.lock', '__metadata:\n  version: 8', /^yarn install --immutable && .* workspaces focus --all --production$/]
@@ -100,6 +100,20 @@ describe('init --app in a Node.js project', () => {
     assert.match(guessLocked({ scripts: { start: 'npm start' } }).notes, /rewrite this line: npm start/)
   })
 
+  it('it says nothing about a script that is not the command', () => {
+    const manifest = { scripts: { prestart: 'npm test', start: 'node a.js --port 80' } }
+    assert.doesNotMatch(guessLocked(manifest, { Procfile: 'web: node b.js' }).notes, /prestart|fixed port|rewrite/)
+  })
+
+  it('it does not insist on an environment file, and names a fixed port', () => {
+    assert.equal(
+      guessLocked({ scripts: { start: 'node --env-file=.env a.js' } }).command,
+      'node --env-file-if-exists=.env a.js'
+    )
+    assert.match(guessLocked({}, { 'app.js': 'app.listen(3000)' }).notes, /app.js seems to listen on a fixed port/)
+    assert.doesNotMatch(guessLocked({}, { 'app.js': 'app.listen(process.env.PORT)' }).notes, /fixed port/)
+  })
+
   it('it names a database server, and the migration that it leaves out', () => {
     const manifest = { scripts: { start: 'node a.js', migrate: 'node b.js' }, dependencies: versions('pg') }
     const { migrate, notes } = guessLocked(manifest, { '.gitignore': 'data' })
@@ -138,6 +152,14 @@ describe('init --app in a Next.js project', () => {
     })
     assert.deepEqual([variables, migrate], [{ NODE_ENV: 'production' }, undefined])
     assert.match(notes, /names libSQL/)
+  })
+
+  it('it copies no password or key from .env', () => {
+    for (const value of ['file:local.db?key=hunter2', 'host=db password=hunter2', 'postgres://a:hunter2@db/a'])
+      assert.doesNotMatch(
+        JSON.stringify(guessLocked(WITH_DRIZZLE, { ...DRIZZLE, '.env': `DB_FILE=${value}` })),
+        /hunter2/
+      )
   })
 
   it('the standalone server gets its static files, and needs no other packages', () => {
