@@ -223,6 +223,7 @@ export class Replay {
 
   async #try(role: Exclude<Role, 'old'>, run: Run, script: Script): Promise<Why | undefined> {
     const failure = await this.#steps.try(role === 'repeat' ? 'upgrade' : role, () => this.#serve(role, run, script))
+    if (role === 'upgrade') this.#steps.legs.upgrade.said = this.#steps.stage.said
     await this.#checkpoint()
     return failure
   }

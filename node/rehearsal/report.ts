@@ -43,6 +43,8 @@ export interface Leg {
   newStateBytes: number
   /** The step that failed. `said` holds the code's last output. */
   failure: { step: string; reason: string; said: readonly string[] } | null
+  /** What the code printed while it served the sample, if it got one. */
+  said?: readonly string[]
   /** The number of requests and of calls whose responses were compared with those of the old version. */
   requests: number
   calls: number

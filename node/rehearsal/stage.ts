@@ -90,8 +90,13 @@ export class Stage {
     if (this.#said.length > 2 * MAX_SAID) this.#said = this.#said.slice(-MAX_SAID)
   }
 
+  /** The last output of the current run. */
+  get said(): string[] {
+    return this.#said.slice(-MAX_SAID)
+  }
+
   describeFailure(error: unknown): NonNullable<Leg['failure']> {
-    return { step: this.step, reason: errorMessage(error), said: this.#said.slice(-MAX_SAID) }
+    return { step: this.step, reason: errorMessage(error), said: this.said }
   }
 
   /** Returns a path for a new state. It has a parent of its own, because a migration may read the parent. */

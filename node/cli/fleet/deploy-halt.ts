@@ -1,28 +1,42 @@
 /** Describes a roll-out that has halted: first the cause and the program's last output, and then the verdict and the options. */
 import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { usualOptions } from '../../../src/remedy.ts'
+import type { RehearsalDetails } from '../../daemon/rehearsal/results.ts'
 import { peerOfHost } from '../../fleet/context-file.ts'
+import type { OutputLine } from '../../host/output-log.ts'
 import { peerArgument } from '../../operator/peer-remedies.ts'
 import { listHalting } from '../../operator/rehearsal-status.ts'
 import type { Status } from '../../operator/status.ts'
+import { excerptCause, hasError } from '../../os/cause-lines.ts'
 import { remedyLines } from '../remedy-text.ts'
 import { readLastLines } from '../watching/logs.ts'
 import type { WaitResult } from '../watching/wait.ts'
 import { describeHalts } from './rehearsal-verdict.ts'
 import type { Steps } from './steps.ts'
 
-const SHOWN_LINES = 8
+const SHOWN_LINES = 10
 const GUTTER = '  | '
 /** The previous version may have printed a lot since it took over again. */
-const SEARCHED_LINES = 500
+const SEARCHED_LINES = 20_000
 /** A shorter line, such as a bracket, may occur in a cause by chance. */
 const SHORTEST_QUOTE = 8
 
 interface Output {
-  /** The error with which a step of a rehearsal has failed. */
+  /** The error with which a step of a rehearsal has failed, after a label that says whose error it is. */
   error?: string | undefined
   lines: string[]
+  /** Whether the version has served requests, and is halted because of its responses. @default false */
+  isAboutRequests?: boolean
 }
+
+/** The parts of a rehearsal, as its details name them, in the order in which their failures explain a halt. */
+const LABELS = {
+  'the upgrade': 'error',
+  'the rollback': 'error of the rollback',
+  'the rehearsal itself': 'error',
+  'the old version': 'error of the old version'
+}
+const NO_ERROR = '  the service printed no error; to see errors here, make it log them to stdout or stderr'
 
 /** Whether the version itself is at fault, so that `--undo-on-failure` rolls it back. */
 export const isBlamed = ({ outcome, halt }: WaitResult): boolean =>
@@ -37,12 +51,13 @@ export async function describeHalt(steps: Steps, status: Status, waited: WaitRes
   const isFault = rehearsal !== undefined || isBlamed(waited) || hasCrashed(status, waited)
   const read = async (id: string): Promise<Output> =>
     rehearsal === undefined
-      ? { lines: await readServiceOutput(steps, status, id, version!) }
+      ? await readServiceOutput(steps, status, id, waited)
       : await readRehearsalOutput(steps, id, version!)
   const output = peer === undefined || !isFault ? { lines: [] } : await read(peer).catch(toRefusal)
-  const { error, lines: printed }: Output = output instanceof Refusal ? { lines: [] } : output
-  const stated = error === undefined ? causes : causes.toSpliced(-1, 0, `  error: ${error}`)
-  const lines = omitQuoted(printed, stated).slice(-SHOWN_LINES)
+  const { error, lines: printed, isAboutRequests }: Output = output instanceof Refusal ? { lines: [] } : output
+  const stated = error === undefined ? causes : causes.toSpliced(-1, 0, `  ${error}`)
+  const lines = omitQuoted(excerptCause(printed, SHOWN_LINES), stated)
+  const isSilent = isAboutRequests === true && !hasError(printed)
   if (output instanceof Refusal) steps.detail(`the program's output could not be read: ${output.problem}`)
   // If the output is shown, the operator no longer has to be sent to it first.
   const decisions = remedy.filter(({ action }) => action !== 'inspect')
@@ -56,6 +71,7 @@ export async function describeHalt(steps: Steps, status: Status, waited: WaitRes
     ...stated.map((one) => steps.fit(one)),
     ...(lines.length === 0 ? [] : [`  last output on ${peerArgument(status, peer!)}:`]),
     ...lines.flatMap((one) => splitLine(one, columns - GUTTER.length)).map((one) => GUTTER + one),
+    ...(isSilent ? [NO_ERROR] : []),
     steps.fit(`${outcome === 'rolled back' ? 'failed' : outcome}: ${verdict}`),
     ...remedyLines(options, columns, '  fix: ')
   ].join('\n')
@@ -89,19 +105,42 @@ async function readRehearsalOutput(steps: Steps, peer: string, version: number):
     peer: addresses,
     sign: listed.length > 0 ? listed : given
   })
-  const [failure] = all.filter((one) => one.version === version).flatMap(({ failures }) => failures)
-  return { error: failure?.reason, lines: failure?.output ?? [] }
+  const halting = all.filter((one) => one.version === version && one.findings.some(({ halts }) => halts))
+  return (
+    halting.map(explainRehearsal).find(({ error, isAboutRequests }) => error !== undefined || isAboutRequests) ?? {
+      lines: []
+    }
+  )
+}
+
+/** Chooses the failure that has halted a version. A failure that the rehearsal has excused would send the operator astray. */
+export function explainRehearsal({ findings, failures, output }: RehearsalDetails): Output {
+  // Peers of release 0.3.0 report no ranks.
+  const ranks = new Set(findings.filter(({ halts }) => halts).map(({ rank = 'failures' }) => rank))
+  const blamesVersion = ranks.has('failures')
+  if (!blamesVersion && !ranks.has('unknown')) return { lines: [] }
+  for (const [part, label] of Object.entries(LABELS)) {
+    const failure = failures.find(({ step }) => step.startsWith(part))
+    if (failure === undefined || (part === 'the old version' && blamesVersion)) continue
+    return { error: `${label}: ${failure.reason}`, lines: failure.output }
+  }
+  return { lines: output ?? [], isAboutRequests: output !== undefined }
 }
 
 /** Reads what the code of a version has printed, as `upstart logs --host` does. */
-async function readServiceOutput(steps: Steps, { log }: Status, peer: string, version: number): Promise<string[]> {
+async function readServiceOutput(steps: Steps, { log }: Status, peer: string, waited: WaitResult): Promise<Output> {
   const { context } = steps
+  const { version } = waited.forecast
   const host = context?.hosts.find((one) => peerOfHost(one) === peer)?.name
-  if (host === undefined) return []
+  if (host === undefined) return { lines: [] }
   const output: string[] = []
   for (const { object } of log.find((one) => one.version === version)?.classes ?? []) {
     const lines = await readLastLines({ host, context: context!.file, last: SEARCHED_LINES }, object)
-    output.push(...lines.filter(({ by }) => by.endsWith(`@${version}`)).map(({ text }) => text))
+    output.push(...lines.filter(({ by }) => by.endsWith(`@${version}`)).flatMap(withStack))
   }
-  return output
+  return { lines: output, isAboutRequests: waited.halt?.cause === 'errors' }
 }
+
+/** The peer logs an error of a class with a text such as "start failed". The error itself is in a field. */
+const withStack = ({ text, fields: { stack } = {} }: OutputLine): string[] =>
+  typeof stack === 'string' ? [text, stack] : [text]

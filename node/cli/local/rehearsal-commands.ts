@@ -69,6 +69,7 @@ function describeDetails(details: RehearsalDetails): string[] {
       ...indented([...(halts && id !== undefined ? [`id: ${id}`] : []), ...examples])
     ]),
     ...failures.flatMap(({ step, reason, output }) => [`  failed (${step}): ${reason}`, ...indented(output)]),
+    ...(details.output?.length ? ['  output of the new version:', ...indented(details.output)] : []),
     ...skipped.map((one) => `  not compared: ${one}`),
     ...(ignored.length === 0 ? [] : [`  ignored, because they differ between two runs: ${ignored.join(', ')}`]),
     ...remedyFor(details).map((one) => `  ${formatOption(one)}`)

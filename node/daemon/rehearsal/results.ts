@@ -12,6 +12,7 @@ import {
   type RehearsalLists,
   type RehearsalResult
 } from '../../../src/upgrade/peer-rehearsal.ts'
+import { excerptCause } from '../../os/cause-lines.ts'
 import {
   declarationFor,
   describeSubject,
@@ -27,7 +28,7 @@ import {
 import { describeCompared, type Obstacle, type RehearsalReport } from '../../rehearsal/report.ts'
 import type { EarlierStarts } from './earlier-starts.ts'
 
-/** The last lines of the code's output that the details include for a failed step. */
+/** How many lines of the code's output the details include for a failed step. */
 const MAX_OUTPUT_LINES = 20
 /** The number of findings that keep their examples, and the number that the details list at all. */
 const [MAX_DETAILED, MAX_LISTED] = [50, 500]
@@ -52,6 +53,8 @@ export interface RehearsalDetails {
   findings: DetailedFinding[]
   counts?: Record<FindingRank, number>
   failures: { step: string; reason: string; output: string[] }[]
+  /** What the new version printed while it served the sample, if some requests failed. Releases up to 0.5.0 omit it. */
+  output?: string[]
   skipped: string[]
   /** The fields in which the old version differs from itself. */
   ignored: string[]
@@ -80,6 +83,8 @@ export interface Subject extends Pick<RehearsalResult, 'version' | 'scope'> {
 const clip = (text: string, most = MAX_RESULT_TEXT): string => shortenAtWord(text, most)
 
 const clipExample = (text: string): string => clip(text, MAX_EXAMPLE_LENGTH)
+
+const excerpt = (said: readonly string[]): string[] => excerptCause(said, MAX_OUTPUT_LINES).map(clipExample)
 
 const OBSTACLES: Readonly<Record<Obstacle, string>> = {
   time: 'the rehearsal ran out of time',
@@ -216,7 +221,7 @@ function observe(report: RehearsalReport): Observed {
   ] as const
   const failures = failed.flatMap(([side, failure]) => {
     if (failure == null) return []
-    const output = failure.said.slice(-MAX_OUTPUT_LINES).map(clipExample)
+    const output = excerpt(failure.said)
     return [{ step: `${side}, ${failure.step}`, reason: clipExample(failure.reason), output }]
   })
   return {
@@ -246,9 +251,15 @@ export function withEarlierFindings(report: RehearsalReport, earlier: RehearsalR
   return { ...report, ...(isDataChanged !== undefined && { isDataChanged }), starts, findings }
 }
 
+function withOutput(rehearsed: Rehearsed, report: RehearsalReport | undefined): Rehearsed {
+  const hasFailedRequests = report?.findings.some(({ kind, after }) => kind === 'fails' && after === 'upgrade')
+  if (hasFailedRequests !== true) return rehearsed
+  return { ...rehearsed, details: { ...rehearsed.details, output: excerpt(report!.upgrade.said ?? []) } }
+}
+
 /** @param limits what the peer left out before the comparison began, and why */
 export const describeReport = (subject: Subject, report: RehearsalReport, limits: string[]): Rehearsed =>
-  conclude(subject, { ...observe(report), skipped: [...limits, ...report.skipped] })
+  withOutput(conclude(subject, { ...observe(report), skipped: [...limits, ...report.skipped] }), report)
 
 /** @param interim the last report before the interruption, whose findings still count */
 export function describeInterrupted(
@@ -265,7 +276,7 @@ export function describeInterrupted(
     ignored = []
   } = interim ? observe(interim) : {}
   const own = cause === undefined ? [] : [{ step: 'the rehearsal itself', reason: clipExample(cause), output: [] }]
-  return conclude(subject, {
+  const rehearsed = conclude(subject, {
     ...{ compared, replacedFiles, ignored, isAtLimit },
     findings: findings.map((one) => (isAtLimit && one.unconfirmed === 'end' ? { ...one, unconfirmed: 'time' } : one)),
     isDataChanged: interim?.isDataChanged,
@@ -274,4 +285,5 @@ export function describeInterrupted(
     failures: [...failures, ...own],
     skipped: [why, ...skipped]
   })
+  return withOutput(rehearsed, interim)
 }

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { omitQuoted } from '../../../../node/cli/fleet/deploy-halt.ts'
+import { explainRehearsal, omitQuoted } from '../../../../node/cli/fleet/deploy-halt.ts'
 import { DeployReport } from '../../../../node/cli/fleet/deploy-report.ts'
 import { chooseFirstStep } from '../../../../node/cli/fleet/fleet-new.ts'
 import { formatCommand } from '../../../../src/remedy.ts'
@@ -59,6 +59,25 @@ describe('the output of deploy', () => {
       ])
         assert.ok(printed.includes(one), `${one} is missing from:\n${printed}`)
     }
+  })
+
+  it("a halt shows the failure of a rehearsal that has caused it, and says if that is not the upgrade's", () => {
+    const explain = (rank: 'data' | 'failures' | 'unknown', ...steps: string[]) =>
+      explainRehearsal({
+        ...{ object: 'Desk', version: 2, compared: '', skipped: [], ignored: [], output: ['of its requests'] },
+        findings: [{ rank, summary: '', halts: true, examples: [], declaration: null }],
+        failures: steps.map((step) => ({ step, reason: step, output: [] }))
+      })
+    const [old, upgrade, rollback] = [
+      'the old version, start',
+      'the upgrade, migration',
+      'the rollback, start'
+    ] as const
+    assert.equal(explain('failures', old, upgrade, rollback).error, `error: ${upgrade}`)
+    assert.equal(explain('failures', old, rollback).error, `error of the rollback: ${rollback}`)
+    assert.equal(explain('unknown', old).error, `error of the old version: ${old}`)
+    assert.deepEqual(explain('failures', old), { lines: ['of its requests'], isAboutRequests: true })
+    assert.deepEqual(explain('data', old, upgrade), { lines: [] })
   })
 
   it('a halt omits the output that its cause quotes', () => {
