@@ -1,5 +1,6 @@
 /** Parses the addresses on which a peer listens for clients: `--http`, `--gateway` and `--proxy` (SPEC Y8). */
 import { isIP } from 'node:net'
+import { isDeepStrictEqual } from 'node:util'
 import { nameSchema, versionSchema } from '../../src/names.ts'
 
 export type Place = { host: string; port: number } | { path: string }
@@ -50,6 +51,10 @@ export function pinnedOf(text: string): ConfiguredListener | undefined {
   const isNamed = nameSchema.safeParse(name).success && versionSchema.optional().safeParse(version).success
   return isNamed && place != null ? { class: name!, version, place } : undefined
 }
+
+/** Whether a value of `--overwrite-forwarded-for`, which is a service or an address, means this listener. */
+export const selectsListener = (text: string, listener: Pick<Pinned, 'class' | 'place'>): boolean =>
+  text === listener.class || isDeepStrictEqual(placeOf(text), listener.place)
 
 /** Returns the first version that has a class of this name, or undefined if the fleet has none yet. */
 export type FirstVersion = (className: string) => number | undefined

@@ -370,6 +370,21 @@ export const configurationSchema = z.strictObject({
     value: 'NAME',
     about: 'earlier name of --allowed-host'
   }),
+  overwriteForwardedFor: z
+    .array(
+      connectable(
+        (text) => nameSchema.safeParse(text).success || placeOf(text) != null,
+        'the service or the address of a --proxy'
+      )
+    )
+    .max(32)
+    .default([])
+    .register(fieldHelp, {
+      value: 'SERVICE|WHERE',
+      about:
+        "service or address of a --proxy that clients reach directly; X-Forwarded-For is set to the client's address, and Forwarded, X-Real-IP and Client-IP are removed",
+      otherwise: 'the header is added for an application if it is missing'
+    }),
   proxyWaitMs: duration(0, 3_600_000).default(null).register(fieldHelp, {
     value: 'DURATION',
     about:
@@ -454,6 +469,7 @@ export const TASKS: Readonly<Record<string, readonly FieldName[]>> = {
     'proxy',
     'allowedHosts',
     'proxyNames',
+    'overwriteForwardedFor',
     'proxyWaitMs',
     'recordRequests'
   ],

@@ -46,12 +46,13 @@ function ownAddress(address: string, position: number): string {
 
 /** Returns the settings of one peer. @param position its position among the peers that the command changes, starting at 0 */
 export function adaptSettings(settings: RequestedSettings, position: number): RequestedSettings {
-  const { proxy, gateway, http, recordRequests } = settings.given
+  const { proxy, gateway, http, recordRequests, overwriteForwardedFor: direct } = settings.given
   const ownListener = (text: string): string => `${text.split('=')[0]}=${ownAddress(addressOf(text), position)}`
   return settings.withValues({
     ...settings.given,
     ...(proxy !== undefined && { proxy: proxy.map(ownListener) }),
     ...(gateway !== undefined && { gateway: gateway.map(ownListener) }),
+    ...(direct !== undefined && { overwriteForwardedFor: direct.map((one) => ownAddress(one, position)) }),
     ...(http !== undefined && { http: ownAddress(http, position) }),
     ...(recordRequests != null && { recordRequests: ownPath(recordRequests, position) })
   })

@@ -10,14 +10,14 @@ import { InlineHost } from './inline-host.ts'
 import { type Observed, Observer } from './observer.ts'
 import './threads.ts'
 
-/** @param configuration the same settings as for `upstart-peer`, except for the root */
+/** @param configuration the same settings as for `upstart-peer`, except for the root. With `hasProcesses`, objects run in child processes. */
 export async function startHere(
-  configuration: Readonly<Record<string, unknown>>,
+  { hasProcesses, ...configuration }: Readonly<Record<string, unknown>>,
   rootBytes: Uint8Array,
   log: Logger = pino({ level: 'silent' })
 ): Promise<RunningPeer> {
   const parsed = configurationSchema.parse({ http: 'off', ...configuration, root: 'given as bytes' })
-  return await startPeer({ ...parsed, rootBytes, log, host: new InlineHost() })
+  return await startPeer({ ...parsed, rootBytes, log, ...(hasProcesses !== true && { host: new InlineHost() }) })
 }
 
 /** A snapshot of one peer. */

@@ -10,6 +10,8 @@ import { HTTP_METHOD } from '../../../src/http-method.ts'
 import { BEGUN } from '../../../src/overlay/protocol/lifecycle.ts'
 import type { Resolved } from '../../../src/overlay/rollout/hosted-objects.ts'
 import type { HostedObject } from '../../../src/overlay/rollout/objects/object-upgrade.ts'
+import { decodeVersion } from '../../../src/upgrade/module-names.ts'
+import type { Schema } from '../../../src/upgrade/version-schema.ts'
 import type { CallCounter } from '../../calls/call-counter.ts'
 import { RequestWatch } from '../../calls/request-watch.ts'
 import { removedError } from '../../calls/router.ts'
@@ -39,7 +41,10 @@ export interface HttpRoutesInit
  *   simulation objects rather than to the program.
  * - `returning`: a service is taking the object's data back.
  */
-type Plan = Route | { by: 'direct'; object: string; isTranslated: boolean } | { by: 'returning'; object: string }
+type Plan =
+  | Route
+  | { by: 'direct'; object: string; isTranslated: boolean; isApplication: boolean }
+  | { by: 'returning'; object: string }
 
 /** Computes a route for each class and version, and caches the decision until the core's next step. */
 export class HttpRoutes {
@@ -78,7 +83,7 @@ export class HttpRoutes {
       service = new ConnectedObject(this.#init, running, called, plan.isTranslated)
       this.#services.set(key, service)
     }
-    return { by: 'connection', service }
+    return { by: 'connection', service, isApplication: plan.isApplication || running.process.application !== undefined }
   }
 
   /** Returns the route, waiting up to `waitMs` if the object is changing versions or restarting. */
@@ -128,8 +133,12 @@ export class HttpRoutes {
     }
     const hosted = core.objects.get(resolved.object)
     if (hosted !== undefined && !hosted.isElsewhere) return this.#planOwn(resolved, hosted)
-    if (candidates(core, className, version, 'any').length > 0) return { by: 'calls', peer: null }
-    return unavailable(`no known peer hosts ${className}`)
+    const hosts = candidates(core, className, version, 'any')
+    if (hosts.length === 0) return unavailable(`no known peer hosts ${className}`)
+    const { object } = resolved
+    const versions = hosts.map(({ peer }) => core.view.get(peer)?.objects[object]?.version ?? 0)
+    const isApplication = versions.every((one) => isOfApplication(core.log.schema, object, one))
+    return { by: 'calls', peer: null, isApplication }
   }
 
   /** Routes to this peer's own object. There is no fallback to other peers, because each peer may hold different state. */
@@ -151,7 +160,8 @@ export class HttpRoutes {
     // After a fork, the same version number may mean one upgrade to the object and a different upgrade to its clients.
     const isReplaced = version === current.version && resolved.entry.hash !== current.entry
     if (isReplaced) return { by: 'calls', peer: core.id }
-    return { by: 'direct', object, isTranslated: this.#isTranslated(resolved, current) }
+    const isApplication = isOfApplication(core.log.schemaOf(current.entry), object, current.version)
+    return { by: 'direct', object, isTranslated: this.#isTranslated(resolved, current), isApplication }
   }
 
   /**
@@ -250,6 +260,12 @@ class ConnectedObject implements Service {
   end(request: PassedRequest): void {
     this.running.requests.delete(request)
   }
+}
+
+/** Whether the upgrade log shows that a version comes from a service file. It cannot show that for a first version. */
+function isOfApplication(schema: Schema, object: string, version: number): boolean {
+  const upgrade = schema.at(object, version)?.upgrade
+  return upgrade !== undefined && decodeVersion(upgrade).isOfApplication
 }
 
 const RETRY_MS = 1_000

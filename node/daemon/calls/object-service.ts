@@ -13,6 +13,7 @@ import type { HostCall, ObjectProcess, Stopped } from '../../host-protocol/host.
 import { type SlotHolder, SlotPool } from '../../network/slot-pool.ts'
 import type { PassedRequests } from './passed-requests.ts'
 import type { ServedCalls } from './served-calls.ts'
+import { withClientAddress } from './tunnelled-clients.ts'
 import { type OnEnded, TunnelledRequests } from './tunnelled-requests.ts'
 
 /** The maximum number of queued calls per object. When the queue is full, the caller with the most queued calls loses its oldest call. */
@@ -295,7 +296,7 @@ export class ObjectService {
     if (running === undefined) return this.#callLate(call, by, from)
     const begun = performance.now()
     const ended = this.#watch(running, call, begun)
-    return running.process.call(call).then(
+    return running.process.call(withClientAddress(call, running.process)).then(
       (value) => {
         ended?.(value)
         return value
@@ -331,7 +332,7 @@ export class ObjectService {
       const begun = performance.now()
       const ended = this.#watch(running, call, begun)
       try {
-        const value = await running.process.call({ ...call, timeoutMs: left })
+        const value = await running.process.call(withClientAddress({ ...call, timeoutMs: left }, running.process))
         ended?.(value)
         return value
       } catch (error) {
@@ -363,7 +364,8 @@ export class ObjectService {
           'OutcomeUnknown',
           `${this.#object} was stopped before this request finished; send the request again`
         )
-      const value = await this.#state.running.process.call({ ...call, continues: true })
+      const { process } = this.#state.running
+      const value = await process.call(withClientAddress({ ...call, continues: true }, process))
       ended?.(value)
       return value
     } catch (error) {

@@ -20,6 +20,7 @@ interface Fields {
   step?: unknown
   id?: unknown
   path?: unknown
+  client?: unknown
   more?: unknown
   status?: unknown
   length?: unknown
@@ -113,7 +114,7 @@ export function readHttpStatus(result: Encoded): number | undefined {
 
 const waitsForService = ({ isSent, writes, reads }: Followed): boolean => writes > 0 || (isSent && reads > 0)
 
-const fieldsOf = (value: unknown): Fields => (typeof value === 'object' && value !== null ? value : {})
+export const fieldsOf = (value: unknown): Fields => (typeof value === 'object' && value !== null ? value : {})
 
-const isHeaders = (value: unknown): value is Headers =>
+export const isHeaders = (value: unknown): value is Headers =>
   Array.isArray(value) && value.every((pair) => Array.isArray(pair) && pair.every((part) => typeof part === 'string'))

@@ -8,7 +8,7 @@ import { advise, ITS_HOST, option, step, upstart, withFix } from '../../../src/r
 import { parseTicket } from '../../../src/trust/signed-metadata.ts'
 import { checkTicket, isLater, type Ticket } from '../../../src/trust/ticket.ts'
 import { missingPermissions, NETWORK, OUTSIDE_NETWORK } from '../../../src/upgrade/permissions.ts'
-import { pin, pinnedOf } from '../../config/http-address.ts'
+import { pin, pinnedOf, selectsListener } from '../../config/http-address.ts'
 import type { Problem } from '../../config/setting-problems.ts'
 import type { Sandbox } from '../../host/sandbox.ts'
 import { signRoster } from '../../operator/peer-remedies.ts'
@@ -55,6 +55,14 @@ export function listenerProblems(core: Peer, source: string, listeners: readonly
     const about = listenerProblem(core, name, version)
     return about === undefined ? [] : [{ source, value, grade: 'bad', ...about }]
   })
+}
+
+/** A mistyped value of `--overwrite-forwarded-for` would let clients claim any address. */
+export function overwriteProblems(source: string, values: readonly string[], proxies: readonly string[]): Problem[] {
+  const isUnused = (value: string): boolean => !proxies.some((one) => selectsListener(value, pinnedOf(one)!))
+  const cause = 'no --proxy has this service or address, so no header is overwritten'
+  const fix = 'write the service or the address as it is in --proxy'
+  return values.filter(isUnused).map((value) => ({ source, value, grade: 'bad', cause, fix }))
 }
 
 function listenerProblem(

@@ -22,6 +22,7 @@ import {
   groupProblems,
   listenerProblems,
   needProblems,
+  overwriteProblems,
   pathProblems,
   sandboxProblems,
   ticketProblem
@@ -141,6 +142,9 @@ export class SettingsMonitor {
     this.#problems.add(() => groupProblems(core, this.#sourceOf('group'), options.group))
     this.#problems.add(() => listenerProblems(core, this.#sourceOf('gateway'), this.#followed.gateway))
     this.#problems.add(() => listenerProblems(core, this.#sourceOf('proxy'), this.#followed.proxy))
+    this.#problems.add(() =>
+      overwriteProblems(this.#sourceOf('overwriteForwardedFor'), options.overwriteForwardedFor, this.#followed.proxy)
+    )
     this.#problems.add(() => sandboxProblems(this.#sourceOf('sandbox'), options.sandbox, sandbox))
     this.#problems.add(() => listening.problems(this.#sourceOf('listen'), recordsOfOthers(core)))
   }

@@ -7,7 +7,7 @@ import { Server } from 'node:net'
 import { setTimeout as delay, setImmediate } from 'node:timers/promises'
 import type { Logger } from 'pino'
 import { Refusal } from '../../../src/errors.ts'
-import { isOwnHost, type Pinned, pin, pinnedOf } from '../../config/http-address.ts'
+import { isOwnHost, type Pinned, pin, pinnedOf, selectsListener } from '../../config/http-address.ts'
 import { type Problem, withholdCause } from '../../http1/problem.ts'
 import { pollUntil } from '../../os/polling.ts'
 import type { HeldSockets } from '../held-sockets.ts'
@@ -70,6 +70,8 @@ export interface GatewayOptions extends Addresses {
   allowedHosts?: readonly string[]
   /** Values of `--proxy-name`. @default none */
   proxyNames?: readonly string[]
+  /** Values of `--overwrite-forwarded-for`. @default none */
+  overwriteForwardedFor?: readonly string[]
   /** Value of `--proxy-wait`. @default 300000 */
   proxyWaitMs?: number | null
   /** Value of `--record-requests`. @default none */
@@ -98,7 +100,7 @@ export async function openGateway(
   budget = new MemoryBudget()
 ): Promise<Gateway> {
   const listeners = new Set<PinnedListener>()
-  const { awaitsPorts = false, proxyWaitMs, recordRequests: record = null } = options
+  const { awaitsPorts = false, proxyWaitMs, recordRequests: record = null, overwriteForwardedFor = [] } = options
   const names = [...(options.allowedHosts ?? []), ...(options.proxyNames ?? [])]
   let recorder: RequestRecorder | undefined
   const waitMs = proxyWaitMs ?? DEFAULT_WAIT_MS
@@ -113,7 +115,11 @@ export async function openGateway(
     if (record !== null) recorder ??= await recorderFor(record, log)
     const key = `${pinned.class}@${pinned.version}`
     if (!orders.has(key)) orders.set(key, new RequestOrder())
-    return new ProxyServer({ pinned, names, waitMs, peer, budget, log, recorder }, orders.get(key)!)
+    const overwritesForwardedFor = overwriteForwardedFor.some((one) => selectsListener(one, pinned))
+    return new ProxyServer(
+      { pinned, names, waitMs, overwritesForwardedFor, peer, budget, log, recorder },
+      orders.get(key)!
+    )
   }
   const update = async (addresses: Addresses, isAwaited: IsAwaited): Promise<void> => {
     const wanted = FLAGS.flatMap((flag) => addresses[flag].map((text) => ({ flag, text })))

@@ -9,6 +9,7 @@ import { CALL_ERROR_NAMES, CallError, type CallErrorName } from '../../../src/er
 import type { RequestWatch } from '../../calls/request-watch.ts'
 import { ClientPauses } from '../../http1/client-pauses.ts'
 import { type Connection, readFrom } from '../../http1/connection.ts'
+import { addForwardedFor, clientAddressOf, overwriteForwardedFor } from '../../http1/forwarded-for.ts'
 import {
   type ForeignProtocol,
   FramingError,
@@ -30,7 +31,8 @@ import type { RequestOrder, Turn } from './request-order.ts'
 
 /** The upstream that handles requests: a program, the adapters in an object's process, or calls to another peer. */
 export interface Service {
-  connect(): Promise<Connection>
+  /** @param client the IP address of the client, if it has one */
+  connect(client?: string): Promise<Connection>
   /** True if the service never closes an idle keep-alive connection. */
   readonly leavesOpen?: boolean
   /**
@@ -51,11 +53,11 @@ export interface PassedRequest {
   cut(): void
 }
 
-/** Describes how a request currently reaches its object. */
+/** Describes how a request currently reaches its object. `isApplication` is true if that is known to come from a service file. */
 export type Route =
-  | { by: 'connection'; service: Service }
+  | { by: 'connection'; service: Service; isApplication?: boolean }
   /** The request is sent as calls to the `http` method. `peer` is the only peer that may respond, or null if any peer may. */
-  | { by: 'calls'; peer: string | null }
+  | { by: 'calls'; peer: string | null; isApplication?: boolean }
   /** The object is changing versions or restarting. If that takes longer than `maxMs`, the client gets `refusal`. */
   | { by: 'waiting'; maxMs: number; refusal: CallError }
   | { by: 'refusal'; refusal: CallError }
@@ -81,6 +83,8 @@ export interface ProxyListener {
   onForeignProtocol(protocol: ForeignProtocol, client: Socket): void
   /** Called when a connection is closed because of an internal error. */
   onFault(error: unknown): void
+  /** Whether clients connect directly, so that their claims about their addresses are replaced. */
+  readonly overwritesForwardedFor: boolean
   /** Whether the listener is closing, in which case each connection closes after its current request. */
   readonly isClosing: boolean
 }
@@ -148,6 +152,8 @@ const MAX_COPIED_BYTES = 16 * 1024
  */
 export class ProxyConnection implements PassedRequest {
   readonly #client: Socket
+  /** Undefined for a Unix socket. */
+  readonly #address: string | undefined
   readonly #listener: ProxyListener
   #state: State = READING
   /** Buffered client input: part of a request head, or data that the service cannot accept yet. */
@@ -168,6 +174,7 @@ export class ProxyConnection implements PassedRequest {
 
   constructor(client: Socket, listener: ProxyListener) {
     this.#client = client
+    this.#address = clientAddressOf(client)
     this.#listener = listener
     client.on('data', this.#onData).on('end', this.#onEnd).on('drain', this.#onDrain)
     client.on('error', ignore).on('close', this.#onClose)
@@ -371,18 +378,16 @@ export class ProxyConnection implements PassedRequest {
   }
 
   #follow(route: SettledRoute, head: RequestHead, length: number, turn?: Turn): void {
-    switch (route.by) {
-      case 'connection':
-        this.#unread = this.#unread.subarray(length)
-        return this.#begin(route.service, head, turn, joinTaps(this.#listener.tap?.(head), route.service.tap?.(head)))
-      case 'calls':
-        this.#unread = this.#unread.subarray(length)
-        return this.#begin(this.#listener.calledService(route.peer), head, turn)
-      case 'refusal':
-        turn?.end()
-        this.#listener.countRefusal(route.refusal)
-        return this.#refuse(problemOf(route.refusal), head.method)
+    if (route.by === 'refusal') {
+      turn?.end()
+      this.#listener.countRefusal(route.refusal)
+      return this.#refuse(problemOf(route.refusal), head.method)
     }
+    this.#unread = this.#unread.subarray(length)
+    if (this.#listener.overwritesForwardedFor) head.text = overwriteForwardedFor(head.text, this.#address)
+    else if (route.isApplication === true) head.text = addForwardedFor(head.text, this.#address)
+    if (route.by === 'calls') return this.#begin(this.#listener.calledService(route.peer), head, turn)
+    this.#begin(route.service, head, turn, joinTaps(this.#listener.tap?.(head), route.service.tap?.(head)))
   }
 
   /** Holds a request until its object is serving again. */
@@ -463,7 +468,7 @@ export class ProxyConnection implements PassedRequest {
   async #connect(exchange: Exchange): Promise<void> {
     const { service, turn } = exchange
     try {
-      const received = await service.connect()
+      const received = await service.connect(this.#address)
       // Held requests connect concurrently, which keeps the pause short, but they are sent in order.
       if (turn?.begun !== undefined) {
         received.on('error', ignore)

@@ -29,6 +29,7 @@ export class ProxyServer implements ProxyListener {
   readonly server: Server
   readonly tap: ProxyListener['tap']
   readonly order: RequestOrder
+  readonly overwritesForwardedFor: boolean
   readonly logCause: LogCause
   isClosing = false
   /** The number of requests that have arrived. */
@@ -48,6 +49,7 @@ export class ProxyServer implements ProxyListener {
     this.#init = init
     this.order = order
     const { recorder, pinned } = init
+    this.overwritesForwardedFor = init.overwritesForwardedFor === true
     this.logCause = logWithheldCauses(pinned, init.log)
     this.tap = recorder && ((head) => recorder.tap(pinned, head))
     this.server = createServer({

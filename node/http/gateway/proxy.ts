@@ -22,6 +22,8 @@ export interface ProxyServerInit {
   names: readonly string[]
   /** How long a request may wait while its object changes versions, in milliseconds. */
   waitMs: number
+  /** Whether clients connect directly, so that their claims about their addresses are replaced. @default false */
+  overwritesForwardedFor?: boolean
   peer: CallingPeer
   budget: MemoryBudget
   log: Logger
@@ -48,9 +50,9 @@ export class CalledService implements Service {
     this.#home = home
   }
 
-  async connect(): Promise<Connection> {
+  async connect(client?: string): Promise<Connection> {
     const [near, far] = connectionPair()
-    new RequestConnection(far, (request, respond) => this.#answer(request, respond))
+    new RequestConnection(far, (request, respond) => this.#answer(request, respond, client))
     return near
   }
 
@@ -61,7 +63,7 @@ export class CalledService implements Service {
   begin(): undefined {}
   end(): void {}
 
-  async #answer(request: HttpRequest, respond: Respond): Promise<void> {
+  async #answer(request: HttpRequest, respond: Respond, client: string | undefined): Promise<void> {
     const { budget, log } = this.#init
     // Reserve memory for one piece only, because more of the body is read only when there is room for it.
     const reservedBytes = request.body === null || request.body.length === 0 ? 0 : MIN_PIECE_BYTES
@@ -71,7 +73,7 @@ export class CalledService implements Service {
     setBytes(reservedBytes)
     const { disconnected } = request.client!
     try {
-      const response = await forward(request, this.#newCaller(disconnected))
+      const response = await forward(request, this.#newCaller(disconnected), client === undefined ? {} : { client })
       const body = response.body && withTracking(response.body, (bytes) => setBytes(reservedBytes + bytes))
       await respond({ ...response, body })
     } catch (error) {

@@ -3,6 +3,7 @@ import {
   classProblems,
   groupProblems,
   listenerProblems,
+  overwriteProblems,
   pathProblems,
   ticketProblem
 } from '../../../node/daemon/reports/setting-checks.ts'
@@ -24,6 +25,14 @@ describe('problems with settings (SPEC J9)', () => {
     assert.match(found!.fix, /\bAv1\b/)
     lone.inject()
     assert.deepEqual(classProblems(lone.peer, '--class', ['Av1', 'Av2']), [])
+  })
+
+  it('J9: a value of --overwrite-forwarded-for must be the service or the address of a listener', () => {
+    const found = overwriteProblems('', ['Desk', 'desk', '0.0.0.0:80', '0.0.0.0:81'], ['Desk@2=0.0.0.0:80'])
+    assert.deepEqual(
+      found.map(({ value }) => value),
+      ['desk', '0.0.0.0:81']
+    )
   })
 
   it('J9: a listener must name a class and version that exist and are not retired', () => {

@@ -41,7 +41,11 @@ describe('requests that pass through', () => {
   })
 
   /** Starts a service and a listener for it. @returns the port of the listener */
-  async function serve(onConnection: (socket: Socket) => void, proxyNames: string[] = []): Promise<number> {
+  async function serve(
+    onConnection: (socket: Socket) => void,
+    proxyNames: string[] = [],
+    overwriteForwardedFor: string[] = []
+  ): Promise<number> {
     const server: Server = createServer({ allowHalfOpen: true }, (socket) => {
       socket.on('error', () => undefined)
       closing.push(() => socket.destroy())
@@ -76,7 +80,11 @@ describe('requests that pass through', () => {
       },
       settledRoute: () => new Promise((resolve) => held!.push(() => resolve(route)))
     }
-    const gateway: Gateway = await openGateway({ gateway: [], proxy: ['A@1=127.0.0.1:0'], proxyNames }, peer, log)
+    const gateway: Gateway = await openGateway(
+      { gateway: [], proxy: ['A@1=127.0.0.1:0'], proxyNames, overwriteForwardedFor },
+      peer,
+      log
+    )
     closing.push(() => gateway.close(0))
     return Number(/127\.0\.0\.1:(\d+)/.exec(said.join())![1])
   }
@@ -325,6 +333,36 @@ describe('requests that pass through', () => {
     route = { by: 'refusal', refusal: new CallError('Unavailable', 'no version 9', { retryAfterMs: 1000 }) }
     const answer = await text(send(port, `GET / HTTP/1.1\r\n${HOST}\r\n`))
     assert.match(answer, /^HTTP\/1\.1 503 Service Unavailable\r\n.*retry-after: 1\r\n/s)
+  })
+
+  it("Y26 only an application gets the client's address, and only if the request has none", async () => {
+    const seen: string[] = []
+    const port = await serve(answering([], undefined, seen))
+    const head = (lines = ''): string => `GET / HTTP/1.1\r\n${HOST}${lines}\r\n`
+    const pass = async (lines = ''): Promise<string> => {
+      await received(send(port, head(lines)), 'ok')
+      return seen.at(-1)!
+    }
+    const [own, claimed] = ['X-Forwarded-For: 127.0.0.1\r\n', 'x-forwarded-FOR: 198.51.100.7\r\n']
+    assert.equal(await pass(), head())
+    Object.assign(route, { isApplication: true })
+    assert.equal(await pass(), head(own))
+    assert.equal(await pass(claimed), head(claimed))
+    assert.equal(await pass(`Connection: x-forwarded-for\r\n${claimed}`), head(own))
+    const upgrade = 'Upgrade: websocket\r\nConnection: Upgrade\r\n'
+    assert.equal(await pass(upgrade), head(upgrade + own))
+  })
+
+  it('Y26 a listener that clients reach directly replaces every claim about their address', async () => {
+    const names = ['X-Forwarded-For', 'x_forwarded_for', 'X-Forwarded-For', 'Forwarded', 'X-Real-IP', 'Client-IP']
+    const claims = names.map((name) => `${name}: 198.51.100.7\r\n`).join('')
+    for (const value of ['A', '127.0.0.1:0', 'B']) {
+      const seen: string[] = []
+      const port = await serve(answering([], undefined, seen), [], [value])
+      await received(send(port, `GET / HTTP/1.1\r\n${HOST}${claims}Accept: */*\r\n\r\n`), 'ok')
+      const lines = value === 'B' ? `${claims}Accept: */*\r\n` : 'Accept: */*\r\nX-Forwarded-For: 127.0.0.1\r\n'
+      assert.deepEqual(seen, [`GET / HTTP/1.1\r\n${HOST}${lines}\r\n`])
+    }
   })
 
   it('Y8 the cause of a 502, 503 or 504 goes to the log once, and on no route to the client', async () => {
