@@ -3,6 +3,7 @@
  * identifies the fleet by its root.json. It starts with the given addresses, and discovers other peers from the status of the
  * first peer that responds.
  */
+
 import { createHash } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import { z } from 'zod'
@@ -12,6 +13,7 @@ import { option, step, upstart } from '../src/remedy.ts'
 import type { Roster, Rosters } from '../src/statements/statement-set.ts'
 import { parseEntry } from '../src/trust/signed-metadata.ts'
 import { openTrust, type Trust } from '../src/trust/trust.ts'
+import { validated } from '../src/validation.ts'
 import type { CallRequest, CallTarget, Declared, Value } from '../src/versions/author-api.ts'
 import { calledObject } from '../src/versions/called-object.ts'
 import type { UpgradeFile } from './bundles/upgrade-file.ts'
@@ -31,6 +33,7 @@ import {
 import { createNode, Libp2pTransport } from './network/transport.ts'
 import { protocolOf } from './network/wire.ts'
 import type { History } from './operator/history.ts'
+import { type KeptData, keptDataSchema } from './operator/kept-copies.ts'
 import type { PeerStatus, Status } from './operator/status.ts'
 import type { StrayWriteWarnings } from './operator/stray-writes.ts'
 import { unreadable } from './os/system-errors.ts'
@@ -67,6 +70,11 @@ export interface Client {
   status(): Promise<Status>
   /** Returns the history of the first peer that responds. */
   history(): Promise<History>
+  /**
+   * Describes the data of a service that the first responding peer keeps from before the versions after `version`, and what has
+   * been written since. Returns null if the peer keeps none.
+   */
+  keptData(object: string, version: number): Promise<KeptData | null>
   /**
    * Sends an upgrade to one peer, with the pieces that the peer lacks. Resolves when the peer has stored the upgrade durably.
    * @param file the path or contents of a signed upgrade file, or the result of `upgrade`
@@ -278,6 +286,11 @@ class LightClient implements Client {
         fix: 'use the same release of upstart as the peer'
       })
     return history.data as unknown as History
+  }
+
+  async keptData(object: string, version: number): Promise<KeptData | null> {
+    const kept = await this.#ask((control) => control.keptData(object, version))
+    return validated(keptDataSchema.nullable(), kept, 'kept data', 'use the same release of upstart as the peer')
   }
 
   async injectUpgrade(

@@ -202,6 +202,8 @@ export type RefusalName =
   | 'StrayFiles'
   | 'UnknownRevert'
   | 'PeerTooOld'
+  | 'NoKeptData'
+  | 'NotConfirmed'
   | 'CheckFailed'
   | 'StillNeeded'
   | 'HostFailed'
@@ -364,6 +366,16 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
       'The host was new, restored or late when it installed a release, so `revert` might also reverse the migrations of earlier releases. The release keeps serving there.',
     retry: 'no',
     fix: 'Deploy a commit that works on the current data.'
+  },
+  NoKeptData: {
+    meaning: '`upstart undo --restore-data` has found no host that can return to the data from before the release.',
+    retry: 'yes, if a host with such data was offline',
+    fix: 'Deploy a correction, or restore a backup.'
+  },
+  NotConfirmed: {
+    meaning: 'The command would give up acknowledged writes, and nobody has confirmed that. Nothing was sent.',
+    retry: 'no',
+    fix: 'Confirm in a terminal, or pass `--yes`.'
   },
   CheckFailed: {
     meaning: 'The code of the upgrade violates its specification.',

@@ -72,6 +72,7 @@ export const WAIT_KINDS = {
   server: PASSING,
   recipe: PASSING,
   downgrade: { ...HELD, isFirm: true },
+  restore: { ...HELD, isFirm: true },
 
   // The peer.
   clock: PASSING,

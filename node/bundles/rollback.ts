@@ -2,10 +2,12 @@
  * Reads the rollback that is included in an upgrade's bundle (SPEC U12). It is stored under fixed paths, because adding a field
  * to the manifest would break earlier releases.
  */
+
 import { canonicalHash } from '../../src/canonical-json.ts'
 import { attempt, Refusal } from '../../src/errors.ts'
 import { tryParseJson } from '../../src/text-decoding.ts'
 import { type Manifest, manifestSchema } from '../../src/upgrade/manifest.ts'
+import { withoutRestore } from '../../src/upgrade/restore.ts'
 import { findServer } from '../../src/upgrade/server.ts'
 import { withMissingGuards } from './earlier-releases.ts'
 
@@ -40,7 +42,7 @@ export function completedRollback(text: string, { hash, content }: Hashed): Mani
  * upgrade may have been signed by an earlier release, which did not add guards.
  */
 export const isSameRollback = (rollback: Manifest, upgrade: Manifest): boolean =>
-  canonicalHash(rollback) === canonicalHash(withMissingGuards(upgrade))
+  canonicalHash(rollback) === canonicalHash(withMissingGuards(withoutRestore(upgrade)))
 
 /**
  * Whether a version only fixes the code of the version that it replaced, and therefore inherits that version's rollback. Its

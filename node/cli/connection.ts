@@ -13,6 +13,7 @@ export type Connection = Pick<
   Client,
   | 'status'
   | 'history'
+  | 'keptData'
   | 'injectUpgrade'
   | 'injectStatement'
   | 'injectAcceptance'

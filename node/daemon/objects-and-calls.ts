@@ -34,6 +34,7 @@ import type { Monitors } from './monitors.ts'
 import { KeptStates } from './objects/kept-states.ts'
 import { ObjectSupervisor, type ObjectSupervisorInit } from './objects/object-supervisor.ts'
 import { PreviousStates } from './objects/previous-states.ts'
+import { findOrderedCopy, isOrdered } from './objects/restore-orders.ts'
 import { RehearsalService } from './rehearsal/rehearsal-service.ts'
 import { OldCalls } from './reports/old-calls.ts'
 import { findUnreversed } from './reports/server-report.ts'
@@ -159,7 +160,8 @@ function createSupervisor(
     ...handlers,
     host,
     kept,
-    previous: createPreviousStates(options.data, logs.objects, loop),
+    previous: createPreviousStates(options.data, logs.objects, { core, loop }),
+    orderedCopy: (object, version) => findOrderedCopy(core, object, version),
     isConfined: sandbox.bwrap !== null,
     ports: (object) => ({
       addresses: options.portsAddresses,
@@ -196,18 +198,25 @@ function reportForcedStops(log: Logger, loop: Below['loop']): ObjectSupervisorIn
   }
 }
 
-function createPreviousStates(data: string, log: Logger, loop: Below['loop']): PreviousStates {
+function createPreviousStates(data: string, log: Logger, { core, loop }: Pick<Below, 'core' | 'loop'>): PreviousStates {
   return new PreviousStates({
     data,
     now: Date.now,
     log: (message, fields) => log.info(fields, message),
-    publish: (states) => {
-      const newest = states
-        .slice(-MAX_PREVIOUS_STATES)
-        .map(({ object, version, until }) => ({ object, version, until }))
-      loop.post({ type: 'annex', fields: { previousStates: newest.length === 0 ? undefined : newest } })
+    isOrdered: (state) => isOrdered(core, state),
+    publish: (states, givenUp) => {
+      const previousStates = selectPublished(states)?.map(({ object, version, until }) => ({ object, version, until }))
+      const givenUpStates = selectPublished(givenUp)?.map(({ object, version }) => ({ object, version }))
+      loop.post({ type: 'annex', fields: { previousStates, givenUpStates } })
     }
   })
+}
+
+/** Prefers the newest state of each object, so that the many releases of one service do not hide the state of another. */
+function selectPublished<State extends { object: string }>(states: readonly State[]): State[] | undefined {
+  const newest = new Set(new Map(states.map((one) => [one.object, one])).values())
+  const chosen = [...states.filter((one) => !newest.has(one)), ...newest].slice(-MAX_PREVIOUS_STATES)
+  return states.length === 0 ? undefined : states.filter((one) => chosen.includes(one))
 }
 
 /** Returns true if this peer or a member of its group has a turn or a pending upgrade of the object, is not serving it, or has to stay ready. */

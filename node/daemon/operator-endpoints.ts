@@ -26,6 +26,7 @@ import { DashboardPort } from './dashboard-port.ts'
 import { FleetHistory } from './history/fleet-history.ts'
 import type { TicketService } from './joining/ticket-service.ts'
 import type { Monitors } from './monitors.ts'
+import type { KeptCopyReader } from './objects/kept-copy-reader.ts'
 import type { ObjectsAndCalls } from './objects-and-calls.ts'
 import type { LostPeers } from './reports/lost-peers.ts'
 import { sourceOf } from './reports/settings-monitor.ts'
@@ -47,6 +48,7 @@ export class OperatorEndpoints {
   /** Undefined in an open fleet, which does not load the code for tickets. */
   #tickets: TicketService | undefined
   #page: DashboardPort | undefined
+  #keptData: KeptCopyReader | undefined
 
   constructor(below: Below) {
     const { bundles, core, loop, upcalls } = below
@@ -153,6 +155,11 @@ export class OperatorEndpoints {
         checkFindingsAccess(core.roots.trust.root.bytes, { peer: core.id, client }, proof)
         options.log.info({ client }, "an operator has read the examples of this peer's rehearsals")
         return rehearsals.details()
+      },
+      keptData: async (object, version) => {
+        const { KeptCopyReader } = await import('./objects/kept-copy-reader.ts')
+        this.#keptData ??= new KeptCopyReader(this.#below)
+        return await this.#keptData.describe(object, version)
       },
       testNotification: (token) => {
         // Anyone can connect to a peer of an open fleet, and must not be able to fill the operators' chat.

@@ -85,6 +85,8 @@ export interface TransformPlan extends ApplicationSetting {
   needs?: Needs | undefined
   /** Whether the state belongs to a server, in which case the memory limit for servers applies. */
   isForServer?: boolean
+  /** Whether `oldDirectory` is a kept state, and not that of an attempt (SPEC L31). */
+  isRestore?: boolean
 }
 
 /** The fields of a call that an object's process needs. */
@@ -301,6 +303,13 @@ export interface FollowingCopy {
   end(): void
 }
 
+/** A process that runs a module of upstart-peer itself on files that hosted code has written. */
+export interface InspectingProcess {
+  /** Calls the module's default export. */
+  run(...args: (string | boolean | object)[]): Promise<unknown>
+  kill(): Promise<void>
+}
+
 export interface Host {
   /** Resolves when the first process has been asked to load its code. Hosts without processes omit it. */
   readonly firstLoading?: Promise<void>
@@ -317,6 +326,8 @@ export interface Host {
   ask(module: string, facts: ScheduleFacts): Promise<unknown>
   /** Imports a module in a separate process. Rethrows any error from the import. */
   probe(module: string): Promise<void>
+  /** Starts a sandboxed process that reads states with a module of the peer. Hosts without processes omit this method. */
+  warmInspection?(module: string, writable: string[], readable?: string[]): Promise<InspectingProcess>
   /**
    * Sets the extra permissions that the operator allows. A new sandboxed process gets a permission only if its upgrade declares
    * that need. Hosts without a sandbox omit this method.

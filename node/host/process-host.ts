@@ -26,6 +26,7 @@ import type {
   CallerSideProcess,
   FollowingCopy,
   HostCall,
+  InspectingProcess,
   LinkPlan,
   ObjectPlan,
   ObjectProcess,
@@ -145,13 +146,6 @@ interface Places {
   /** The server whose temporary directories the process uses. @default the process has its own */
   temporaryOf?: [object: string, version: number]
   seesHardware?: boolean
-}
-
-/** A process that runs a module of upstart-peer itself on files that hosted code has written. */
-export interface InspectingProcess {
-  /** Calls the module's default export. */
-  run(...args: (string | boolean | object)[]): Promise<unknown>
-  kill(): Promise<void>
 }
 
 /** The rate limits on the output that is stored for `upstart logs`. */
@@ -392,8 +386,8 @@ export class ProcessHost implements ServerHost {
   }
 
   /** Starts a process that can access only the given directories. */
-  async warmInspection(module: string, writable: string[]): Promise<InspectingProcess> {
-    const hosted = await this.#start(['inspection'], { writable, readable: [] }, () => undefined, {})
+  async warmInspection(module: string, writable: string[], readable: string[] = []): Promise<InspectingProcess> {
+    const hosted = await this.#start(['inspection'], { writable, readable }, () => undefined, {})
     await this.#ready(hosted, 'probe', module)
     return {
       run: (...args) => hosted.conversation.request('inspect', module, args),

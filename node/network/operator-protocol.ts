@@ -6,7 +6,7 @@
 
 import { z } from 'zod'
 import { decodeError, encodeError, Refusal } from '../../src/errors.ts'
-import { hashSchema } from '../../src/names.ts'
+import { hashSchema, nameSchema, versionSchema } from '../../src/names.ts'
 import { MAX_ROOTS_TOLD, pieceIndex } from '../../src/overlay/protocol/messages.ts'
 import { MAX_LOCK_MS, MAX_LOCK_NAME, MAX_LOCK_REASON } from '../../src/overlay/rollout/scheduling/upgrade-locks.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
@@ -61,6 +61,8 @@ export interface ControlHandlers {
   lock(token: string, name: string, change: LockChange | null): Promise<string>
   /** Returns the details of this peer's rehearsals, if the operator keys have signed the proof for this client. */
   findings(proof: Uint8Array, client: ControlClient): unknown[]
+  /** Describes the state that this peer keeps from before the versions after `version`, and what was written since. */
+  keptData?(object: string, version: number): Promise<unknown>
   /** Carries out an order of `upstart restart --force`, if the operator keys have signed it for this peer. */
   forceRestart(order: Uint8Array): void
   /** Sends a test notification. The token, if there is one, shows that the client runs on this host. */
@@ -110,6 +112,7 @@ const requestSchema = z.discriminatedUnion('op', [
   z.strictObject({ op: z.literal('history') }),
   z.strictObject({ op: z.literal('test-notification'), token: hashSchema.nullable() }),
   z.strictObject({ op: z.literal('findings'), proof: bytesSchema(MAX_STATEMENT_BYTES) }),
+  z.strictObject({ op: z.literal('kept-data'), object: nameSchema, version: versionSchema }),
   z.strictObject({ op: z.literal('force-restart'), order: bytesSchema(MAX_STATEMENT_BYTES) }),
   z.strictObject({ op: z.literal('inject-entry'), bytes: bytesSchema(MAX_ENTRY_BYTES * 2) }),
   z.strictObject({
@@ -139,6 +142,7 @@ const replySchema = z.discriminatedUnion('answer', [
   z.strictObject({ answer: z.literal('status'), status: z.unknown() }),
   z.strictObject({ answer: z.literal('history'), history: z.unknown() }),
   z.strictObject({ answer: z.literal('findings'), findings: z.array(z.unknown()) }),
+  z.strictObject({ answer: z.literal('kept-data'), kept: z.unknown() }),
   z.strictObject({ answer: z.literal('accepted'), text: z.string().max(MAX_TEXT) }),
   z.strictObject({ answer: z.literal('need'), pieces: z.array(pieceIndex).max(MAX_PIECES) }),
   z.strictObject({ answer: z.literal('stored') }),
@@ -270,6 +274,9 @@ async function answerTo(request: ControlRequest, handlers: ControlHandlers, clie
       return { answer: 'tested', ...(await handlers.testNotification(request.token)) }
     case 'findings':
       return { answer: 'findings', findings: handlers.findings(request.proof, client) }
+    case 'kept-data':
+      handlers.admit(client)
+      return { answer: 'kept-data', kept: (await handlers.keptData?.(request.object, request.version)) ?? null }
     case 'force-restart':
       handlers.forceRestart(request.order)
       return { answer: 'accepted', text: 'the order has arrived' }
@@ -342,6 +349,10 @@ export class Control extends RequestWire<Reply> {
 
   async findings(proof: Uint8Array): Promise<unknown[]> {
     return expected(await this.#request({ op: 'findings', proof }), 'findings').findings
+  }
+
+  async keptData(object: string, version: number): Promise<unknown> {
+    return expected(await this.#request({ op: 'kept-data', object, version }), 'kept-data').kept
   }
 
   async forceRestart(order: Uint8Array): Promise<void> {

@@ -123,7 +123,8 @@ export function isHalted(status: Pick<Status, 'halts' | 'peers' | 'log'>, object
 /** Returns true if an object is not serving although no upgrade has stopped it. Objects that are waiting on their schedule are excluded. */
 export const isDown = (record: Pick<ObjectRecord, 'version' | 'phase' | 'serving' | 'why'>): boolean => {
   const { version, phase, serving, why } = record
-  const isInPlace = phase === 'idle' || (phase === 'waiting' && (why === undefined || why.kind === 'downgrade'))
+  const staysBehind = why === undefined || why.kind === 'downgrade' || why.kind === 'restore'
+  const isInPlace = phase === 'idle' || (phase === 'waiting' && staysBehind)
   return isInPlace && version > 0 && !serving && !isCatchingUp(record)
 }
 

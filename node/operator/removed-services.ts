@@ -5,7 +5,7 @@
 import type { Peer } from '../../src/overlay/peer.ts'
 import { abbreviateHash, NO_FIELDS } from '../../src/overlay/protocol/annex.ts'
 import type { PeerRecord } from '../../src/overlay/protocol/record.ts'
-import { type Directive, removedBy } from '../../src/statements/statement.ts'
+import { type Directive, removedBy, restoreOrderOf } from '../../src/statements/statement.ts'
 import type { DirectiveStatus, PeerStatus, Status } from './status.ts'
 
 /** The fields of a peer that have an entry for each object. */
@@ -38,9 +38,12 @@ export function listDirectives(peer: Peer): Pick<Status, 'directives'> {
   return { directives: directives.map((one) => describeDirective(peer, one, records)) }
 }
 
-function describeDirective(peer: Peer, directive: Directive, records: readonly PeerRecord[]): DirectiveStatus {
+function describeDirective(peer: Peer, directive: Directive, present: readonly PeerRecord[]): DirectiveStatus {
   const { hash, body, isLapsed } = directive
   const object = removedBy(body)
+  // A restore asks nothing of the peers that it does not name.
+  const { copies } = restoreOrderOf(body) ?? {}
+  const records = present.filter((record) => copies === undefined || Object.hasOwn(copies, record.peer))
   // An annex may arrive after its record.
   const cannotObey = records.filter((record) => {
     const annex = peer.annexOf(record.peer)

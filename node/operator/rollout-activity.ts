@@ -80,6 +80,7 @@ const WAITS: ReadonlyMap<string, string> = new Map<WaitKind, string>([
   ['leader', 'waiting, because the leader goes last'],
   ['beforeStop', 'waiting for its "beforeStop" hook'],
   ['hook', 'blocked by a failing hook'],
+  ['restore', 'waiting for "upstart undo --restore-data"'],
   ['downgrade', 'refuses the rollback']
 ])
 

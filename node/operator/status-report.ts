@@ -377,6 +377,7 @@ function peerStatus(
     ...readRehearsals(annex),
     ...(annex.migrations && { migrations: annex.migrations }),
     ...(previousStates === undefined ? {} : { previousStates: [...previousStates] }),
+    ...(annex.givenUpStates && { givenUpStates: [...annex.givenUpStates] }),
     traffic: peerTraffic(peer, record),
     faults: (faults ?? []).map((fault) => ({ ...fault, fix: '' })),
     ...(reportsAll === undefined ? {} : { listeners: [...listeners], reportsAll }),

@@ -199,6 +199,8 @@ export interface PeerStatus {
   previousStates?: ReportedPreviousState[]
   /** For each application, its latest releases on this peer, as pairs of versions, by whether `migrate` has changed the data. */
   migrations?: Record<string, MigrationReport>
+  /** The states that `upstart undo --restore-data` has given up. They stay until `upstart discard` deletes them. */
+  givenUpStates?: Omit<ReportedPreviousState, 'until'>[]
   /** When the peer's last good backup was made, or null if it reports none. Releases up to 0.2.0 omit this field. */
   lastBackupAt?: string | null
   /** The traffic of each object for which the peer reports it. Peers of earlier releases omit this field. */

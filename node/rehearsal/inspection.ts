@@ -2,12 +2,14 @@
  * Reads the states of a rehearsal, in a sandboxed process. The rehearsed code has written these files, and SQLite follows what it
  * finds in them: a journal can name another file to delete, and a directory can be a symlink that leads out of the copy.
  */
+
 import { getOrInsert } from '../../src/caches.ts'
 import { ChangeWatch } from '../application/change-watch.ts'
 import { filesOf, ObjectState } from '../sqlite/object-state.ts'
 import type { Outcome } from './coverage.ts'
 import { type FormResult, REHEARSED } from './form-trial.ts'
 import { type Inventory, takeInventory } from './inventory.ts'
+import { listLaterWrites } from './later-writes.ts'
 import { compareCounts, compareStates, countCollections, type StoredUnit } from './losses.ts'
 import type { CollectionCounts } from './report.ts'
 import { type Converted, listWritten, type Written } from './written-values.ts'
@@ -57,6 +59,7 @@ const INSPECTIONS = {
     compareStates(inventoryOf(snapshot, reading), inventoryOf(restored, reading), unit, reading.isLegacy, onlyLosses),
   listWritten: (snapshot: string, written: string, reading: Reading, converted: Converted): Written =>
     listWritten(inventoryOf(snapshot, reading), takeInventory(written, reading.data), converted),
+  listLaterWrites,
   readForm(directory: string): FormResult | null {
     using store = new ObjectState(directory)
     return (store.space('object').get(REHEARSED) as unknown as FormResult | undefined) ?? null

@@ -1,7 +1,7 @@
 /** The rehearsal's handle on the sandboxed process that reads its states (`inspection.ts`). */
 import { extname, join } from 'node:path'
 import { errorMessage } from '../../src/error-codes.ts'
-import type { InspectingProcess } from '../host/process-host.ts'
+import type { InspectingProcess } from '../host-protocol/host.ts'
 import type { Inspections } from './inspection.ts'
 import type { RehearsalPlan } from './plan.ts'
 

@@ -228,7 +228,7 @@ export function readStart(path: string, length: number): Buffer {
   }
 }
 
-const isDatabase = (path: string): boolean => readStart(path, SQLITE_HEADER.length).equals(SQLITE_HEADER)
+export const isDatabase = (path: string): boolean => readStart(path, SQLITE_HEADER.length).equals(SQLITE_HEADER)
 
 /** Whether a file holds messages for people. A binary file with the name of a log holds data, such as a database's write-ahead log. */
 function isMessageLog(root: string, file: string): boolean {

@@ -347,8 +347,7 @@ export class Transform {
   }
   /** @param to the directory that absolute symlinks into the old state are redirected to */
   #newPass(moment: Moment, to: string): Pass {
-    const { oldDirectory } = this.#plan
-    const moves = symlinkMoves(oldDirectory, to)
+    const moves = symlinkMoves(this.#plan, to)
     const packages = bytePath(resolve(packagesIn(this.#input)))
     const own = `${bytePath(resolve(filesOf(this.#input, OBJECT)))}/`
     const isUnneeded = (path: string): boolean =>
@@ -461,8 +460,11 @@ function createInPlace(
 }
 
 /** Returns the redirections for absolute symlinks that point into the state. */
-const symlinkMoves = (oldDirectory: string, to: string): Move[] =>
-  [oldDirectory, realpathSync(oldDirectory), ...staleSymlinkTargets(oldDirectory)].map((from) => ({ from, to }))
+function symlinkMoves({ oldDirectory, newDirectory, isRestore }: TransformPlan, to: string): Move[] {
+  // A kept state has moved since its symlinks were made, from the directory of an earlier attempt.
+  const former = staleSymlinkTargets(isRestore === true ? newDirectory : oldDirectory)
+  return [oldDirectory, realpathSync(oldDirectory), ...former].map((from) => ({ from, to }))
+}
 
 /** Returns the source location and stack trace of an error, for this peer's log. */
 async function describeError(error: unknown, module: string): Promise<Record<string, Value>> {

@@ -58,6 +58,9 @@ function evaluateConstraint(
     case 'unit':
     case 'downgrade':
       return { go: true, progress }
+    // This depends on the directives that the peer holds (`rollout/objects/restores.ts`).
+    case 'restore':
+      return { go: true, progress }
     case 'unknown':
       return wait('unknown', progress, describeUnknown([constraint])!)
   }

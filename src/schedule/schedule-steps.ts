@@ -201,6 +201,8 @@ function constraintText(constraint: Constraint): string {
       return `the host must let its peer manage ${constraint.name}; peers of release 0.2.0 wait`
     case 'downgrade':
       return 'only where the server allows the downgrade'
+    case 'restore':
+      return 'only on the hosts that "upstart undo --restore-data" has covered'
     case 'unknown':
       return `a constraint from a later release: ${constraint.strategy}`
   }

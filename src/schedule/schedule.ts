@@ -80,6 +80,8 @@ export type Constraint =
    * the downgrade (SPEC X8).
    */
   | { kind: 'downgrade'; to: number }
+  /** Marks a rollback that returns to the kept data of version `to`. A peer with newer data waits for a directive (SPEC L31). */
+  | { kind: 'restore'; to: number }
   | Unknown
 
 export const RECIPE_FIELDS = ['timeouts', 'variables', 'afterAbort'] as const
@@ -328,7 +330,8 @@ export const constraintSchema: z.ZodType<Constraint> = z.discriminatedUnion(
       uses: z.array(z.enum(RECIPE_FIELDS)).min(1).max(RECIPE_FIELDS.length)
     }),
     unitConstraintSchema,
-    z.strictObject({ kind: z.literal('downgrade'), to: versionSchema })
+    z.strictObject({ kind: z.literal('downgrade'), to: versionSchema }),
+    z.strictObject({ kind: z.literal('restore'), to: versionSchema })
   ],
   unknownKind('constraint')
 )

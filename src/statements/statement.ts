@@ -5,10 +5,12 @@
  * No kind of statement can be added, because earlier releases treat an unknown kind as a forgery. A new command is a *directive*,
  * which a peer verifies, stores and relays even if it does not know the kind (SPEC T18).
  */
+
 import { z } from 'zod'
 import type { AnnexDocument } from '../canonical-json.ts'
 import { Refusal } from '../errors.ts'
 import { groupSchema, hashSchema, labelsSchema, MAX_GROUP_MEMBERS, nameSchema, peerIdSchema } from '../names.ts'
+import { type RestoreOrder, restoreOrderSchema } from '../upgrade/restore.ts'
 
 export const MAX_STATEMENT_BYTES = 16 * 1024
 
@@ -159,7 +161,9 @@ export type DirectiveBody = z.infer<typeof directiveBodySchema>
 /** The kinds that this release obeys, each with the role that must sign it and with its own fields. */
 export const DIRECTIVE_KINDS = {
   /** Permanently ends a service on all peers. `object` is the name of its first class (SPEC L30). */
-  remove: { role: 'operator', fields: z.strictObject({ object: nameSchema }) }
+  remove: { role: 'operator', fields: z.strictObject({ object: nameSchema }) },
+  /** Tells some peers to take a rollback on a kept copy of their data. The keys that sign the rollback sign it too (SPEC L31). */
+  restore: { role: 'targets', fields: restoreOrderSchema }
 } as const
 
 export type DirectiveKind = keyof typeof DIRECTIVE_KINDS
@@ -169,6 +173,10 @@ export const isKnownKind = (what: string): what is DirectiveKind => Object.hasOw
 /** Returns the object that a verified directive removes, or undefined if the directive is of another kind. */
 export const removedBy = (body: DirectiveBody): string | undefined =>
   body.what === 'remove' ? (body.object as string) : undefined
+
+/** Returns the order of a verified directive, or undefined if the directive is of another kind. */
+export const restoreOrderOf = (body: DirectiveBody): RestoreOrder | undefined =>
+  body.what === 'restore' ? (body as DirectiveBody & RestoreOrder) : undefined
 
 /** The refusal of a new version of a removed service. */
 export const refuseRemovedName = (name: string): Refusal =>

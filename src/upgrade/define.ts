@@ -410,7 +410,7 @@ function checkKind(name: string, input: ClassInput): void {
   const { object, server, undo, transform, schedule } = input
   if ((object === undefined) === (server === undefined))
     refuse('it needs exactly one of "object" and "server"', 'write "server" if clients connect to the program directly')
-  const marker = schedule?.constraints.find((one) => isOfRecipe(one) || one.kind === 'downgrade')
+  const marker = schedule?.constraints.find((one) => isOfRecipe(one) || ['downgrade', 'restore'].includes(one.kind))
   if (marker !== undefined) refuse(`only "pack" writes the constraint "${marker.kind}"`, 'remove it from the schedule')
   const migrations = [transform, undo, ...Object.values(input.ways ?? {})]
   if (applicationOf(input) !== undefined && migrations.some((one) => one != null))

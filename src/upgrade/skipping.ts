@@ -4,9 +4,11 @@
  *
  * Whether an entry is valid never depends on this rule, because peers of all releases have to judge the upgrade log alike.
  */
+
 import { memoize } from '../caches.ts'
 import type { Entry } from './manifest.ts'
 import { decodeMigration, decodeVersion } from './module-names.ts'
+import { findRestore } from './restore.ts'
 import type { LineageVersion, Schema, Step } from './version-schema.ts'
 
 export interface HeldVersion {
@@ -83,11 +85,12 @@ export const listSuperseded = memoize((schema: Schema): ReadonlySet<Entry> => {
     let laterReleases = 0
     for (const { upgrade, entry } of versions.toReversed()) {
       const { kind, isOfApplication, runsRevert } = decodeVersion(upgrade)
-      const isSkipped = isOfApplication && !runsRevert && laterReleases >= CURRENT_RELEASES
+      const changesData = runsRevert || findRestore(upgrade) !== undefined
+      const isSkipped = isOfApplication && !changesData && laterReleases >= CURRENT_RELEASES
       if (isSkipped) superseded.add(entry)
       else inUse.add(entry)
       if (schema.replaced.has(entry.hash)) continue
-      const isAppendedRevert = runsRevert && entry.manifest.replaces === undefined
+      const isAppendedRevert = changesData && entry.manifest.replaces === undefined
       if (kind === 'release') laterReleases += 1
       else if (!isOfApplication || isAppendedRevert) laterReleases = 0
     }

@@ -17,6 +17,7 @@ const PROTECTIONS = [
   'the removal of stale pid files',
   '30s instead of 4s to stop',
   'reports of kills and cut requests',
+  'undo --restore-data',
   'X-Forwarded-For'
 ]
 

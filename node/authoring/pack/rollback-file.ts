@@ -95,14 +95,22 @@ async function findRollback(packed: PackedUpgrade, replaced?: PackedUpgrade): Pr
   return inherited(earlier, replaced.upgrade, upgrade)
 }
 
+/** Returns the unsigned rollback of an upgrade, or undefined if the upgrade has none. */
+export async function readPackedRollback(
+  init: Pick<RollbackInit, 'upgrade' | 'bundle' | 'replaced' | 'after'>
+): Promise<FoundRollback | undefined> {
+  const found = await findRollback(init, init.replaced)
+  if (found === undefined) return undefined
+  const manifest = init.after === undefined ? found.manifest : appended(found.manifest, init.after)
+  return manifest.classes.length === 0 ? undefined : { ...found, manifest }
+}
+
 /** Writes the rollback of an upgrade as an upgrade file. Returns its manifest, or undefined if the upgrade has no rollback. */
 export async function writeRollback(init: RollbackInit): Promise<Manifest | undefined> {
   const { out, expiresMs, signers, check } = init
-  const found = await findRollback(init, init.replaced)
+  const found = await readPackedRollback(init)
   if (found === undefined) return undefined
-  const { code } = found
-  const manifest = init.after === undefined ? found.manifest : appended(found.manifest, init.after)
-  if (manifest.classes.length === 0) return undefined
+  const { manifest, code } = found
   const keys = await signers()
   const begun = await signedBefore(out, manifest, check)
   const entry = begun === undefined ? signEntry(manifest, expiresMs, keys) : keys.reduce(addSignature, begun)

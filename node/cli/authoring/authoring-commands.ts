@@ -65,6 +65,7 @@ export const undoCommand = defineCommand<UndoOptions>({
   examples: {
     'undo --sign alice --sign bob': 'if version 3 is the newest, inject version 4 with the code of version 2',
     'undo Db --sign alice': 'roll back only if the newest version belongs to Db, and otherwise print the steps',
+    'undo --restore-data': 'return to the old code with the data from before the release, and give up the later writes',
     'undo --sign alice -o back.upgrade': 'only write the file, so that another person can sign it'
   },
   answer: {
@@ -75,6 +76,8 @@ export const undoCommand = defineCommand<UndoOptions>({
     classes: '`from` and `to`',
     injected: 'false if signatures are missing',
     'staying?': 'the ids of the peers that keep the undone release, because its `revert` is not safe there',
+    'restores?': 'with `--restore-data`: the hosts that give up their writes, each with `since` and `changes`',
+    'waiting?': 'with `--restore-data`: the hosts that keep their data and wait, each with a `reason`',
     answer: '',
     next: 'the commands to run next',
     remedy: '',
@@ -93,9 +96,13 @@ export const undoCommand = defineCommand<UndoOptions>({
         '--append',
         'if other services have later versions, ship the previous code of this service as an ordinary version after them'
       )
+      .option('--restore-data', 'also return to the data that the hosts have kept from before the release')
+      .option('--yes', 'with --restore-data: give up the later writes without asking')
       .addOption(outOption('upgrade file to write (default: undo-N.upgrade)')),
   run: async (options, [given], { connect, terminal }) => {
     const name = given ?? (await (await import('./service-files.ts')).findOwnService())
+    if (options.restoreData === true)
+      return await (await import('./undo-restore.ts')).restoreData(connect, name, options, terminal)
     return await (await import('./undo.ts')).undo(connect, name, options, terminal)
   }
 })

@@ -51,6 +51,8 @@ export interface UndoOptions extends ConnectionOptions, SigningOptions {
   append?: boolean
   /** Set by `deploy`, which cannot ask whether data may be dropped. */
   undoOnFailure?: boolean
+  restoreData?: boolean
+  yes?: boolean
 }
 
 export type UndoResult = { version: number; hash: string; injected: boolean; obstacles?: Obstacle[] }
@@ -82,10 +84,10 @@ function describeKeptState(status: Status, object: string, version: number): str
 }
 
 /**
- * Returns the version to roll back, which is the newest version of the class or of the fleet.
- * @throws Refusal if there is no earlier version, if the upgrade log has forked, or if the version cannot be rolled back.
+ * Returns the newest version of the class or of the fleet.
+ * @throws Refusal if there is no earlier version, or if the upgrade log has forked
  */
-export function findVersionToUndo(status: Status, name: string | undefined): LoggedUpgrade {
+export function findNewestVersion(status: Status, name: string | undefined): LoggedUpgrade {
   const [fork] = status.fork
   if (fork !== undefined)
     throw new Refusal(
@@ -104,6 +106,22 @@ export function findVersionToUndo(status: Status, name: string | undefined): Log
     throw new Refusal('Usage', 'version 1 cannot be rolled back, because there is no earlier version', {
       fix: [replaceVersion(status, 1, 'if it is faulty')]
     })
+  return undone
+}
+
+/** Offers the return to the data that hosts have kept from before a version, if some host has any. */
+function offerRestore(status: Status, { version, classes }: LoggedUpgrade, when: string): Remedy {
+  const { object, name } = classes[0]!
+  const isKept = findMembers(status, object).some(({ previousStates = [] }) =>
+    previousStates.some((one) => one.object === object && one.version < version)
+  )
+  const restore = step('return to the kept data', upstart`undo ${name} --restore-data`)
+  return isKept ? [option('roll-back', when, restore)] : []
+}
+
+/** Returns the version to roll back. @throws Refusal if that version cannot be rolled back */
+export function findVersionToUndo(status: Status, name: string | undefined): LoggedUpgrade {
+  const undone = findNewestVersion(status, name)
   checkReversible(status, undone)
   return undone
 }
@@ -118,6 +136,9 @@ function checkReversible(status: Status, undone: LoggedUpgrade): void {
   throw new Refusal('Usage', `version ${version} cannot be undone: ${forbidden}${kept}`, {
     fix: [
       replaceVersion(status, version, 'to keep the current data'),
+      ...(migrated === undefined
+        ? []
+        : offerRestore(status, { ...undone, version: corrects }, 'to give up the writes since the migration')),
       option('repair', 'otherwise', step('restore a backup'))
     ]
   })
@@ -140,7 +161,7 @@ function warnOfOthers(status: Status, undone: LoggedUpgrade): string[] {
 }
 
 /** Refuses a rollback that is not the newest version's, unless it is asked for and cannot spread the faulty version. */
-function checkAppended(status: Status, undone: LoggedUpgrade, name: string, { append }: UndoOptions): void {
+export function checkAppended(status: Status, undone: LoggedUpgrade, name: string, { append }: UndoOptions): void {
   const newest = status.log.at(-1)!
   const fix = [appendRollback(status, undone, name, null)]
   if (append !== true)
@@ -167,7 +188,7 @@ const DAY_MS = 24 * 3_600_000
 export const expiresAt = (now: number): number => (Math.ceil(now / DAY_MS) + 30) * DAY_MS
 
 /** Returns a message if signatures are missing. That is not an error, because others can add their signatures to the file. */
-function lacksSignatures(trust: Trust, entry: Uint8Array): string | undefined {
+export function lacksSignatures(trust: Trust, entry: Uint8Array): string | undefined {
   const opened = attempt(() => {
     trust.openEntry(entry)
     refuseLapsed(trust, 'entry', entry)
@@ -183,6 +204,7 @@ export async function undo(
   options: UndoOptions,
   terminal: Terminal
 ): Promise<Answer<UndoResult>> {
+  if (options.yes === true) throw conflict('--yes needs --restore-data')
   if (options.append === true && name === undefined) throw conflict('--append needs the name of a service')
   return await withConnection(connect, options, async (connection) => {
     const status = withProblems(await connection.status())
@@ -300,6 +322,8 @@ function refuseRepetition(status: Status, rollback: LoggedUpgrade, faulty: numbe
             : stepsToRepeat(faulty, stepToDeploy(status, rollback)))
         )
       ]
+  const isOfRelease = status.log[faulty - 1]?.fromServiceFile === true
+  if (isOfRelease) fix.push(...offerRestore(status, rollback, 'if the old code needs the old data'))
   return new Refusal('Usage', `version ${version} is itself a rollback, so it has no rollback of its own`, { fix })
 }
 

@@ -5,7 +5,7 @@ import { join, resolve } from 'node:path'
 import { hasCode } from '../../../src/error-codes.ts'
 import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { advise, option, step, upstart } from '../../../src/remedy.ts'
-import { discardPreviousState, listPreviousStates } from '../../daemon/objects/previous-states.ts'
+import { discardPreviousState, listGivenUpStates, listPreviousStates } from '../../daemon/objects/previous-states.ts'
 import { moveDirectory } from '../../files/directories.ts'
 import { canReach, takeRightsOf } from '../../files/owner-rights.ts'
 import { emptyDirectory, removeTree } from '../../files/removed-trees.ts'
@@ -67,7 +67,9 @@ export async function discard(data: string, object: string): Promise<Answer> {
     const lines = deleted.map(({ path }) => `deleted the data of the removed service ${object}: ${path}`)
     return { json: { deleted }, text: lines.join('\n') || `this peer has no data of the removed service ${object}` }
   }
-  const states = listPreviousStates(resolve(data)).filter((one) => one.object === object)
+  const states = [...listPreviousStates(resolve(data)), ...listGivenUpStates(resolve(data))].filter(
+    (one) => one.object === object
+  )
   for (const state of states) await discardPreviousState(state)
   const deleted = states.map(({ version, path }): Deleted => ({ object, version, path }))
   const lines = deleted.map(({ version, path }) => `deleted the state of ${object} at version ${version}: ${path}`)

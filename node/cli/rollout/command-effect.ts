@@ -10,6 +10,7 @@ import { shortHash } from '../../../src/names.ts'
 import { advise, formatRemedy, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import type { statementBodySchema } from '../../../src/statements/statement.ts'
 import { type AcceptanceBody, isAcceptance } from '../../../src/upgrade/peer-rehearsal.ts'
+import type { RestoreOrder } from '../../../src/upgrade/restore.ts'
 import { finishTarget } from '../../../src/upgrade/server.ts'
 import { isGone, nameIn, nameOf } from '../../operator/peer-status.ts'
 import type { LoggedUpgrade, Status } from '../../operator/status.ts'
@@ -19,9 +20,10 @@ import { replaceVersion } from '../../operator/version-remedies.ts'
 import type { Answer } from '../command-output.ts'
 
 type Removal = { what: 'remove'; role: 'operator'; object: string }
+type Restore = { what: 'restore'; role: 'targets' } & RestoreOrder
 
 /** A command without the fields that all commands share. If `note` is omitted, the value of `--note` is used. */
-export type Content = z.input<typeof statementBodySchema> | AcceptanceBody | Removal extends infer Body
+export type Content = z.input<typeof statementBodySchema> | AcceptanceBody | Removal | Restore extends infer Body
   ? Body extends unknown
     ? Omit<Body, 'format' | 'fleet' | 'sequence' | 'note'> & { note?: string }
     : never
@@ -38,7 +40,7 @@ export interface CommandEffect {
 }
 
 export type Command<What extends Content['what']> = Extract<Content, { what: What }>
-type UpgradeCommand = Extract<Content, { target: string | null }>
+type UpgradeCommand = Exclude<Extract<Content, { target: string | null }>, { what: 'restore' }>
 
 const ACTS: CommandEffect = {}
 /** The exit code of a command that cannot have any effect. */
@@ -55,6 +57,7 @@ export function predictEffect(command: Content, status: Status): CommandEffect {
     case 'leave':
       return departureEffect(command, status)
     case 'revoke':
+    case 'restore':
       return ACTS
     case 'remove':
       return removalEffect(command, status)

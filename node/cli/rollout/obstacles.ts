@@ -186,6 +186,7 @@ export async function findObstacles(
     }
     // A peer that is unreachable obeys when it returns, and `remove` says so itself.
     case 'remove':
+    case 'restore':
       return []
     case 'abort':
     case 'retire':

@@ -7,6 +7,7 @@ import { formatDuration } from '../../../src/schedule/duration.ts'
 import { describePauseScope } from '../../../src/statements/describe.ts'
 import { NO_NAMES, signersText } from '../../keys/key-names.ts'
 import { isBeyondLoopback } from '../../network/address-strings.ts'
+import { describeGivenUpStates } from '../../operator/kept-copies.ts'
 import { isGone, nameOf } from '../../operator/peer-status.ts'
 import { describePreviousStates } from '../../operator/rehearsal-status.ts'
 import type { ObjectTally, Tally } from '../../operator/rollout-timeline.ts'
@@ -206,7 +207,8 @@ export function detailSections(status: Status, columns: number, all: boolean): s
     ...paces,
     ...canaryLines(status),
     ...rateLines(status, all),
-    ...describePreviousStates(status)
+    ...describePreviousStates(status),
+    ...describeGivenUpStates(status)
   ]
   return [
     trafficText(status, columns),

@@ -50,6 +50,8 @@ import { CrashEvidence } from './crash-cause.ts'
 import type { HostedServer } from './hosted-server.ts'
 import type { KeptStates } from './kept-states.ts'
 import type { PreviousStates } from './previous-states.ts'
+import { isStartHarmless, type RehearsedStart } from './rehearsed-start.ts'
+import { beginRestore } from './restore-attempt.ts'
 import {
   type Assessment,
   type Attempt,
@@ -57,6 +59,7 @@ import {
   isTransient,
   type OldState,
   UpgradeAttempt,
+  type UpgradeAttemptInit,
   type Versions
 } from './upgrade-attempt.ts'
 
@@ -129,6 +132,8 @@ export interface ObjectSupervisorInit extends ObjectServiceInit {
   kept?: KeptStates
   /** Keeps the old state after a migration. @default the state is deleted */
   previous?: PreviousStates
+  /** Returns the name of the kept state on which an object has to take a version. @default it uses its current state */
+  orderedCopy?(object: string, version: number): string | undefined
   /** Finds deleted files before a stop, and puts them back after it. @default they are lost */
   stateGuard?: Pick<StateGuard, 'look' | 'lookAtAll' | 'settle' | 'onEnded'>
   /** Whether code gets network access only if its upgrade declares that it needs the network. @default true */
@@ -177,13 +182,6 @@ interface Hosted {
    */
   aloneAt?: number
   lastRehearsal?: RehearsedStart
-}
-
-/** What the rehearsal of an entry has observed on the state of an attempt. */
-interface RehearsedStart {
-  entry: string
-  attempt: number
-  isDataUnchanged: boolean
 }
 
 /**
@@ -465,7 +463,7 @@ export class ObjectSupervisor {
     const { reserveBytes = HOST_DEFAULTS.reserveBytes, outward, progress, post } = this.#init
     if (hosted.losses.version !== version) hosted.losses = { version, count: 0 }
     progress?.(object, 0)
-    return new UpgradeAttempt({
+    const init: UpgradeAttemptInit = {
       number: attempt,
       losses: hosted.losses,
       reserveBytes,
@@ -475,18 +473,16 @@ export class ObjectSupervisor {
       log: (message, fields) => outward(object).log(message, fields),
       progress: (fraction) => progress?.(object, fraction),
       copyLost: () => post({ type: 'copy-lost', object, attempt }),
-      beforeMigration: (from) => this.#init.previous?.mark(this.directoryOf(object, from.attempt), from.version),
-      isStartHarmless: (from) => this.#isStartHarmless(hosted, from.attempt, version),
+      beforeMigration: (from) =>
+        this.#init.previous?.mark(this.directoryOf(object, from.attempt), from.version, version),
+      isStartHarmless: (from) =>
+        isStartHarmless(hosted.lastRehearsal, from, this.#init.schema(object, version).at(object, version)),
       afterHarmlessMigration: (from) => this.#init.previous?.unmark(this.directoryOf(object, from.attempt)),
       beforeStart: () =>
         this.#isExposed(object, version) ? this.#init.kept?.mark(this.directoryOf(object, attempt), version) : undefined
-    })
-  }
-
-  /** Every start may be a migration, and the rehearsal of another peer says nothing about the data of this peer (SPEC Y31). */
-  #isStartHarmless({ name, lastRehearsal }: Hosted, attempt: number, version: number): boolean {
-    if (lastRehearsal?.isDataUnchanged !== true || lastRehearsal.attempt !== attempt) return false
-    return lastRehearsal.entry === this.#init.schema(name, version).at(name, version)?.entry.hash
+    }
+    const copy = this.#init.orderedCopy?.(object, version)
+    return copy === undefined ? new UpgradeAttempt(init) : beginRestore(this.#init, { object, version, copy }, init)
   }
 
   /** Returns true if clients could connect to a version directly during its health check (SPEC L22). Servers do not run at that stage. */

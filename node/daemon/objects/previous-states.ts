@@ -1,6 +1,8 @@
 /**
- * Keeps an object's old state for a day after a hand-written migration, so that an operator can recover what the migration has
- * lost. The live service has priority, so a state is deleted early if the disk fills up.
+ * Keeps an object's old state for a day after a migration, so that an operator can recover what the migration has lost. The live
+ * service has priority, so a state is deleted early if the disk fills up.
+ *
+ * A state that was given up for such a kept state is the only copy of acknowledged writes, so only an operator deletes it.
  *
  * A marker file is written next to the old state before the migration runs. The state is therefore kept even if the peer crashes
  * between the commit and the cleanup.
@@ -8,10 +10,14 @@
  * The day is counted on the monotonic clock while the peer runs, because a wall clock that jumps ahead must not delete the only
  * copy of lost rows. The count is stored with the state. A crash can lose some of the count, which only keeps the state longer.
  */
+
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
+import { z } from 'zod'
 import { errorMessage, onCode, unlessCode } from '../../../src/error-codes.ts'
+import { tryParseJson } from '../../../src/text-decoding.ts'
+import { KEPT_COPY } from '../../../src/upgrade/restore.ts'
 import { makeDirectories, moveDirectory } from '../../files/directories.ts'
 import { syncOne } from '../../files/file-sync.ts'
 import { removeFile, removeTree } from '../../files/removed-trees.ts'
@@ -33,7 +39,20 @@ const COUNT = '.kept-ms'
 const PRECISION_MS = 600_000
 /** A state gets this prefix before it is deleted, so that a partly deleted state never looks complete. */
 const DISCARDED = 'discarded-'
-const NAME = /^version-(\d+)-until-(\d+)$/
+/** The suffix of the file that holds a `Replacement`. It lies next to the attempt's directory at first, and then next to the state. */
+const REPLACEMENT = '.replaced.json'
+const GIVEN_UP_MARKER = '.given-up'
+/** Earlier releases do not know this name, so they never delete such a state. */
+const GIVEN_UP = /^version-(\d+)-given-up-(\d+)$/
+
+const replacementSchema = z.object({
+  /** The version that took the state's place. */
+  by: z.int(),
+  /** When the state's version stopped, in Unix milliseconds. */
+  at: z.int().min(0).max(8e15)
+})
+
+type Replacement = z.infer<typeof replacementSchema>
 
 export interface PreviousState {
   object: string
@@ -44,14 +63,25 @@ export interface PreviousState {
   path: string
 }
 
+export type GivenUpState = Omit<PreviousState, 'until'>
+
 const previousIn = (data: string): string => join(data, 'previous')
 const namesIn = (path: string): string[] => unlessCode(() => readdirSync(path), [], 'ENOENT', 'ENOTDIR')
 
-/** Lists the kept states in a peer's data directory, oldest first. */
-export function listPreviousStates(data: string): PreviousState[] {
+/** Returns the directory of a kept state, whether or not it exists. */
+export const pathOfKept = (data: string, object: string, name: string): string => join(previousIn(data), object, name)
+
+/** Lists the states in a peer's data directory that are kept for a day, oldest first. */
+export const listPreviousStates = (data: string): PreviousState[] => listNamed(data, KEPT_COPY)
+
+/** Lists the states that are kept until an operator deletes them, oldest first. */
+export const listGivenUpStates = (data: string): GivenUpState[] =>
+  listNamed(data, GIVEN_UP).map(({ until: _, ...state }) => state)
+
+function listNamed(data: string, pattern: RegExp): PreviousState[] {
   const states = namesIn(previousIn(data)).flatMap((object) =>
     namesIn(join(previousIn(data), object)).flatMap((name) => {
-      const [, version, until] = NAME.exec(name) ?? []
+      const [, version, until] = pattern.exec(name) ?? []
       const path = join(previousIn(data), object, name)
       return version === undefined ? [] : [{ object, version: Number(version), until: Number(until), path }]
     })
@@ -59,9 +89,26 @@ export function listPreviousStates(data: string): PreviousState[] {
   return states.sort((a, b) => a.until - b.until || a.version - b.version)
 }
 
-export async function discardPreviousState({ path }: PreviousState): Promise<void> {
+/** Returns undefined for a state that release 0.5.0 has kept. */
+function readReplacement(path: string): Replacement | undefined {
+  const text = unlessCode(() => readFileSync(path + REPLACEMENT, 'utf8'), '', 'ENOENT')
+  return replacementSchema.safeParse(tryParseJson(text)).data
+}
+
+/**
+ * Returns the state that an object had when it first went beyond a version, with the time until which it was in use. A peer that
+ * has skipped that version has the state of an earlier one. Any older state would give up the writes to good versions too.
+ */
+export function findStateBefore(data: string, object: string, version: number) {
+  const state = listPreviousStates(data)
+    .filter((one) => one.object === object && one.version <= version)
+    .findLast((one) => one.version === version || (readReplacement(one.path)?.by ?? 0) > version)
+  return state && { ...state, stoppedAt: readReplacement(state.path)?.at ?? 1000 * state.until - KEEP_MS }
+}
+
+export async function discardPreviousState({ path }: GivenUpState): Promise<void> {
   const discarded = join(dirname(path), `${DISCARDED}${basename(path)}`)
-  await removeTree(path + COUNT)
+  for (const suffix of [COUNT, REPLACEMENT]) await removeTree(path + suffix)
   if (moveDirectory(path, discarded)) await removeTree(discarded)
 }
 
@@ -72,7 +119,9 @@ export interface PreviousStatesInit {
   /** Returns the time on a monotonic clock in milliseconds. @default `performance.now` */
   monotonicNow?(): number
   /** Called with the states that exist, whenever they may have changed. */
-  publish(states: readonly PreviousState[]): void
+  publish(states: readonly PreviousState[], givenUp: readonly GivenUpState[]): void
+  /** Whether an operator has ordered a return to the state, which then stays until that is done. @default false */
+  isOrdered?(state: PreviousState): boolean
   log(message: string, fields: Record<string, string | number>): void
   /** Returns the free space of the disk in bytes. @default that of `data` */
   freeBytes?(): number
@@ -94,6 +143,7 @@ export class PreviousStates {
   readonly #init: PreviousStatesInit
   /** The key is the path of the state. */
   #tracked = new Map<string, Tracked>()
+  #hasPublished = false
   #endSweeps: (() => void) | undefined
   #sweeping: Promise<void> = Promise.resolve()
   #isClosed = false
@@ -102,15 +152,35 @@ export class PreviousStates {
     this.#init = init
   }
 
-  /** Marks the state that a hand-written migration is about to read. The marker is durable once the promise resolves. */
-  async mark(attemptDirectory: string, version: number): Promise<void> {
+  /**
+   * Marks the state that a migration is about to read. The marker is durable once the promise resolves.
+   * @param by the version that is to replace the state
+   */
+  async mark(attemptDirectory: string, version: number, by: number): Promise<void> {
+    const replacement: Replacement = { by, at: this.#init.now() }
+    // A failed restore may have left this marker.
+    removeFile(attemptDirectory + GIVEN_UP_MARKER)
     try {
-      await writeFile(`${attemptDirectory}${MARKER}`, String(version), { flush: true })
+      await Promise.all([
+        writeFile(attemptDirectory + MARKER, String(version), { flush: true }),
+        writeFile(attemptDirectory + REPLACEMENT, JSON.stringify(replacement), { flush: true })
+      ])
       await syncOne(dirname(attemptDirectory))
     } catch (error) {
       // A full disk has no room for the state either.
       if (!lacksSpace(error)) throw error
     }
+  }
+
+  /** Marks the state that a restore is about to replace. Without a durable marker, the restore must not go on. */
+  async markGivenUp(attemptDirectory: string, version: number): Promise<void> {
+    await writeFile(attemptDirectory + GIVEN_UP_MARKER, String(version), { flush: true })
+    await syncOne(dirname(attemptDirectory))
+  }
+
+  /** Returns the directory of a kept state, whether or not it exists. */
+  pathOf(object: string, name: string): string {
+    return pathOfKept(this.#init.data, object, name)
   }
 
   /** Removes the mark. If a crash brings the mark back, the state is merely kept without need. */
@@ -120,20 +190,36 @@ export class PreviousStates {
 
   /** Sets aside a state that a committed version has replaced, if the state was marked. */
   async keepIfMarked(object: string, attemptDirectory: string): Promise<void> {
-    const { data, now, log } = this.#init
-    const marker = `${attemptDirectory}${MARKER}`
-    const version = existsSync(marker) ? Number(readFileSync(marker, 'utf8')) : 0
-    if (!(version > 0)) return
-    const path = join(previousIn(data), object, `version-${version}-until-${Math.ceil((now() + KEEP_MS) / 1000)}`)
-    await Promise.all([packagesIn(attemptDirectory), join(attemptDirectory, INPUT)].map(removeTree))
+    const { now, log } = this.#init
+    const givenUp = readMarker(attemptDirectory + GIVEN_UP_MARKER)
+    if (givenUp !== undefined) {
+      const path = this.pathOf(object, `version-${givenUp}-given-up-${Math.ceil(now() / 1000)}`)
+      if (await this.#setAside(attemptDirectory, path))
+        log('the state that was given up is kept until an operator discards it', { object, version: givenUp, path })
+      return
+    }
+    const version = readMarker(attemptDirectory + MARKER)
+    if (version === undefined) return
+    const path = this.pathOf(object, `version-${version}-until-${Math.ceil((now() + KEEP_MS) / 1000)}`)
     try {
+      const replacement = readReplacement(attemptDirectory)
       makeDirectories(dirname(path), 0o700)
-      if (!moveDirectory(attemptDirectory, path)) return
-      for (const directory of [previousIn(data), data]) await syncOne(directory)
-      log('the state from before the migration is kept for a day', { object, version, path })
+      if (replacement !== undefined) await writeFile(path + REPLACEMENT, JSON.stringify(replacement), { flush: true })
+      if (await this.#setAside(attemptDirectory, path))
+        log('the state from before the migration is kept for a day', { object, version, path })
     } catch (error) {
       if (!lacksSpace(error)) throw error
     }
+  }
+
+  /** Returns false if the state is gone. */
+  async #setAside(attemptDirectory: string, path: string): Promise<boolean> {
+    const { data } = this.#init
+    await Promise.all([packagesIn(attemptDirectory), join(attemptDirectory, INPUT)].map(removeTree))
+    makeDirectories(dirname(path), 0o700)
+    if (!moveDirectory(attemptDirectory, path)) return false
+    for (const directory of [previousIn(data), data]) await syncOne(directory)
+    return true
   }
 
   /** Deletes the states that have expired or whose space is needed, and publishes the rest. */
@@ -151,7 +237,7 @@ export class PreviousStates {
   }
 
   async #sweep(): Promise<void> {
-    const { data, now, publish, log, freeBytes: free = () => freeBytes(data) } = this.#init
+    const { data, now, publish, log, isOrdered, freeBytes: free = () => freeBytes(data) } = this.#init
     if (this.#isClosed) return
     for (const object of namesIn(previousIn(data)))
       for (const name of namesIn(join(previousIn(data), object)))
@@ -163,7 +249,8 @@ export class PreviousStates {
       const known = this.#tracked.get(path) ?? (await this.#track(state))
       const keptMs = this.#monotonicNow() - known.since
       const isExpired = keptMs >= KEEP_MS
-      if (isExpired || free() < 2 * known.bytes + RESERVE_BYTES) {
+      const isDue = isExpired || free() < 2 * known.bytes + RESERVE_BYTES
+      if (isDue && isOrdered?.(state) !== true) {
         await discardPreviousState(state)
         const reason = isExpired ? 'it was kept for a day' : 'the disk has too little free space'
         log('the state from before a migration was deleted', { object, version, reason })
@@ -175,9 +262,12 @@ export class PreviousStates {
         kept.push({ ...state, until: known.until })
       }
     }
-    if (kept.length + this.#tracked.size > 0) publish(kept)
+    const givenUp = listGivenUpStates(data)
+    const hasStates = kept.length + givenUp.length > 0
+    if (hasStates || this.#hasPublished) publish(kept, givenUp)
+    this.#hasPublished = hasStates
     this.#tracked = tracked
-    if (kept.length > 0) this.#endSweeps ??= repeatWithoutOverlap(SWEEP_MS, () => this.sweep())
+    if (hasStates) this.#endSweeps ??= repeatWithoutOverlap(SWEEP_MS, () => this.sweep())
     else {
       this.#endSweeps?.()
       this.#endSweeps = undefined
@@ -193,6 +283,11 @@ export class PreviousStates {
   #monotonicNow(): number {
     return this.#init.monotonicNow?.() ?? performance.now()
   }
+}
+
+function readMarker(marker: string): number | undefined {
+  const version = Number(unlessCode(() => readFileSync(marker, 'utf8'), '', 'ENOENT'))
+  return version > 0 ? version : undefined
 }
 
 async function storeCount(path: string, tracked: Tracked, keptMs: number): Promise<void> {

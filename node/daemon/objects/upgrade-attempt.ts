@@ -66,6 +66,8 @@ export interface UpgradeAttemptInit {
   losses: { count: number }
   /** The disk space that a copy must leave free, in bytes. */
   reserveBytes: number
+  /** Whether the new state is built from the state of the running object, whose changes a copy can follow. @default true */
+  followsObject?: boolean
   directoryOf(attempt: number): string
   /** @param ahead whether the old version is still serving */
   warmProcess(versions: Versions, ahead: boolean): Promise<ObjectProcess>
@@ -199,7 +201,8 @@ export class UpgradeAttempt {
   }
 
   get #strategy(): CopyStrategy {
-    return COPY_STRATEGIES[this.#init.losses.count] ?? 'none'
+    const strategy = COPY_STRATEGIES[this.#init.losses.count] ?? 'none'
+    return strategy === 'following' && this.#init.followsObject === false ? 'once' : strategy
   }
 
   async #copyOnce(transform: TransformProcess, old: Running): Promise<number> {

@@ -7,6 +7,7 @@ import { advise, formatCommand, ITS_HOST, option, type Remedy, step, upstart } f
 import { commandToLift, endOfPause } from '../../../src/statements/describe.ts'
 import { shortened } from '../../../src/waiting-times.ts'
 import { readFetchedVersion } from '../earlier-releases.ts'
+import { passWithCurrentData } from '../kept-copies.ts'
 import { hostOf, onItsHost, placeOn, removePeer, seeOutput, signRoster } from '../peer-remedies.ts'
 import { findFinishDeadline, isCatchingUp, isGone, isStayingReady, nameIn, namesIn, waitOf } from '../peer-status.ts'
 import { findMembers, isFinishing, needsFinish } from '../server-rollback.ts'
@@ -162,6 +163,27 @@ export const DECISION_KINDS = {
       facts: { wait: 'label', group: 'db' },
       detail: 'no peer has ring=early'
     }
+  }),
+
+  restore: derivedKind({
+    title: 'the host keeps its data, because a return to kept data has not covered it',
+    concern: 'held',
+    find: ({ status }) =>
+      waitsIn(status)
+        .filter(({ kind }) => kind === 'restore')
+        .map(({ peer, object, target }) => ({
+          subject: { peer, object, version: target },
+          severity: 'asks',
+          facts: {}
+        })),
+    groupBy: ({ subject }) => `${subject.object} ${subject.version}`,
+    text: ({ subject }, { status, peers }) =>
+      `the rollback of ${subject.object} to its kept data does not cover ${namesIn(status, peers)}, where the newer version keeps serving`,
+    remedy: ({ subject: { object, version } }) => [
+      ...advise('roll-back', 'to return to the kept data there too, run', upstart`undo ${object!} --restore-data`),
+      passWithCurrentData(version!)
+    ],
+    example: { subject: { peer: 'PEER', object: 'Cart', version: 3 }, severity: 'asks', facts: {} }
   }),
 
   adoption: derivedKind({

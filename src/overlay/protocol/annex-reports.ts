@@ -240,6 +240,8 @@ export const reportFields = {
   backupAt: lenient(count.max(Date.UTC(9999, 0) / 1000)),
   listeners: lenient(z.array(listenerSchema).max(MAX_LISTENERS)),
   previousStates: lenient(z.array(previousStateSchema).max(MAX_PREVIOUS_STATES)),
+  /** The states that a return to kept data has given up, and that no operator has deleted yet. */
+  givenUpStates: lenient(z.array(previousStateSchema.omit({ until: true })).max(MAX_PREVIOUS_STATES)),
   ports: lenient(z.array(portSchema).max(MAX_PORTS)),
   operators: lenient(z.array(operatorTicketSchema).max(MAX_OPERATOR_TICKETS)),
   /** Why the peer's host needs a reboot. */

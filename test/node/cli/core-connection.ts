@@ -177,6 +177,7 @@ export class CoreConnection {
 
   connect = async (): Promise<Connection> => ({
     status: async () => this.status(),
+    keptData: async () => null,
     history: async () => JSON.parse(JSON.stringify(historyOf(this.peer))),
     signed: async () => signedIn(this.peer),
     trust: async () => openTrust(encodeRoots(this.peer.roots.trust as Trust)),

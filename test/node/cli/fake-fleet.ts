@@ -121,6 +121,7 @@ export class FakeFleet {
   connect = async (): Promise<Connection> => ({
     status: async () => this.status,
     history: async () => this.history,
+    keptData: async () => null,
     injectUpgrade: async (file) => {
       if (typeof file === 'string' || file instanceof Uint8Array) throw new Error('commands open the file themselves')
       const { version, hash } = this.trust!.openEntry(file.envelope.bytes)

@@ -13,6 +13,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import {
   discardPreviousState,
+  findStateBefore,
+  listGivenUpStates,
   listPreviousStates,
   type PreviousState,
   PreviousStates
@@ -20,16 +22,18 @@ import {
 
 const HOUR_MS = 3_600_000
 
-describe('the state from before a hand-written migration', () => {
+describe('the state from before a migration', () => {
   let [data, now, free] = ['', 0, 0]
   /** How far the wall clock is ahead of the monotonic clock. */
   let jumpMs = 0
   let published: number[] = []
   let publishedUntil: number | undefined
+  let isOrdered = false
   const opened: PreviousStates[] = []
   beforeEach(() => {
     ;[data, now, free, published] = [mkdtempSync(join(tmpdir(), 'previous-')), Date.UTC(2027, 0), 1e12, []]
     jumpMs = 0
+    isOrdered = false
   })
   afterEach(async () => {
     await Promise.all(opened.splice(0).map((one) => one.close()))
@@ -43,7 +47,8 @@ describe('the state from before a hand-written migration', () => {
       published = states.map(({ version }) => version)
     }
     const clocks = { now: () => now + jumpMs, monotonicNow: () => now }
-    opened.push(new PreviousStates({ data, ...clocks, freeBytes: () => free, publish, log: () => undefined }))
+    const host = { freeBytes: () => free, isOrdered: () => isOrdered, log: () => undefined }
+    opened.push(new PreviousStates({ data, ...clocks, ...host, publish }))
     return opened.at(-1)!
   }
 
@@ -54,9 +59,9 @@ describe('the state from before a hand-written migration', () => {
     return directory
   }
 
-  async function migrateFrom(version: number): Promise<PreviousStates> {
+  async function migrateFrom(version: number, to = version + 1): Promise<PreviousStates> {
     const directory = stateOf(version)
-    await open().mark(directory, version)
+    await open().mark(directory, version, to)
     const states = open()
     await states.keepIfMarked('Shop', directory)
     await states.sweep()
@@ -73,7 +78,7 @@ describe('the state from before a hand-written migration', () => {
     now += HOUR_MS
     await states.sweep()
     const names = readdirSync(join(data, 'previous', 'Shop')).map((name) => name.replace(/-until-\d+/, ''))
-    assert.deepEqual([published, names.sort()], [[2], ['version-2', 'version-2.kept-ms']])
+    assert.deepEqual([published, names.sort()], [[2], ['version-2', 'version-2.kept-ms', 'version-2.replaced.json']])
   })
 
   it('is still kept if the clock jumps ahead, whether the peer is running or not', async () => {
@@ -114,6 +119,46 @@ describe('the state from before a hand-written migration', () => {
     free = 100 * 1024 * 1024
     await states.sweep()
     assert.deepEqual([published, readdirSync(join(data, 'previous', 'Shop'))], [[], []])
+  })
+
+  it('L31: stays for as long as an operator waits for its restore', async () => {
+    const states = await migrateFrom(1)
+    isOrdered = true
+    now += 48 * HOUR_MS
+    free = 0
+    await states.sweep()
+    assert.deepEqual(published, [1])
+    isOrdered = false
+    await states.sweep()
+    assert.deepEqual(published, [])
+  })
+
+  it('L31: is offered for a restore only if the undone version has replaced it', async () => {
+    const stoppedAt = now
+    await migrateFrom(1, 4)
+    now += HOUR_MS
+    await migrateFrom(5, 6)
+    const found = [1, 3, 4, 5, 6].map((version) => findStateBefore(data, 'Shop', version)?.version)
+    assert.deepEqual(found, [1, 1, undefined, 5, undefined])
+    assert.equal(findStateBefore(data, 'Shop', 3)!.stoppedAt, stoppedAt)
+    assert.equal(findStateBefore(data, 'Other', 3), undefined)
+  })
+
+  it('L31: a state that was given up outlasts a crash, the day and a full disk, until an operator deletes it', async () => {
+    const directory = stateOf(2)
+    await open().mark(directory, 2, 3)
+    await open().markGivenUp(directory, 2)
+    const states = open()
+    await states.keepIfMarked('Shop', directory)
+    await states.sweep()
+    now += 48 * HOUR_MS
+    free = 0
+    await states.sweep()
+    const [givenUp] = listGivenUpStates(data)
+    assert.equal(readFileSync(join(givenUp!.path, 'rows'), 'utf8'), 'rows of 2')
+    assert.equal(findStateBefore(data, 'Shop', 2), undefined)
+    await discardPreviousState(givenUp!)
+    assert.deepEqual(readdirSync(join(data, 'previous', 'Shop')), [])
   })
 
   it('is no longer published once an operator has deleted it', async () => {

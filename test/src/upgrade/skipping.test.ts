@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { Generator } from '../../../src/prng.ts'
 import type { Entry } from '../../../src/upgrade/manifest.ts'
 import { encodeModule } from '../../../src/upgrade/module-names.ts'
+import { withRestore } from '../../../src/upgrade/restore.ts'
 import { findWay, listStops, listSuperseded } from '../../../src/upgrade/skipping.ts'
 import { Schema } from '../../../src/upgrade/version-schema.ts'
 import { testManifest } from './fleet.ts'
@@ -20,7 +21,7 @@ const hashOf = (version: number): string => version.toString(16).padStart(64, '0
 const heldAt = (version: number) => ({ version, entry: hashOf(version) })
 
 /** Returns the schema of a first version and these later ones. A rollback or a correction replaces the version before it. */
-function schemaOf(kinds: readonly Kind[]): Schema {
+function schemaOf(kinds: readonly Kind[], restoresData = false): Schema {
   let schema = new Schema()
   for (const [at, kind] of [undefined, ...kinds].entries()) {
     const [version, parent] = [at + 1, hashOf(at)]
@@ -37,7 +38,8 @@ function schemaOf(kinds: readonly Kind[]): Schema {
     }))
     const upgrade = { ...testManifest(FLEET).classes[0]!, from: at === 0 ? null : CLASS, transform }
     const change = replaces ? { classes: [{ ...upgrade, ways }], replaces: [parent] } : { classes: [upgrade] }
-    const manifest = testManifest(FLEET, { version, parent, ...change })
+    const plain = testManifest(FLEET, { version, parent, ...change })
+    const manifest = restoresData && kind === 'restore' ? withRestore(plain, version - 2) : plain
     schema = schema.after({ version, hash: hashOf(version), parent, manifest, bytes: new Uint8Array() } satisfies Entry)
   }
   return schema
@@ -61,6 +63,11 @@ function randomKinds(generator: Generator): Kind[] {
 describe('the releases that a peer skips (SPEC L26)', () => {
   it('L26: a late peer goes to the newest release in one step', () => {
     assert.deepEqual(stopsOf(schemaOf(Array(20).fill('release')), 1), [21])
+  })
+
+  it('L31: the bundle of a return to kept data stays, because a peer may be waiting for it', () => {
+    const schema = schemaOf(['release', 'restore', 'release', 'release', 'release'], true)
+    assert.ok(!listSuperseded(schema).has(schema.at(CLASS, 3)!.entry))
   })
 
   it('L26: a hand-written migration runs on the version before it', () => {

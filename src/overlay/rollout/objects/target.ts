@@ -12,6 +12,7 @@ import type { UpgradeLog } from '../../../upgrade/log.ts'
 import type { Entry } from '../../../upgrade/manifest.ts'
 import { decodeVersion } from '../../../upgrade/module-names.ts'
 import { type Accepted, type FindingLevel, isAccepted, isFindingAccepted } from '../../../upgrade/peer-rehearsal.ts'
+import { findRestore } from '../../../upgrade/restore.ts'
 import { type HeldVersion, listStops } from '../../../upgrade/skipping.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import { isAllRemoved } from '../../bundles/needed-bundles.ts'
@@ -181,7 +182,10 @@ export function listNextStops(
     statements
       .pauses(entry.hash, time, { ...peer, classes: [upgrade.from, upgrade.to] })
       .some(({ body }) => body.what === 'pause' && body.target !== null)
-  return listStops(log.schema, object, held, last?.version ?? 0, isPaused)
+  // A later release builds on the restored data, so only an operator lets a peer pass with its newer data (L31).
+  const awaitsRestore = ({ entry, upgrade }: LineageVersion): boolean =>
+    held.version > (findRestore(upgrade) ?? held.version) && !statements.approved(entry.hash)
+  return listStops(log.schema, object, held, last?.version ?? 0, (one) => isPaused(one) || awaitsRestore(one))
 }
 
 function nextTarget(state: ObjectState, held: HeldVersion, knowledge: ScheduleContext, now: number): Choice {

@@ -7,10 +7,12 @@
 import { evaluate } from '../../../schedule/conditions.ts'
 import { evaluateConstraints } from '../../../schedule/constraints.ts'
 import { earlier, type Reason, type Verdict, type Wait } from '../../../schedule/verdict.ts'
+import { findRestore } from '../../../upgrade/restore.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import { shortened } from '../../../waiting-times.ts'
 import { describeDuplicates } from '../../membership/duplicate-election.ts'
 import type { FutureSosOwner } from '../objects/future-sos.ts'
+import { chooseData, UNCOVERED } from '../objects/restores.ts'
 import { findPause } from '../objects/target.ts'
 import { type Claim, needsRepair, type OutageObject } from '../outages/outage-work.ts'
 import type { ServerMember } from '../servers/server-member.ts'
@@ -145,6 +147,15 @@ export class Decision {
     return host.outage.affects(this.#owner) && (host.outage.stall !== undefined || busy)
   }
 
+  #awaitsRestoreOrder(target: LineageVersion): boolean {
+    if (findRestore(target.upgrade) === undefined) return false
+    const { self, log, statements, directives } = this.#owner.host
+    return (
+      chooseData(this.#owner.state, target, { self, log, statements, directives: directives?.all ?? [] }).data ===
+      'none'
+    )
+  }
+
   /** Checks everything except the outage and its permit. */
   judge(target: LineageVersion, now: number): Verdict {
     const { host, state, server } = this.#owner
@@ -189,6 +200,7 @@ export class Decision {
     if (obstacle !== undefined) return wait({ kind: 'turn', sentence: obstacle })
     const ofServer = server?.obstacle(target, isRepair)
     if (ofServer !== undefined) return wait(ofServer)
+    if (this.#awaitsRestoreOrder(target)) return wait(UNCOVERED)
     if (!isHeld.go) return isHeld
     const callee = state.current === null ? undefined : host.awaitedCallee(target, state.object)
     if (callee !== undefined) return wait(callee)

@@ -60,7 +60,7 @@ describe('Q40 undo of a release whose old code failed in the rehearsal', () => {
     const undo = (more: object) => () => findVersionToUndo(statusWith({ isIrreversible: true }, 2, more), undefined)
     assert.throws(
       undo({ previousStates }),
-      /cannot be undone.*web-1.* keeps .* previous\/IntSet\/version-1-until-\* .* 2033-05-18/
+      /cannot be undone.*web-1.* keeps .* previous\/IntSet\/version-1-until-\* .* 2033-05-18.*upstart undo IntSet --restore-data/s
     )
     assert.throws(undo({}), /cannot be undone.*no peer keeps the state from before the migration/)
     assert.equal(findVersionToUndo(statusWith({}, 2), undefined).version, 2)
@@ -68,12 +68,13 @@ describe('Q40 undo of a release whose old code failed in the rehearsal', () => {
 })
 
 describe('Q40 a host that lacks the space to rehearse a release', () => {
-  it('is said to halt the roll-out only if the service has "migrate"', () => {
+  it('is said to halt the roll-out only if the service has data or "migrate"', () => {
     const status = statusWith({}, 1, { rehearsalNeedsMib: { IntSet: 4200 } })
     const installed = { from: 'IntSet', to: 'IntSet', transform: './install.js', ways: [] }
     const warn = (application: object) =>
       warnOfMissingSpace({ classes: [{ ...installed, application }] } as any, status).join()
-    assert.match(warn({}), /upgrades without a rehearsal/)
-    assert.match(warn({ migrate: ['./migrate'] }), /halts the roll-out/)
+    assert.match(warn({ data: [] }), /upgrades without a rehearsal/)
+    assert.match(warn({ data: ['db'] }), /halts the roll-out/)
+    assert.match(warn({ data: [], migrate: ['./migrate'] }), /halts the roll-out/)
   })
 })

@@ -1,0 +1,111 @@
+/** Finds or builds the version with which `undo --restore-data` returns to the old code (SPEC L31). */
+import { Refusal } from '../../../src/errors.ts'
+import { advise, upstart } from '../../../src/remedy.ts'
+import type { Manifest } from '../../../src/upgrade/manifest.ts'
+import { decodeVersion } from '../../../src/upgrade/module-names.ts'
+import { findRestore, withRestore } from '../../../src/upgrade/restore.ts'
+import { readPackedRollback } from '../../authoring/pack/rollback-file.ts'
+import { findMembers } from '../../operator/server-rollback.ts'
+import type { LoggedUpgrade, PeerStatus, Status } from '../../operator/status.ts'
+import { findNewestOf, replaceVersion } from '../../operator/version-remedies.ts'
+import type { Terminal } from '../command-output.ts'
+import type { Connection } from '../connection.ts'
+import { type FetchedUpgrade, streamBundle } from '../rollout/inject.ts'
+import { checkAppended, findNewestVersion, type UndoOptions } from './undo.ts'
+
+export interface RestoringRollback {
+  object: string
+  manifest: Manifest
+  /** The version whose code and data it restores. */
+  restored: number
+  /** The hosts that have run a later version than that. */
+  hosts: PeerStatus[]
+  /** The version that already runs the old code on the newer data, if there is one. Its hosts do not wait. */
+  plainRollback?: number
+  /** The hash of its entry if the fleet has that, and otherwise its bundle. */
+  source: { hash: string } | { bundle(): AsyncIterable<Uint8Array> | Iterable<Uint8Array> }
+}
+
+const listBetween = (status: Status, object: string, restored: number, rollback: number): PeerStatus[] =>
+  findMembers(status, object).filter(({ objects }) => {
+    const { version } = objects[object]!
+    return restored < version && version < rollback
+  })
+
+/** Returns the rollback at which some host waits, even if other hosts have gone on to later releases. */
+function findAwaited(status: Status, object: string): LoggedUpgrade | undefined {
+  const records = findMembers(status, object).map(({ objects }) => objects[object]!)
+  return status.log.find(({ version }) =>
+    records.some(({ why, target }) => why?.kind === 'restore' && target === version)
+  )
+}
+
+export async function findRestoringRollback(
+  connection: Connection,
+  status: Status,
+  name: string | undefined,
+  options: UndoOptions,
+  terminal: Terminal
+): Promise<RestoringRollback> {
+  const newest = findNewestVersion(status, name)
+  const { object } = newest.classes[0]!
+  const logged = findAwaited(status, object) ?? newest
+  const upgrade = await connection.upgrade(logged.hash)
+  const trust = await connection.trust()
+  trust.openEntry(upgrade.envelope.bytes)
+  const { content } = upgrade.envelope
+  const { kind, repeats } = decodeVersion(content.classes[0]!)
+  const bundle = () => streamBundle(upgrade, terminal)
+  const build = (manifest: Manifest, restored: number, source: RestoringRollback['source']): RestoringRollback => {
+    const hosts = listBetween(status, object, restored, manifest.version)
+    return { object, manifest, restored, hosts, source }
+  }
+  const restored = findRestore(content.classes[0]!)
+  if (restored !== undefined) return build(content, restored, { hash: logged.hash })
+  if (content.classes.length > 1 || (kind !== 'release' && kind !== 'rollback')) throw refuseOtherKind(status, logged)
+  if (kind === 'rollback') {
+    const manifest = withRestore(repeatRollback(status, logged, upgrade), repeats!)
+    return { ...build(manifest, repeats!, { bundle }), plainRollback: logged.version }
+  }
+  const isLast = logged === status.log.at(-1)
+  const after = isLast ? undefined : { ...status.head, classes: [content.classes[0]!.to] }
+  const packed = await readPackedRollback({ upgrade: upgrade.envelope, bundle: bundle(), after })
+  const earlier = packed && decodeVersion(packed.manifest.classes[0]!).repeats
+  if (packed === undefined || earlier === undefined) throw refuseOtherKind(status, logged)
+  if (!isLast) checkAppended(status, logged, name!, options)
+  return build(withRestore(packed.manifest, earlier), earlier, { bundle: () => [packed.code] })
+}
+
+function refuseOtherKind(status: Status, { version }: LoggedUpgrade): Refusal {
+  const problem = `version ${version} is no release from a service file with a rollback, so its data cannot be restored`
+  return new Refusal('NoKeptData', problem, { fix: [replaceVersion(status, version, 'if it is faulty')] })
+}
+
+/**
+ * Returns a version that replaces a plain rollback with the same code. An operator often learns only from that rollback that the
+ * old code needs the old data, and hosts may have installed it, have failed to, or not have seen it yet.
+ */
+function repeatRollback(status: Status, logged: LoggedUpgrade, { envelope }: FetchedUpgrade): Manifest {
+  const { hash, content } = envelope
+  const { object } = logged.classes[0]!
+  if (logged !== status.log.at(-1)) {
+    const problem = `version ${logged.version} has already rolled ${object} back, and another service has a later version`
+    throw new Refusal('NoKeptData', problem, {
+      fix: advise('repair', 'copy the kept data by hand, or restore a backup', upstart`restore BACKUP`)
+    })
+  }
+  const undone = findNewestOf({ log: status.log.slice(0, -1) }, object)!
+  const classes = content.classes.map((one) => ({
+    ...one,
+    // A host that has installed the rollback needs no migration, and its clients need no adapter.
+    ...{ from: one.to, transform: null, past: 'subtype' as const, future: null },
+    ways: [...(one.ways ?? []), { entry: undone.hash, transform: one.transform }]
+  }))
+  return {
+    ...content,
+    version: content.version + 1,
+    parent: hash,
+    replaces: [...(content.replaces ?? []), hash],
+    classes
+  }
+}

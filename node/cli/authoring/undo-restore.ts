@@ -1,0 +1,241 @@
+/**
+ * Implements `undo --restore-data` (SPEC L31), which returns to the old code with the data that the hosts have kept. It signs a
+ * rollback for which hosts wait, and directives that name each covered host with its copy.
+ */
+
+import { mkdir } from 'node:fs/promises'
+import { dirname } from 'node:path'
+import { attempt, Refusal, toRefusal } from '../../../src/errors.ts'
+import { formatSome } from '../../../src/format.ts'
+import { advise, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
+import { MAX_DIRECTIVES } from '../../../src/statements/statement.ts'
+import type { Signer } from '../../../src/trust/keys.ts'
+import { signDirective, signEntry } from '../../../src/trust/signed-metadata.ts'
+import type { Trust } from '../../../src/trust/trust.ts'
+import { MAX_RESTORED_COPIES } from '../../../src/upgrade/restore.ts'
+import { openUpgradeFile, readEntry, writeUpgradeFile } from '../../bundles/upgrade-file.ts'
+import { removeFile } from '../../files/removed-trees.ts'
+import { writeWhole } from '../../files/whole-file.ts'
+import { passWithCurrentData } from '../../operator/kept-copies.ts'
+import { withProblems } from '../../operator/problems/earlier-releases.ts'
+import type { Status } from '../../operator/status.ts'
+import { replaceVersion } from '../../operator/version-remedies.ts'
+import { unwritable } from '../../os/system-errors.ts'
+import { type Answer, printMessage, type Terminal, withNotes } from '../command-output.ts'
+import { type Connect, type Connection, checkDocument, connected } from '../connection.ts'
+import { conflict, readRoot, readSigners } from '../options.ts'
+import { checkTakes } from '../rollout/command-effect.ts'
+import { findUpgradeObstacles, withObstacles } from '../rollout/obstacles.ts'
+import { sequenceAt } from '../rollout/statement.ts'
+import { keptUpgradePath } from './kept-upgrades.ts'
+import { withNextSteps } from './next-steps.ts'
+import {
+  type AskHost,
+  askingHosts,
+  describeSurvey,
+  describeUncovered,
+  type HostSurvey,
+  surveyHosts
+} from './restore-survey.ts'
+import { findRestoringRollback, type RestoringRollback } from './restoring-rollback.ts'
+import { expiresAt, lacksSignatures, type UndoOptions } from './undo.ts'
+
+/** One host's part of the work is in exactly one directive. */
+interface SignedOrder {
+  peers: string[]
+  bytes: Uint8Array
+}
+
+interface Signed {
+  hash: string
+  /** The upgrade file. It is undefined if the fleet already has the rollback. */
+  path: string | undefined
+  orders: SignedOrder[]
+  /** Says which signatures are missing. */
+  missing: string | undefined
+}
+
+export async function restoreData(
+  connect: Connect,
+  name: string | undefined,
+  options: UndoOptions,
+  terminal: Terminal
+): Promise<Answer> {
+  if (options.append === true && name === undefined) throw conflict('--append needs the name of a service')
+  const root = await readRoot(options.root)
+  const ask = askingHosts(connect, root, options.peer ?? [])
+  return await connected(connect, root, options.peer, async (connection) => {
+    const status = withProblems(await connection.status())
+    checkTakes('directive', status)
+    const rollback = await findRestoringRollback(connection, status, name, options, terminal)
+    const survey = await surveyCoverage(ask, status, rollback)
+    checkRoom(status, survey)
+    for (const line of describeSurvey(survey)) printMessage(terminal, line)
+    if (options.yes !== true) await confirm(terminal, name, options)
+    const signed = await sign(await connection.trust(), rollback, survey, options)
+    const json = describeJson(rollback, survey, signed)
+    if (signed.missing !== undefined) return await leaveForSigning(signed, json, rollback, status)
+    await sendOrders(connection, ask, rollback, signed.orders)
+    const answer = signed.path === undefined ? null : await sendRollback(connection, signed.path, terminal)
+    if (signed.path !== undefined && options.out === undefined) removeFile(signed.path)
+    const { manifest, object, restored } = rollback
+    const hosts = formatSome(survey.covered.map((one) => one.name))
+    const text = `version ${manifest.version} restores the code of version ${restored} (${object}), with the kept data on ${hosts}`
+    const notes = [
+      `each host keeps the data that it gives up until you run "upstart discard ${object}" there`,
+      ...survey.uncovered.map(describeUncovered)
+    ]
+    const noted = withNotes({ json: { ...json, injected: true, answer }, text }, notes)
+    const advised = withNextSteps(noted, advise('wait', 'see its progress', upstart`wait ${manifest.version}`))
+    if (signed.path === undefined) return advised
+    return withObstacles(advised, await findUpgradeObstacles(connection, { hash: signed.hash, content: manifest }))
+  })
+}
+
+/** @throws Refusal NoKeptData if no host can be covered */
+async function surveyCoverage(ask: AskHost, status: Status, rollback: RestoringRollback): Promise<HostSurvey> {
+  const { hosts, object, restored, plainRollback } = rollback
+  const { covered, uncovered } = await surveyHosts(ask, hosts, object, restored)
+  if (covered.length === 0) {
+    const reasons = uncovered.map(({ name, reason }) => `on ${name}, ${reason}`)
+    const problem =
+      hosts.length === 0
+        ? `no host runs ${object} on the data of an undone version, so there is nothing to restore`
+        : `no host can return to the data of version ${restored} of ${object}: ${formatSome(reasons)}`
+    throw new Refusal('NoKeptData', problem, { fix: adviseWithoutData(status, rollback) })
+  }
+  const staysOnOldCode = (peer: string): boolean =>
+    hosts.some((one) => one.peer === peer && one.objects[object]!.version === plainRollback)
+  const settled = uncovered.filter(({ peer }) => staysOnOldCode(peer))
+  return { covered, uncovered: uncovered.filter((one) => !settled.includes(one)), settled }
+}
+
+function adviseWithoutData(status: Status, { hosts, object, manifest, source }: RestoringRollback): Remedy {
+  const isSent = 'hash' in source
+  const newest = isSent
+    ? manifest.version
+    : status.log.findLast(({ classes }) => classes[0]!.object === object)!.version
+  if (hosts.length === 0)
+    return isSent
+      ? advise('wait', 'see the progress of the rollback', upstart`wait ${newest}`)
+      : advise('roll-back', 'to withdraw the release, run', upstart`undo ${object}`)
+  const restoreBackup = option('repair', 'otherwise', step('restore a backup'))
+  if (isSent) return [passWithCurrentData(newest), restoreBackup]
+  return [replaceVersion(status, newest, 'to keep the current data'), restoreBackup]
+}
+
+/** A fleet keeps every directive. The refusal comes before the confirmation, and before only some hosts have been covered. */
+function checkRoom({ directives = [] }: Status, { covered }: HostSurvey): void {
+  const held = directives.filter(({ isLapsed }) => !isLapsed)
+  const restores = held.filter(({ what }) => what === 'restore')
+  const room = Math.min(MAX_DIRECTIVES - held.length, MAX_DIRECTIVES / 2 - restores.length)
+  if (Math.ceil(covered.length / MAX_RESTORED_COPIES) <= room) return
+  throw new Refusal('Oversize', `the fleet has no room for further directives, of which it holds ${held.length}`, {
+    fix: 'copy the kept data by hand, or restore a backup'
+  })
+}
+
+/** A script cannot be asked, so it has to pass the flag. @throws Refusal NotConfirmed */
+async function confirm(terminal: Terminal, name: string | undefined, { append }: UndoOptions): Promise<void> {
+  const answer = (await terminal.ask?.('Give up these writes? Type "yes" or "no"', 'no'))?.toLowerCase()
+  if (answer === 'yes' || answer === 'y') return
+  const words = [...(name === undefined ? [] : [name]), ...(append === true ? ['--append'] : [])]
+  throw new Refusal('NotConfirmed', 'nothing was sent, because giving up these writes was not confirmed', {
+    fix: advise('roll-back', 'to give them up, run', upstart`undo ${words} --restore-data --yes`)
+  })
+}
+
+async function sign(
+  trust: Trust,
+  rollback: RestoringRollback,
+  survey: HostSurvey,
+  options: UndoOptions
+): Promise<Signed> {
+  const signers = await readSigners(options)
+  const { manifest, source } = rollback
+  const finish = (hash: string, path?: string, missing?: string): Signed => {
+    const orders = signOrders(trust, rollback.object, hash, survey, signers)
+    return { hash, path, orders, missing: missing ?? findMissing(trust, orders[0]!) }
+  }
+  if ('hash' in source) return finish(source.hash)
+  const entry = signEntry(manifest, expiresAt(Date.now()), signers)
+  const missing = lacksSignatures(trust, entry)
+  const path = options.out ?? keptUpgradePath(trust.fleet, `restore-${manifest.version}`)
+  await mkdir(dirname(path), { recursive: true, mode: 0o700 }).catch(unwritable(dirname(path)))
+  await writeUpgradeFile(path, entry, source.bundle(), manifest.bundle.length)
+  return finish((await readEntry(path)).hash, path, missing)
+}
+
+function signOrders(trust: Trust, object: string, target: string, { covered }: HostSurvey, signers: readonly Signer[]) {
+  const now = Date.now()
+  const groups = Map.groupBy(covered, (_, at) => Math.floor(at / MAX_RESTORED_COPIES))
+  return [...groups].map(([at, hosts]): SignedOrder => {
+    const copies = Object.fromEntries(hosts.map(({ peer, copy }) => [peer, copy]))
+    const common = { format: 1, fleet: trust.fleet, sequence: sequenceAt(now + at), note: '' } as const
+    const body = { ...common, what: 'restore', role: 'targets', target, object, copies } as const
+    return { peers: Object.keys(copies), bytes: signDirective(body, expiresAt(now), signers) }
+  })
+}
+
+function findMissing(trust: Trust, { bytes }: SignedOrder): string | undefined {
+  const refusal = attempt(() => checkDocument(trust, 'directive', bytes))
+  if (!(refusal instanceof Refusal)) return undefined
+  if (refusal.code === 'UnderThreshold' || refusal.code === 'Unsigned') return refusal.problem
+  throw refusal
+}
+
+function describeJson({ manifest }: RestoringRollback, { covered, uncovered }: HostSurvey, { hash, path }: Signed) {
+  return {
+    path: path ?? null,
+    version: manifest.version,
+    hash,
+    replaces: manifest.replaces === undefined ? null : manifest.version - 1,
+    classes: manifest.classes.map(({ from, to }) => ({ from, to })),
+    restores: covered,
+    waiting: uncovered
+  }
+}
+
+async function leaveForSigning(
+  signed: Signed,
+  json: object,
+  { manifest }: RestoringRollback,
+  { fleet }: Status
+): Promise<Answer> {
+  const stem = (signed.path ?? keptUpgradePath(fleet, `restore-${manifest.version}`)).replace(/\.upgrade$/, '')
+  await mkdir(dirname(stem), { recursive: true, mode: 0o700 }).catch(unwritable(dirname(stem)))
+  const files = signed.orders.map((_, at) => `${stem}-hosts-${at + 1}.json`)
+  for (const [at, file] of files.entries()) await writeWhole(file, signed.orders[at]!.bytes)
+  if (signed.path !== undefined) files.push(signed.path)
+  const steps = files.flatMap((file) => [
+    step('add the missing signatures', upstart`sign ${file} --key KEYFILE`),
+    step('send it', upstart`inject ${file}`)
+  ])
+  const text = `written: ${files.join(', ')}\nnot sent yet: ${signed.missing}`
+  return withNextSteps({ json: { ...json, injected: false, answer: null }, text }, [option('proceed', null, ...steps)])
+}
+
+/**
+ * The directives have no effect without the rollback, so they go first. Each covered host gets its directive directly, because
+ * gossip may be slower than the rollback, and the host would report in between that it needs an operator.
+ */
+async function sendOrders(
+  connection: Connection,
+  ask: AskHost,
+  { hosts }: RestoringRollback,
+  orders: readonly SignedOrder[]
+) {
+  for (const { peers, bytes } of orders) {
+    await connection.injectDirective(bytes)
+    const covered = hosts.filter(({ peer }) => peers.includes(peer))
+    // A host that has become unreachable gets the directive from the other peers.
+    await Promise.all(covered.map((host) => ask(host, (own) => own.injectDirective(bytes)).catch(toRefusal)))
+  }
+}
+
+async function sendRollback(connection: Connection, path: string, terminal: Terminal): Promise<string> {
+  await using file = await openUpgradeFile(path)
+  await file.verify()
+  const title = `sending version ${file.envelope.content.version}`
+  return await connection.injectUpgrade(file, (done, of) => terminal.progress?.(title, done / of))
+}
