@@ -149,6 +149,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     const steadyAt = this.#isChecking ? Number.POSITIVE_INFINITY : this.#current.tick(now)
     this.futureSos.withholdStrays()
     const publishAt = this.traffic?.tick(now) ?? Number.POSITIVE_INFINITY
+    if (this.#isStranded(now)) this.#endSwitch()
     const { name } = this.state.phase
     let next = Math.min(this.#watchReadiness(now), this.server?.advance(now) ?? Number.POSITIVE_INFINITY)
     if (name === 'idle' || name === 'fetching' || name === 'waiting') next = Math.min(next, this.#considerUpgrade(now))
@@ -162,6 +163,15 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     // The copy contains the state of the simulation objects that are being removed, so run again at once to abandon it.
     if (this.#current.isRetiring && this.#copy !== undefined && this.state.phase.name === 'waiting') next = now
     return Math.min(next, this.#isChecking ? Number.POSITIVE_INFINITY : this.#current.restartAt, steadyAt, publishAt)
+  }
+
+  /** Whether an upgrade cannot end because its version does not start, while another version waits that may be the repair (L4). */
+  #isStranded(now: number): boolean {
+    const { name } = this.state.phase
+    if (name !== 'activating' && name !== 'returning') return false
+    // A server has rules of its own for a repair (X5).
+    if (this.service !== 'failing' || this.server !== undefined) return false
+    return chooseTarget(this.state, this.host, now).target !== undefined
   }
 
   /** Returns the time at which a lapse will have lasted long enough for a repair. */
@@ -747,6 +757,10 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
       return
     }
     if (name === 'activating') this.reason = ''
+    this.#endSwitch()
+  }
+
+  #endSwitch(): void {
     this.wish = undefined
     this.persistState(enter(this.state, { name: 'idle' }))
     this.run({ command: 'clean', object: this.state.object, keep: this.state.current!.attempt })

@@ -7,6 +7,11 @@ import { LonePeer, OBJECT } from '../../lone-peer.ts'
 const names = (peer: LonePeer) => peer.commands.map((one) => one.command)
 const object = (peer: LonePeer) => peer.peer.objects.get(OBJECT)
 
+/** Fails every start until the object waits for its next restart. */
+function failStarts(peer: LonePeer): void {
+  while (names(peer).includes('start')) peer.answer('start', { ok: false, reason: 'it exited' })
+}
+
 describe('broadcasts (SPEC O4)', () => {
   it('an entry with an unknown parent makes the peer pull once from its sender', () => {
     const peer = new LonePeer()
@@ -56,6 +61,32 @@ describe('one object of a peer (SPEC L)', () => {
     peer.answerAll('start', 'clean')
     assert.equal(peer.record?.objects[OBJECT]?.serving, true)
     assert.equal(object(peer)?.state.phase.name, 'idle')
+  })
+
+  it('L4: a correction is installed although the old version has not started again after a failed upgrade', () => {
+    const peer = new LonePeer()
+    peer.installed()
+    const faulty = peer.inject()
+    peer.answerAll('warm', 'drain')
+    peer.answer('transform', { ok: false, reason: 'it exited' })
+    peer.answer('abandon')
+    failStarts(peer)
+    assert.equal(object(peer)?.state.phase.name, 'returning')
+    peer.inject(undefined, [faulty])
+    peer.answerAll('clean', 'warm', 'transform', 'prove', 'serve')
+    assert.deepEqual([object(peer)?.state.current?.version, object(peer)?.isServing], [3, true])
+  })
+
+  it('L4: a correction is installed although the committed version has never served', () => {
+    const peer = new LonePeer()
+    const faulty = peer.inject()
+    peer.answerAll('warm', 'transform', 'prove')
+    peer.answer('serve', { ok: false, reason: 'it exited' })
+    failStarts(peer)
+    assert.equal(object(peer)?.state.phase.name, 'activating')
+    peer.inject()
+    peer.answerAll('clean', 'warm', 'transform', 'prove', 'serve')
+    assert.deepEqual([object(peer)?.state.current?.version, object(peer)?.isServing], [faulty.version + 1, true])
   })
 
   it('T6: an object on a disputed branch keeps serving, also after a restart', () => {
