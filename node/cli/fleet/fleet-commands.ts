@@ -129,7 +129,8 @@ export const deployCommand = defineCommand<DeployOptions>({
     'deploy --past old-api.ts': 'release a breaking change of that application, with an adapter for its old clients',
     'deploy shop': 'deploy the newest version in the directory shop',
     'deploy shop --dry-run': 'show what would change, and which members would restart',
-    'deploy shop --undo-on-failure --for 2h': 'roll the version back if it causes the roll-out to halt'
+    'deploy shop --undo-on-failure --for 2h':
+      'roll the version back if it halts the roll-out, or fails its first requests'
   },
   answer: {
     outcome:
@@ -171,7 +172,7 @@ export const deployCommand = defineCommand<DeployOptions>({
       )
       .option('--force', 'with a service file: deploy a commit that does not descend from the running one')
       .option('--no-undo', 'deploy the version without a rollback')
-      .option('--undo-on-failure', 'roll the version back if it causes the roll-out to halt')
+      .option('--undo-on-failure', 'roll the version back if it halts the roll-out, or fails its first requests')
       .option('-v, --verbose', 'also print each step, the complete report of the checks, and what each peer does')
       .addOption(waitOption('30m', 'maximum time to wait for the outcome'))
       .addOption(settleOption().hideHelp()),
