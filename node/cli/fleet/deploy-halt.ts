@@ -55,7 +55,9 @@ export async function describeHalt(steps: Steps, status: Status, waited: WaitRes
       : await readRehearsalOutput(steps, id, version!)
   const output = peer === undefined || !isFault ? { lines: [] } : await read(peer).catch(toRefusal)
   const { error, lines: printed, isAboutRequests }: Output = output instanceof Refusal ? { lines: [] } : output
-  const stated = error === undefined ? causes : causes.toSpliced(-1, 0, `  ${error}`)
+  // A finding about stray files already quotes its error.
+  const isNews = error !== undefined && !causes.includes(error.replace(/^error:/, 'cause:'))
+  const stated = isNews ? causes.toSpliced(-1, 0, `  ${error}`) : causes
   const lines = omitQuoted(excerptCause(printed, SHOWN_LINES), stated)
   const isSilent = isAboutRequests === true && !hasError(printed)
   if (output instanceof Refusal) steps.detail(`the program's output could not be read: ${output.problem}`)
