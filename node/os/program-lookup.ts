@@ -91,8 +91,8 @@ function parseShebang(head: Buffer): { interpreter: string; argument: string } |
  * Whether a carriage return breaks the `#!` line at the start of a file. Some interpreters, such as Perl, accept one after
  * their options.
  */
-function hasCrlfShebang(head: Buffer): boolean {
-  const { interpreter = '', argument = '' } = parseShebang(head) ?? {}
+export function hasCrlfShebang(contents: Buffer): boolean {
+  const { interpreter = '', argument = '' } = parseShebang(contents.subarray(0, HEAD_BYTES)) ?? {}
   if (interpreter.endsWith('\r')) return true
   const name = basename(interpreter)
   return argument.endsWith('\r') && (SHELLS.has(name) || (name === 'env' && !argument.startsWith('-')))

@@ -8,6 +8,7 @@ import { z } from 'zod'
 import { getOrInsert } from '../../../src/caches.ts'
 import { tryParseJson } from '../../../src/text-decoding.ts'
 import type { FoundFile } from '../pack/file-trees.ts'
+import { isInstalledCode, PROGRAM } from '../pack/secrets.ts'
 
 export type PackageFile = Pick<FoundFile, 'path' | 'tree' | 'contents' | 'outside'>
 
@@ -50,6 +51,13 @@ const GEM =
 /** A line of a wheel's RECORD, which is in CSV. */
 const RECORD_LINE = /^"?(?<path>.+?)"?,sha256=(?<sha256>[\w-]+),\d*\r?$/gm
 
+const TEST_DIRECTORY = /\/(tests?|__tests__|spec|fixtures|examples?)\//
+
+export const isCode = (path: string): boolean => PROGRAM.test(path) || isInstalledCode(path)
+
+export const isForTests = (path: string, { root }: InstalledPackage): boolean =>
+  TEST_DIRECTORY.test(root === '.' ? `/${path}` : path.slice(root.length))
+
 export class InstalledPackages {
   readonly #files: ReadonlyMap<string, PackageFile>
   readonly #npm = new Map<string, InstalledPackage | undefined>()
@@ -65,6 +73,17 @@ export class InstalledPackages {
   /** Returns undefined for the user's own files. */
   ownerOf(file: PackageFile): InstalledPackage | undefined {
     return this.#findWheel(file) ?? this.#findNpmPackage(file.path) ?? this.#findGem(file.path)
+  }
+
+  /**
+   * Whether a file was evidently published with its package, and not copied there. Only a wheel lists its files. In other packages,
+   * the file must be one for tests, or the package's code must mention it.
+   */
+  isPublished({ path }: PackageFile, owner: InstalledPackage): boolean {
+    if (!owner.isFromRegistry) return false
+    if (this.#wheels.has(path) || isCode(path) || isForTests(path, owner)) return true
+    const code = [...this.#files.values()].filter((one) => one.path.startsWith(`${owner.root}/`) && isCode(one.path))
+    return code.some(({ contents }) => contents?.includes(basename(path)))
   }
 
   /** Lists the manifests of the application and of all its npm packages. */

@@ -2,7 +2,7 @@
 import { Refusal } from '../../../src/errors.ts'
 import { packageOf } from '../pack/file-trees.ts'
 import { describeFiles } from '../pack/secrets.ts'
-import { type InstalledPackage, InstalledPackages, type PackageFile } from './installed-packages.ts'
+import { type InstalledPackage, InstalledPackages, isForTests, type PackageFile } from './installed-packages.ts'
 
 const ELF = 0x7f454c46
 const ELF_BIG_ENDIAN = 2
@@ -47,7 +47,6 @@ const PLATFORM_WORDS = new RegExp(`[-_.+]?(?<![a-z])(${SYSTEM_NAMES}|${CPU_NAMES
 const SYSTEM_WORD = new RegExp(`(?<![a-z])(${SYSTEM_NAMES})(?![a-z])`, 'i')
 /** The extensions of code that is loaded into the service's own process. */
 const LIBRARY = /\.(node|pyd|bundle|dylib|so(\.\d+)*)$/
-const TEST_DIRECTORY = /(^|\/)(tests?|__tests__|spec|fixtures|examples?)\//
 
 const withoutPlatform = (name: string): string => name.replaceAll(PLATFORM_WORDS, '').replaceAll(/\/+/g, '/')
 
@@ -78,7 +77,7 @@ function isSkippedOnLinux({ name, systems = [] }: InstalledPackage, packages: In
 /** Whether a package works on Linux although it has no build of this file for the hosts. */
 function isDispensable(path: string, owner: InstalledPackage, packages: InstalledPackages): boolean {
   const inner = path.startsWith(`${owner.root}/`) ? path.slice(owner.root.length + 1) : path
-  if (owner.platforms === 'any' || TEST_DIRECTORY.test(inner)) return true
+  if (owner.platforms === 'any' || isForTests(path, owner)) return true
   // A portable package keeps a helper for one system under the name of that system, and starts it only there.
   if (owner.platforms === 'same') return !LIBRARY.test(inner) && SYSTEM_WORD.test(inner)
   return isSkippedOnLinux(owner, packages)

@@ -13,16 +13,31 @@ import { cutAndRemember } from '../../../src/upgrade/piece-table.ts'
 import { findText, toEntries } from '../../bundles/archive-stages.ts'
 import { RECORD_FILE } from '../../bundles/release-record.ts'
 
+const commitSchema = z.string().regex(/^[0-9a-f]{40,64}$/)
+
 /** Later releases of upstart-peer may add fields. */
 const recordSchema = z.object({
   /** The hash of everything that determines what runs: the files, the settings and the hosts. */
   contents: hashSchema,
   /** The checked-out commit, or null without git. */
-  commit: z
-    .string()
-    .regex(/^[0-9a-f]{40,64}$/)
-    .nullable(),
+  commit: commitSchema.nullable(),
   hasUncommitted: z.boolean(),
+  /** The nearest ancestors of the commit, and its state of the files that have changed since them (`contained-changes.ts`). */
+  recent: z
+    .object({
+      ancestors: z.array(commitSchema),
+      files: z.record(z.string(), z.string().regex(/^(\d{6} [0-9a-f]{40,64})?$/))
+    })
+    .optional(),
+  /** The initial contents of `data`. It is missing if upstart-peer 0.5.0 packed the release. */
+  initial: z
+    .object({
+      /** The hash of their paths and contents, or null if there are none. */
+      sha256: hashSchema.nullable(),
+      /** Which files a host without a record of its own counts as received: none, all, or those of this commit. */
+      presumed: z.union([z.enum(['none', 'all']), commitSchema])
+    })
+    .optional(),
   /** The hash of the source of the past adapter, or null if the release has none. */
   adapter: hashSchema.nullable(),
   /** The paths of the adapters in the application's directory. */

@@ -10,7 +10,10 @@ import type { CollectedFiles } from '../pack/programs.ts'
 import { PROGRAM } from '../pack/secrets.ts'
 import { findStarted } from '../pack/started-program.ts'
 import { type BuildOutput, runBuild } from './build-command.ts'
+import { describeRecentChanges } from './contained-changes.ts'
 import { Checkout, type Commit } from './git.ts'
+import { type Predecessor, packInitialFiles } from './initial-files.ts'
+import type { ReleaseRecord } from './packed-release.ts'
 import type { ServiceFile } from './service-file.ts'
 import { collectFiles } from './shipped-files.ts'
 
@@ -18,6 +21,8 @@ export interface ReleaseContents extends CollectedFiles {
   checkout: Checkout | undefined
   commit: Commit | undefined
   hasUncommitted: boolean
+  /** What the next release needs to know about this one, because its clone may lack the commit. */
+  forSuccessor: Pick<ReleaseRecord, 'initial' | 'recent'>
   /** What `status` and `history` show for the release. */
   description: string
   notes: string[]
@@ -56,7 +61,7 @@ function checkCommands({ settings, directory, placeOf }: ServiceFile, files: rea
       if (found !== undefined && (!isRun || (found.mode & 0o100) !== 0)) continue
       const [problem, fix] =
         found !== undefined
-          ? ['is not executable', `run "chmod +x ${path}"`]
+          ? ['is not executable', `run "chmod +x ${path}", and commit it after "git add --chmod=+x ${path}"`]
           : existsSync(join(directory, path))
             ? ['is not among the shipped files', 'add it to "include", or remove it from "exclude"']
             : ['does not exist', 'correct the command, or let "build" create the file']
@@ -64,15 +69,26 @@ function checkCommands({ settings, directory, placeOf }: ServiceFile, files: rea
     }
 }
 
-export async function buildContents(service: ServiceFile, output: BuildOutput): Promise<ReleaseContents> {
+/** @param previous undefined for the first release of a service */
+export async function buildContents(
+  service: ServiceFile,
+  output: BuildOutput,
+  previous?: Predecessor
+): Promise<ReleaseContents> {
   const { directory, settings } = service
   const checkout = await Checkout.find(directory)
   const commit = await checkout?.readCommit()
   if (settings.build !== undefined) await runBuild(settings.build, directory, output)
-  const { files, hasUncommitted, notes } = await collectFiles(service, checkout)
-  checkCommands(service, files)
+  const shipped = await collectFiles(service, checkout, commit?.hash)
+  checkCommands(service, shipped.files)
+  const initial = await packInitialFiles(shipped.initial, checkout, previous)
+  const files = [...initial.files, ...shipped.files]
+  const { hasUncommitted } = shipped
   const archive = await createTreeArchive(directory, files, '.')
   const sha256 = hash('sha256', archive)
   const description = describe(commit, hasUncommitted, sha256)
-  return { files, archive, sha256, checkout, commit, hasUncommitted, description, notes }
+  const recent = commit && (await describeRecentChanges(checkout!, commit.hash))
+  const forSuccessor = { initial: initial.record, recent }
+  const notes = [...shipped.notes, ...initial.notes]
+  return { files, archive, sha256, checkout, commit, hasUncommitted, forSuccessor, description, notes }
 }

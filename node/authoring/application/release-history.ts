@@ -1,16 +1,20 @@
 /** What the fleet already has of a service: the versions that a release follows, and the commits that they came from. */
 import { Refusal } from '../../../src/errors.ts'
-import { advise, option, step, system, upstart } from '../../../src/remedy.ts'
+import { advise, option, type Remedy, step, system, upstart } from '../../../src/remedy.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { ClassUpgrade, Manifest } from '../../../src/upgrade/manifest.ts'
-import { decodeVersion } from '../../../src/upgrade/module-names.ts'
+import { decodeVersion, isProgramArchive } from '../../../src/upgrade/module-names.ts'
 import { findServer } from '../../../src/upgrade/server.ts'
 import { isGone } from '../../operator/peer-status.ts'
 import type { Status } from '../../operator/status.ts'
 import { findOpenAbort } from '../../operator/version-remedies.ts'
+import { splitBundle } from '../pack/former-code.ts'
 import { findRestored } from '../pack/restored-class.ts'
 import { isPlainService } from '../pack/rollback-plan.ts'
-import { type ReleaseRecord, type RemoteUpgrade, readRecord } from './packed-release.ts'
+import { listArchive } from '../pack/shared-files.ts'
+import { containsChanges } from './contained-changes.ts'
+import { type Ancestry, isBlob } from './git.ts'
+import { gatherPieces, type ReleaseRecord, type RemoteUpgrade, readRecord } from './packed-release.ts'
 import { type ReleaseContents, shortCommit } from './release-contents.ts'
 
 export interface FleetUpgrades {
@@ -39,6 +43,35 @@ function listVersions(upgrades: readonly RemoteUpgrade[], name: string): Service
     const upgrade = content.classes.find(({ to }) => to === name)
     return upgrade === undefined ? [] : [{ version: content.version, upgrade, entry: remote.envelope, remote }]
   })
+}
+
+/** Returns the contents of all files that a release has shipped. @param similar bytes that need not be downloaded */
+async function readShippedContents(upgrade: RemoteUpgrade, similar: Uint8Array): Promise<Uint8Array[]> {
+  const bundled = await splitBundle(Buffer.concat(await gatherPieces(upgrade, similar)))
+  const [, archive] = [...bundled].find(([name]) => isProgramArchive(name)) ?? []
+  if (archive === undefined) return []
+  return (await listArchive(archive, 0)).map(({ offset, length }) => archive.subarray(offset, offset + length))
+}
+
+/** Why a commit lacks the changes of the running one. A shallow clone can tell that if it has an ancestor of both. */
+type Gap = Exclude<Ancestry, 'descends' | 'shallow'> | 'not-in-shallow'
+
+/** @returns a problem that the name of the running commit completes */
+function describeGap(gap: Gap, own: string, running: string): { problem: string; fix: Remedy } {
+  if (gap === 'older' || gap === 'diverged')
+    return {
+      problem: `${shortCommit(own)} ${gap === 'older' ? 'is older than' : 'does not descend from'}`,
+      fix: advise('repair', 'merge that commit', system`git merge ${shortCommit(running)}`)
+    }
+  const merge = step('fetch and merge it', system`git pull --no-rebase origin ${running}`)
+  const [problem, pull] =
+    gap === 'not-fetched'
+      ? ['this clone does not have the commit', system`git pull`]
+      : ['the history of this shallow clone lacks the commit', system`git pull --unshallow`]
+  return {
+    problem,
+    fix: [...advise('repair', 'get that commit', pull), option('repair', 'if it is on another branch', merge)]
+  }
 }
 
 export class ReleaseHistory {
@@ -101,7 +134,7 @@ export class ReleaseHistory {
    * Checks that a release takes back nobody's work (SPEC U33).
    * @param faulty the versions that it corrects, whose commits may be dropped as long as no peer runs them
    * @returns notes on what could not be checked, or on what a forced release does
-   * @throws Refusal StaleParent if the commit does not descend from the running one, unless that is forced
+   * @throws Refusal StaleParent if the commit lacks the changes of the running one, unless that is forced
    */
   async checkAncestry(
     contents: ReleaseContents,
@@ -119,17 +152,32 @@ export class ReleaseHistory {
     return notes
   }
 
-  async #checkDescent(
-    { checkout, commit }: ReleaseContents,
+  /** A commit that has all changes of the running one counts as its descendant, as after a squash merge or a rebase. */
+  async #compare(
+    { checkout, commit: own, archive }: ReleaseContents,
     running: ServiceVersion,
-    isForced: boolean
-  ): Promise<string[]> {
+    { commit, recent }: Pick<ReleaseRecord, 'recent'> & { commit: string }
+  ): Promise<Ancestry | Gap> {
+    const ancestry = await checkout!.compareWith(commit)
+    if (ancestry === 'descends' || ancestry === 'older') return ancestry
+    let shipped: Uint8Array[] | undefined
+    const findShipped = async (id: string): Promise<Uint8Array | undefined> => {
+      shipped ??= await readShippedContents(this.originOf(running).remote, archive)
+      return shipped.find((contents) => isBlob(contents, id))
+    }
+    const isContained = await containsChanges(checkout!, own!.hash, { commit, recent, findShipped })
+    if (isContained === true) return 'descends'
+    return isContained === false && ancestry === 'shallow' ? 'not-in-shallow' : ancestry
+  }
+
+  async #checkDescent(contents: ReleaseContents, running: ServiceVersion, isForced: boolean): Promise<string[]> {
+    const { checkout, commit } = contents
     const record = await this.recordOf(running)
     const unchecked = `it could not be checked whether this release contains the changes of version ${running.version}`
     if (record?.commit == null) return commit === undefined ? [] : [`${unchecked}, because that version has no commit`]
     if (commit === undefined) return [`${unchecked}, because this directory has no commit`]
     const theirs = `${shortCommit(record.commit)}, from which version ${running.version} was deployed`
-    const ancestry = await checkout!.compareWith(record.commit)
+    const ancestry = await this.#compare(contents, running, { ...record, commit: record.commit })
     if (ancestry === 'shallow') return [`${unchecked}, because this clone is shallow`]
     if (ancestry === 'descends')
       return record.hasUncommitted
@@ -141,16 +189,9 @@ export class ReleaseHistory {
         ...(await this.#warnOfAdapters(checkout!))
       ]
     const force = option('force', 'to take those changes back', step('force it', upstart`deploy --force`))
-    const problem =
-      ancestry === 'not-fetched'
-        ? `this clone does not have the commit ${theirs}`
-        : `${shortCommit(commit.hash)} ${ancestry === 'older' ? 'is older than' : 'does not descend from'} ${theirs}`
-    const merge =
-      ancestry === 'not-fetched'
-        ? advise('repair', 'get that commit', system`git pull`)
-        : advise('repair', 'merge that commit', system`git merge ${shortCommit(record.commit)}`)
-    throw new Refusal('StaleParent', `${problem}, so the release would take back its changes`, {
-      fix: [...merge, force]
+    const { problem, fix } = describeGap(ancestry, commit.hash, record.commit)
+    throw new Refusal('StaleParent', `${problem} ${theirs}, so the release would take back its changes`, {
+      fix: [...fix, force]
     })
   }
 

@@ -28,7 +28,7 @@ import type { ServiceFile } from './service-file.ts'
 
 /** What applies to one release only. */
 export interface ReleaseOptions extends AdapterOptions {
-  /** Whether the commit need not descend from the running one. */
+  /** Whether the commit may lack the changes of the running one. */
   force?: boolean | undefined
   /** False turns off `strict` of the service file. */
   strict?: boolean
@@ -131,14 +131,15 @@ export async function planRelease(
   checkPeerReleases(hosts)
   checkPeerFeatures(service, hosts)
   const given = await readAdapters(service, options, history)
-  const contents = await buildContents(service, output)
+  const previous = history.newest
+  const contents = await buildContents(service, output, previous && { record: await history.recordOf(previous) })
   const record: ReleaseRecord = {
     contents: hash('sha256', JSON.stringify([contents.sha256, settings, hosts.labels ?? null])),
     commit: contents.commit?.hash ?? null,
     hasUncommitted: contents.hasUncommitted,
+    ...contents.forSuccessor,
     adapter: given?.sha256 ?? null
   }
-  const previous = history.newest
   const define = (version: number, { past, future, again }: Modules, correction?: Correction): UpgradeDefinition => {
     const isFirst = previous === undefined || version === history.versions[0]!.version
     const replaces = correction?.replaced.map((one) => one.hash) ?? []

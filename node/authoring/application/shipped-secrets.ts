@@ -1,8 +1,8 @@
 /** Keeps the user's keys and passwords out of a release (SPEC U31). A package from a registry is shipped as it was published. */
 import { Refusal } from '../../../src/errors.ts'
 import type { FoundFile } from '../pack/file-trees.ts'
-import { describeFiles, isInstalledCode, PROGRAM, type Secret, secretIn } from '../pack/secrets.ts'
-import { type InstalledPackage, InstalledPackages } from './installed-packages.ts'
+import { describeFiles, type Secret, secretIn } from '../pack/secrets.ts'
+import { type InstalledPackage, InstalledPackages, isCode } from './installed-packages.ts'
 import type { ServiceFile } from './service-file.ts'
 
 function findSecret({ path, outside, contents }: FoundFile): Secret | undefined {
@@ -10,7 +10,7 @@ function findSecret({ path, outside, contents }: FoundFile): Secret | undefined 
   return secretIn(path, contents) ?? (outside === undefined ? undefined : secretIn(outside, contents))
 }
 
-/** Decides about a file that is not from a registry. @param isNamed whether `include` names that very file */
+/** Decides about a file that no registry has published. @param isNamed whether `include` names that very file */
 function decide(
   { path, tree }: FoundFile,
   { kind }: Secret,
@@ -24,7 +24,7 @@ function decide(
   }
   if (isNamed && tree !== null) return 'ship'
   // The service would not work without its source code.
-  return PROGRAM.test(path) || isInstalledCode(path) ? 'refuse' : 'omit'
+  return isCode(path) ? 'refuse' : 'omit'
 }
 
 function refuseKeys(refused: ReadonlyMap<FoundFile, string>): never {
@@ -45,11 +45,11 @@ function refuseKeys(refused: ReadonlyMap<FoundFile, string>): never {
  * @param left receives each omitted file with a description
  * @throws Refusal that lists all source files that contain a private key
  */
-export function screenSecrets(
+export function screenSecrets<File extends FoundFile>(
   { settings }: ServiceFile,
-  found: readonly FoundFile[],
+  found: readonly File[],
   left: Map<string, string>
-): { files: FoundFile[]; notes: string[] } {
+): { files: File[]; notes: string[] } {
   const packages = new InstalledPackages(found)
   const refused = new Map<FoundFile, string>()
   const withKeys = new Set<string>()
@@ -57,8 +57,9 @@ export function screenSecrets(
     const secret = findSecret(file)
     if (secret === undefined) continue
     const owner = packages.ownerOf(file)
-    if (owner?.isFromRegistry === true) {
-      if (secret.kind === 'key') withKeys.add(owner.name)
+    if (secret.kind === 'secret' && owner?.isFromRegistry === true) continue
+    if (owner !== undefined && packages.isPublished(file, owner)) {
+      withKeys.add(owner.name)
       continue
     }
     const decision = decide(file, secret, owner, settings.include.includes(file.path))

@@ -70,6 +70,9 @@ class ReleaseDeployment {
     this.#steps.say(
       `there is nothing to deploy: version ${content.version} has these contents (${content.description})`
     )
+    // A commit may have changed only files that are not shipped.
+    this.#report.note(...this.#release.contents.notes)
+    this.#report.endStep()
     const { dryRun, past } = this.#steps.options
     if (past !== undefined)
       this.#report.closeWith(adviseOnNewClients(content, this.#fleet.status, hostKindOf(this.#steps)))

@@ -170,7 +170,7 @@ export const deployCommand = defineCommand<DeployOptions>({
         '--future <file>',
         'with --past: ship this adapter, which serves the new API on hosts that run the old code'
       )
-      .option('--force', 'with a service file: deploy a commit that does not descend from the running one')
+      .option('--force', 'with a service file: deploy a commit that lacks the changes of the running one')
       .option('--no-undo', 'deploy the version without a rollback')
       .option('--undo-on-failure', 'roll the version back if it halts the roll-out, or fails its first requests')
       .option('-v, --verbose', 'also print each step, the complete report of the checks, and what each peer does')

@@ -7,6 +7,7 @@ import { Checkout } from '../../../../node/authoring/application/git.ts'
 import { buildContents } from '../../../../node/authoring/application/release-contents.ts'
 import { readServiceFile } from '../../../../node/authoring/application/service-file.ts'
 import type { Refusal } from '../../../../src/errors.ts'
+import { initialPath, PRESUMED_FILE } from '../../../../src/upgrade/initial-contents.ts'
 import { removeDirectory } from '../../../harness/removal.ts'
 import { Repository } from '../../../harness/repository.ts'
 
@@ -45,7 +46,7 @@ include: [out/lib]\nexclude: ['*.map', /docs]`,
   })
 
   for (const isInGit of [true, false])
-    it(`U31: it never has data, the fleet's files, environment files or private keys, ${isInGit ? 'even if they are committed' : 'without git'}`, async () => {
+    it(`U31: its code never has data, the fleet's files, environment files or private keys, ${isInGit ? 'even if they are committed' : 'without git'}`, async () => {
       const never = ['db.sqlite3', 'db.sqlite3-wal', 'media/a.png', '.upstart/release', 'upstart-fleet.yaml', '.env']
       const more = ['lib/.env.production', 'undo-2.upgrade', 'lib/__pycache__/a.pyc', 'lib/node_modules/a/.env']
       app.write(Object.fromEntries([...never, ...more].map((name) => [name, 'x'])))
@@ -54,7 +55,8 @@ include: [out/lib]\nexclude: ['*.map', /docs]`,
       new Repository(top).write({ 'outer.env': 'A=b' })
       symlinkSync('../outer.env', app.path('settings'))
       if (isInGit) app.commit('first')
-      assert.deepEqual(await shipped(), ['.env.example'])
+      const initial = isInGit ? [initialPath('db.sqlite3'), initialPath('media/a.png'), PRESUMED_FILE] : []
+      assert.deepEqual(await shipped(), [...initial, '.env.example'])
       assert.match((await build()).notes.join(), /not shipped: \.env \(an environment file\)/)
     })
 
@@ -106,7 +108,9 @@ include: [out/lib]\nexclude: ['*.map', /docs]`,
     const files = {
       'node_modules/@a/ssh/package.json': '{}',
       'node_modules/@a/ssh/lib/probe.js': SOURCE,
+      'node_modules/@a/ssh/lib/server.js': "read('../default.key')",
       'node_modules/@a/ssh/default.key': KEY,
+      'node_modules/@a/ssh/test/fixtures/id_rsa': KEY,
       'node_modules/.pnpm/mail@1/node_modules/mail/package.json': '{}',
       'node_modules/.pnpm/mail@1/node_modules/mail/tls.js': SOURCE,
       ...wheel('tls', { 'tls/testing.py': SOURCE, 'tls/server.pem': KEY }),
@@ -116,6 +120,7 @@ include: [out/lib]\nexclude: ['*.map', /docs]`,
     }
     app.write(files)
     assert.deepEqual((await shipped()).sort(), Object.keys(files).sort())
+    assert.ok((await build()).files.some(({ tree }) => tree === 'vendor/ruby/3.1.0'))
     assert.match((await build()).notes.join(), /packages contain private keys.*: mail, @a\/ssh, tls, net-ssh$/)
   })
 
@@ -137,8 +142,10 @@ include: [out/lib]\nexclude: ['*.map', /docs]`,
     const problem = `every peer of the fleet would get ${all.map((path) => `${path} (a private key)`).join(', ')}`
     await assert.rejects(build(), (error: Refusal) => error.problem === problem)
     app.write(Object.fromEntries(all.map((path) => [path, ''])))
-    const data = ['node_modules/deploy_key', 'node_modules/linked/credentials.json', 'packages/tls/server.txt']
-    app.write({ [data[0]!]: KEY, [data[1]!]: '{}', [data[2]!]: KEY })
+    const keys = ['node_modules/deploy_key', 'node_modules/ssh/own.pem', 'packages/tls/server.txt']
+    const data = [...keys, 'node_modules/linked/credentials.json']
+    app.write({ 'node_modules/ssh/package.json': '{}', 'node_modules/linked/credentials.json': '{}' })
+    app.write(Object.fromEntries(keys.map((path) => [path, KEY])))
     const { files, notes } = await build()
     assert.ok(files.every(({ path }) => !data.includes(path)))
     for (const path of data) assert.ok(notes.join().includes(path), path)

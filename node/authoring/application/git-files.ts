@@ -1,0 +1,145 @@
+/** Lists the files that a commit has in a directory, and the other files there that git does not ignore (SPEC U31). */
+import { existsSync, readFileSync } from 'node:fs'
+import { dirname, join, relative } from 'node:path'
+import { attempt, Refusal } from '../../../src/errors.ts'
+import { advise, system } from '../../../src/remedy.ts'
+import { decodeText } from '../../../src/text-decoding.ts'
+import { isFile } from '../pack/file-trees.ts'
+import { askGit, findTop, listFromGit, listTree, MODES, resolveCommit } from './git.ts'
+
+export interface CommittedFile {
+  mode: string
+  /** The id of the contents. */
+  id: string
+  /** The directory in which git knows the file as `path`. */
+  directory: string
+  path: string
+  /** Whether git has been told that the file need not be in the work tree. */
+  isSparse: boolean
+  /** False if git has been told that the file system does not keep the executable bit. */
+  hasTrueMode: boolean
+}
+
+export class Listing {
+  /** The files of a submodule are those of the commit that the enclosing repository records. */
+  readonly committed = new Map<string, CommittedFile>()
+  /** All files that are not ignored, and whether git tracks them. */
+  readonly unignored = new Map<string, boolean>()
+  /** The submodules that have another commit than the recorded one. */
+  readonly movedSubmodules: string[] = []
+
+  /** Adds the listing of a subdirectory. */
+  add(directory: string, inner: Listing): void {
+    for (const [path, file] of inner.committed) this.committed.set(`${directory}/${path}`, file)
+    for (const [path, isTracked] of inner.unignored) this.unignored.set(`${directory}/${path}`, isTracked)
+    this.movedSubmodules.push(...inner.movedSubmodules.map((path) => `${directory}/${path}`))
+  }
+}
+
+/** Returns the patterns of a .gitignore that git cannot read, because it is in UTF-16 or has lone carriage returns. */
+function readMisreadPatterns(file: string): string[] {
+  if (!isFile(file)) return []
+  const bytes = readFileSync(file)
+  if (!bytes.includes(0) && !/\r(?!\n|$)/.test(bytes.toString('latin1'))) return []
+  // A file that PowerShell has appended to has two encodings.
+  const decoded = attempt(() => decodeText(file, bytes))
+  const lines = (decoded instanceof Refusal ? bytes.toString() : decoded).replaceAll('\0', '').split(/[\r\n]+/)
+  return lines.map((line) => line.trimEnd()).filter((line) => line !== '' && !line.startsWith('#'))
+}
+
+/** Rewrites a pattern of a directory's .gitignore for the command line, where patterns start at the top of the work tree. */
+function fromTop(pattern: string, directory: string): string {
+  const [, negation, body = ''] = /^(!?)(.*)$/s.exec(pattern)!
+  const prefix = join('/', directory.replaceAll(/[\\*?[]/g, '\\$&'), '/')
+  const isAnchored = body.slice(0, -1).includes('/')
+  return `${negation}${prefix}${isAnchored ? body.replace(/^\//, '') : `**/${body}`}`
+}
+
+/** Lists the untracked files that are not ignored. A nested repository is one entry, which ends with a slash. */
+async function listUntracked(directory: string, tracked: readonly string[]): Promise<string[]> {
+  const command = ['ls-files', '-z', '--others', '--exclude-standard']
+  const untracked = await listFromGit(directory, command)
+  const top = findTop(directory)!
+  const below = [...tracked, ...untracked].filter((path) => path.endsWith('/.gitignore'))
+  const places = below.map((path) => join(directory, dirname(path)))
+  for (let at = directory; at !== top; at = dirname(at)) places.push(at)
+  // The last pattern that matches decides, so the files of outer directories come first.
+  const patterns = [top, ...places.sort()].flatMap((place) =>
+    readMisreadPatterns(join(place, '.gitignore')).map((one) => `--exclude=${fromTop(one, relative(top, place))}`)
+  )
+  if (patterns.length === 0) return untracked
+  // A negation on the command line would also override the files that git can read.
+  const kept = new Set(await listFromGit(directory, [...command, ...patterns]))
+  return untracked.filter((path) => kept.has(path))
+}
+
+/** An entry of `ls-files -t --stage`. The tag S marks a file that need not be in the work tree. */
+const STAGED = /^(?<tag>.) (?<mode>\d+) [^\t]*\t(?<path>.*)$/s
+
+/**
+ * Lists a directory of a work tree, including its submodules and nested repositories.
+ * @param commit undefined if no file here counts as committed
+ * @param isWanted whether a submodule is shipped. The others need not be checked out.
+ */
+export async function listFiles(
+  directory: string,
+  commit: string | undefined,
+  isWanted: (path: string) => boolean
+): Promise<Listing> {
+  const [index, tree, fileMode] = await Promise.all([
+    listFromGit(directory, ['ls-files', '-z', '-t', '--stage']),
+    commit === undefined ? [] : listTree(directory, commit),
+    askGit(directory, 'config', '--bool', 'core.fileMode')
+  ])
+  const staged = index.map((line) => STAGED.exec(line)!.groups as Record<'tag' | 'mode' | 'path', string>)
+  const sparse = new Set(staged.filter(({ tag }) => tag === 'S').map(({ path }) => path))
+  const listing = new Listing()
+  const nested = new Set<string>()
+  for (const path of await listUntracked(
+    directory,
+    staged.map(({ path }) => path)
+  )) {
+    if (path.endsWith('/')) nested.add(path.slice(0, -1))
+    else listing.unignored.set(path, false)
+  }
+  for (const { mode, path } of staged) {
+    if (mode === MODES.submodule) nested.add(path)
+    else listing.unignored.set(path, true)
+  }
+  const hasTrueMode = fileMode !== 'false'
+  for (const [path, entry] of tree) {
+    listing.committed.set(path, { ...entry, directory, path, isSparse: sparse.has(path), hasTrueMode })
+    if (entry.mode !== MODES.submodule) listing.unignored.set(path, true)
+  }
+  for (const path of [...nested].filter(isWanted)) await addNested(listing, directory, path, isWanted)
+  return listing
+}
+
+async function addNested(listing: Listing, outer: string, path: string, isWanted: (path: string) => boolean) {
+  const directory = join(outer, path)
+  if (!existsSync(join(directory, '.git')))
+    throw new Refusal('Usage', `the submodule ${path} is not checked out, so its files would be missing`, {
+      fix: advise('repair', 'check it out', system`git submodule update --init --recursive`)
+    })
+  const entry = listing.committed.get(path)
+  const recorded = entry?.mode === MODES.submodule ? entry.id : undefined
+  if (recorded !== undefined) {
+    listing.committed.delete(path)
+    if (recorded !== (await resolveCommit(directory, 'HEAD'))) listing.movedSubmodules.push(path)
+  }
+  const commit = recorded && (await resolveCommit(directory, recorded))
+  listing.add(path, await listFiles(directory, commit, (below) => isWanted(`${path}/${below}`)))
+}
+
+/** Returns the commit that a work tree must have according to a commit of the same or an enclosing one, if there is any. */
+export async function findRecordedCommit(
+  top: string,
+  outer: { top: string; commit: string }
+): Promise<string | undefined> {
+  if (top === outer.top) return outer.commit
+  const enclosing = dirname(top) === top ? undefined : findTop(dirname(top))
+  const commit = enclosing && (await findRecordedCommit(enclosing, outer))
+  if (enclosing === undefined || commit === undefined) return undefined
+  const recorded = await askGit(enclosing, 'rev-parse', '--quiet', '--verify', `${commit}:${relative(enclosing, top)}`)
+  return recorded && (await resolveCommit(top, recorded))
+}

@@ -1,0 +1,169 @@
+/**
+ * Turns the files that are committed below `data` into the initial contents of a release, and names those that will not arrive on a
+ * host (SPEC U31). The bytes come from the commit, because the developer's own server writes to the work tree.
+ */
+import { hash } from 'node:crypto'
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { Refusal } from '../../../src/errors.ts'
+import { withoutCompanionSuffix } from '../../../src/upgrade/application-paths.ts'
+import { initialPath, PRESUMED_FILE } from '../../../src/upgrade/initial-contents.ts'
+import { type FoundFile, isFile } from '../pack/file-trees.ts'
+import { describeFiles, isEnvironmentFile } from '../pack/secrets.ts'
+import { EXECUTABLE, listParents, PLAIN, type Selection } from './file-selection.ts'
+import { type Checkout, isRegular, listTree, MODES, readBlobs, resolveCommit } from './git.ts'
+import type { CommittedFile } from './git-files.ts'
+import { readLfsPointer } from './lfs-pointers.ts'
+import type { ReleaseRecord } from './packed-release.ts'
+import type { ServiceFile } from './service-file.ts'
+import { screenSecrets } from './shipped-secrets.ts'
+
+export interface InitialFiles {
+  /** The files, at the paths that they get on a host. */
+  files: (FoundFile & { contents: Buffer })[]
+  committed: ReadonlyMap<string, CommittedFile>
+  notes: string[]
+}
+
+const SQLITE_HEADER = 'SQLite format 3\0'
+export const isSqliteDatabase = (contents: Buffer | undefined): boolean =>
+  contents?.toString('latin1', 0, SQLITE_HEADER.length) === SQLITE_HEADER
+
+/** The commit has only a pointer to a file of Git LFS. The work tree has the file, unless it has been changed. */
+function resolvePointer(blob: Buffer, { directory, path }: CommittedFile): Buffer {
+  const wanted = readLfsPointer(blob)
+  if (wanted === undefined || !isFile(join(directory, path))) return blob
+  const contents = readFileSync(join(directory, path))
+  return hash('sha256', contents) === wanted ? contents : blob
+}
+
+async function readCommitted(entries: readonly [string, CommittedFile][]): Promise<InitialFiles['files']> {
+  const files: InitialFiles['files'] = []
+  for (const [directory, group] of Map.groupBy(entries, ([, { directory }]) => directory)) {
+    const blobs = await readBlobs(
+      directory,
+      group.map(([, { id }]) => id)
+    )
+    for (const [path, entry] of group) {
+      const blob = blobs.get(entry.id)
+      if (blob === undefined)
+        throw new Refusal('Usage', `this clone lacks the committed contents of ${path}`, {
+          fix: 'deploy from a complete clone'
+        })
+      const contents = resolvePointer(blob, entry)
+      const mode = entry.mode === MODES.executable ? EXECUTABLE : PLAIN
+      files.push({ path, type: 'file', bytes: contents.length, mode, tree: null, contents })
+    }
+  }
+  return files
+}
+
+function findObstacle(path: string, { mode }: CommittedFile, selection: Selection): string | undefined {
+  if (!isRegular(mode)) return mode === MODES.symlink ? 'a symlink' : 'a submodule'
+  if (withoutCompanionSuffix(path) !== path) return 'the companion file of a SQLite database'
+  if (isEnvironmentFile(path)) return 'an environment file'
+  return selection.isNeverShipped(path) ? 'never shipped' : undefined
+}
+
+/** @param left receives the files that hold secrets, each with a description */
+export async function collectInitialFiles(
+  service: ServiceFile,
+  selection: Selection,
+  left: Map<string, string>
+): Promise<InitialFiles> {
+  const { listing, paths } = selection
+  const committed = new Map(
+    [...listing.committed].filter(([path]) => paths.isData(path) && !selection.isExcluded(path))
+  )
+  const omitted = new Map<string, string>()
+  for (const [path, entry] of committed) {
+    const obstacle = findObstacle(path, entry, selection)
+    if (obstacle !== undefined) omitted.set(path, obstacle)
+  }
+  const read = await readCommitted([...committed].filter(([path]) => !omitted.has(path)))
+  for (const { path, contents } of read) if (isSqliteDatabase(contents)) omitted.set(path, 'a SQLite database')
+  const { files } = screenSecrets(
+    service,
+    read.filter(({ path }) => !omitted.has(path)),
+    left
+  )
+  const note = `committed below "data", but no host gets them: ${describeFiles(omitted)}. Let "migrate" create what the service needs, and list them in "exclude"`
+  return { files, committed, notes: omitted.size === 0 ? [] : [note] }
+}
+
+/** The version that a release follows. Its record is undefined if it does not come from a service file. */
+export interface Predecessor {
+  record: ReleaseRecord | undefined
+}
+
+type InitialRecord = NonNullable<ReleaseRecord['initial']>
+
+/** Hosts that run a release of upstart-peer 0.5.0 have no record of what they have received, so its commit stands for one. */
+function findPresumption(previous: Predecessor | undefined): InitialRecord['presumed'] {
+  if (previous === undefined) return 'none'
+  return previous.record?.initial?.presumed ?? previous.record?.commit ?? 'all'
+}
+
+/** Returns undefined if this clone does not have the commit. */
+async function listIfKnown(checkout: Checkout, commit: string | null | undefined) {
+  if (commit == null || (await resolveCommit(checkout.top, commit)) === undefined) return undefined
+  return await listTree(checkout.directory, commit)
+}
+
+async function listPresumed(paths: string[], presumed: string, checkout: Checkout): Promise<string[]> {
+  if (presumed === 'none') return []
+  const tree = presumed === 'all' ? undefined : await listIfKnown(checkout, presumed)
+  return tree === undefined ? paths : paths.filter((path) => isInTree(tree, path))
+}
+
+/** A file of a submodule counts if the submodule does. */
+const isInTree = (tree: ReadonlyMap<string, unknown>, path: string): boolean =>
+  [path, ...listParents(path)].some((one) => tree.has(one))
+
+/** Names the files whose new contents will not reach the hosts that already have the service. */
+async function listWithheld(
+  { files, committed }: InitialFiles,
+  presumed: readonly string[],
+  checkout: Checkout,
+  { record }: Predecessor
+): Promise<string[]> {
+  // Later releases need not repeat this, because the first one with initial contents has said it.
+  const missed = new Set(record?.initial?.sha256 == null ? presumed : [])
+  const rest = files.map(({ path }) => path).filter((path) => !missed.has(path))
+  const tree = await listIfKnown(checkout, record?.commit)
+  const changed = rest.filter((path) => tree?.has(path) && tree.get(path)!.id !== committed.get(path)!.id)
+  const unknown = tree === undefined ? rest : []
+  return [
+    missed.size > 0 &&
+      `existing hosts count these committed files below "data" as received, so only new hosts get them: ${[...missed].join(', ')}`,
+    changed.length > 0 &&
+      `a release replaces no file below "data", so only new hosts get the changes to ${changed.join(', ')}`,
+    unknown.length > 0 &&
+      `a release replaces no file below "data", so a host that has received one of these gets no change to it: ${unknown.join(', ')}`
+  ].filter((note) => note !== false)
+}
+
+/** Returns the entries that carry the initial contents in the archive, and what the record of the release says about them. */
+export async function packInitialFiles(
+  initial: InitialFiles,
+  checkout: Checkout | undefined,
+  previous: Predecessor | undefined
+): Promise<{ files: FoundFile[]; record: InitialRecord; notes: string[] }> {
+  const presumption = findPresumption(previous)
+  if (checkout === undefined || initial.files.length === 0)
+    return { files: [], record: { sha256: null, presumed: presumption }, notes: [] }
+  const paths = initial.files.map(({ path }) => path)
+  const presumed = await listPresumed(paths, presumption, checkout)
+  const contents = Buffer.from(JSON.stringify(presumed))
+  const files: FoundFile[] = [
+    ...initial.files.map((one) => ({ ...one, path: initialPath(one.path) })),
+    { path: PRESUMED_FILE, type: 'file', bytes: contents.length, mode: PLAIN, tree: null, contents }
+  ]
+  const directories = [...new Set(files.flatMap(({ path }) => listParents(path)))]
+    .sort()
+    .map((path): FoundFile => ({ path, type: 'directory', bytes: 0, mode: EXECUTABLE, tree: null }))
+  const sha256 = hash('sha256', JSON.stringify(paths.map((path) => [path, initial.committed.get(path)!.id])))
+  const isNew = previous !== undefined && previous.record?.initial?.sha256 !== sha256
+  const notes = isNew ? await listWithheld(initial, presumed, checkout, previous) : []
+  return { files: [...directories, ...files], record: { sha256, presumed: presumption }, notes }
+}
