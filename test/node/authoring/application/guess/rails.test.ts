@@ -48,7 +48,7 @@ describe('init --app in a Rails project', () => {
       ['1', 'production', 'vendor/bundle']
     )
     const exported = Object.entries(shared).map((entry) => entry.join('='))
-    assert.ok(build!.startsWith(`export ${exported.join(' ')} && bundle install && `), build)
+    assert.ok(build!.startsWith(`export ${exported.join(' ')} && bundle install && `), build!)
     assert.match(build!, /assets:precompile$/)
     assert.match(notes, /upstart host add --set allow\+=\/etc\/upstart-peer\/help-desk.env/)
     assert.doesNotMatch(notes, /force_ssl/)
