@@ -1,16 +1,19 @@
 /** The transform function of an application's rollback (SPEC Y32). */
 import { mkdirSync } from 'node:fs'
 import { dirname, join } from 'node:path'
+import { Refusal } from '../../src/errors.ts'
 import { ApplicationPaths } from '../../src/upgrade/application-paths.ts'
+import { judgeRevert, listChangesAfter, truncateHistory } from '../../src/upgrade/migration-history.ts'
 import type { InPlaceContext, InPlaceOutcome, InPlaceTransform } from '../../src/versions/in-place-transform.ts'
 import { bytePath, shownPath, systemPath } from '../files/byte-paths.ts'
 import { makeDirectories, move } from '../files/directories.ts'
 import { syncTree } from '../files/file-sync.ts'
 import { unpack } from '../library/program/installation.ts'
 import { listPaths, nextSavedDirectory } from '../library/program/installation-plan.ts'
-import { type ApplicationCommands, NOT_RUN, runDataCommand } from './application-commands.ts'
-import { readMigration } from './application-record.ts'
+import { type ApplicationCommands, type CommandOutcome, NOT_RUN, runDataCommand } from './application-commands.ts'
+import { historyOf, type RevertFacts, readMigration } from './application-record.ts'
 import { type ApplicationCode, FreshDirectory } from './fresh-directory.ts'
+import { listMissingColumns } from './sqlite-columns.ts'
 import { StrayFinder } from './stray-files.ts'
 
 /** The version that a rollback restores. */
@@ -23,7 +26,7 @@ export interface OlderCode {
 
 /**
  * Runs `revert` if it is due, and puts the older code on the current data. The whole directory is copied, since `revert` needs the
- * newer code. If the rolled-back version is a correction, the installed code may be that of a faulty version before it.
+ * newer code. A host on which `revert` might reverse more than the undone versions fails the rollback, and keeps serving. If the rolled-back version is a correction, the installed code may be that of a faulty version before it.
  */
 export class ApplicationRollback implements InPlaceTransform {
   readonly #newer: ApplicationCommands
@@ -35,23 +38,38 @@ export class ApplicationRollback implements InPlaceTransform {
   readonly #fresh: FreshDirectory | undefined
   readonly #olderDirectory: string
   readonly #isRevertDue: boolean
-  readonly #changedBy: number | undefined
+  readonly #facts: RevertFacts
   #isPrepared = false
 
+  /** @throws Refusal UnknownRevert */
   constructor(newer: ApplicationCommands, older: OlderCode, context: InPlaceContext) {
     const both = [newer.application, ...(older.code === undefined ? [] : [older.code.application])]
     this.#newer = newer
     this.#older = older
     this.#context = context
-    const { changedBy, data: installed = [] } = readMigration(context.original) ?? {}
+    const record = readMigration(context.original)
+    const { changedBy, columnsBefore, data: installed = [] } = record ?? {}
+    this.#facts = { changedBy, history: historyOf(record), columnsBefore }
     this.#paths = new ApplicationPaths({
       data: [...new Set([...both.flatMap(({ data }) => data), ...installed])],
       scratch: both.flatMap(({ scratch }) => scratch)
     })
     this.#fresh = older.code && new FreshDirectory(older.code, context)
     this.#olderDirectory = this.#fresh?.path ?? join(context.spare, 'code')
-    this.#isRevertDue = newer.application.revert !== undefined && (changedBy ?? 0) > older.version
-    this.#changedBy = this.#isRevertDue ? undefined : changedBy
+    this.#isRevertDue = this.#decideRevert()
+  }
+
+  #decideRevert(): boolean {
+    if (this.#newer.application.revert === undefined) return false
+    const { version } = this.#older
+    const verdict = judgeRevert(historyOf(this.#facts), version)
+    if (verdict !== 'unknown') return verdict === 'exact'
+    if (this.#context.isRevertNeedless === true) return false
+    throw new Refusal(
+      'UnknownRevert',
+      `this host has skipped version ${version}, so "revert" might also reverse earlier migrations`,
+      { fix: 'deploy a commit that works on the current data' }
+    )
   }
 
   isCopied(): boolean {
@@ -71,16 +89,41 @@ export class ApplicationRollback implements InPlaceTransform {
 
   async run(): Promise<InPlaceOutcome> {
     await this.prepare()
-    const { directory, from } = this.#context
-    const context = { ...this.#context, version: from, variables: { UPSTART_PREVIOUS_CODE: this.#olderDirectory } }
-    // The command may recreate a file that only the older version lists. That is a change too, and has to be synced.
-    const commands = { ...this.#newer, application: { ...this.#newer.application, data: [...this.#paths.data] } }
-    const outcome = this.#isRevertDue ? await runDataCommand('revert', commands, context) : NOT_RUN
+    const { directory } = this.#context
+    const outcome = this.#isRevertDue ? await this.#revert() : NOT_RUN
     if (this.#fresh === undefined) return { isDataChanged: outcome.isDataChanged, replaced: [] }
     const survey = new StrayFinder(directory, this.#paths).survey()
     await this.#save(survey.strays)
     this.#fresh.takeOver(this.#paths)
-    return this.#fresh.finish(survey, this.#paths, outcome.isDataChanged, { changedBy: this.#changedBy })
+    const facts = this.#isRevertDue ? this.#withoutReverted() : this.#facts
+    return this.#fresh.finish(survey, this.#paths, outcome.isDataChanged, facts)
+  }
+
+  #withoutReverted(): RevertFacts {
+    return { history: truncateHistory(historyOf(this.#facts), this.#older.version) }
+  }
+
+  /**
+   * Runs `revert`, and checks that the columns of the restored version are there afterwards. A `migrate` may have changed the data
+   * without applying a migration, and `revert` then takes back that of an earlier release.
+   * @throws Error if the command fails, or if a column is missing
+   */
+  async #revert(): Promise<CommandOutcome> {
+    const { directory, from, log } = this.#context
+    const changes = listChangesAfter(historyOf(this.#facts), this.#older.version)
+    const [, first] = changes[0]!
+    const expected = this.#facts.columnsBefore?.[first] ?? {}
+    // The author may choose not to recreate what a migration has dropped. One run of `revert` may not cover several runs, though.
+    const excused = new Set(changes.length === 1 ? listMissingColumns(directory, expected, log) : [])
+    const context = { ...this.#context, version: from, variables: { UPSTART_PREVIOUS_CODE: this.#olderDirectory } }
+    // The command may recreate a file that only the older version lists. That is a change too, and has to be synced.
+    const commands = { ...this.#newer, application: { ...this.#newer.application, data: [...this.#paths.data] } }
+    const outcome = await runDataCommand('revert', commands, context)
+    const missing = listMissingColumns(directory, expected, log).filter((one) => !excused.has(one))
+    if (missing.length === 0) return outcome
+    throw new Error(
+      `after "revert", the data would lack columns of version ${this.#older.version}: ${listPaths(missing)}`
+    )
   }
 
   /** Moves stray files out of the way. The new directories are private, because the file's own directory may have been. */

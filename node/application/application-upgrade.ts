@@ -6,9 +6,11 @@ import { shownPath } from '../files/byte-paths.ts'
 import { checkEarly } from '../library/program/early-check.ts'
 import { listPaths } from '../library/program/installation-plan.ts'
 import { runDataCommand } from './application-commands.ts'
-import { readMigration } from './application-record.ts'
+import { readMigration, recordHop } from './application-record.ts'
+import { FormerData } from './former-data.ts'
 import { type ApplicationCode, FreshDirectory } from './fresh-directory.ts'
 import { isKept } from './kept-files.ts'
+import { listColumns } from './sqlite-columns.ts'
 import { StrayFinder, type Survey } from './stray-files.ts'
 
 /** While the old version is serving, the search for stray files is repeated at most this often. */
@@ -23,6 +25,7 @@ export class ApplicationUpgrade implements InPlaceTransform {
   readonly #paths: ApplicationPaths
   readonly #finder: StrayFinder
   readonly #fresh: FreshDirectory
+  readonly #former: FormerData
   /** When the old directory was last found free of stray files, as a `performance.now` time. */
   #checkedAt: number | undefined
 
@@ -36,16 +39,18 @@ export class ApplicationUpgrade implements InPlaceTransform {
     this.#paths = new ApplicationPaths(application)
     this.#finder = new StrayFinder(context.original, this.#paths)
     this.#fresh = new FreshDirectory(code, context)
+    this.#former = new FormerData(context)
   }
 
   isCopied(path: string): boolean {
-    return isKept(this.#paths, path) || this.#paths.containsData(path)
+    return isKept(this.#paths, path) || this.#paths.containsData(path) || this.#former.isCopied(path)
   }
 
   /** @throws Refusal StrayFiles */
   async prepare(): Promise<void> {
     if (this.#checkedAt !== undefined && performance.now() - this.#checkedAt < RECHECK_MS) return
     const survey = this.#finder.survey()
+    if (this.#code.application.migrate === undefined) this.#former.checkDropped(survey, false)
     await this.#fresh.fill(this.#finder.installed, survey, this.#paths)
     const earlier = new Set(this.#listLost(survey))
     if (earlier.size > 0) {
@@ -59,15 +64,22 @@ export class ApplicationUpgrade implements InPlaceTransform {
   async run(): Promise<InPlaceOutcome> {
     if (this.#checkedAt === undefined) await this.prepare()
     this.#fresh.takeOver(this.#paths)
+    const { directory, original, from, reached = from, to, log } = this.#context
+    const { data, revert } = this.#code.application
+    const columns = revert === undefined ? undefined : listColumns(directory, data, log)
+    this.#former.lend(this.#fresh.leftover)
     let survey: Survey | undefined
     const meanwhile = (): void => {
       survey = this.#finder.survey()
       this.#refuseStrays(this.#listLost(survey))
     }
-    const context = { ...this.#context, version: this.#context.to, meanwhile }
+    const context = { ...this.#context, version: to, meanwhile }
     const { isDataChanged, period } = await runDataCommand('migrate', this.#code, context)
-    const changedBy = isDataChanged ? context.to : readMigration(context.original)?.changedBy
-    return this.#fresh.finish(survey!, this.#paths, isDataChanged, { changedBy, migrated: period })
+    this.#former.checkDropped(survey!, isDataChanged)
+    this.#former.drop(this.#paths)
+    const facts = recordHop(readMigration(original), [reached, to], isDataChanged, columns)
+    const dropsData = this.#former.listDropped(survey!).length > 0
+    return this.#fresh.finish(survey!, this.#paths, isDataChanged || dropsData, { ...facts, migrated: period })
   }
 
   #listLost({ strays }: Survey): string[] {

@@ -14,7 +14,7 @@ import { installWithoutCache, type PackedFiles } from '../library/program/instal
 import { installedArchive, isMissing, readRecord, writeRecord } from '../library/program/installation-record.ts'
 import { objectOf, type Supervision } from '../library/program/object.ts'
 import { type ApplicationCommands, NOT_RUN, runDataCommand } from './application-commands.ts'
-import { readMigration, writeMigration } from './application-record.ts'
+import { readMigration, recordHop, writeMigration } from './application-record.ts'
 import { ApplicationRollback, type OlderCode } from './application-rollback.ts'
 import { ApplicationUpgrade } from './application-upgrade.ts'
 import type { ApplicationCode } from './fresh-directory.ts'
@@ -85,8 +85,8 @@ async function installIfMissing(code: ApplicationCode, context: InstallationCont
   try {
     markUnfinished('"migrate" was interrupted')
     const { isDataChanged, period } = isDue ? await runDataCommand('migrate', code, context) : NOT_RUN
-    const changedBy = isDataChanged ? context.version : earlier?.changedBy
-    writeMigration(directory, { archive: packed.sha256, changedBy, data, migrated: period, received })
+    const facts = recordHop(earlier, [0, context.version], isDataChanged)
+    writeMigration(directory, { archive: packed.sha256, ...facts, data, migrated: period, received })
   } catch (error) {
     markUnfinished(errorMessage(error))
     throw error

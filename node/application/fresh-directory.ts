@@ -17,7 +17,7 @@ import { extendHistory, listPaths, listShipped } from '../library/program/instal
 import { type Installed, statusOf, toRecord, writeRecord } from '../library/program/installation-record.ts'
 import { sourceOfCache } from '../library/program/python-caches.ts'
 import type { ApplicationCommands } from './application-commands.ts'
-import { type MigrationRecord, readMigration, writeMigration } from './application-record.ts'
+import { type MigrationRecord, type RevertFacts, readMigration, writeMigration } from './application-record.ts'
 import { placeInitialContents } from './initial-contents.ts'
 import { createDataDirectories, moveData } from './kept-files.ts'
 import { hasContents, type Survey } from './stray-files.ts'
@@ -31,6 +31,8 @@ export interface ApplicationCode extends ApplicationCommands {
 /** The directory in which a version's files wait for the data. */
 export class FreshDirectory {
   readonly path: string
+  /** Where the rest of the private copy is after `takeOver`. */
+  readonly leftover: string
   readonly #code: ApplicationCode
   readonly #context: InPlaceContext
   /** The fingerprints of the version's files. They are undefined until the directory is filled. */
@@ -39,6 +41,7 @@ export class FreshDirectory {
 
   constructor(code: ApplicationCode, context: InPlaceContext) {
     this.path = join(context.spare, 'code')
+    this.leftover = join(context.spare, 'replaced')
     this.#code = code
     this.#context = context
   }
@@ -86,11 +89,11 @@ export class FreshDirectory {
 
   /** Moves the data here from the private copy, adds the initial contents, and takes the place of that copy. */
   takeOver(paths: ApplicationPaths): void {
-    const { original, directory, spare, log } = this.#context
+    const { original, directory, log } = this.#context
     moveData(directory, this.path, paths)
     createDataDirectories(this.path, this.#code.application.data)
     this.#received = placeInitialContents(this.path, paths, readMigration(original), log)
-    move(directory, join(spare, 'replaced'))
+    move(directory, this.leftover)
     move(this.path, directory)
   }
 
@@ -99,7 +102,7 @@ export class FreshDirectory {
     { scratch }: Survey,
     { data }: ApplicationPaths,
     isDataChanged: boolean,
-    migration: Pick<MigrationRecord, 'changedBy' | 'migrated'>
+    migration: RevertFacts & Pick<MigrationRecord, 'migrated'>
   ): InPlaceOutcome {
     const { directory, log, guardsStart } = this.#context
     writeMigration(directory, { archive: this.#code.packed.sha256, ...migration, data, received: this.#received })

@@ -36,6 +36,7 @@ import { ObjectSupervisor, type ObjectSupervisorInit } from './objects/object-su
 import { PreviousStates } from './objects/previous-states.ts'
 import { findOrderedCopy, isOrdered } from './objects/restore-orders.ts'
 import { RehearsalService } from './rehearsal/rehearsal-service.ts'
+import { isRevertNeedless } from './reports/migration-reports.ts'
 import { OldCalls } from './reports/old-calls.ts'
 import { findUnreversed } from './reports/server-report.ts'
 import { StateGuard } from './rescue/state-guard.ts'
@@ -168,6 +169,7 @@ function createSupervisor(
       ...(options.proxyWaitMs === null ? {} : { waitMs: options.proxyWaitMs }),
       failed: warnRarely(logs.objects, object)
     }),
+    isRevertNeedless: (object, from, to) => isRevertNeedless(core, object, from, to),
     isRollingOut: (object) => isRollingOut(core, object),
     directory: join(options.data, 'objects'),
     peer: core.id,

@@ -13,7 +13,7 @@ import type { Needs } from '../../src/upgrade/permissions.ts'
 import type { Value } from '../../src/versions/author-api.ts'
 import type { DelegateCall } from '../../src/versions/caller-side-links.ts'
 import type { Count } from '../../src/versions/class-metrics.ts'
-import type { InPlaceOutcome } from '../../src/versions/in-place-transform.ts'
+import type { InPlaceContext, InPlaceOutcome } from '../../src/versions/in-place-transform.ts'
 import type { Call, CallSignal, Target } from '../encoding/call.ts'
 import type { Encoded } from '../encoding/encoded-value.ts'
 
@@ -87,6 +87,10 @@ export interface TransformPlan extends ApplicationSetting {
   isForServer?: boolean
   /** Whether `oldDirectory` is a kept state, and not that of an attempt (SPEC L31). */
   isRestore?: boolean
+  /** For a release of an application, where this host stands among the earlier releases. */
+  release?: Required<Pick<InPlaceContext, 'reached' | 'isSkipping'>>
+  /** For the rollback of an application. @see InPlaceContext */
+  isRevertNeedless?: boolean
 }
 
 /** The fields of a call that an object's process needs. */

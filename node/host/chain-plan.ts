@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import type { ClassUpgrade } from '../../src/upgrade/manifest.ts'
 import { decodeVersion } from '../../src/upgrade/module-names.ts'
 import { findServer } from '../../src/upgrade/server.ts'
-import { findWay } from '../../src/upgrade/skipping.ts'
+import { findWay, locateHeld } from '../../src/upgrade/skipping.ts'
 import type { Schema } from '../../src/upgrade/version-schema.ts'
 import type { LinkPlan, TransformPlan } from '../host-protocol/host.ts'
 
@@ -67,7 +67,10 @@ export async function transformPlan(
   { version, to, future }: { version: number; to: number; future: readonly number[] },
   path: BundlePath
 ): Promise<
-  Pick<TransformPlan, 'module' | 'from' | 'to' | 'skipped' | 'carried' | 'futures' | 'needs' | 'isForServer'>
+  Pick<
+    TransformPlan,
+    'module' | 'from' | 'to' | 'skipped' | 'carried' | 'futures' | 'needs' | 'isForServer' | 'release'
+  >
 > {
   const target = known(schemas.new, object, to)
   const way = findWay(schemas.new, object, target, { version, entry: known(schemas.old, object, version).entry.hash })
@@ -88,7 +91,9 @@ export async function transformPlan(
   const { network: _, ...files } = target.upgrade.needs ?? {}
   const needs = isForServer ? files : target.upgrade.needs
   const futures = future.filter((one) => one <= to)
-  return { module, from: version, to, skipped, carried, futures, needs, ...(isForServer ? { isForServer } : {}) }
+  const plan = { module, from: version, to, skipped, carried, futures, needs, ...(isForServer ? { isForServer } : {}) }
+  if (decodeVersion(target.upgrade).kind !== 'release') return plan
+  return { ...plan, release: locateHeld(schemas.new, object, version, to) }
 }
 
 /** A `subtype` link stores nothing itself, but a hand-written migration may have left data in its place. */

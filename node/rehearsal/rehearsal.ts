@@ -45,7 +45,7 @@ import { explainUnconfirmed, type ListWritten, Replay } from './replay.ts'
 import type { Gap, RehearsalReport } from './report.ts'
 import { hasCurrentRules } from './settings.ts'
 import { currentOf, type Run, type Stage } from './stage.ts'
-import { Steps } from './steps.ts'
+import { Steps, UNKNOWN_REVERT } from './steps.ts'
 import type { Written } from './written-values.ts'
 
 /** The longest time for which the old version idles, so that its timers do what they may have done in the other versions. */
@@ -265,8 +265,11 @@ class Rehearsal {
         : await this.#migrate('rollback', upgraded.directory, upgraded.noService)
     const onlyLosses = this.#plan.declared.release !== undefined
     // The rollback of a correction also reverses what the faulty version has added, so it cannot restore the original data.
-    const compared = this.#plan.isCorrected === true ? upgraded.directory : directory
-    const failure = noData ?? (await this.#compareData(compared, this.#restored, onlyLosses))
+    // If this host cannot be rolled back, the migrated data is still searched for losses.
+    const isRefused = noData === UNKNOWN_REVERT
+    const compared = this.#plan.isCorrected === true || isRefused ? upgraded.directory : directory
+    const obstacle = isRefused ? undefined : noData
+    const failure = obstacle ?? (await this.#compareData(compared, this.#restored, onlyLosses))
     this.#noData ??= failure
     if (noService !== undefined) await this.#stage.remove(directory)
     return noService ?? directory

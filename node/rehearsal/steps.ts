@@ -10,6 +10,12 @@ import { isHostFailure, Stage } from './stage.ts'
 
 const CALLS_OUTWARD = 'the version called another object, which a rehearsal cannot reach'
 
+/** This says something about the host, and nothing about the release. */
+export const UNKNOWN_REVERT: Why = {
+  cause: 'scope',
+  reason: 'this host has skipped the version that "revert" returns to'
+}
+
 /** Keeps the failures of one rehearsal. Its methods reject only if the rehearsal was stopped. */
 export class Steps {
   readonly stage: Stage
@@ -47,6 +53,7 @@ export class Steps {
       return undefined
     } catch (error) {
       signal?.throwIfAborted()
+      if (after === 'rollback' && (error as Error).name === 'UnknownRevert') return UNKNOWN_REVERT
       const failure = this.stage.describeFailure(error)
       this.legs[after]!.failure ??= failure
       if (!isIsolated || !isHostFailure(error)) {

@@ -451,6 +451,8 @@ function createInPlace(
   const newDirectory = enterStablePaths(plan, plan.newDirectory)
   return make({
     ...{ peer, group, from, to },
+    ...plan.release,
+    isRevertNeedless: plan.isRevertNeedless,
     original: filesOf(oldDirectory, OBJECT),
     directory: filesOf(newDirectory, OBJECT),
     spare: join(newDirectory, SPARE),

@@ -41,20 +41,25 @@ function dropBypassed(hops: Hop[], held: HeldVersion, { upgrade: { ways = [] } }
  * Returns the versions that a peer installs, in order, to get from `held` to the newest version that is not replaced.
  * @param last the highest version to consider
  * @param mustStop whether the peer has a reason of its own not to skip a version
+ * @param hasFailed whether the peer has failed to install a version
  */
 export function listStops(
   schema: Schema,
   lineage: string,
   held: HeldVersion,
   last = Number.POSITIVE_INFINITY,
-  mustStop: (one: LineageVersion) => boolean = () => false
+  mustStop: (one: LineageVersion) => boolean = () => false,
+  hasFailed: (one: LineageVersion) => boolean = () => false
 ): LineageVersion[] {
   const hops: Hop[] = []
   for (const target of schema.versions(lineage)) {
     if (target.version <= held.version || target.version > last || schema.replaced.has(target.entry.hash)) continue
     if (decodeVersion(target.upgrade).kind === 'rollback') dropBypassed(hops, held, target)
     const from = hops.at(-1)?.target.entry.hash ?? held.entry
-    hops.push({ target, isSkippable: isSkippable(schema, lineage, target, from) && !mustStop(target) })
+    // A peer that cannot run `revert` would never get further. It goes forward on its current data, as it does for a correction.
+    const isFailedRevert = hops.length === 0 && decodeVersion(target.upgrade).runsRevert && hasFailed(target)
+    const mayPass = isFailedRevert || isSkippable(schema, lineage, target, from)
+    hops.push({ target, isSkippable: mayPass && !mustStop(target) })
   }
   const stops: LineageVersion[] = []
   /** Whether a release follows, and the peer may skip everything before that release. */
@@ -67,12 +72,32 @@ export function listStops(
   return stops.reverse()
 }
 
-/** Returns the migration with which a peer gets from `held` to `target` in one step, or undefined if there is none. */
+/** Returns the migration with which a peer can get from `held` to `target` in one step, or undefined if there is none. */
 export function findWay(schema: Schema, lineage: string, target: LineageVersion, held: HeldVersion): Step['way'] {
   const way = schema.wayTo(lineage, target, held.entry)
   if (way !== undefined || decodeVersion(target.upgrade).kind !== 'release') return way
-  const [first, ...others] = listStops(schema, lineage, held, target.version)
+  const [first, ...others] = listStops(schema, lineage, held, target.version, undefined, () => true)
   return first === target && others.length === 0 ? { transform: target.upgrade.transform } : undefined
+}
+
+/**
+ * Places the version that a peer runs among the versions before its target. A peer that has missed both a release and its rollback
+ * already runs what that rollback restores, so it has skipped nothing. Nor does a replaced version count as skipped, because its
+ * correction is written for the peers that do not have it.
+ * @returns the newest version before the target that has the same code, and whether other versions follow that one
+ */
+export function locateHeld(schema: Schema, lineage: string, held: number, target: number) {
+  const between = schema.versions(lineage).filter(({ version }) => version > held && version < target)
+  const alike = [held]
+  for (const { version, upgrade } of between) {
+    const { kind, repeats } = decodeVersion(upgrade)
+    if (kind === 'rollback' && alike.includes(repeats!)) alike.push(version)
+  }
+  const reached = alike.at(-1)!
+  return {
+    reached,
+    isSkipping: between.some(({ version, entry }) => version > reached && !schema.replaced.has(entry.hash))
+  }
 }
 
 /** The newest release can still be rolled back, and peers that are behind then install the release before it. */

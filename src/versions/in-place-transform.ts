@@ -21,6 +21,12 @@ export interface InPlaceContext {
   spare: string
   /** Whether the host treats the start of a version as a possible migration. Release 0.5.0 does not. */
   guardsStart?: true
+  /** The newest version before `to` that has the code of `from`. Release 0.5.0 omits this field and the next two. */
+  reached?: number
+  /** Whether the host skips a release. */
+  isSkipping?: boolean
+  /** For a rollback, whether other hosts have shown that the undone releases have no migration. */
+  isRevertNeedless?: boolean | undefined
   log(message: string, fields?: Record<string, Value>): void
 }
 

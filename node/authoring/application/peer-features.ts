@@ -18,6 +18,7 @@ const PROTECTIONS = [
   '30s instead of 4s to stop',
   'reports of kills and cut requests',
   'undo --restore-data',
+  'the halt if skipped releases are needed to drop data',
   'X-Forwarded-For'
 ]
 

@@ -106,7 +106,7 @@ export default rollbackTo(Former, ${JSON.stringify({ application, environment })
 /** A host that cannot run `revert` fails the rollback and keeps serving (SPEC Y32). That must not hold up the other hosts. */
 function withoutFailureLimit({ when, constraints }: Schedule): Schedule {
   const others = constraints.filter(({ kind }) => kind !== 'guard')
-  return { when, constraints: [...others, guard({ unhealthyAbove: 0, worseThanBaseline: true })] }
+  return { when, constraints: [...others, guard({ failedAbove: 1, unhealthyAbove: 0, worseThanBaseline: true })] }
 }
 
 /** Peers that have not installed a replacement reach its rollback with the migrations of that replacement. */

@@ -82,7 +82,7 @@ export function objectToUnattended(
   const isInstalled = status.peers.some((peer) => !isGone(peer) && peer.objects[object]?.version === undone.version)
   if (first < undone.version && !isInstalled)
     return new Refusal(
-      'Usage',
+      'NotConfirmed',
       `no host has installed this correction, and its rollback would also take back version ${first}`,
       { fix: [option('replace', 'to correct it', stepToDeploy(status, undone))] }
     )
@@ -90,7 +90,7 @@ export function objectToUnattended(
   const affected = hosts.reverts ?? hosts.unknown
   const where = affected === undefined ? '' : ` on ${formatSome(affected.map(nameOf).sort())}`
   return new Refusal(
-    'Usage',
+    'NotConfirmed',
     `its rollback ${hosts.reverts === undefined ? 'might' : 'would'} run "revert"${where}, which drops what was written to new tables and columns`,
     { fix: [option('roll-back', 'if that data may be dropped', step('roll back', upstart`undo ${name}`))] }
   )

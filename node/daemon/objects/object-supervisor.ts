@@ -134,6 +134,8 @@ export interface ObjectSupervisorInit extends ObjectServiceInit {
   previous?: PreviousStates
   /** Returns the name of the kept state on which an object has to take a version. @default it uses its current state */
   orderedCopy?(object: string, version: number): string | undefined
+  /** Whether a rollback may start the old code without `revert`, because other hosts have seen no migration. @default never */
+  isRevertNeedless?(object: string, from: number, to: number): boolean
   /** Finds deleted files before a stop, and puts them back after it. @default they are lost */
   stateGuard?: Pick<StateGuard, 'look' | 'lookAtAll' | 'settle' | 'onEnded'>
   /** Whether code gets network access only if its upgrade declares that it needs the network. @default true */
@@ -732,6 +734,7 @@ export class ObjectSupervisor {
       peer,
       group,
       ...(await transformPlan(schemas, object, { ...from, to: version }, bundlePath)),
+      isRevertNeedless: this.#init.isRevertNeedless?.(object, from.version, version) ?? false,
       oldDirectory: this.directoryOf(object, from.attempt),
       newDirectory: this.directoryOf(object, attempt)
     }

@@ -317,7 +317,7 @@ class ObjectDied extends Error {
 
 export const asError = (error: unknown): Error => (error instanceof Error ? error : new Error(String(error)))
 
-const LASTING_ERRORS: ReadonlySet<string> = new Set<RefusalName>(['Usage', 'StrayFiles'])
+const LASTING_ERRORS: ReadonlySet<string> = new Set<RefusalName>(['Usage', 'StrayFiles', 'UnknownRevert'])
 
 const TRANSIENT_ERRORS: ReadonlySet<string> = new Set<RefusalName | NotStarted['name']>([
   'NoSpace',

@@ -116,6 +116,8 @@ interface Observed extends Pick<RehearsalDetails, 'failures' | 'skipped' | 'igno
   isDataChanged: boolean | undefined
   starts: RehearsalReport['starts']
   replacedFiles?: readonly string[] | undefined
+  /** Whether the old code has started after the rollback, and its responses were compared. */
+  hasServedRollback?: boolean
 }
 
 /** Describes the first changes, and names the places of the others. What the rollback merely shows again is left out. */
@@ -190,6 +192,7 @@ function conclude(subject: Subject, observed: Observed): Rehearsed {
     replacedFiles.length === 0
       ? []
       : [`the service had rewritten ${formatSome(replacedFiles)}, which this release replaces`]
+  const isIrreversible = sorted.some(({ kind }) => kind === 'irreversible')
   const result: RehearsalResult = {
     version,
     scope,
@@ -197,7 +200,8 @@ function conclude(subject: Subject, observed: Observed): Rehearsed {
     ...(compared !== undefined && { compared: clip(compared) }),
     notes: fitLines([...rewritten, ...noted.map(summarize)]),
     ...(reported.length > 0 && { changes: describeChanges(reported) }),
-    ...(sorted.some(({ kind }) => kind === 'irreversible') && { isIrreversible: true }),
+    ...(isIrreversible && { isIrreversible: true }),
+    ...(isRelease === true && { isReversible: observed.hasServedRollback === true && !isIrreversible }),
     ...(earlierStarts && { started: listStarted(earlierStarts, observed) }),
     skipped: fitLines(skipped),
     counts
@@ -229,6 +233,7 @@ function observe(report: RehearsalReport): Observed {
     compared: hasCompared ? describeCompared(report) : undefined,
     obstacle,
     isAtLimit: obstacle === 'time',
+    hasServedRollback: rollback?.failure === null && rollback.requests > 0,
     starts: report.starts,
     isDataChanged,
     replacedFiles,

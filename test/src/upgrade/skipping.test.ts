@@ -3,7 +3,7 @@ import { Generator } from '../../../src/prng.ts'
 import type { Entry } from '../../../src/upgrade/manifest.ts'
 import { encodeModule } from '../../../src/upgrade/module-names.ts'
 import { withRestore } from '../../../src/upgrade/restore.ts'
-import { findWay, listStops, listSuperseded } from '../../../src/upgrade/skipping.ts'
+import { findWay, listStops, listSuperseded, locateHeld } from '../../../src/upgrade/skipping.ts'
 import { Schema } from '../../../src/upgrade/version-schema.ts'
 import { testManifest } from './fleet.ts'
 
@@ -36,7 +36,9 @@ function schemaOf(kinds: readonly Kind[], restoresData = false): Schema {
       entry,
       transform: kind === 'correction' ? transform : null
     }))
-    const upgrade = { ...testManifest(FLEET).classes[0]!, from: at === 0 ? null : CLASS, transform }
+    const repeats = kind === 'restore' || kind === 'revert' ? at - 1 : undefined
+    const object = encodeModule(CLASS, { role: 'program', repeats }).slice(2)
+    const upgrade = { ...testManifest(FLEET).classes[0]!, from: at === 0 ? null : CLASS, object, transform }
     const change = replaces ? { classes: [{ ...upgrade, ways }], replaces: [parent] } : { classes: [upgrade] }
     const plain = testManifest(FLEET, { version, parent, ...change })
     const manifest = restoresData && kind === 'restore' ? withRestore(plain, version - 2) : plain
@@ -111,8 +113,33 @@ describe('the releases that a peer skips (SPEC L26)', () => {
     }
   })
 
+  it('L26: a rollback whose "revert" has failed on the peer is skipped once a release follows', () => {
+    const stopsAfterFailure = (schema: Schema): number[] =>
+      listStops(schema, CLASS, heldAt(2), undefined, undefined, (one) => one.version === 3).map((one) => one.version)
+    const followed = schemaOf(['release', 'revert', 'release'])
+    assert.deepEqual([stopsOf(followed, 2), stopsAfterFailure(followed)], [[3, 4], [4]])
+    assert.ok(findWay(followed, CLASS, followed.at(CLASS, 4)!, heldAt(2)))
+    assert.deepEqual(stopsAfterFailure(schemaOf(['release', 'revert'])), [3])
+  })
+
   it('B2: all releases but the newest two lose their keepers', () => {
     const superseded = listSuperseded(schemaOf(Array(5).fill('release')))
     assert.deepEqual([...superseded].map(({ version }) => version).sort(), [2, 3, 4])
+  })
+})
+
+describe('Y31 the place of a peer among the earlier releases', () => {
+  const locate = (schema: Schema, held: number) => locateHeld(schema, CLASS, held, schema.versions(CLASS).length)
+
+  it('counts a missed release as skipped, but not a corrected one', () => {
+    assert.deepEqual(locate(schemaOf(['release', 'release']), 2), { reached: 2, isSkipping: false })
+    assert.deepEqual(locate(schemaOf(['release', 'release']), 1), { reached: 1, isSkipping: true })
+    assert.deepEqual(locate(schemaOf(['release', 'correction']), 1), { reached: 1, isSkipping: false })
+  })
+
+  it('is that of a missed rollback which restores the version of the peer', () => {
+    const schema = schemaOf(['release', 'revert', 'release'])
+    assert.deepEqual(locate(schema, 1), { reached: 3, isSkipping: false })
+    assert.deepEqual(locate(schema, 2), { reached: 2, isSkipping: true })
   })
 })

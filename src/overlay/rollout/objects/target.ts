@@ -172,7 +172,8 @@ export function listNextStops(
   object: string,
   held: HeldVersion,
   peer: Omit<PauseSubject, 'classes'>,
-  time: number
+  time: number,
+  hasFailed: (one: LineageVersion) => boolean
 ): LineageVersion[] {
   const { log, statements } = knowledge
   const isOpen = ({ entry }: LineageVersion): boolean => abortOf(knowledge, entry) === undefined
@@ -185,7 +186,14 @@ export function listNextStops(
   // A later release builds on the restored data, so only an operator lets a peer pass with its newer data (L31).
   const awaitsRestore = ({ entry, upgrade }: LineageVersion): boolean =>
     held.version > (findRestore(upgrade) ?? held.version) && !statements.approved(entry.hash)
-  return listStops(log.schema, object, held, last?.version ?? 0, (one) => isPaused(one) || awaitsRestore(one))
+  return listStops(
+    log.schema,
+    object,
+    held,
+    last?.version ?? 0,
+    (one) => isPaused(one) || awaitsRestore(one),
+    hasFailed
+  )
 }
 
 function nextTarget(state: ObjectState, held: HeldVersion, knowledge: ScheduleContext, now: number): Choice {
@@ -202,7 +210,9 @@ function nextTarget(state: ObjectState, held: HeldVersion, knowledge: ScheduleCo
   const { self: peer, labels } = knowledge
   // A future simulation object hands its state only to the migration of its own version.
   const maySkip = state.futures.length === 0 && decodeVersion(target.upgrade).isOfApplication
-  const stops = maySkip ? listNextStops(knowledge, state.object, held, { peer, labels }, knowledge.fleetTime(now)) : []
+  const hasFailed = ({ entry }: LineageVersion): boolean => failureOf(knowledge, state, entry.hash) !== undefined
+  const time = knowledge.fleetTime(now)
+  const stops = maySkip ? listNextStops(knowledge, state.object, held, { peer, labels }, time, hasFailed) : []
   const next = stops[0] ?? target
   const obstacle = obstacleTo(next, state, knowledge)
   return obstacle === undefined ? { target: next } : { target: undefined, reason: obstacle }

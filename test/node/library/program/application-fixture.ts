@@ -3,8 +3,8 @@ import { createHash } from 'node:crypto'
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join, relative } from 'node:path'
-import { createTreeArchive, findFiles } from '../../../../node/authoring/pack/file-trees.ts'
 import { applicationOf, rollbackTo } from '../../../../node/application/application.ts'
+import { createTreeArchive, findFiles } from '../../../../node/authoring/pack/file-trees.ts'
 import { installerOf } from '../../../../node/library/program/installation.ts'
 import { Transform } from '../../../../node/runtime/transform.ts'
 import { ObjectState } from '../../../../node/sqlite/object-state.ts'
@@ -29,6 +29,10 @@ export function writeFiles(directory: string, files: Files): void {
 export class Site {
   readonly root = mkdtempSync(join(tmpdir(), 'application-'))
   readonly said: string[] = []
+  /** Whether other hosts have shown that the next rollback needs no `revert`. */
+  isRevertNeedless = false
+  /** The number of the version that runs, and whether the site has skipped one since. */
+  #held = { reached: 0, isSkipping: false }
   #made = 0
   readonly #versions: Version[] = []
   #attempt = this.#newPath()
@@ -59,6 +63,13 @@ export class Site {
     new ObjectState(this.#attempt).close()
     const context = { peer: 'peer', group: null, version: this.#number(version), directory: this.live, log: this.#log }
     await Reflect.get(Class, FIRST_INSTALLATION)(context)
+    this.#held = { reached: context.version, isSkipping: false }
+  }
+
+  /** Gives a number to a version that this site never installs. */
+  skip(version: Version): void {
+    this.#number(version)
+    this.#held.isSkipping = true
   }
 
   /** Installs the version's files as a numbered version would. */
@@ -86,13 +97,15 @@ export class Site {
 
   async #transform(code: () => never, to: number, beforeStop?: () => void) {
     const newDirectory = this.#newPath()
-    const versions = { from: to - 1, to, skipped: [], carried: [], futures: [] }
+    const facts = { release: this.#held, isRevertNeedless: this.isRevertNeedless }
+    const versions = { from: to - 1, to, skipped: [], carried: [], futures: [], ...facts }
     const plan = { ...versions, object: 'App', peer: 'peer', group: null, module: '', oldDirectory: this.#attempt }
     const transform = new Transform({ ...plan, newDirectory }, { log: this.#log, progress: () => undefined }, code)
     await transform.copyAhead(0)
     beforeStop?.()
     await transform.run(0)
     this.#attempt = newDirectory
+    this.#held = { reached: to, isSkipping: false }
     return transform.outcome!
   }
 
