@@ -188,6 +188,7 @@ export type RefusalName =
   | 'NotAdmitted'
   | 'WrongBundle'
   | 'UnsafePath'
+  | 'IncompleteCheckout'
   | 'UnknownClass'
   | 'UnknownStrategy'
   | 'Equivocation'
@@ -292,6 +293,11 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
       'A path in the bundle is absolute, contains `..`, is a symlink or hard link, or collides with another path on some file systems.',
     retry: 'no',
     fix: 'Rename the file, and pack again.'
+  },
+  IncompleteCheckout: {
+    meaning: 'The clone lacks files of its commit, as in a sparse checkout or without the files of Git LFS.',
+    retry: 'no',
+    fix: 'Run the git command that the message gives, or list the files in `exclude`.'
   },
   UnknownClass: {
     meaning:

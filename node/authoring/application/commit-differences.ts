@@ -93,7 +93,7 @@ function listUncommitted({ listing, symlinks, built }: Selection, files: readonl
 
 /**
  * Lists the committed files that the release lacks, unless `exclude`, `data` or a note about secrets accounts for them.
- * @throws Refusal Usage if a sparse checkout is the cause
+ * @throws Refusal IncompleteCheckout if a sparse checkout is the cause
  */
 function listMissing(selection: Selection, files: readonly FoundFile[], left: ReadonlyMap<string, string>) {
   const shipped = new Set(files.filter(({ type }) => type !== 'directory').map(({ path }) => path))
@@ -109,7 +109,7 @@ function listMissing(selection: Selection, files: readonly FoundFile[], left: Re
   if (sparse.length === 0) return { never: never.map(([path]) => path), deleted: deleted.map(([path]) => path) }
   const present = new Set([...shipped].flatMap(listParents))
   const listed = summarize(sparse, (directory) => present.has(directory))
-  throw new Refusal('Usage', `this checkout is sparse, and lacks the committed files ${listed}`, {
+  throw new Refusal('IncompleteCheckout', `this checkout is sparse, and lacks the committed files ${listed}`, {
     fix: [
       ...advise('repair', 'check out all files', system`git sparse-checkout disable`),
       option('repair', 'if the service does not use them', step('add them to "exclude"'))

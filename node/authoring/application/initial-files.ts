@@ -47,7 +47,7 @@ async function readCommitted(entries: readonly [string, CommittedFile][]): Promi
     for (const [path, entry] of group) {
       const blob = blobs.get(entry.id)
       if (blob === undefined)
-        throw new Refusal('Usage', `this clone lacks the committed contents of ${path}`, {
+        throw new Refusal('IncompleteCheckout', `this clone lacks the committed contents of ${path}`, {
           fix: 'deploy from a complete clone'
         })
       const contents = resolvePointer(blob, entry)

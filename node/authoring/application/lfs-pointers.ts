@@ -15,14 +15,14 @@ export function readLfsPointer(contents: Buffer | undefined): string | undefined
   return POINTER.exec(contents.toString('latin1'))?.[1]
 }
 
-/** @throws Refusal Usage that lists the pointers, except for those that a package was published with */
+/** @throws Refusal IncompleteCheckout that lists the pointers, except for those that a package was published with */
 export function refuseLfsPointers(service: ServiceFile, files: readonly FoundFile[]): void {
   const pointers = files.filter(({ contents }) => readLfsPointer(contents) !== undefined)
   if (pointers.length === 0) return
   const packages = new InstalledPackages(files)
   const own = pointers.filter((one) => packages.ownerOf(one)?.isFromRegistry !== true).map(({ path }) => path)
   if (own.length === 0) return
-  throw new Refusal('Usage', `these files are only Git LFS pointers: ${own.join(', ')}`, {
+  throw new Refusal('IncompleteCheckout', `these files are only Git LFS pointers: ${own.join(', ')}`, {
     fix: [
       ...advise('repair', 'install git-lfs, and download the files', system`git lfs pull`),
       option('repair', 'if the service does not use them', step(`add them to "exclude" in ${service.path}`))

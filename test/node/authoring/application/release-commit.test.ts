@@ -91,14 +91,14 @@ describe('a release and its commit', () => {
   it('U31: a sparse checkout is refused, unless it lacks only excluded files', async () => {
     commit({ 'lib/a.js': '', 'pages/about.html': '' })
     whole.git('sparse-checkout', 'set', '--sparse-index', 'app/lib')
-    await assert.rejects(build(), { name: 'Usage', message: /sparse.* pages\/about.html; / })
+    await assert.rejects(build(), { name: 'IncompleteCheckout', message: /sparse.* pages\/about.html; / })
     commit({ [FILE]: `${BASE}exclude: [pages]` })
     await buildClean()
   })
 
   it('U31: all LFS pointers are refused at once, and a downloaded file is no change', async () => {
     commit({ 'a.pdf': pointerTo('a'), 'b.pdf': pointerTo('b').replaceAll('\n', '\r\n') })
-    await assert.rejects(build(), { name: 'Usage', message: /pointers: a.pdf, b.pdf; .*git lfs pull/ })
+    await assert.rejects(build(), { name: 'IncompleteCheckout', message: /pointers: a.pdf, b.pdf; .*git lfs pull/ })
     whole.write({ '.git/pointer': pointerTo('a') })
     whole.git('config', 'filter.lfs.clean', `cat >/dev/null; cat ${whole.path('.git/pointer')}`)
     commit({ [FILE]: `${BASE}exclude: [b.pdf]`, '.gitattributes': 'a.pdf filter=lfs', 'a.pdf': 'a' })
@@ -249,7 +249,7 @@ describe('a release and its commit', () => {
 
     it('U31: a file of Git LFS needs its real contents', async () => {
       commit({ [FILE]: SETTINGS, 'var/logo': pointerTo('logo') })
-      await assert.rejects(build(), { name: 'Usage', message: /pointers: var\/logo/ })
+      await assert.rejects(build(), { name: 'IncompleteCheckout', message: /pointers: var\/logo/ })
       app.write({ 'var/logo': 'logo' })
       assert.equal(read(await build(), initialPath('var/logo')), 'logo')
     })
