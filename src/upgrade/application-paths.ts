@@ -71,6 +71,8 @@ function toExpression(pattern: string): string {
 const matchAny = (patterns: readonly string[]): RegExp => new RegExp(patterns.map(toExpression).join('|'), 's')
 
 const GENERATED = matchAny(DEFAULT_GENERATED)
+/** The standalone server of Next.js runs in this directory, so the application's own files, such as uploads, appear there. */
+const STANDALONE = /(^|\/)\.next\/standalone\//
 
 /** Whether a path is the entry itself or a companion of it, or is below one of them. A directory can have a companion's name. */
 function belongsTo(entry: string, path: string): boolean {
@@ -122,7 +124,7 @@ export class ApplicationPaths {
 
   /** Whether a release may replace or drop a file that the service has written, because a framework generates that file. */
   isGenerated(path: string): boolean {
-    return GENERATED.test(path) && !this.isData(path)
+    return GENERATED.test(path.replace(STANDALONE, '$1standalone/')) && !this.isData(path)
   }
 
   /** Whether the application's own `scratch` matches a file, as opposed to the default patterns. */

@@ -81,6 +81,13 @@ describe('an application from a service file', function () {
       assert.deepEqual(site.read(), filesOf(shipped, '2'))
     })
 
+    it('Y30: an upload of the standalone server of Next.js halts a release, and its pages do not', async () => {
+      await site.install(await site.version({ '.next/standalone/server.js': '1' }, { data: [] }))
+      const next = await site.version({ '.next/standalone/server.js': '2' }, { data: [] })
+      site.write({ '.next/standalone/.next/server/a.rsc': 'page', '.next/standalone/up/a': 'upload' })
+      await assert.rejects(site.upgrade(next), /has written \.next\/standalone\/up\/a, which would be lost/)
+    })
+
     it('Y32: a rollback saves a rewritten shipped file', async () => {
       const first = await site.version({ 'orders.json': '[]', a: '1' }, { data: [] })
       const second = await site.version({ 'orders.json': '[]', a: '2' }, { data: [] })
