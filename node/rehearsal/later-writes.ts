@@ -111,10 +111,27 @@ function compareDatabases(was: string, is: string, work: string): LaterWrites[] 
   openCopy(keptCopy).close()
   using database = openCopy(copyDatabase(is, join(work, 'current')))
   database.prepare('ATTACH ? AS kept').run(keptCopy)
-  const query = `SELECT DISTINCT name FROM pragma_table_list
-    WHERE schema IN ('main', 'kept') AND type = 'table' AND name NOT GLOB 'sqlite_*' ORDER BY name`
+  // A full-text table keeps its rows in the shadow table NAME_content.
+  const query = `SELECT DISTINCT name FROM pragma_table_list WHERE schema IN ('main', 'kept') AND name NOT GLOB 'sqlite_*'
+    AND (type = 'table' OR (type = 'shadow' AND name GLOB '*_content')) ORDER BY name`
   const tables = database.prepare(query).all() as { name: string }[]
-  return tables.map(({ name }) => ({ name, unit: 'row', ...compareTables(database, name) }))
+  return tables.flatMap(({ name }): LaterWrites[] => [
+    { name, unit: 'row', ...compareTables(database, name) },
+    ...listNewColumns(database, name)
+  ])
+}
+
+/** Counts the rows that have another value than the default in each column that the kept table lacks. */
+function listNewColumns(database: DatabaseSync, table: string): LaterWrites[] {
+  const query = `WITH earlier AS (SELECT name FROM pragma_table_info(?1, 'kept'))
+    SELECT name, coalesce(dflt_value, 'NULL') AS fallback FROM pragma_table_info(?1, 'main')
+    WHERE name NOT IN earlier AND EXISTS (SELECT 1 FROM earlier)`
+  const columns = database.prepare(query).all(table) as { name: string; fallback: string }[]
+  return columns.map(({ name, fallback }) => {
+    const counting = `SELECT count(*) AS count FROM main.${quoted(table)} WHERE quote(${quoted(name)}) != ?`
+    const { count } = database.prepare(counting).get(fallback) as { count: number }
+    return { name: `${table} (new column ${name})`, unit: 'row', written: count, returning: 0 }
+  })
 }
 
 /** Compares the columns that both tables have, so that a migration which adds a column does not make every row look written. */

@@ -42,6 +42,16 @@ describe('the writes since a state was kept', () => {
     assert.deepEqual(readFileSync(current!.path('db')), before)
   })
 
+  it('L31: counts what was written only to a new column or to a full-text table', () => {
+    const tables = `${TABLES} CREATE VIRTUAL TABLE notes USING fts5(text);`
+    using old = new DatabaseSync(kept!.path('db'))
+    old.exec(tables)
+    using live = new DatabaseSync(current!.path('db'))
+    live.exec(`${tables} ALTER TABLE pages ADD COLUMN due; UPDATE pages SET due = 'May' WHERE text != 'a';
+      INSERT INTO notes VALUES ('tea')`)
+    assert.deepEqual(list(), ['row notes_content 1 0', 'row pages (new column due) 2 0'])
+  })
+
   it('L31: counts the files of the data by their directory', () => {
     kept!.write({ 'media/same': '1', 'media/changed': '1', 'media/deleted': '1', code: '1' })
     current!.write({ 'media/same': '1', 'media/changed': '2', 'media/new/a': '1', code: '2' })
