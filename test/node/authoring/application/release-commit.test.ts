@@ -216,7 +216,7 @@ describe('a release and its commit', () => {
   })
 
   it('U31: it names every committed file that it leaves out, unless "exclude" lists it', async () => {
-    const names = ['.env.a', '.env.b', '.env.c', 'en/credentials.json', 'node_modules/a/.env', 'upstart-fleet.yaml']
+    const names = ['.env.a', '.env.b', '.env.c', 'en/credentials.json', 'node_modules/a/.env']
     commit(Object.fromEntries([...names, 'v2.upgrade', '__pycache__/a.pyc'].map((name) => [name, 'x'])))
     const { notes, hasUncommitted } = await build()
     assert.deepEqual(
@@ -225,6 +225,11 @@ describe('a release and its commit', () => {
     )
     assert.equal(hasUncommitted, false)
     commit({ [FILE]: `${BASE}exclude: [${names}, v2.upgrade, __pycache__]` })
+    await buildClean()
+  })
+
+  it('U31: a committed upstart-fleet.yaml needs no note', async () => {
+    commit({ 'upstart-fleet.yaml': 'x' })
     await buildClean()
   })
 
