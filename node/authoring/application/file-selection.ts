@@ -117,7 +117,8 @@ export class Selection {
     const refuse = (problem: string, fix: string): never => {
       throw new Refusal('Usage', `${placeOf('include')}: include: ${pattern} ${problem}`, { fix })
     }
-    if (this.paths.isData(plain)) refuse('is data, which is never shipped', 'remove it from one of the two lists')
+    if (this.paths.isData(plain))
+      refuse('is data, of which only committed files are shipped', 'remove it from one of the two lists')
     if (plain.split('/').some((name) => NEVER_PACKED.has(name))) refuse('is never shipped', 'remove it from the list')
     const isEnvironment = isEnvironmentFile(plain) && !(isLiteral && statSync(join(directory, plain)).isDirectory())
     if (isEnvironment) refuse('is never shipped, because every peer would get it', 'use "secrets" or "variables"')

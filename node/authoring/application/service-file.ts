@@ -152,7 +152,7 @@ export const serviceSchema = mapping({
       .refine((pattern) => !pattern.startsWith('!'), 'a pattern cannot be negated; list what to leave out')
   ).describe('Glob patterns not to ship. A pattern without a slash matches at any depth.'),
   data: list(innerPath(DATA_OUTSIDE).pipe(application.data.element)).describe(
-    'The files and directories that every release keeps. They are never shipped.'
+    'The files and directories that every release keeps. Only their committed files are shipped, as initial contents.'
   ),
   scratch: list(application.scratch.unwrap().element).describe(
     'Patterns for caches and logs that a release may drop, in addition to the usual ones.'

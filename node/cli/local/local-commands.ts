@@ -271,7 +271,7 @@ export const discardCommand = defineCommand<{ data: string }>({
   name: 'discard',
   summary: 'delete old states, or the data of a removed service',
   description:
-    'delete the earlier states that the local peer keeps for a day after hand-written migrations, and all its data of a removed service',
+    'delete the states that the local peer keeps after migrations or has given up in a rollback, and all its data of a removed service',
   examples: { 'discard Cart --data /var/lib/upstart-peer/data': 'free the space before the day is over' },
   answer: { deleted: 'the `object`, `version` and `path` of each deleted state', 'notes?': '' },
   isLocal: true,
