@@ -4,15 +4,17 @@ import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { Refusal } from '../../../src/errors.ts'
 import { parseDuration } from '../../../src/schedule/duration.ts'
+import { withDefaults } from '../../../src/upgrade/application-description.ts'
+import { readDescription } from '../../bundles/description-file.ts'
 import { endSurvivors } from '../../host/orphans.ts'
 import { pollUntil } from '../../os/polling.ts'
 import { hasObjects } from '../backup/paused-objects.ts'
-import { readHeld } from './held-objects.ts'
+import { type HeldObject, readHeld } from './held-objects.ts'
 import { serverIn } from './packed-program.ts'
 import { isRunning } from './stopped-peer.ts'
 
 const POLL_MS = 500
-/** A leaving peer stops its objects within five seconds. Servers get their own stop timeout in addition to this limit. */
+/** A leaving peer stops its objects within five seconds. Servers and applications get their own stop timeout in addition. */
 const OBJECTS_MS = 30_000
 
 /** Resolves when the peer has left. @param look called periodically while waiting */
@@ -23,11 +25,18 @@ export async function untilLeft(data: string, look: () => Promise<void>): Promis
   }
 }
 
+/** Returns how long a server or an application may take to stop, in milliseconds, or 0 if the object has no time of its own. */
+export function readStopMs({ bundle, module, isServer }: Pick<HeldObject, 'bundle' | 'module' | 'isServer'>): number {
+  const file = join(bundle, module)
+  if (isServer) return parseDuration(serverIn(file).recipe.stop.within)!
+  const written = readDescription(file)
+  return written === undefined ? 0 : withDefaults(written).stopMs
+}
+
 /** Resolves when no object process can write anymore. Processes left behind by a killed peer are killed. @throws Refusal */
 export async function untilObjectsEnded(data: string): Promise<void> {
   const host = join(data, 'host')
-  const servers = (await readHeld(data)).objects.filter(({ isServer }) => isServer)
-  const stopsMs = servers.map(({ bundle, module }) => parseDuration(serverIn(join(bundle, module)).recipe.stop.within)!)
+  const stopsMs = (await readHeld(data)).objects.map(readStopMs)
   const timeoutMs = OBJECTS_MS + Math.max(0, ...stopsMs)
   const haveEnded = await pollUntil(async () => !(await hasObjects(data)), POLL_MS / 5, timeoutMs)
   if (!haveEnded && isRunning(data))
