@@ -17,6 +17,9 @@ const PROTECTIONS = [
   'the removal of stale pid files',
   '30s instead of 4s to stop',
   'reports of kills and cut requests',
+  'requests that wait during a restart',
+  'health checks that output cannot delay',
+  'a 503 that hides its cause from clients',
   'undo --restore-data',
   'the halt if skipped releases are needed to drop data',
   'X-Forwarded-For'
