@@ -19,8 +19,8 @@ VOLUME /var/lib/upstart-peer
 # You can also set each value with a variable: docker run -e UPSTART_PEER_GROUP=shop …
 ENV UPSTART_PEER_CONFIG=/etc/upstart-peer/peer.yaml
 EXPOSE 4001
-# The peer stops within five seconds, plus the time that its servers take ("stop.within" in their recipes). An image cannot set that
-# timeout, so give "docker run" a --stop-timeout that is at least 15 s longer.
+# The peer stops within five seconds, plus the time that its applications and servers take ("stopsWithin" and "stop.within"). An image
+# cannot set that timeout, so give "docker run" a --stop-timeout that is at least 15 s longer.
 STOPSIGNAL SIGTERM
 # This checks liveness rather than readiness, because no member of a cluster is ready until a quorum is running.
 HEALTHCHECK --interval=30s --timeout=5s --start-period=60s \

@@ -49,7 +49,8 @@ spec:
     metadata:
       labels: { app: upstart-peer }
     spec:
-      # A peer stops within five seconds of SIGTERM, plus the time that its servers take. Keep this at least 15 s above every "stop.within".
+      # A peer stops within five seconds of SIGTERM, plus the time that its applications and servers take. Keep this at least 15 s
+      # above every "stopsWithin" and "stop.within".
       terminationGracePeriodSeconds: 315
       enableServiceLinks: false
       automountServiceAccountToken: false
