@@ -2,13 +2,10 @@
 
 import { existsSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
-import type { Socket } from 'node:net'
 import { dirname, join, resolve } from 'node:path'
 import { z } from 'zod'
 import { cached } from '../../src/caches.ts'
 import { isSystemError } from '../../src/error-codes.ts'
-import { CallError } from '../../src/errors.ts'
-import { DEFAULT_HEALTH_PATH, type FailureStatus, HTTP_METHOD } from '../../src/http-method.ts'
 import { nameSchema, versionSchema } from '../../src/names.ts'
 import type { ScheduleFacts } from '../../src/schedule/custom-api.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
@@ -16,7 +13,6 @@ import { checkFeatures, withDefaults } from '../../src/upgrade/application-descr
 import { grantedNeeds, type Needs } from '../../src/upgrade/permissions.ts'
 import { MAX_HELP_LENGTH, MAX_SERIES } from '../../src/versions/class-metrics.ts'
 import { readDescription } from '../bundles/description-file.ts'
-import { Encoded } from '../encoding/encoded-value.ts'
 import { makeDurableDirectory } from '../files/state-files.ts'
 import { within } from '../host-protocol/deadlines.ts'
 import type {
@@ -25,14 +21,11 @@ import type {
   CallerSidePlan,
   CallerSideProcess,
   FollowingCopy,
-  HostCall,
   InspectingProcess,
   LinkPlan,
   ObjectPlan,
   ObjectProcess,
   Outward,
-  Started,
-  Stopped,
   TransformPlan,
   TransformProcess
 } from '../host-protocol/host.ts'
@@ -42,7 +35,7 @@ import { type Log, RateLimit, type ThrottledLog, throttled } from '../host-proto
 import { readRootMark } from '../host-protocol/root-mark.ts'
 import { obstacle } from '../os/system-errors.ts'
 import { RELEASE } from '../startup/package.ts'
-import { CallLane } from './call-lane.ts'
+import { ChildObject, encodedSchema } from './child-object.ts'
 import { EtcCopies } from './etc-copies.ts'
 import { HealthCheckLines } from './health-check-lines.ts'
 import { HostedProcess, type Settings } from './hosted-process.ts'
@@ -54,7 +47,6 @@ import type { ServerHost, ServerLaunch } from './server-host.ts'
 import { type HeldTemporary, ServerTemporaries } from './server-temporaries.ts'
 import { RootWatch, type VolatileFiles } from './volatile-files.ts'
 
-const RETRY_AFTER_MS = 500
 const MIB = 1024 * 1024
 /** Custom schedules need few resources, so they get lower limits. */
 const ASK_RESIDENT_BYTES = 256 * MIB
@@ -83,20 +75,6 @@ const outwardCallSchema = z.strictObject({
   observersOnly: z.boolean(),
   simulates: versionSchema.optional()
 })
-
-const encodedSchema = z.custom<Encoded>((value) => value instanceof Encoded)
-
-const startedSchema = z.strictObject({
-  stale: z.array(versionSchema).max(1000),
-  acceptsConnections: z.boolean(),
-  failureStatuses: z
-    .array(z.union([z.int(), z.enum(['4xx', '5xx'])]))
-    .max(200)
-    .optional(),
-  healthPath: z.string().max(200).optional()
-})
-
-const stoppedSchema = z.strictObject({ cut: z.int().min(0), isKilled: z.boolean() })
 
 const followedSchema = z.strictObject({ count: z.int(), left: z.int() })
 
@@ -583,242 +561,4 @@ const brief = (reason: unknown): string => String(reason).slice(0, MAX_ERROR_LEN
 
 function modulesOf(links: LinkPlan[]): string[] {
   return links.flatMap((link) => (link.module === null ? [] : [dirname(link.module)]))
-}
-
-/** The index of the timeout in the fields of a `call` message. */
-const TIMEOUT_FIELD = 4
-
-/**
- * The daemon's proxy for an object that runs in a hosted process. It accepts new calls only between `serve` and `stop`, and
- * queues them in two lanes when the process is busy.
- */
-class ChildObject implements ObjectProcess {
-  readonly ended: Promise<string>
-  readonly #hosted: HostedProcess
-  readonly #plan: ObjectPlan
-  readonly #outward: Outward
-  readonly #settings: Settings
-  readonly #probe: (module: string) => Promise<void>
-  readonly application: ObjectProcess['application']
-  readonly #checks: HealthCheckLines
-  readonly #locking: CallLane
-  readonly #concurrent: CallLane
-  /** The links in ascending order of version. */
-  #links: LinkPlan[]
-  isInstalling = false
-  acceptsConnections = false
-  failureStatuses: readonly FailureStatus[] | undefined
-  healthPath: string | undefined
-  #serving = false
-  #stopping = false
-  #hasEnded = false
-
-  constructor(
-    hosted: HostedProcess,
-    plan: ObjectPlan,
-    outward: Outward,
-    settings: Settings,
-    probe: (module: string) => Promise<void>,
-    application: ObjectProcess['application'],
-    checks: HealthCheckLines
-  ) {
-    this.application = application
-    this.#hosted = hosted
-    this.#plan = plan
-    this.#outward = outward
-    this.#settings = settings
-    this.#probe = probe
-    this.#checks = checks
-    this.ended = hosted.ended
-    this.#links = plan.links
-    this.#locking = new CallLane(plan.object)
-    this.#concurrent = new CallLane(plan.object)
-    void hosted.ended.then(() => {
-      this.#hasEnded = true
-      this.#refuseWaiting()
-    })
-    this.#tellMembers()
-  }
-
-  get interrupted(): boolean {
-    return this.#hosted.interrupted
-  }
-  get crash(): ObjectProcess['crash'] {
-    return this.#hosted.crash
-  }
-  get lackedSpace(): boolean {
-    return this.#hosted.lackedSpace
-  }
-
-  pids(): Promise<number[]> {
-    return this.#hosted.pids()
-  }
-
-  async start(): Promise<Started> {
-    if (this.application !== undefined) {
-      this.isInstalling = true
-      await this.#hosted.conversation.request('install').finally(() => {
-        this.isInstalling = false
-      })
-    }
-    const timeoutMs = this.#settings.startTimeoutMs + (this.application?.startMs ?? 0)
-    const answer = startedSchema.parse(await this.#ask(timeoutMs, 'start'))
-    this.acceptsConnections = answer.acceptsConnections
-    this.failureStatuses = answer.failureStatuses
-    this.healthPath = answer.healthPath
-    return { stale: answer.stale }
-  }
-
-  connect(version: number): Promise<Socket> {
-    return this.#hosted.connect(version)
-  }
-
-  async health(): Promise<void> {
-    const path = this.healthPath ?? DEFAULT_HEALTH_PATH
-    await this.#checks.watch(path, () => this.#ask(this.#settings.healthTimeoutMs, 'health'))
-  }
-
-  onClientProbe(): void {
-    this.#checks.onClientProbe()
-  }
-
-  serve(): void {
-    this.#serving = true
-    this.#hosted.conversation.notify('serve')
-  }
-
-  call(call: HostCall): Promise<Encoded> {
-    const { version, method, args, callId, held, timeoutMs, simulates = null, continues = false } = call
-    const fields = [version, method, callId, held, timeoutMs, simulates, continues, args]
-    const { conversation } = this.#hosted
-    // Raw HTTP requests bypass the lanes. A request consists of several calls, and the later calls must not be refused because
-    // of load. The program has its own queue.
-    if (method === HTTP_METHOD && (this.#serving || (continues && this.#stopping)))
-      return conversation.call('call', call, fields)
-    if (this.#serving) return this.#callByTurns(call, fields)
-    return Promise.reject(this.#stopped())
-  }
-
-  #stopped(): CallError {
-    return new CallError('Unavailable', `${this.#plan.object} is not serving right now`, {
-      retryAfterMs: RETRY_AFTER_MS
-    })
-  }
-
-  #refuseWaiting(): void {
-    for (const lane of [this.#locking, this.#concurrent]) lane.refuseAll(this.#stopped())
-  }
-
-  /**
-   * Sends a call through the appropriate lane. If the caller holds an object's lock, the call uses the concurrent lane, so that
-   * it does not queue behind calls that are waiting for a lock.
-   */
-  #callByTurns(call: HostCall, fields: unknown[]): Promise<Encoded> {
-    const lane = call.held || this.#isConcurrent(call) ? this.#concurrent : this.#locking
-    try {
-      const turn = lane.enter(call)
-      const { conversation } = this.#hosted
-      if (turn === undefined) return conversation.call('call', call, fields, lane.begun)
-      return turn.then((leftMs) => {
-        fields[TIMEOUT_FIELD] = leftMs
-        return conversation.call('call', { ...call, timeoutMs: leftMs }, fields, lane.begun)
-      })
-    } catch (error) {
-      return Promise.reject(error)
-    }
-  }
-
-  #isConcurrent({ version, method }: HostCall): boolean {
-    const link = this.#links.findLast((one) => one.version <= version)
-    return link?.interface.methods[method]?.concurrent === true
-  }
-
-  async place(plan: CallerSidePlan): Promise<void> {
-    await this.#ask(this.#settings.warmTimeoutMs, 'place', plan)
-  }
-
-  async simulate(link: LinkPlan): Promise<void> {
-    // A separate process imports the module first, so that a module that hangs or exits cannot take the serving object down.
-    if (link.module !== null) await this.#probe(link.module)
-    await this.#ask(this.#settings.startTimeoutMs, 'simulate', link)
-    this.#links = [...this.#links.filter(({ version }) => version < link.version), link]
-  }
-
-  async renumber(links: readonly LinkPlan[], isTrial: boolean): Promise<void> {
-    for (const { role, module } of isTrial ? links : [])
-      if (role === 'past' && module !== null) await this.#probe(module)
-    await this.#ask(this.#settings.startTimeoutMs, 'renumber', links, isTrial)
-    if (!isTrial) this.#links = [...this.#links.filter(({ role }) => role === 'past'), ...links]
-  }
-
-  async remove(versions: number[]): Promise<void> {
-    await this.#ask(this.#settings.startTimeoutMs, 'remove', versions)
-  }
-
-  releaseFile(): void {
-    this.#hosted.conversation.notify('release-file')
-  }
-
-  async listChanges(isFollowed: boolean): Promise<void> {
-    if (isFollowed) await this.#ask(this.#settings.startTimeoutMs, 'list-changes', isFollowed)
-    else this.#hosted.conversation.notify('list-changes', isFollowed)
-  }
-
-  async changes(): Promise<Encoded> {
-    return encodedSchema.parse(await this.#ask(this.#settings.startTimeoutMs, 'changes'))
-  }
-
-  async stop(boundMs: number, ended?: () => Promise<void>): Promise<Stopped> {
-    this.#serving = false
-    this.#stopping = true
-    this.#refuseWaiting()
-    const { conversation } = this.#hosted
-    const bound = boundMs + this.#settings.stopGraceMs + (this.application?.stopMs ?? 0)
-    try {
-      const late = () => new Error(`it did not stop within ${exactDuration(bound)}`)
-      const stopped = await within(conversation.request('stop', boundMs), bound, late).finally(() => {
-        this.#stopping = false
-      })
-      await ended?.()
-      await this.#hosted.halt('the peer stopped it')
-      const { cut, isKilled } = stoppedSchema.parse(stopped)
-      return isKilled ? { cut, ...this.#killed } : { cut }
-    } catch (error) {
-      // Kill the process, and count its running calls as aborted.
-      this.#outward.log('stop failed', { reason: (error as Error).message })
-      const cut = this.#hosted.conversation.calls
-      const hadExited = this.#hasEnded
-      await this.#hosted.kill('the peer stopped it')
-      return hadExited ? { cut } : { cut, ...this.#killed }
-    }
-  }
-
-  get #killed(): Pick<Stopped, 'killedAfterMs'> {
-    return this.application === undefined ? {} : { killedAfterMs: this.application.stopMs }
-  }
-
-  kill(reason = 'the peer terminated it'): Promise<void> {
-    this.#serving = false
-    this.#refuseWaiting()
-    return this.#hosted.kill(reason)
-  }
-
-  async #ask(timeoutMs: number, kind: string, ...args: unknown[]): Promise<unknown> {
-    const late = () => new Error(`${this.#plan.object}: no response to ${kind} within ${exactDuration(timeoutMs)}`)
-    return await within(this.#hosted.conversation.request(kind, ...args), timeoutMs, late)
-  }
-
-  #tellMembers(): void {
-    let sent = ''
-    const update = () => {
-      const members = this.#outward.members()
-      const text = JSON.stringify(members)
-      if (text === sent) return
-      sent = text
-      this.#hosted.conversation.notify('members', members)
-    }
-    update()
-    const end = this.#outward.watchMembers?.(update)
-    if (end !== undefined) void this.ended.then(end)
-  }
 }

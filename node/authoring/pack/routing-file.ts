@@ -1,3 +1,4 @@
+/** Records in a bundle which of its classes any member of a group can serve (SPEC N29). */
 import { Refusal } from '../../../src/errors.ts'
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
 import { findServer } from '../../../src/upgrade/server.ts'

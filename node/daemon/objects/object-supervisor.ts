@@ -7,7 +7,6 @@ import { existsSync } from 'node:fs'
 import { readdir } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
-import { errorMessage } from '../../../src/error-codes.ts'
 import { CallError, Refusal } from '../../../src/errors.ts'
 import type { ForcedStop } from '../../../src/overlay/protocol/annex-reports.ts'
 import { type Event, type HookCommand, type HostCommand, isHook } from '../../../src/overlay/protocol/events.ts'
@@ -38,7 +37,6 @@ import {
   type Stopped,
   type TransformProcess
 } from '../../host-protocol/host.ts'
-import { repeatWithoutOverlap } from '../../os/repeating.ts'
 import type { HeldPortsInit } from '../../server/held-ports.ts'
 import { filesOf, STATE_FILE } from '../../sqlite/object-state.ts'
 import { ObjectService, type ObjectServiceInit, type Running, type Unavailability } from '../calls/object-service.ts'
@@ -47,6 +45,7 @@ import { sampleCall } from '../rehearsal/call-sampling.ts'
 import { RequestSample } from '../rehearsal/request-sample.ts'
 import type { StateGuard } from '../rescue/state-guard.ts'
 import { CrashEvidence } from './crash-cause.ts'
+import { watchHealth } from './health-watch.ts'
 import type { HostedServer } from './hosted-server.ts'
 import type { KeptStates } from './kept-states.ts'
 import type { PreviousStates } from './previous-states.ts'
@@ -65,11 +64,8 @@ import {
 
 const FILES_DELETED = 'files of its state were deleted during the upgrade'
 
-const HEALTH_MS = 10_000
 /** `status` announces the expected downtime if it is at least this many milliseconds. */
 const NOTABLE_MS = 1_000
-/** The number of consecutive failed health checks after which an object is restarted. */
-const UNHEALTHY = 3
 
 /** Commands that start processes or make them load code. */
 const STARTING: ReadonlySet<HostCommand['command']> = new Set([
@@ -661,7 +657,11 @@ export class ObjectSupervisor {
     if (running.process.stopMs === undefined) void hosted.server?.ports.close()
     hosted.service.serve(running)
     const evidence = new CrashEvidence()
-    const endWatch = this.#watchHealth(hosted, running, evidence)
+    const endWatch = watchHealth(running.process, evidence, {
+      intervalMs: this.#init.healthMs,
+      onCheck: () => hosted.sample.expire(performance.now()),
+      beforeRestart: async () => await this.#init.stateGuard?.look(hosted.name, false)
+    })
     void running.process.ended.then((reason) => {
       endWatch()
       if (!hosted.service.onEnded(running)) return
@@ -681,29 +681,6 @@ export class ObjectSupervisor {
         reason,
         cause
       })
-    })
-  }
-
-  /** Restarts an object that fails three probes in a row, since it may never recover by itself. */
-  #watchHealth({ name, sample }: Hosted, { process }: Running, evidence: CrashEvidence): () => void {
-    let failures = 0
-    return repeatWithoutOverlap(this.#init.healthMs ?? HEALTH_MS, async () => {
-      sample.expire(performance.now())
-      evidence.onCheck()
-      try {
-        await process.health()
-        failures = 0
-      } catch (error) {
-        // If the host could not run the check, the failure says nothing about the object.
-        if (isTransient(error)) return
-        failures += 1
-        const reason = `it failed ${failures} health checks in a row: ${errorMessage(error)}`
-        if (failures < UNHEALTHY) return
-        evidence.isKilledAsHung = process.onUnhealthy === undefined
-        await this.#init.stateGuard?.look(name, false)
-        if (process.onUnhealthy === undefined) void process.kill(reason)
-        else process.onUnhealthy(reason)
-      }
     })
   }
 

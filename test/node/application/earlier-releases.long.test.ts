@@ -33,7 +33,7 @@ describe('applications and release 0.5.0', function () {
   const environment = { ...process.env }
 
   before(async function () {
-    if ((await trySandbox()).bwrap === null) return this.skip()
+    if ((await trySandbox()).bwrap === null) return this.skip() // lacks: bubblewrap
     site = await Site.create()
     earlier = new FrozenRelease('0.5.0-ed1b6303', {})
     // The frozen package has no packages of its own, and its command needs the bundler.

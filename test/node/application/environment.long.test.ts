@@ -46,7 +46,7 @@ describe('the environment of an application', function () {
   const environment = { ...process.env }
 
   before(async function () {
-    if ((await trySandbox()).bwrap === null) return this.skip()
+    if ((await trySandbox()).bwrap === null) return this.skip() // lacks: bubblewrap
     site = await Site.create()
     Object.assign(process.env, { UPSTART_SETTLE: '100ms', XDG_CACHE_HOME: site.at('cache') })
     port = await freePort()

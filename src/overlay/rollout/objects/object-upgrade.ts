@@ -38,20 +38,12 @@ import { CurrentObject, type Failure, NO_VERSIONS, pastOf, type Service } from '
 import { FutureSos, type FutureSosOwner } from './future-sos.ts'
 import { beginTrial, commitInPlace, keepsProcess } from './kept-process.ts'
 import { recordOf } from './object-record.ts'
-import type { Preparation, StateCopy } from './preparation.ts'
+import { CHECKING, COPYING, type StateCopy, UNPREPARED } from './preparation.ts'
+import { isStranded } from './stranded.ts'
 import { chooseTarget, forbidden } from './target.ts'
 
 /** How long a call that needs a future simulation object waits for `warming` to end. After that, the attempt is abandoned to serve the call. */
 const SHORT_WARMING_MS = 2_000
-
-const UNPREPARED: Preparation = { name: 'none' }
-
-/** The copy may take minutes, so it is made before the permit is requested. Otherwise the rest of the group would have to wait. */
-const COPYING: Reason = { kind: 'turn', sentence: 'its state is being copied before it requests a permit' }
-const CHECKING: Reason = {
-  kind: 'check',
-  sentence: 'the new version is being unpacked and checked while the old version runs'
-}
 
 /** One object on this peer. Every change of phase is persisted in the same step, before the host command that follows from it runs. */
 export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwner {
@@ -149,7 +141,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     const steadyAt = this.#isChecking ? Number.POSITIVE_INFINITY : this.#current.tick(now)
     this.futureSos.withholdStrays()
     const publishAt = this.traffic?.tick(now) ?? Number.POSITIVE_INFINITY
-    if (this.#isStranded(now)) this.#endSwitch()
+    if (isStranded(this, now)) this.#endSwitch()
     const { name } = this.state.phase
     let next = Math.min(this.#watchReadiness(now), this.server?.advance(now) ?? Number.POSITIVE_INFINITY)
     if (name === 'idle' || name === 'fetching' || name === 'waiting') next = Math.min(next, this.#considerUpgrade(now))
@@ -163,15 +155,6 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     // The copy contains the state of the simulation objects that are being removed, so run again at once to abandon it.
     if (this.#current.isRetiring && this.#copy !== undefined && this.state.phase.name === 'waiting') next = now
     return Math.min(next, this.#isChecking ? Number.POSITIVE_INFINITY : this.#current.restartAt, steadyAt, publishAt)
-  }
-
-  /** Whether an upgrade cannot end because its version does not start, while another version waits that may be the repair (L4). */
-  #isStranded(now: number): boolean {
-    const { name } = this.state.phase
-    if (name !== 'activating' && name !== 'returning') return false
-    // A server has rules of its own for a repair (X5).
-    if (this.service !== 'failing' || this.server !== undefined) return false
-    return chooseTarget(this.state, this.host, now).target !== undefined
   }
 
   /** Returns the time at which a lapse will have lasted long enough for a repair. */

@@ -1,4 +1,5 @@
 /** The steps that an upgrade takes within the durable phases of `lifecycle.ts` (SPEC L). */
+import type { Reason } from '../../../schedule/verdict.ts'
 
 /** A copy of an object's state for its next version, which is made while the object serves. */
 export interface StateCopy {
@@ -22,3 +23,12 @@ export type Preparation =
   | { readonly name: 'awaiting data' }
   /** In `transforming`. The peer restarted during the upgrade, so the transform function has to run again. */
   | { readonly name: 'resuming' }
+
+export const UNPREPARED: Preparation = { name: 'none' }
+
+/** The copy may take minutes, so it is made before the permit is requested. Otherwise the rest of the group would have to wait. */
+export const COPYING: Reason = { kind: 'turn', sentence: 'its state is being copied before it requests a permit' }
+export const CHECKING: Reason = {
+  kind: 'check',
+  sentence: 'the new version is being unpacked and checked while the old version runs'
+}
