@@ -113,7 +113,9 @@ describe('the rollback of an application', function () {
     const renamed = { tables: 'volumes', settings: '' }
     await fleet.start('a', { sandbox: undefined })
     await deploy(release('first', { tables: 'books', needs: 'books', settings: '' }))
-    assert.equal(await deploy(release('renamed', renamed)), 'waits for you')
+    await deploy(release('renamed', renamed))
+    const found = fleet.status().peers[0]!.rehearsals?.['Web']
+    assert.equal(found?.isIrreversible, true, JSON.stringify(found))
     await fleet.upstart('accept 2')
     await untilRuns(2, 'a')
     await fleet.upstart('abort 2')
@@ -121,5 +123,18 @@ describe('the rollback of an application', function () {
     await untilRuns(3, 'a')
     assert.partialDeepStrictEqual(fleet.status().log.at(-1), { corrects: 2, irreversible: 2 })
     await assert.rejects(fleet.upstart('undo'), /it corrects version 2, whose rehearsal showed/)
+  })
+
+  it('Q40: is left out of the rehearsal of a late host, where it would say nothing about the release', async function () {
+    if ((await trySandbox()).bwrap === null) return this.skip() // lacks: bubblewrap
+    const settings = 'revert: echo reverted > tables.txt'
+    await fleet.start('a', { sandbox: undefined })
+    await deploy(release('first', { tables: 'books', settings }))
+    await fleet.upstart('hold a', 'a')
+    for (const name of ['loans', 'text']) await deploy(release(name, { tables: 'books loans', settings }), '--for 1s')
+    await fleet.upstart('release a')
+    await untilRuns(3, 'a')
+    const result = fleet.status().peers[0]!.rehearsals!['Web']!
+    assert.deepEqual([result.version, result.isIrreversible, result.isReversible], [3, undefined, false])
   })
 })
