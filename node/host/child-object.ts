@@ -63,7 +63,6 @@ export class ChildObject implements ObjectProcess {
   healthPath: string | undefined
   #serving = false
   #stopping = false
-  #hasEnded = false
 
   constructor(
     hosted: HostedProcess,
@@ -85,10 +84,7 @@ export class ChildObject implements ObjectProcess {
     this.#links = plan.links
     this.#locking = new CallLane(plan.object)
     this.#concurrent = new CallLane(plan.object)
-    void hosted.ended.then(() => {
-      this.#hasEnded = true
-      this.#refuseWaiting()
-    })
+    void hosted.ended.then(() => this.#refuseWaiting())
     this.#tellMembers()
   }
 
@@ -226,9 +222,9 @@ export class ChildObject implements ObjectProcess {
     this.#refuseWaiting()
     const { conversation } = this.#hosted
     const bound = boundMs + this.#settings.stopGraceMs + (this.application?.stopMs ?? 0)
+    const late = new Error(`it did not stop within ${exactDuration(bound)}`)
     try {
-      const late = () => new Error(`it did not stop within ${exactDuration(bound)}`)
-      const stopped = await within(conversation.request('stop', boundMs), bound, late).finally(() => {
+      const stopped = await within(conversation.request('stop', boundMs), bound, () => late).finally(() => {
         this.#stopping = false
       })
       await ended?.()
@@ -239,9 +235,8 @@ export class ChildObject implements ObjectProcess {
       // Kill the process, and count its running calls as aborted.
       this.#outward.log('stop failed', { reason: (error as Error).message })
       const cut = this.#hosted.conversation.calls
-      const hadExited = this.#hasEnded
       await this.#hosted.kill('the peer stopped it')
-      return hadExited ? { cut } : { cut, ...this.#killed }
+      return error === late ? { cut, ...this.#killed } : { cut }
     }
   }
 

@@ -13,6 +13,7 @@ import { checkFeatures, withDefaults } from '../../src/upgrade/application-descr
 import { grantedNeeds, type Needs } from '../../src/upgrade/permissions.ts'
 import { MAX_HELP_LENGTH, MAX_SERIES } from '../../src/versions/class-metrics.ts'
 import { readDescription } from '../bundles/description-file.ts'
+import { isWithin } from '../files/byte-paths.ts'
 import { makeDurableDirectory } from '../files/state-files.ts'
 import { within } from '../host-protocol/deadlines.ts'
 import type {
@@ -33,8 +34,9 @@ import { NotStarted } from '../host-protocol/host.ts'
 import { type Handlers, MAX_ERROR_LENGTH } from '../host-protocol/ipc.ts'
 import { type Log, RateLimit, type ThrottledLog, throttled } from '../host-protocol/log-throttle.ts'
 import { readRootMark } from '../host-protocol/root-mark.ts'
+import { STABLE_ATTEMPT } from '../host-protocol/stable-paths.ts'
 import { obstacle } from '../os/system-errors.ts'
-import { RELEASE } from '../startup/package.ts'
+import { PACKAGE_DIRECTORY, RELEASE } from '../startup/package.ts'
 import { ChildObject, encodedSchema } from './child-object.ts'
 import { EtcCopies } from './etc-copies.ts'
 import { HealthCheckLines } from './health-check-lines.ts'
@@ -116,7 +118,7 @@ interface Places {
   readable: string[]
   needs?: Needs | undefined
   /** The directory that an application would see at its stable path. */
-  attemptDirectory?: string
+  attemptDirectory?: string | undefined
   /** The modules that decide whether the root file system is read-only. @default it is writable */
   modules?: string[]
   /** The object for which files on a writable root file system are reported. @default they are not reported */
@@ -173,7 +175,7 @@ export class ProcessHost implements ServerHost {
     const modules = links.flatMap(({ module }) => module ?? [])
     const places = {
       writable: [plan.attemptDirectory],
-      attemptDirectory: plan.attemptDirectory,
+      attemptDirectory: setting.hasStablePaths ? plan.attemptDirectory : undefined,
       readable: modulesOf(links),
       needs,
       modules,
@@ -210,7 +212,13 @@ export class ProcessHost implements ServerHost {
     const written = module == null ? undefined : readDescription(module)
     const application = written && withDefaults(written)
     if (application !== undefined) checkFeatures(application)
-    return { application, hasStablePaths: (await resolveSandbox(this.#settings.sandbox)).bwrap !== null }
+    const { sandbox, directory, allowed } = this.#settings
+    const isConfined = (await resolveSandbox(sandbox)).bwrap !== null
+    // The mount would hide whatever the host itself keeps at that path.
+    const isTaken = [directory, PACKAGE_DIRECTORY, process.execPath, ...allowed].some((path) =>
+      isWithin(path, STABLE_ATTEMPT)
+    )
+    return { application, hasStablePaths: isConfined && !isTaken }
   }
 
   async warmTransform(plan: TransformPlan, log: Log = () => undefined): Promise<TransformProcess> {
@@ -229,7 +237,8 @@ export class ProcessHost implements ServerHost {
     const settings = plan.isForServer === true ? this.#serverSettings : this.#settings
     const modules = module === null ? [] : [module]
     const places = { writable: [newDirectory], readable, needs, modules, seesHardware: plan.isForServer === true }
-    const hosted = await this.#start(role, { ...places, attemptDirectory: newDirectory }, said, handlers, settings)
+    const attemptDirectory = setting.hasStablePaths ? newDirectory : undefined
+    const hosted = await this.#start(role, { ...places, attemptDirectory }, said, handlers, settings)
     await this.#ready(hosted, 'warm-transform', { ...plan, ...setting })
     const { conversation } = hosted
     const { reserveBytes } = this.#settings

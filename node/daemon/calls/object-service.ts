@@ -127,6 +127,9 @@ export class CallQueue {
   }
 }
 
+/** An application gets SIGTERM only after the wait for its late writes, which takes up to this long. */
+const BEFORE_SIGNAL_MS = 4_000
+
 /** After an upgrade, queued calls get up to this long to complete before the core is told that the upgrade has finished. */
 const CATCH_UP_MS = 100
 
@@ -206,7 +209,7 @@ export class ObjectService {
   get stopMs(): number {
     if (!('running' in this.#state)) return 0
     const { stopMs, application } = this.#state.running.process
-    return stopMs ?? application?.stopMs ?? 0
+    return stopMs ?? (application === undefined ? 0 : BEFORE_SIGNAL_MS + application.stopMs)
   }
 
   get unavailability(): Unavailability {
