@@ -3,7 +3,7 @@
  * told to overlook a file, and knows nothing of symlinks that leave the application.
  */
 import { lstatSync } from 'node:fs'
-import { basename, join } from 'node:path'
+import { join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { formatCount } from '../../../src/format.ts'
 import { advise, option, step, system } from '../../../src/remedy.ts'
@@ -27,8 +27,8 @@ interface Differences {
   restored: Map<string, Buffer>
 }
 
-/** This file is meant to be committed, and nobody expects it in a release. */
-const FLEET_FILE = 'upstart-fleet.yaml'
+/** The context file and the public keys of a fleet are meant to be committed, and nobody expects them in a release. */
+const OF_FLEET = /(^|\/)(upstart-fleet\.yaml$|\.upstart\/)/
 const MAX_NAMED_IN_DIRECTORY = 10
 const PATHS_PER_COMMAND = 200
 const ATTRIBUTES = ['filter', 'eol']
@@ -100,7 +100,7 @@ function listUncommitted({ listing, symlinks, built }: Selection, files: readonl
 function listMissing(selection: Selection, files: readonly FoundFile[], left: ReadonlyMap<string, string>) {
   const shipped = new Set(files.filter(({ type }) => type !== 'directory').map(({ path }) => path))
   const isAccountedFor = (path: string): boolean =>
-    left.has(path) || selection.paths.isData(path) || selection.isExcluded(path) || basename(path) === FLEET_FILE
+    left.has(path) || selection.paths.isData(path) || selection.isExcluded(path) || OF_FLEET.test(path)
   const missing = [...selection.listing.committed].filter(([path]) => !shipped.has(path) && !isAccountedFor(path))
   const { never = [], deleted = [] } = Object.groupBy(missing, ([path]) =>
     selection.isNeverShipped(path) ? 'never' : 'deleted'

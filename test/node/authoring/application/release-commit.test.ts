@@ -228,8 +228,8 @@ describe('a release and its commit', () => {
     await buildClean()
   })
 
-  it('U31: a committed upstart-fleet.yaml needs no note', async () => {
-    commit({ 'upstart-fleet.yaml': 'x' })
+  it('U31: the committed files of a fleet need no note', async () => {
+    commit({ 'upstart-fleet.yaml': 'x', '.upstart/root.json': 'x', '.upstart/release.pub': 'x' })
     await buildClean()
   })
 
