@@ -12,6 +12,7 @@ import assert from 'node:assert/strict'
 import { cpSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type Daemon, Daemons } from '../../../test/harness/daemons.ts'
+import { until as poll } from '../../../test/harness/fleet.ts'
 import { freePort } from '../../../test/harness/free-port.ts'
 import { Repository } from '../../../test/harness/repository.ts'
 import { createOpenFleet, FAR, launchPeer, type Place, removeCaches, until, upstart } from './programs.ts'
@@ -50,11 +51,15 @@ export async function askDesk({ desk }: DeskHost, name: string, added?: string):
 /** What a client has written to a table or a file on a host. */
 export const deskEntry = (host: DeskHost, name: string): string => `${name} of ${host.daemon.name} — ünïcode`
 
-export const untilEdition = (hosts: readonly DeskHost[], edition: string): Promise<void> =>
-  until(`the hosts serve the edition "${edition}"`, async () => {
-    const served = await Promise.all(hosts.map((one) => askDesk(one, 'edition').catch(String)))
-    return served.every((one) => one === edition)
-  })
+/** A late host may have to rehearse and install several releases. */
+const CATCH_UP_MS = 240_000
+
+export async function untilEdition(hosts: readonly DeskHost[], edition: string): Promise<void> {
+  const listServed = () => Promise.all(hosts.map((one) => askDesk(one, 'edition').catch(String)))
+  const describe = async () => [await listServed(), hosts.map(({ daemon }) => daemon.stderr.slice(-5))]
+  const isServed = async () => (await listServed()).every((one) => one === edition)
+  await poll(`the hosts serve the edition "${edition}"`, isServed, CATCH_UP_MS, describe)
+}
 
 /** Commits the files of a directory on top of those that the repository has. */
 export function commitDirectory(repository: string, directory: string, subject: string): void {

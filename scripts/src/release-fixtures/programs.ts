@@ -35,7 +35,12 @@ const environmentOf = ({ environment }: Place) => ({
 export async function upstart(place: Place, ...args: string[]): Promise<any> {
   const program = join(place.release, 'node/bin/upstart.js')
   const options = { cwd: place.directory, env: environmentOf(place), maxBuffer: 2 ** 26 }
-  const { stdout } = await promisify(execFile)(process.execPath, [program, ...args, '--json'], options)
+  const { stdout } = await promisify(execFile)(process.execPath, [program, ...args, '--json'], options).catch(
+    (error) => {
+      // With `--json`, the reason of a failure is on standard output.
+      throw Object.assign(error, { message: error.message + error.stdout })
+    }
+  )
   return JSON.parse(stdout)
 }
 
