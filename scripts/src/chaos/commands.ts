@@ -5,15 +5,21 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { join } from 'node:path'
-import { run } from '../../../node/cli/command-line.ts'
+import type * as CommandLine from '../../../node/cli/command-line.ts'
 import type { Connect, Connection } from '../../../node/cli/connection.ts'
-import { createClient } from '../../../node/client.ts'
+import type * as Client from '../../../node/client.ts'
 import type { Status } from '../../../node/operator/status.ts'
-import { PACKAGE_DIRECTORY, RELEASE } from '../../../node/startup/package.ts'
+import type * as Package from '../../../node/startup/package.ts'
+import type { Manifest } from '../../../src/upgrade/manifest.ts'
+import { CHECKOUT, importFromCheckout } from './checkout.ts'
 import { type CommandResult, judgeCommand } from './command-law.ts'
 import { NODE_FLAGS } from './episode.ts'
 import { holdsWithin } from './patience.ts'
 import type { Trace } from './trace.ts'
+
+const { run } = await importFromCheckout<typeof CommandLine>('node/cli/command-line.ts')
+const { createClient } = await importFromCheckout<typeof Client>('node/client.ts')
+const { RELEASE } = await importFromCheckout<typeof Package>('node/startup/package.ts')
 
 /** This is far more than the time limits that the operator passes with `--for`. */
 const HANG_MS = 150_000
@@ -54,7 +60,7 @@ export class Commands {
   /** Runs a command as a process of its own. @param lines the number of lines of output after which the command is killed */
   spawn(args: string[], environment: NodeJS.ProcessEnv, lines = Number.POSITIVE_INFINITY): Promise<CommandResult> {
     return this.#judge(args, async (result) => {
-      const program = join(PACKAGE_DIRECTORY, 'node/bin/upstart.js')
+      const program = join(CHECKOUT, 'node/bin/upstart.js')
       const child = spawn(process.execPath, [...NODE_FLAGS, program, ...args], {
         env: { ...process.env, ...environment },
         stdio: ['ignore', 'pipe', 'pipe']
@@ -74,6 +80,11 @@ export class Commands {
     const { code, output } = await this.#run(['status', '--json'], this.#connectOnce)
     if (code !== 0) await this.#stopPolling()
     return code === 0 ? JSON.parse(output.trim().split('\n').at(-1)!) : undefined
+  }
+
+  /** Asks the peer that has given the last status. */
+  async readManifest(hash: string): Promise<Manifest> {
+    return (await this.#polling!.connection.upgrade(hash)).envelope.content
   }
 
   readonly #connectOnce: Connect = async (root, peers, credentials) => {

@@ -4,6 +4,7 @@ import { join, resolve } from 'node:path'
 import { loadPeerKey } from '../../../node/keys/peer-key.ts'
 import { ownDirectory } from '../../../node/store/data-directory.ts'
 import { type Daemon, Daemons, freePort } from '../../../test/harness/daemons.ts'
+import { CHECKOUT } from './checkout.ts'
 import { NODE_FLAGS, type Service } from './episode.ts'
 import type { ToyCluster } from './toy-cluster.ts'
 import type { Trace } from './trace.ts'
@@ -86,6 +87,7 @@ export class Hosts {
       host.daemon = await this.daemons.spawn({
         name,
         group: GROUP,
+        program: join(CHECKOUT, 'node/bin/upstart-peer.js'),
         nodeFlags: NODE_FLAGS,
         flags: ['--config', configurationOf(host)]
       })

@@ -1,16 +1,19 @@
 /** The entry point of `scripts/chaos`. It exits with 1 if a law is broken, a write is lost or a peer does not reach a version. */
 import { randomInt } from 'node:crypto'
-import { readFileSync } from 'node:fs'
+import { existsSync, readFileSync } from 'node:fs'
 import { getPriority, setPriority } from 'node:os'
+import { join, resolve } from 'node:path'
 import { parseArgs } from 'node:util'
 import { NICENESS } from '../../../node/daemon/rehearsal/rehearsal-process.ts'
+import { PACKAGE_DIRECTORY } from '../../../node/startup/package.ts'
 import { errorMessage } from '../../../src/error-codes.ts'
-import { drawEpisode, type Episode } from './episode.ts'
-import { search } from './search.ts'
+import { drawApplicationEpisode } from './applications/episode.ts'
+import { drawEpisode } from './episode.ts'
+import { type Episode, search } from './search.ts'
 
 const USAGE = `usage: scripts/chaos [ROUNDS] [--versions N] [--peers N] [--seed N]
-       scripts/chaos --operator [--seed N] [--seeds N] [--jobs N] [--shrink RUNS] [--out DIR]
-       scripts/chaos --replay FILE [--shrink RUNS] [--out DIR]`
+       scripts/chaos --operator|--applications [--seed N] [--seeds N] [--jobs N] [--shrink RUNS] [--out DIR] [--checkout DIR]
+       scripts/chaos --replay FILE [--shrink RUNS] [--out DIR] [--checkout DIR]`
 const TEXT = { type: 'string' } as const
 
 function refuse(problem: string): never {
@@ -33,13 +36,20 @@ function readNumber(text: string | undefined, otherwise: number, least = 1): num
 
 function readEpisode(path: string): Episode {
   const episode = readInput(() => JSON.parse(readFileSync(path, 'utf8')))
-  const isEpisode = Array.isArray(episode?.steps) && episode.steps.every((one: object) => 'pauseMs' in Object(one))
+  const isEpisode = Array.isArray(episode?.steps) && episode.steps.every((one: object) => 'isAwaited' in Object(one))
   return isEpisode ? episode : refuse(`${path} is not an episode that scripts/chaos has saved`)
+}
+
+function readCheckout(path = PACKAGE_DIRECTORY): string {
+  const isInstalled = ['node/cli/command-line.ts', 'node_modules'].every((name) => existsSync(join(path, name)))
+  return isInstalled ? resolve(path) : refuse(`${path} is not a checkout in which "npm ci" has run`)
 }
 
 async function runEpisodes(): Promise<boolean> {
   const options = {
     operator: { type: 'boolean' },
+    applications: { type: 'boolean' },
+    checkout: TEXT,
     replay: TEXT,
     seed: TEXT,
     seeds: TEXT,
@@ -48,10 +58,13 @@ async function runEpisodes(): Promise<boolean> {
     out: TEXT
   } as const
   const { replay, ...values } = readInput(() => parseArgs({ options })).values
+  if (values.operator && values.applications) refuse('--operator and --applications cannot be combined')
+  const draw = values.applications ? drawApplicationEpisode : drawEpisode
+  const checkout = readCheckout(values.checkout)
   const first = readNumber(values.seed, randomInt(1, 1e9))
   const episodes =
     replay === undefined
-      ? Array.from({ length: readNumber(values.seeds, 10) }, (_, index) => drawEpisode(first + index))
+      ? Array.from({ length: readNumber(values.seeds, 10) }, (_, index) => draw(first + index))
       : [readEpisode(replay)]
   // Rehearsals lower their priority to this value. They would otherwise starve next to other episodes, and start over.
   setPriority(Math.max(getPriority(), NICENESS))
@@ -59,6 +72,7 @@ async function runEpisodes(): Promise<boolean> {
     jobs: readNumber(values.jobs, 1),
     shrinkRuns: readNumber(values.shrink, replay === undefined ? 12 : 0, 0),
     out: values.out ?? (replay === undefined ? '.tmp/chaos' : '.tmp/chaos/replayed'),
+    checkout,
     say: console.log
   })
   console.log(`${episodes.length - failed.length} passed, ${failed.length} failed ${failed.join(' ')}`.trim())
@@ -88,5 +102,5 @@ async function runRounds(): Promise<boolean> {
   return lost.length === 0
 }
 
-const hasEpisodes = process.argv.some((one) => /^--(operator|replay)\b/.test(one))
+const hasEpisodes = process.argv.some((one) => /^--(operator|applications|replay)\b/.test(one))
 process.exitCode = (await (hasEpisodes ? runEpisodes() : runRounds())) ? 0 : 1

@@ -6,13 +6,19 @@ import { rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { SPEED_VARIABLE } from '../../../node/config/test-speed.ts'
-import { LOADING } from '../../../node/startup/loading.ts'
 import { PACKAGE_DIRECTORY } from '../../../node/startup/package.ts'
-import { type Episode, NODE_FLAGS, SPEED } from './episode.ts'
-import type { Outcome } from './play.ts'
+import type { ApplicationEpisode } from './applications/episode.ts'
+import { CHECKOUT_VARIABLE } from './checkout.ts'
+import { type Episode as GroupEpisode, NODE_FLAGS, SPEED } from './episode.ts'
+import type { Outcome } from './outcome.ts'
 import { shrink } from './shrink.ts'
 
+export type Episode = GroupEpisode | ApplicationEpisode
+
 const COMPILED = join(PACKAGE_DIRECTORY, 'node_modules/.compiled')
+
+/** The flags with which Node loads a checkout's libraries quickly (`node/startup/loading.ts`). */
+const loadingOf = (checkout: string): string[] => ['--import', join(checkout, 'node/startup/bundled-dependencies.ts')]
 
 export interface SearchInit {
   jobs: number
@@ -20,11 +26,17 @@ export interface SearchInit {
   shrinkRuns: number
   /** The directory for the traces. */
   out: string
+  /** The checkout whose peers and commands run. */
+  checkout: string
   say(line: string): void
 }
 
 /** @param keep returns the directory that gets the episode, its trace and the peers' logs, or undefined to discard them */
-export async function runEpisode(episode: Episode, keep: (outcome: Outcome) => string | undefined): Promise<Outcome> {
+export async function runEpisode(
+  episode: Episode,
+  keep: (outcome: Outcome) => string | undefined,
+  checkout = PACKAGE_DIRECTORY
+): Promise<Outcome> {
   const cwd = mkdtempSync(join(tmpdir(), 'chaos-'))
   try {
     writeFileSync(join(cwd, 'episode.json'), JSON.stringify(episode, null, 2))
@@ -36,11 +48,14 @@ export async function runEpisode(episode: Episode, keep: (outcome: Outcome) => s
         [SPEED_VARIABLE]: String(SPEED),
         UPSTART_EFFORT: 'short',
         UPSTART_PEER_CONFIG: join(cwd, 'absent'),
-        TMPDIR: cwd
+        TMPDIR: cwd,
+        XDG_CACHE_HOME: join(cwd, 'cache'),
+        [CHECKOUT_VARIABLE]: checkout
       }
     }
-    const execArgv = [...NODE_FLAGS, ...LOADING]
-    const [code, signal] = await once(fork(join(import.meta.dirname, 'play.ts'), { cwd, env, execArgv }), 'exit')
+    const execArgv = [...NODE_FLAGS, ...[...new Set([PACKAGE_DIRECTORY, checkout])].flatMap(loadingOf)]
+    const program = join(import.meta.dirname, 'habits' in episode ? 'applications/play.ts' : 'play.ts')
+    const [code, signal] = await once(fork(program, { cwd, env, execArgv }), 'exit')
     const path = join(cwd, 'outcome.json')
     const outcome: Outcome = existsSync(path)
       ? JSON.parse(readFileSync(path, 'utf8'))
@@ -58,10 +73,10 @@ export async function runEpisode(episode: Episode, keep: (outcome: Outcome) => s
 }
 
 /** Returns whether the episode has passed. */
-async function examine(episode: Episode, { out, shrinkRuns, say }: SearchInit): Promise<boolean> {
+async function examine(episode: Episode, { out, checkout, shrinkRuns, say }: SearchInit): Promise<boolean> {
   const { seed } = episode
   const [directory, beganMs] = [join(out, `seed-${seed}`), performance.now()]
-  const { breach, error, steps, acknowledged } = await runEpisode(episode, () => directory)
+  const { breach, error, steps, acknowledged } = await runEpisode(episode, () => directory, checkout)
   const verdict = breach ? `LAW ${breach.law}: ${breach.text}` : error ? `ERROR: ${error}` : 'passed'
   say(
     `seed ${seed} (${steps} steps, ${acknowledged} writes, ${Math.round((performance.now() - beganMs) / 1000)} s): ${verdict}`
@@ -69,10 +84,14 @@ async function examine(episode: Episode, { out, shrinkRuns, say }: SearchInit): 
   if (breach === undefined) return error === undefined
   const isSame = (other: Outcome): boolean => other.breach?.law === breach.law && other.breach.kind === breach.kind
   const replay = async (candidate: Episode): Promise<number | undefined> => {
-    const outcome = await runEpisode(candidate, (one) => (isSame(one) ? join(directory, 'shrunk') : undefined))
+    const outcome = await runEpisode(
+      candidate,
+      (one) => (isSame(one) ? join(directory, 'shrunk') : undefined),
+      checkout
+    )
     return isSame(outcome) ? outcome.steps : undefined
   }
-  const shrunk = await shrink({ ...episode, steps: episode.steps.slice(0, steps) }, replay, shrinkRuns)
+  const shrunk = await shrink({ ...episode, steps: episode.steps.slice(0, steps) } as Episode, replay, shrinkRuns)
   writeFileSync(`${directory}.json`, JSON.stringify(shrunk, null, 2))
   const lines = [{ ...shrunk, steps: undefined }, ...shrunk.steps].map((one) => `  ${JSON.stringify(one)}`)
   say([...lines, `  the trace is in ${directory}; to replay: scripts/chaos --replay ${directory}.json`].join('\n'))
@@ -80,19 +99,19 @@ async function examine(episode: Episode, { out, shrinkRuns, say }: SearchInit): 
 }
 
 /** A sandboxed process cannot fill its compile cache, and one missing module makes it load Node's type stripper for half a second. */
-function compileLazyModules(): void {
+function compileLazyModules(checkout: string): void {
   const imports = ['rehearsal/inspection', 'runtime/thrown-errors'].flatMap((name) => [
     '--import',
-    import.meta.resolve(`../../../node/${name}.ts`)
+    join(checkout, `node/${name}.ts`)
   ])
-  execFileSync(process.execPath, [...LOADING, ...imports, '--eval', '0'], {
+  execFileSync(process.execPath, [...loadingOf(checkout), ...imports, '--eval', '0'], {
     env: { NODE_COMPILE_CACHE: join(COMPILED, 'daemons/hosted') }
   })
 }
 
 /** Returns the seeds of the episodes that have failed. */
 export async function search(episodes: readonly Episode[], init: SearchInit): Promise<number[]> {
-  compileLazyModules()
+  compileLazyModules(init.checkout)
   const failed: number[] = []
   const left = episodes.values()
   const work = async (): Promise<void> => {

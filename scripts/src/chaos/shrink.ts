@@ -1,11 +1,10 @@
 /** Shrinks a failing episode. Every attempt is a run on real peers, so the number of attempts is limited. */
-import type { Episode } from './episode.ts'
 
 /**
  * Removes halves of the steps, then quarters, and so on down to single steps. The result has failed at least once.
  * @param replay returns the number of steps that were begun if the episode fails in the same way, and undefined otherwise
  */
-export async function shrink(
+export async function shrink<Episode extends { steps: readonly unknown[]; first?: object }>(
   failing: Episode,
   replay: (candidate: Episode) => Promise<number | undefined>,
   runs: number
@@ -23,6 +22,6 @@ export async function shrink(
   for (let size = Math.ceil(best.steps.length / 2); size >= 1; size = size === 1 ? 0 : Math.ceil(size / 2))
     for (let from = 0; from < best.steps.length; )
       if (!(await takes({ ...best, steps: best.steps.toSpliced(from, size) }))) from += size
-  if (Object.keys(best.first).length > 0) await takes({ ...best, first: {} })
+  if (Object.keys(best.first ?? {}).length > 0) await takes({ ...best, first: {} })
   return best
 }

@@ -1,0 +1,173 @@
+/**
+ * Defines an episode with two applications, and draws one from a seed. As in the other episodes, no step refers to another step, and
+ * the seed determines the steps but not the timing.
+ */
+import { Generator } from '../../../../src/prng.ts'
+
+/** `Shelf` runs on every host, and `Mail` has `hosts: one`. */
+export const APPLICATIONS = ['Shelf', 'Mail'] as const
+export type Application = (typeof APPLICATIONS)[number]
+
+export const FIRST_HOSTS = 2
+export const MAX_HOSTS = 3
+
+/** What stays the same in all releases of an application. */
+export interface Habits {
+  /** With `start`, the service file has no `migrate`, and the server migrates its data when it starts. */
+  migrates: 'command' | 'with-revert' | 'start'
+  isRehearsed: boolean
+}
+
+/**
+ * What a commit changes:
+ *
+ * - `table` adds a table, which `revert` drops again.
+ * - `file` moves the rows to a new database and adds it to `data`. If `data` has two databases, it instead moves the older one to `scratch`.
+ * - `format` converts the data, so that no earlier code can write to it.
+ */
+export type Change = 'text' | 'table' | 'file' | 'format'
+
+/** A defect is in only one commit. A migration `fails` on all hosts or on one of them, and `errors` makes a page fail. */
+export type Defect = { kind: 'fails'; host: number | null } | { kind: 'errors' }
+
+/** A `host` is an index into the hosts. With `aborts`, the operator first aborts the newest version, if it is the application's. */
+export type Deed =
+  | {
+      what: 'release'
+      application: Application
+      change: Change
+      defect: Defect | null
+      aborts: boolean
+      undoesOnFailure: boolean
+      /** Whether the operator accepts what a rehearsal finds. */
+      accepts: boolean
+    }
+  /** The command always runs in the application's directory. */
+  | { what: 'undo'; application: Application; isNamed: boolean; restoresData: boolean; aborts: boolean }
+  /** The host stays down until the next `return`, or until the end of the episode. */
+  | { what: 'stop'; host: number; signal: 'SIGTERM' | 'SIGKILL' }
+  | { what: 'backup' | 'restore'; host: number }
+  | { what: 'return' | 'join' }
+
+/** Unless a step is awaited, the next step begins while its roll-out is still in progress. */
+export type Step = Deed & { isAwaited: boolean }
+
+export interface ApplicationEpisode {
+  seed: number
+  habits: Record<Application, Habits>
+  steps: Step[]
+}
+
+type Weights<Key extends string> = Readonly<Partial<Record<Key, number>>>
+
+/** How often each kind of step and change is drawn, relative to the others, and the chances of the other draws. */
+interface Mix {
+  steps: Weights<Deed['what']>
+  changes: Weights<Change>
+  chances: { defect: number; abort: number; rehearsal: number }
+}
+
+/** A loss needs several related steps, which one even mix would rarely bring together. Each episode therefore has one of these. */
+const MIXES: readonly Mix[] = [
+  {
+    steps: { release: 6, undo: 2, stop: 10, return: 1, restore: 1, backup: 1 },
+    changes: { text: 1, table: 2, file: 6 },
+    chances: { defect: 0.1, abort: 0.1, rehearsal: 0.1 }
+  },
+  {
+    steps: { release: 8, undo: 8, stop: 1, return: 1, join: 4, restore: 3, backup: 1 },
+    changes: { text: 4, table: 5, file: 1 },
+    chances: { defect: 0.1, abort: 0.1, rehearsal: 0.1 }
+  },
+  {
+    steps: { release: 10, undo: 4, stop: 1, return: 1, join: 1, restore: 1 },
+    changes: { text: 2, table: 6, file: 1 },
+    chances: { defect: 0.6, abort: 0.2, rehearsal: 0.1 }
+  },
+  {
+    steps: { release: 8, undo: 5, stop: 1, return: 1, join: 1 },
+    changes: { text: 3, table: 1, file: 1, format: 3 },
+    chances: { defect: 0.1, abort: 0.5, rehearsal: 0.8 }
+  }
+]
+
+const pickWeighted = <Key extends string>(random: Generator, weights: Weights<Key>): Key =>
+  random.pick(Object.entries(weights).flatMap(([key, weight]) => Array<Key>(weight as number).fill(key as Key)))
+
+const drawHabits = (random: Generator, { chances }: Mix): Habits => ({
+  migrates: pickWeighted(random, { command: 1, 'with-revert': 4, start: 2 }),
+  isRehearsed: random.chance(chances.rehearsal)
+})
+
+function drawRelease(
+  random: Generator,
+  { changes, chances }: Mix,
+  application: Application,
+  isCorrection: boolean
+): Deed {
+  const defects: Defect[] = [
+    { kind: 'fails', host: null },
+    { kind: 'fails', host: random.below(FIRST_HOSTS) },
+    { kind: 'errors' }
+  ]
+  return {
+    what: 'release',
+    application,
+    change: pickWeighted(random, changes),
+    defect: random.chance(chances.defect) ? random.pick(defects) : null,
+    aborts: random.chance(chances.abort),
+    undoesOnFailure: random.chance(isCorrection ? 0.6 : 0.2),
+    accepts: random.chance(0.9)
+  }
+}
+
+/** Leaves out the kinds of steps that would do nothing after the earlier steps. */
+function omitIdle(weights: Weights<Deed['what']>, earlier: readonly Deed[]): Weights<Deed['what']> {
+  const lastOf = (kind: Deed['what']): number => earlier.findLastIndex(({ what }) => what === kind)
+  return {
+    ...weights,
+    ...(lastOf('release') <= lastOf('undo') && { undo: 0 }),
+    ...(lastOf('release') <= lastOf('restore') && { restore: 0 }),
+    ...(lastOf('stop') > lastOf('return') ? { stop: 0 } : { return: 0 }),
+    ...(lastOf('join') >= 0 && { join: 0 })
+  }
+}
+
+function drawDeed(random: Generator, mix: Mix, earlier: readonly Deed[]): Deed {
+  const last = earlier.at(-1)
+  if (last?.what === 'release' && last.defect !== null && random.chance(0.6))
+    return drawRelease(random, mix, last.application, true)
+  const what = pickWeighted(random, omitIdle(mix.steps, earlier))
+  const host = random.below(MAX_HOSTS)
+  switch (what) {
+    case 'release':
+      return drawRelease(random, mix, pickWeighted(random, { Shelf: 5, Mail: 2 }), false)
+    case 'undo':
+      return {
+        what,
+        application: random.chance(0.7)
+          ? earlier.findLast((one) => one.what === 'release')!.application
+          : random.pick(APPLICATIONS),
+        isNamed: random.chance(0.3),
+        restoresData: random.chance(0.3),
+        aborts: random.chance(0.1)
+      }
+    case 'stop':
+      return { what, host, signal: random.pick(['SIGTERM', 'SIGKILL'] as const) }
+    case 'backup':
+    case 'restore':
+      return { what, host }
+    default:
+      return { what }
+  }
+}
+
+export function drawApplicationEpisode(seed: number): ApplicationEpisode {
+  const random = new Generator(seed, 64)
+  const mix = random.pick(MIXES)
+  const habits = { Shelf: drawHabits(random, mix), Mail: drawHabits(random, mix) }
+  const steps: Step[] = []
+  for (let left = random.between(4, 6); left > 0; left--)
+    steps.push({ ...drawDeed(random, mix, steps), isAwaited: random.chance(0.85) })
+  return { seed, habits, steps }
+}

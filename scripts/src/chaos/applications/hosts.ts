@@ -1,0 +1,77 @@
+/** The hosts of an episode with applications. The first host has the label for `Mail`. */
+import { writeFileSync } from 'node:fs'
+import { join, resolve } from 'node:path'
+import { type Daemon, Daemons, freePort } from '../../../../test/harness/daemons.ts'
+import { CHECKOUT } from '../checkout.ts'
+import { NODE_FLAGS } from '../episode.ts'
+import type { Trace } from '../trace.ts'
+import type { Application } from './episode.ts'
+
+export interface Host {
+  /** This is also the name of the data directory. */
+  readonly name: string
+  readonly daemon: Daemon
+  /** The listeners of the applications that this host runs. */
+  readonly ports: Readonly<Partial<Record<Application, number>>>
+  isUp: boolean
+}
+
+export const hostName = (index: number): string => `p${index + 1}`
+
+export class Hosts {
+  readonly all: Host[] = []
+  readonly daemons = new Daemons(process.cwd(), resolve('root.json'))
+  readonly #context = resolve('upstart-fleet.yaml')
+  readonly #trace: Trace
+
+  constructor(trace: Trace) {
+    this.#trace = trace
+  }
+
+  get running(): Host[] {
+    return this.all.filter(({ isUp }) => isUp)
+  }
+
+  async add(): Promise<Host> {
+    const name = hostName(this.all.length)
+    const hasMail = this.all.length === 0
+    const ports = { Shelf: await freePort(), ...(hasMail && { Mail: await freePort() }) }
+    const settings = {
+      ...{ name, listen: `/ip4/127.0.0.1/tcp/${await freePort()}`, reportIntervalMs: '2s' },
+      // Only a peer with a sandbox rehearses migrations.
+      sandbox: 'bwrap',
+      proxy: Object.entries(ports).map(([application, port]) => `${application}=127.0.0.1:${port}`)
+    }
+    const configuration = resolve(`${name}.yaml`)
+    writeFileSync(configuration, JSON.stringify(settings))
+    const flags = ['--config', configuration, ...(hasMail ? ['--label', 'mail=here'] : [])]
+    const program = join(CHECKOUT, 'node/bin/upstart-peer.js')
+    const bootstrap = this.all.map(({ daemon }) => daemon.addresses[0]!)
+    const daemon = await this.daemons.spawn({ name, group: 'shop', bootstrap, program, nodeFlags: NODE_FLAGS, flags })
+    const host = { name, daemon, ports, isUp: true }
+    this.all.push(host)
+    this.#onChange(`the peer ${name} (${daemon.peer.slice(-8)}) has joined`)
+    return host
+  }
+
+  async start(host: Host): Promise<void> {
+    if (host.isUp) return
+    await this.daemons.restart(host.daemon)
+    host.isUp = true
+    this.#onChange(`the peer ${host.name} has started`)
+  }
+
+  async stop(host: Host, signal: 'SIGTERM' | 'SIGKILL'): Promise<void> {
+    if (!host.isUp) return
+    host.isUp = false
+    this.#onChange(`the peer ${host.name} gets ${signal}`)
+    await this.daemons.stop(host.daemon, signal)
+  }
+
+  #onChange(event: string): void {
+    this.#trace.note(event)
+    const peers = this.running.map(({ daemon }) => daemon.addresses[0]!)
+    const context = { name: 'shop', root: 'root.json', keys: { release: 'key', operator: 'key' }, peers }
+    writeFileSync(this.#context, JSON.stringify(context))
+  }
+}

@@ -1,0 +1,147 @@
+/** The random operator of the applications. After each command, it tells the ledgers what that command was told to give up. */
+import { resolve } from 'node:path'
+import type { LoggedUpgrade, Status } from '../../../../node/operator/status.ts'
+import { decodeVersion } from '../../../../src/upgrade/module-names.ts'
+import { slowdown } from '../patience.ts'
+import type { Edition } from './author.ts'
+import { type Application, type ApplicationEpisode, MAX_HOSTS, type Step } from './episode.ts'
+import type { Host } from './hosts.ts'
+import { givenUpByKeptData, givenUpByRestore, givenUpByRevert } from './row-law.ts'
+import { NO_WAIT, type Site } from './site.ts'
+
+type StepOf<What> = Extract<Step, { what: What }>
+
+/** How long `deploy --undo-on-failure` may watch. It waits for an offline host until this time is over. */
+const WATCH_MS = 10_000
+
+const isOf = ({ classes }: LoggedUpgrade, application: Application): boolean => classes[0]!.name === application
+
+export class Operator {
+  readonly #site: Site
+  readonly #habits: ApplicationEpisode['habits']
+  readonly #backups = new Map<Host, { path: string; beganAtMs: number }>()
+
+  constructor(site: Site, { habits }: ApplicationEpisode) {
+    this.#site = site
+    this.#habits = habits
+  }
+
+  async take(step: Step): Promise<void> {
+    this.#site.trace.note(`STEP ${JSON.stringify(step)}`)
+    await this.#perform(step)
+    if (!step.isAwaited) return
+    await this.#site.settle()
+    if (step.what === 'release' && step.accepts) await this.#accept(step.application)
+    // Each table of the running code gets a row that a later step could lose.
+    for (const client of this.#site.clients.filter(({ host }) => host.isUp)) await client.write()
+    await this.#site.audit()
+  }
+
+  async #perform(step: Step): Promise<void> {
+    const { hosts } = this.#site
+    const host = hosts.all['host' in step ? step.host % hosts.all.length : 0]!
+    switch (step.what) {
+      case 'release':
+        return await this.#release(step)
+      case 'undo':
+        return await this.#undo(step)
+      case 'stop':
+        return hosts.running.length > 1 ? await hosts.stop(host, step.signal) : undefined
+      case 'return':
+        for (const one of hosts.all) await hosts.start(one)
+        return
+      case 'join':
+        return hosts.all.length < MAX_HOSTS ? await this.#site.addHost() : undefined
+      case 'backup':
+        return await this.#backUp(host)
+      case 'restore':
+        return await this.#restore(host)
+    }
+  }
+
+  /** An aborted version cannot be corrected once a version of another service follows it, so only the newest one is aborted. */
+  async #abort(application: Application): Promise<void> {
+    const newest = (await this.#site.commands.status())?.log.at(-1)
+    if (newest !== undefined && isOf(newest, application))
+      await this.#site.commands.run('abort', String(newest.version))
+  }
+
+  async #release({ application, change, defect, aborts, undoesOnFailure }: StepOf<'release'>): Promise<void> {
+    if (aborts) await this.#abort(application)
+    this.#site.authors[application].commit(change, defect)
+    const watching = ['--undo-on-failure', '--for', `${Math.round(WATCH_MS * slowdown())}ms`]
+    await this.#site.runIn(application, 'deploy', ...(undoesOnFailure ? watching : NO_WAIT))
+  }
+
+  /** No migration of the author loses a row, so accepting a finding gives nothing up. */
+  async #accept(application: Application): Promise<void> {
+    const { commands, authors, irreversible } = this.#site
+    const before = await commands.status()
+    const newest = before?.log.findLast((one) => isOf(one, application))
+    const listResults = ({ peers }: Status) =>
+      peers
+        .flatMap(({ rehearsals }) => rehearsals?.[application] ?? [])
+        .filter((one) => one.version === newest!.version)
+    if (newest === undefined || listResults(before!).every(({ findings }) => findings.length === 0)) return
+    await commands.run('accept', String(newest.version))
+    await this.#site.settle()
+    const after = await commands.status()
+    const isRunning = after?.peers.some(({ objects }) => objects[application]?.version === newest.version)
+    if (isRunning && listResults(after!).some(({ isIrreversible }) => isIrreversible))
+      irreversible[application].add(authors[application].editionOf(newest.description).format)
+  }
+
+  async #undo({ application, isNamed, restoresData, aborts }: StepOf<'undo'>): Promise<void> {
+    if (aborts) await this.#abort(application)
+    const flags = [...(isNamed ? [application] : []), ...(restoresData ? ['--restore-data', '--yes'] : [])]
+    const { json } = await this.#site.runIn(application, 'undo', ...flags)
+    if (json?.['injected'] !== true) return
+    const restored = await this.#findRestored(application, json['hash'] as string)
+    // The rollback of another application is not what the operator has asked for.
+    if (restored === undefined) return
+    const { newest } = this.#site.authors[application]
+    const covered = (json['restores'] ?? []) as { peer: string; since: string }[]
+    for (const { host, ledger } of this.#site.clients.filter((one) => one.application === application)) {
+      const since = covered.find(({ peer }) => peer === host.daemon.peer)?.since
+      if (since !== undefined) ledger.waive(givenUpByKeptData(restored, newest, Date.parse(since), Date.now()))
+      if (!restoresData && this.#habits[application].migrates === 'with-revert')
+        ledger.waive(givenUpByRevert(restored, newest))
+    }
+  }
+
+  /** Returns the commit that a version ships or restores, or undefined if it belongs to another application. */
+  async #findRestored(application: Application, hash: string): Promise<Edition | undefined> {
+    const { commands, authors } = this.#site
+    const status = await commands.status()
+    if (status === undefined) throw new Error('no peer tells what the rollback restores')
+    const [upgrade] = (await commands.readManifest(hash)).classes
+    if (upgrade!.to !== application) return undefined
+    const { kind, repeats } = decodeVersion(upgrade!)
+    if (kind === 'rollback') return await this.#findRestored(application, status.log[repeats! - 1]!.hash)
+    return authors[application].editionOf(status.log.find((one) => one.hash === hash)!.description)
+  }
+
+  async #backUp(host: Host): Promise<void> {
+    const beganAtMs = Date.now()
+    const path = resolve(`backup-${host.name}-${beganAtMs}`)
+    if ((await this.#site.commands.run('backup', path, '--data', host.name)).code === 0)
+      this.#backups.set(host, { path, beganAtMs })
+  }
+
+  /** Each first host has a backup from the beginning of the episode, unless a step has made a newer one. */
+  async backUpAll(): Promise<void> {
+    for (const host of this.#site.hosts.all) await this.#backUp(host)
+  }
+
+  async #restore(host: Host): Promise<void> {
+    const { hosts, commands, clients } = this.#site
+    const backup = this.#backups.get(host)
+    // The other hosts keep the upgrade log. A fleet that has forgotten its newest versions would fork.
+    if (backup === undefined || hosts.running.every((one) => one === host)) return
+    await hosts.stop(host, 'SIGTERM')
+    const { code } = await commands.run('restore', backup.path, '--data', host.name, '--replace')
+    for (const { ledger } of clients.filter((one) => code === 0 && one.host === host))
+      ledger.waive(givenUpByRestore(backup.beganAtMs, Date.now()))
+    await hosts.start(host)
+  }
+}

@@ -1,0 +1,43 @@
+// An application of `scripts/chaos`. Its argument is `migrate`, `revert` or `serve`.
+import { createServer } from 'node:http'
+import { edition, listTables, migrate, open, readFormat, revert } from './database.mjs'
+
+/** A write adds its key to each table that this commit knows. The list of rows works whatever the format of the data is. */
+function respond(database, { method, url }) {
+  if (url === '/health') return 'ok'
+  if (url === '/page' && edition.hasErrors) throw new Error('this page is broken')
+  if (url === '/page') return 'a page'
+  const isWritable = readFormat(database) <= edition.format
+  if (method === 'GET') {
+    const listRows = (table) => database.prepare(`SELECT '${table}/' || key AS row FROM ${table} ORDER BY key`).all()
+    const rows = listTables(database).flatMap(listRows)
+    return { edition: edition.number, format: readFormat(database), isWritable, rows: rows.map(({ row }) => row) }
+  }
+  if (!isWritable) throw new Error('the data has a newer format')
+  database.exec('BEGIN')
+  try {
+    for (const table of edition.tables) database.prepare(`INSERT OR IGNORE INTO ${table} VALUES (?)`).run(url.slice(1))
+    database.exec('COMMIT')
+  } catch (error) {
+    database.exec('ROLLBACK')
+    throw error
+  }
+  return { edition: edition.number, tables: edition.tables }
+}
+
+function serve() {
+  if (edition.migratesAtStart) migrate()
+  const database = open()
+  // No episode cuts the power.
+  database.exec('PRAGMA synchronous = OFF')
+  createServer((request, response) => {
+    try {
+      response.end(JSON.stringify(respond(database, request)))
+    } catch (error) {
+      response.writeHead(500).end(error.message)
+    }
+  }).listen(process.env.PORT, '127.0.0.1')
+}
+
+const commands = { migrate, revert, serve }
+commands[process.argv[2]]()

@@ -1,0 +1,140 @@
+/** Everything that an episode with applications works with, in the current directory. */
+import { resolve } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
+import { isSwitching } from '../../../../node/operator/peer-status.ts'
+import type { Status } from '../../../../node/operator/status.ts'
+import { awaitsOperator } from '../../../../src/schedule/verdict.ts'
+import type { CommandResult } from '../command-law.ts'
+import { Commands } from '../commands.ts'
+import { holdsWithin, slowdown } from '../patience.ts'
+import { Trace } from '../trace.ts'
+import { Author } from './author.ts'
+import { RowClient } from './client.ts'
+import { APPLICATIONS, type Application, type ApplicationEpisode, FIRST_HOSTS } from './episode.ts'
+import { Hosts } from './hosts.ts'
+
+export const NO_WAIT = ['--for', '1ms']
+
+const CLIENT_PAUSE_MS = 400
+const POLL_MS = 500
+/** How long a host may take for the releases that it can install, and for serving again. */
+const LIMIT_MS = 90_000
+/** A roll-out counts as over when the fleet has looked the same for so many polls. */
+const POLLS_AT_REST = 3
+
+export class Site {
+  readonly trace = new Trace(resolve('trace.txt'))
+  readonly commands = new Commands(this.trace)
+  readonly hosts = new Hosts(this.trace)
+  readonly clients: RowClient[] = []
+  readonly authors: Readonly<Record<Application, Author>>
+  /** The formats on which a rehearsal has shown the earlier code to fail, and that a host has served afterwards. */
+  readonly irreversible = { Shelf: new Set<number>(), Mail: new Set<number>() }
+  readonly #directory = process.cwd()
+
+  constructor({ habits }: ApplicationEpisode) {
+    this.authors = { Shelf: new Author('Shelf', habits.Shelf), Mail: new Author('Mail', habits.Mail) }
+  }
+
+  /** Starts a fleet with the first release of both applications, in which each host has a row. */
+  async open(): Promise<void> {
+    await this.commands.require('keygen', 'key')
+    await this.commands.require('root', 'new', '--open', '--root', 'key.pub', '--sign', 'key')
+    while (this.hosts.all.length < FIRST_HOSTS) await this.addHost()
+    await this.commands.require('wait', '--peers', String(FIRST_HOSTS), '--for', '2m')
+    for (const application of APPLICATIONS) await this.runIn(application, 'deploy', ...NO_WAIT)
+    for (const client of this.clients)
+      if (!(await holdsWithin(LIMIT_MS, () => client.acknowledged > 0)))
+        throw new Error(`${client.application} does not start on ${client.host.name}: ${client.failure}`)
+  }
+
+  async addHost(): Promise<void> {
+    const host = await this.hosts.add()
+    for (const application of APPLICATIONS.filter((one) => one in host.ports)) {
+      const client = new RowClient(application, host)
+      this.clients.push(client)
+      this.trace.watch(this.#keepCalling(client))
+    }
+  }
+
+  async #keepCalling(client: RowClient): Promise<never> {
+    for (;;) {
+      if (client.host.isUp) await client.write()
+      if (client.host.isUp) await client.browse()
+      await delay(CLIENT_PAUSE_MS * slowdown())
+    }
+  }
+
+  /** Runs a command in the directory of an application. The operator runs only one command at a time. */
+  async runIn(application: Application, ...args: string[]): Promise<CommandResult> {
+    this.trace.note(`$ cd ${application.toLowerCase()}`)
+    process.chdir(this.authors[application].directory)
+    try {
+      return await this.commands.run(...args)
+    } finally {
+      process.chdir(this.#directory)
+    }
+  }
+
+  /** Waits until the running hosts have done what they do without an operator. Returns whether they have. */
+  async settle(): Promise<boolean> {
+    let [last, polls] = ['', 0]
+    const isAtRest = async (): Promise<boolean> => {
+      const status = await this.commands.status()
+      const view = status === undefined ? undefined : this.#viewAtRest(status)
+      polls = view === last ? polls + 1 : 1
+      last = view ?? ''
+      return polls >= POLLS_AT_REST
+    }
+    const hasSettled = await holdsWithin(LIMIT_MS, isAtRest, POLL_MS * slowdown())
+    this.trace.note(hasSettled ? `at rest: ${last}` : `NOT at rest:\n${(await this.commands.run('status')).output}`)
+    return hasSettled
+  }
+
+  /** Describes the running hosts, or returns undefined if one of them is still at work. */
+  #viewAtRest(status: Status): string | undefined {
+    const views: string[] = []
+    for (const { application, host } of this.clients.filter((one) => one.host.isUp)) {
+      const peer = status.peers.find(({ peer }) => peer === host.daemon.peer)
+      const record = peer?.objects[application]
+      if (peer === undefined || record === undefined || peer.missed || peer.head.version < status.head.version)
+        return undefined
+      const isDue = record.why !== undefined && !awaitsOperator(record.why)
+      if (isSwitching(record) || record.phase === 'fetching' || isDue) return undefined
+      if (!record.serving && record.reason === '') return undefined
+      views.push(`${application} ${record.version} on ${host.name}${record.why ? ` (${record.why.kind})` : ''}`)
+    }
+    return views.join(', ')
+  }
+
+  /** Judges the rows of the running hosts. @returns the clients that could not read rows which they are owed */
+  async audit(): Promise<RowClient[]> {
+    const unread: RowClient[] = []
+    for (const client of this.clients.filter(({ host }) => host.isUp)) {
+      const owed = client.ledger.listOwed()
+      const listing = await client.list()
+      if (listing !== undefined)
+        this.trace.report(client.ledger.judge(owed, listing, this.irreversible[client.application]))
+      else if (owed.length > 0) unread.push(client)
+    }
+    return unread
+  }
+
+  /** Brings all hosts back, and reads every row. A row that cannot be read is not known to exist. */
+  async close(): Promise<void> {
+    for (const host of this.hosts.all) await this.hosts.start(host)
+    const hasSettled = await this.settle()
+    let unread: RowClient[] = []
+    const isRead = async (): Promise<boolean> => {
+      unread = await this.audit()
+      return unread.length === 0
+    }
+    if (!(await holdsWithin(LIMIT_MS, isRead, POLL_MS))) {
+      const [{ application, host, failure }] = unread as [RowClient]
+      const text = `${application} on ${host.name} does not serve its rows: ${failure}`
+      await this.commands.run('status')
+      return this.trace.report({ law: 1, kind: 'rows cannot be read', text })
+    }
+    if (!hasSettled) throw new Error('the fleet does not come to rest, so rows may still be lost')
+  }
+}

@@ -1,0 +1,8 @@
+/** The checkout whose peers and commands an episode runs. The operator and the laws always come from this checkout. */
+import { join } from 'node:path'
+import { PACKAGE_DIRECTORY } from '../../../node/startup/package.ts'
+
+export const CHECKOUT_VARIABLE = 'CHAOS_CHECKOUT'
+export const CHECKOUT = process.env[CHECKOUT_VARIABLE] ?? PACKAGE_DIRECTORY
+
+export const importFromCheckout = <Module>(path: string): Promise<Module> => import(join(CHECKOUT, path))
