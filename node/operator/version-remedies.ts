@@ -42,7 +42,7 @@ const hasHalt = ({ halts = [] }: Known, upgrade: LoggedUpgrade): boolean =>
 /** `migrate` has no time limit, and no peer can tell a slow run from one that hangs. After this long, the operator may decide. */
 const LONG_MIGRATION_MS = 10_000
 
-/** Lists the peers that do not serve an application, because they have been migrating to this version for a long time. */
+/** Lists the peers that have not served an application for a long time, because they are migrating to this version or first starting it. */
 export function listLongMigrations(status: Known, upgrade: LoggedUpgrade): { peer: string; object: string }[] {
   if (!isOfApplication(status, upgrade)) return []
   const { object } = upgrade.classes[0]!
@@ -62,13 +62,17 @@ export function listLongMigrations(status: Known, upgrade: LoggedUpgrade): { pee
 const isInstalled = (status: Known, upgrade: LoggedUpgrade): boolean =>
   listRecords(status, upgrade).some(({ version }) => version >= upgrade.version)
 
+/** A version that some peer has installed has shown that its migration can finish, so a long one elsewhere may be merely slow. */
+export const mayHang = (status: Known, upgrade: LoggedUpgrade): boolean =>
+  listLongMigrations(status, upgrade).length > 0 && !isInstalled(status, upgrade)
+
 /** Whether a version has halted, failed or been aborted, or may hang in its migration. */
 export const isFaulty = (status: Known, upgrade: LoggedUpgrade): boolean =>
   upgrade.aborted ||
   hasFailed(status, upgrade) ||
   listHalting(status, upgrade.version).length > 0 ||
   hasHalt(status, upgrade) ||
-  listLongMigrations(status, upgrade).length > 0
+  mayHang(status, upgrade)
 
 /** Whether a version is the rollback of a server, and the rules of the undone version keep members from installing it. */
 export function isRefusedRollback(status: Known, { servers = [], replaces, version }: LoggedUpgrade): boolean {

@@ -15,7 +15,7 @@ import { IF_FAULTY, remedyForKill } from '../remedies.ts'
 import type { Symptom, VersionHealth } from '../status.ts'
 import type { HaltStatus } from '../traffic-status.ts'
 import { isAwayAsPlanned } from '../turns.ts'
-import { leaveVersion, listLongMigrations, replaceVersion, stepToDeploy } from '../version-remedies.ts'
+import { leaveVersion, listLongMigrations, mayHang, replaceVersion, stepToDeploy } from '../version-remedies.ts'
 import { derivedKind, type Known } from './kind-definition.ts'
 import type { Problem, Subject } from './problem.ts'
 
@@ -156,7 +156,7 @@ export const VERSION_KINDS = {
   }),
 
   'long-migration': derivedKind({
-    title: 'the service is down while its migration runs',
+    title: 'the service is down during a long migration or first start',
     concern: 'version',
     find: ({ status }) =>
       status.log
@@ -169,8 +169,7 @@ export const VERSION_KINDS = {
           }))
         ),
     groupBy: byVersion,
-    text: ({ subject }, { status, peers }) =>
-      `${subject.object} does not serve on ${namesIn(status, peers)}, because the migration to version ${subject.version} is still running`,
+    text: (problem, { status, peers }) => describeLongMigration(status, versionIn(problem), peers),
     remedy: (problem, { status, peers }) => remedyForLongMigration(status, versionIn(problem), peers[0]),
     example: { subject: { peer: 'PEER', object: 'Cart', version: 2 }, severity: 'poor', facts: {} }
   }),
@@ -248,11 +247,21 @@ export const VERSION_KINDS = {
   })
 }
 
-/** A peer abandons a version that is aborted or replaced. Only the newest version is certain to be replaced by a correction. */
+/** The status does not tell whether a first start includes a `migrate`, so the text claims none. */
+function describeLongMigration(status: Known, { object, version }: OfVersion, peers: string[]): string {
+  const isFirst = status.peers.some(({ peer, objects }) => peers.includes(peer) && objects[object]?.version === 0)
+  const cause = isFirst
+    ? `version ${version} has not finished starting`
+    : `the migration to version ${version} is still running`
+  return `${object} does not serve on ${namesIn(status, peers)}, because ${cause}`
+}
+
+/** A peer abandons a version that is aborted or replaced. A correction is certain to replace only the newest version, and only a faulty one. */
 function remedyForLongMigration(status: Known, { object, version }: OfVersion, peer: string | undefined): Remedy {
   const newest = status.log.at(-1)
   const abort = option('abort', 'if it hangs', step('stop it, which keeps the earlier data', upstart`abort ${version}`))
-  const corrections = newest?.version === version ? [stepToDeploy(status, newest, 'deploy a correction')] : []
+  const corrections =
+    newest?.version === version && mayHang(status, newest) ? [stepToDeploy(status, newest, 'deploy a correction')] : []
   return [
     seeOutput(status, object, peer),
     abort,

@@ -107,7 +107,9 @@ describe('the correction of a release', () => {
       Object.assign(peers[0]!.objects['Desk']!, { phase, target: 2, since: Date.parse(at) / 1000 - seconds })
       return (await findCorrection(history))?.replaced.map(({ content }) => content.version)
     }
-    assert.deepEqual(await correctDuring('transforming', 60, [1], [2]), [2])
+    assert.deepEqual(await correctDuring('transforming', 60, [1], [1]), [2])
+    // Another host has finished the same migration.
+    assert.equal(await correctDuring('transforming', 60, [1], [2]), undefined)
     assert.equal(await correctDuring('transforming', 1, [1]), undefined)
     assert.equal(await correctDuring('proving', 60, [1]), undefined)
     // On a new host, `migrate` is a part of the start.
