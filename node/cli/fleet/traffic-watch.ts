@@ -62,7 +62,7 @@ export class TrafficWatch {
   readonly #before: Status
   readonly #activities = new Map<string, Activity>()
   /** What each watch has observed last, by service. */
-  readonly #results = new Map<string, { peer: string; evidence: Evidence }>()
+  readonly #results = new Map<string, { peer: string; report: TrafficReport; evidence: Evidence }>()
 
   constructor({ version, classes }: Manifest, before: Status) {
     this.#classes = classes
@@ -109,17 +109,18 @@ export class TrafficWatch {
   review(status: Status, watched: Watched, forecast: Forecast, isLast: boolean): Forecast {
     const { object } = watched
     const peer = status.peers.find((one) => one.peer === watched.peer.peer)
-    const report = peer?.traffic?.[object]
-    if (report?.version !== this.#version) return forecast
+    const published = peer?.traffic?.[object]
+    const report = published?.version === this.#version ? published : this.#recallReport(watched)
     const { served, recent, baseline = NO_FAILURES } = report
     const name = peerArgument(status, watched.peer.peer)
     const { limitMs, minimumCalls } = this.#readDemands(status, object)
     const watchedMs = Math.max(0, Date.parse(status.at) - upgradedAt(watched))
-    this.#results.set(object, { peer: watched.peer.peer, evidence: describeCalls(report, name, watchedMs) })
+    this.#results.set(object, { peer: watched.peer.peer, report, evidence: describeCalls(report, name, watchedMs) })
     // A few failures may be chance, so it takes more calls to tell.
     const isSuspect = exceedsLimits(recent, baseline)
     const needed = Math.max(ENOUGH_CALLS, minimumCalls, isSuspect ? DEFAULT_WORSE.calls : 0)
-    const isOver = isLast || watchedMs >= limitMs || this.#isQuiet(watched)
+    const hasMovedOn = (peer?.objects[object]?.version ?? 0) > this.#version
+    const isOver = isLast || hasMovedOn || watchedMs >= limitMs || this.#isQuiet(watched)
     if (served < needed && !isOver) {
       const text = `${forecast.text}; ${name} has responded to ${served} of the ${needed} real calls that are awaited`
       return { ...forecast, state: 'moving', outcome: null, text }
@@ -134,6 +135,12 @@ export class TrafficWatch {
       peers: [watched.peer.peer],
       remedy: [seeOutput(status, object, watched.peer.peer), ...leaveVersion(status, this.#version, IF_FAULTY)]
     }
+  }
+
+  /** A peer that has not reported on the version yet has shown no call. */
+  #recallReport({ object }: Watched): TrafficReport {
+    const empty = { version: this.#version, served: 0, perSecond: 0, recent: { calls: 0, failed: 0 } }
+    return this.#results.get(object)?.report ?? empty
   }
 
   /** Guards speak only while they hold a peer back. This returns their verdict on a version that all peers already run. */

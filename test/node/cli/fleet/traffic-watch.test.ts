@@ -83,6 +83,13 @@ describe('the watch of the last peer (SPEC C61)', () => {
     assert.equal(found.said, 'real traffic, because web reported no response within 10s')
   })
 
+  it('waits for a late report on the new version, and claims no check if none comes', () => {
+    const stale = { ...BUSY, version: 1 }
+    const late = follow(BUSY, (seconds) => (seconds < 5 ? stale : { served: 20 }))
+    assert.deepEqual(late, { seconds: 5, outcome: 'done', said: '20 real calls on web' })
+    assert.equal(follow(BUSY, () => stale).said, 'real traffic, because web reported no response within 10s')
+  })
+
   it('takes more calls if some of them fail, and reports those', () => {
     const found = follow(BUSY, (seconds) => ({ served: 10 * seconds, failed: Math.min(2, seconds) }))
     assert.equal(found.said, '100 real calls on web; warning: 2 of the last 100 calls on web failed')
