@@ -5,7 +5,7 @@
 import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { basename, dirname, isAbsolute, join, normalize, resolve } from 'node:path'
-import { isSeq, visit } from 'yaml'
+import { isScalar, isSeq, visit } from 'yaml'
 import { z } from 'zod'
 import { didYouMean } from '../../../src/did-you-mean.ts'
 import { attempt, Refusal } from '../../../src/errors.ts'
@@ -90,7 +90,8 @@ function toList(given: unknown, context: z.core.$RefinementCtx): unknown {
   if (typeof given === 'string' && SEPARATOR.test(given)) {
     const words = given.split(SEPARATOR).filter((word) => word !== '')
     const written = words.map((word) => (/^[\w./][\w./-]*$/.test(word) ? word : JSON.stringify(word)))
-    const message = `${show(given)} would be one entry; write the list in brackets, as in [${written.join(', ')}]`
+    const single = given.includes('\n') ? '' : `, or [${JSON.stringify(given)}] if it is one name`
+    const message = `${show(given)} would be one entry; write the list in brackets, as in [${written.join(', ')}]${single}`
     context.addIssue({ code: 'custom', message })
   }
   for (const [index, entry] of (Array.isArray(entries) ? entries : []).entries()) {
@@ -254,6 +255,20 @@ function checkScalars({ document, placeOfNode, sourceOf }: YamlFile): void {
 /** The keys whose values stay as they are written, although YAML would read 3.10 or true as another type. */
 const TEXT_KEYS = new Set('name command build include exclude data scratch migrate revert variables health'.split(' '))
 
+const PATH_KEYS = ['include', 'exclude', 'data', 'scratch']
+
+/** Turns a single value into a list if it is clearly one entry despite its spaces, because it is quoted or that path exists. */
+function listSinglePaths({ document, values, sourceOf }: YamlFile, directory: string): Record<string, string[]> {
+  const lists: Record<string, string[]> = {}
+  for (const key of PATH_KEYS) {
+    const [node, value] = [document.get(key, true), values[key]]
+    if (typeof value !== 'string' || !isScalar(node) || sourceOf(node).includes('\n')) continue
+    const isQuoted = node.type === 'QUOTE_SINGLE' || node.type === 'QUOTE_DOUBLE'
+    if (isQuoted || existsSync(join(directory, value))) lists[key] = [value]
+  }
+  return lists
+}
+
 /** @throws Refusal Malformed, with the position of the first mistake and its fix */
 export function parseServiceFile(path: string, bytes: Buffer): ServiceFile {
   const format = { flag: '', example: 'name: Shop', isText: (key: string) => TEXT_KEYS.has(key) }
@@ -264,7 +279,7 @@ export function parseServiceFile(path: string, bytes: Buffer): ServiceFile {
     })
   checkScalars(read)
   // A key without a value counts as absent, as when all entries of a list are commented out.
-  const given = Object.entries(read.values).filter(
+  const given = Object.entries({ ...read.values, ...listSinglePaths(read, dirname(path)) }).filter(
     ([key, value]) => value !== null || !Object.hasOwn(serviceSchema.shape, key)
   )
   const parsed = serviceSchema.safeParse(Object.fromEntries(given), { error: describeIssue })

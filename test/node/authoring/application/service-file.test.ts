@@ -1,4 +1,7 @@
 import assert from 'node:assert/strict'
+import { mkdirSync, mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { parseServiceFile } from '../../../../node/authoring/application/service-file.ts'
 import { attempt, Refusal } from '../../../../src/errors.ts'
 
@@ -37,6 +40,18 @@ schedule: { canary: { count: 1, soak: 10m } }
     const { settings } = parse(`${MINIMAL}data: &kept [My Files, 'a, b']\ninclude: *kept\nexclude: '*.{md,txt}'`)
     assert.deepEqual([settings.data, settings.include], Array(2).fill(['My Files', 'a, b']))
     assert.deepEqual(settings.exclude, ['*.{md,txt}'])
+  })
+
+  it('U30: a single value with a space is one entry if it is quoted, or if that path exists', () => {
+    assert.deepEqual(parse(`${MINIMAL}data: 'My Uploads'`).settings.data, ['My Uploads'])
+    const directory = mkdtempSync(join(tmpdir(), 'service-file-'))
+    try {
+      mkdirSync(join(directory, 'My Uploads'))
+      const { settings } = parseServiceFile(join(directory, 'file'), Buffer.from(`${MINIMAL}data: My Uploads\n`))
+      assert.deepEqual(settings.data, ['My Uploads'])
+    } finally {
+      rmSync(directory, { recursive: true })
+    }
   })
 
   const mistakes: [what: string, text: string, problem: RegExp, fix: RegExp][] = [
@@ -83,6 +98,7 @@ schedule: { canary: { count: 1, soak: 10m } }
     ['a repeated key', `${MINIMAL}hosts: each`, /:4:1: .*unique/, /correct the YAML/],
     ['a list as a block', `${MINIMAL}data: |\n  a.json\n  up`, /:4:1: data: .* one entry/, /\[a.json, up\]/],
     ['a list without dashes', `${MINIMAL}data:\n  a.json\n  up`, /:4:1: data: .* one entry/, /\[a.json, up\]/],
+    ['a name with a space', `${MINIMAL}data: My Uploads`, /:4:1: data: /, /\[My, Uploads\], or \["My Uploads"\]/],
     ['a list of words', `${MINIMAL}exclude: docs *.{md,txt}`, /:4:1: exclude: /, /\[docs, "\*.{md,txt}"\]/],
     ['a list with bare commas', `${MINIMAL}scratch: a,b`, /:4:1: scratch: .* one entry/, /\[a, b\]/],
     ['names as a block', `${MINIMAL}secrets:\n  file: /a\n  names: |\n    A\n    B`, /:6:3: /, /\[A, B\]/],
