@@ -13,7 +13,7 @@ import { listPaths, nextSavedDirectory } from '../library/program/installation-p
 import { type ApplicationCommands, type CommandOutcome, NOT_RUN, runDataCommand } from './application-commands.ts'
 import { historyOf, type RevertFacts, readMigration } from './application-record.ts'
 import { type ApplicationCode, FreshDirectory } from './fresh-directory.ts'
-import { listMissingColumns } from './sqlite-columns.ts'
+import { compareColumns, watchUnknown } from './sqlite-columns.ts'
 import { StrayFinder } from './stray-files.ts'
 
 /** The version that a rollback restores. */
@@ -106,7 +106,7 @@ export class ApplicationRollback implements InPlaceTransform {
   /**
    * Runs `revert`, and checks that the columns of the restored version are there afterwards. A `migrate` may have changed the data
    * without applying a migration, and `revert` then takes back that of an earlier release.
-   * @throws Error if the command fails, or if a column is missing
+   * @throws Error if the command fails, if a column is missing, or if the columns cannot be checked
    */
   async #revert(): Promise<CommandOutcome> {
     const { directory, from, log } = this.#context
@@ -114,12 +114,19 @@ export class ApplicationRollback implements InPlaceTransform {
     const [, first] = changes[0]!
     const expected = this.#facts.columnsBefore?.[first] ?? {}
     // The author may choose not to recreate what a migration has dropped. One run of `revert` may not cover several runs, though.
-    const excused = new Set(changes.length === 1 ? listMissingColumns(directory, expected, log) : [])
+    const excused = new Set(changes.length === 1 ? compareColumns(directory, expected, log).missing : [])
+    const listWrittenUnknown = watchUnknown(directory, expected)
     const context = { ...this.#context, version: from, variables: { UPSTART_PREVIOUS_CODE: this.#olderDirectory } }
     // The command may recreate a file that only the older version lists. That is a change too, and has to be synced.
     const commands = { ...this.#newer, application: { ...this.#newer.application, data: [...this.#paths.data] } }
     const outcome = await runDataCommand('revert', commands, context)
-    const missing = listMissingColumns(directory, expected, log).filter((one) => !excused.has(one))
+    const found = compareColumns(directory, expected, log)
+    const unchecked = [...listWrittenUnknown(), ...found.unreadable]
+    if (unchecked.length > 0)
+      throw new Error(
+        `it is unknown whether "revert" keeps the columns of version ${this.#older.version}, because these databases were unreadable before "migrate" or after "revert": ${listPaths(unchecked)}`
+      )
+    const missing = found.missing.filter((one) => !excused.has(one))
     if (missing.length === 0) return outcome
     throw new Error(
       `after "revert", the data would lack columns of version ${this.#older.version}: ${listPaths(missing)}`

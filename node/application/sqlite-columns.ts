@@ -36,13 +36,13 @@ function listDatabases(directory: string, data: readonly string[]): string[] {
   return [...found]
 }
 
-/** For each database, its columns as "table.column". */
-export type Columns = Record<string, string[]>
+/** For each database, its columns as "table.column", or null if they could not be read. */
+export type Columns = Record<string, string[] | null>
 
 type Log = (message: string) => void
 
-/** A database that is missing or cannot be read has no columns. */
-function readColumns(directory: string, path: string, log: Log): string[] {
+/** A missing database has no columns. Returns null if the database cannot be read. */
+function readColumns(directory: string, path: string, log: Log): string[] | null {
   const file = join(directory, path)
   if (statusOf(file)?.isFile() !== true) return []
   try {
@@ -51,7 +51,7 @@ function readColumns(directory: string, path: string, log: Log): string[] {
     return rows.map((row) => `${row['tableName']}.${row['columnName']}`)
   } catch (error) {
     log(`the columns of ${path} could not be read: ${errorMessage(error)}`)
-    return []
+    return null
   }
 }
 
@@ -59,10 +59,35 @@ function readColumns(directory: string, path: string, log: Log): string[] {
 export const listColumns = (directory: string, data: readonly string[], log: Log): Columns =>
   Object.fromEntries(listDatabases(directory, data).map((path) => [path, readColumns(directory, path, log)]))
 
-/** Returns the expected columns that are missing, each as "table.column in database". */
-export function listMissingColumns(directory: string, expected: Columns, log: Log): string[] {
-  return Object.entries(expected).flatMap(([path, columns]) => {
-    const present = new Set(readColumns(directory, path, log))
-    return columns.filter((one) => !present.has(one)).map((one) => `${one} in ${path}`)
-  })
+/** Compares the databases with the expected columns. `missing` has entries of the form "table.column in database". */
+export function compareColumns(
+  directory: string,
+  expected: Columns,
+  log: Log
+): { missing: string[]; unreadable: string[] } {
+  const missing: string[] = []
+  const unreadable: string[] = []
+  for (const [path, columns] of Object.entries(expected)) {
+    if (columns === null) continue
+    const found = readColumns(directory, path, log)
+    const present = new Set(found)
+    if (found === null) unreadable.push(path)
+    else missing.push(...columns.filter((one) => !present.has(one)).map((one) => `${one} in ${path}`))
+  }
+  return { missing, unreadable }
+}
+
+/**
+ * A database whose earlier columns are unknown cannot be checked, so it passes only if nothing writes to it. The returned function
+ * lists those that have been written since this call.
+ */
+export function watchUnknown(directory: string, expected: Columns): () => string[] {
+  const stampOf = (path: string): string =>
+    [path, `${path}-wal`]
+      .map((one) => statusOf(join(directory, one)))
+      .map((status) => `${status?.ino} ${status?.size} ${status?.mtimeMs}`)
+      .join()
+  const unknown = Object.keys(expected).filter((path) => expected[path] === null)
+  const stamps = unknown.map(stampOf)
+  return () => unknown.filter((path, at) => stampOf(path) !== stamps[at])
 }

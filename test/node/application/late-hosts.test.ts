@@ -73,6 +73,31 @@ describe('an application on a late host', function () {
       await assert.rejects(site.rollBack(faulty, good), /lack columns of version 1: books\.isbn in storage\/db$/)
     })
 
+    const DAMAGE = 'cp storage/db storage/sound; truncate -s 200 storage/db'
+
+    it('fails if "revert" writes to a database that was unreadable before "migrate"', async () => {
+      const good = await site.version({ code: '1' }, { data, migrate: BOOKS })
+      const damaging = await site.version({ code: '2' }, { data, migrate: shell(DAMAGE) })
+      const migrate = shell('cp storage/sound storage/db')
+      const faulty = await site.version({ code: '3' }, { data, migrate, revert: sql('ALTER TABLE books DROP isbn') })
+      await site.install(good)
+      await site.upgrade(damaging)
+      await site.upgrade(faulty)
+      await assert.rejects(site.rollBack(faulty, damaging), /unknown whether "revert" keeps .*: storage\/db$/)
+    })
+
+    it('fails if a database is unreadable after "revert", but not for one that it leaves alone', async () => {
+      const good = await site.version({ code: '1' }, { data, migrate: BOOKS })
+      const revert = shell('touch storage/reverted')
+      const damaging = await site.version({ code: '2' }, { data, migrate: shell(DAMAGE), revert })
+      const later = await site.version({ code: '3' }, { data, migrate: shell('touch storage/new'), revert })
+      await site.install(good)
+      await site.upgrade(damaging)
+      await assert.rejects(site.rollBack(damaging, good), /unknown whether "revert" keeps .*: storage\/db$/)
+      await site.upgrade(later)
+      await site.rollBack(later, damaging)
+    })
+
     it('may leave out a dropped column, unless "revert" has to cover several runs of "migrate"', async () => {
       const good = await site.version({ code: '1' }, { data, migrate: BOOKS })
       const revert = sql('DROP TABLE IF EXISTS loans')
