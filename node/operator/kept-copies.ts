@@ -54,7 +54,7 @@ export function describeGivenUpStates({ peers }: Pick<Status, 'peers'>): string[
     .filter((peer) => !isGone(peer))
     .flatMap((peer) =>
       (peer.givenUpStates ?? []).map(({ object, version }) => {
-        const discard = formatCommand(upstart`discard ${object}`)
+        const discard = formatCommand(upstart`discard ${object} --given-up`)
         return `the data of ${object} that was given up at version ${version} stays in DIR/previous on ${nameOf(peer)} until you run there: ${discard}`
       })
     )

@@ -23,6 +23,8 @@ export function withoutRemoved(status: Status, { removed, log }: Peer): Status {
     ...one,
     ...Object.fromEntries(BY_OBJECT.flatMap((field) => (one[field] ? [[field, pruned<unknown>(one[field])]] : []))),
     ...(one.faults && { faults: one.faults.filter(({ fields = {} }) => isKept(fields)) }),
+    // The advice to free such a state would delete all data of a removed service.
+    ...(one.previousStates && { previousStates: one.previousStates.filter(isKept) }),
     ...(one.ports && { ports: one.ports.filter(isKept) }),
     ...(one.listeners && {
       listeners: one.listeners.filter((listener) => isKept({ object: log.schema.lineageOf(listener.class) }))
@@ -42,8 +44,8 @@ function describeDirective(peer: Peer, directive: Directive, present: readonly P
   const { hash, body, isLapsed } = directive
   const object = removedBy(body)
   // A restore asks nothing of the peers that it does not name.
-  const { copies } = restoreOrderOf(body) ?? {}
-  const records = present.filter((record) => copies === undefined || Object.hasOwn(copies, record.peer))
+  const order = restoreOrderOf(body)
+  const records = present.filter((record) => order === undefined || Object.hasOwn(order.copies, record.peer))
   // An annex may arrive after its record.
   const cannotObey = records.filter((record) => {
     const annex = peer.annexOf(record.peer)
@@ -59,6 +61,7 @@ function describeDirective(peer: Peer, directive: Directive, present: readonly P
     hash,
     what: body.what,
     ...(object !== undefined && { object }),
+    ...(order !== undefined && { covers: { target: order.target, peers: Object.keys(order.copies) } }),
     note: body.note,
     isLapsed,
     pending: pending.map((record) => record.peer),

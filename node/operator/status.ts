@@ -199,7 +199,7 @@ export interface PeerStatus {
   previousStates?: ReportedPreviousState[]
   /** For each application, its latest releases on this peer, as pairs of versions, by whether `migrate` has changed the data. */
   migrations?: Record<string, MigrationReport>
-  /** The states that `upstart undo --restore-data` has given up. They stay until `upstart discard` deletes them. */
+  /** The states that `upstart undo --restore-data` has given up. They stay until `upstart discard --given-up` deletes them. */
   givenUpStates?: Omit<ReportedPreviousState, 'until'>[]
   /** When the peer's last good backup was made, or null if it reports none. Releases up to 0.2.0 omit this field. */
   lastBackupAt?: string | null
@@ -291,6 +291,8 @@ export interface DirectiveStatus {
   what: string
   /** The service that it removes, if its kind is `remove`. */
   object?: string
+  /** The hash of the rollback and the peers that it covers, if its kind is `restore`. */
+  covers?: { target: string; peers: string[] }
   note: string
   /** Whether the newest root no longer accepts its signatures. It then still applies, but does not reach peers that lack it. */
   isLapsed: boolean

@@ -4,7 +4,7 @@ import { formatCount } from '../../../src/format.ts'
 import { formatTime } from '../../../src/schedule/duration.ts'
 import type { KeptData } from '../../operator/kept-copies.ts'
 import { nameOf } from '../../operator/peer-status.ts'
-import type { PeerStatus } from '../../operator/status.ts'
+import type { PeerStatus, Status } from '../../operator/status.ts'
 import { type Connect, type Connection, connected, dialAddresses } from '../connection.ts'
 
 export type CoveredHost = KeptData & { name: string }
@@ -21,6 +21,8 @@ export interface HostSurvey {
   uncovered: UncoveredHost[]
   /** The hosts that keep their data too, but do not wait, because they already run the old code. */
   settled?: UncoveredHost[]
+  /** The hosts that this run cannot cover, but to which a directive of an earlier run may apply. */
+  ordered?: UncoveredHost[]
 }
 
 /** Runs `use` on a connection to this very peer. */
@@ -70,6 +72,16 @@ export async function surveyHosts(
   return survey
 }
 
+/** A directive cannot be withdrawn. A peer of release 0.5.0 lists one without saying what it covers. */
+export const mayBeOrdered = (
+  { directives = [] }: Pick<Status, 'directives'>,
+  rollback: string,
+  peer: string
+): boolean =>
+  directives
+    .filter(({ what, isLapsed }) => what === 'restore' && !isLapsed)
+    .some(({ covers }) => covers === undefined || (covers.target === rollback && covers.peers.includes(peer)))
+
 function describeChange({ name, unit, written, returning }: NonNullable<KeptData['changes']>[number]): string {
   const place = unit === 'row' ? `table ${name}` : name
   if (written === null || returning === null) return `${place}: could not be compared`
@@ -93,13 +105,17 @@ function describeChanges({ changes, unlisted }: KeptData): string[] {
 export const describeUncovered = ({ name, reason }: UncoveredHost): string =>
   `${name} keeps its data and waits, because ${reason}`
 
-export function describeSurvey({ covered, uncovered, settled = [] }: HostSurvey): string[] {
+export const describeOrdered = ({ name, reason }: UncoveredHost): string =>
+  `${name} may give up its writes because of an earlier run of this command; they are not shown, because ${reason}`
+
+export function describeSurvey({ covered, uncovered, settled = [], ordered = [] }: HostSurvey): string[] {
   const describeHost = (host: CoveredHost): string[] => [
     `${host.name} returns to the data of version ${host.version}, and gives up every write from ${formatTime(Date.parse(host.since))} until it stops. So far:`,
     ...describeChanges(host).map((line) => `  ${line}`)
   ]
   return [
     ...covered.flatMap(describeHost),
+    ...ordered.map(describeOrdered),
     ...uncovered.map(describeUncovered),
     ...settled.map(({ name, reason }) => `${name} keeps running the old code on its current data, because ${reason}`)
   ]

@@ -32,13 +32,17 @@ import { withNextSteps } from './next-steps.ts'
 import {
   type AskHost,
   askingHosts,
+  describeOrdered,
   describeSurvey,
   describeUncovered,
   type HostSurvey,
+  mayBeOrdered,
   surveyHosts
 } from './restore-survey.ts'
 import { findRestoringRollback, type RestoringRollback } from './restoring-rollback.ts'
 import { expiresAt, lacksSignatures, type UndoOptions } from './undo.ts'
+
+const DAY_SECONDS = 86_400
 
 /** One host's part of the work is in exactly one directive. */
 interface SignedOrder {
@@ -82,7 +86,8 @@ export async function restoreData(
     const hosts = formatSome(survey.covered.map((one) => one.name))
     const text = `version ${manifest.version} restores the code of version ${restored} (${object}), with the kept data on ${hosts}`
     const notes = [
-      `each host keeps the data that it gives up until you run "upstart discard ${object}" there`,
+      `each host keeps the data that it gives up until you run "upstart discard ${object} --given-up" there`,
+      ...(survey.ordered ?? []).map(describeOrdered),
       ...survey.uncovered.map(describeUncovered)
     ]
     const noted = withNotes({ json: { ...json, injected: true, answer }, text }, notes)
@@ -93,21 +98,23 @@ export async function restoreData(
 }
 
 /** @throws Refusal NoKeptData if no host can be covered */
-async function surveyCoverage(ask: AskHost, status: Status, rollback: RestoringRollback): Promise<HostSurvey> {
-  const { hosts, object, restored, plainRollback } = rollback
-  const { covered, uncovered } = await surveyHosts(ask, hosts, object, restored)
+export async function surveyCoverage(ask: AskHost, status: Status, rollback: RestoringRollback): Promise<HostSurvey> {
+  const { hosts, object, restored, plainRollback, source } = rollback
+  const { covered, uncovered: others } = await surveyHosts(ask, hosts, object, restored)
+  const ordered = others.filter(({ peer }) => 'hash' in source && mayBeOrdered(status, source.hash, peer))
+  const uncovered = others.filter((one) => !ordered.includes(one))
   if (covered.length === 0) {
-    const reasons = uncovered.map(({ name, reason }) => `on ${name}, ${reason}`)
+    const reasons = [...ordered.map(describeOrdered), ...uncovered.map(({ name, reason }) => `on ${name}, ${reason}`)]
     const problem =
       hosts.length === 0
         ? `no host runs ${object} on the data of an undone version, so there is nothing to restore`
-        : `no host can return to the data of version ${restored} of ${object}: ${formatSome(reasons)}`
+        : `no ${ordered.length > 0 ? 'further ' : ''}host can return to the data of version ${restored} of ${object}: ${formatSome(reasons)}`
     throw new Refusal('NoKeptData', problem, { fix: adviseWithoutData(status, rollback) })
   }
   const staysOnOldCode = (peer: string): boolean =>
     hosts.some((one) => one.peer === peer && one.objects[object]!.version === plainRollback)
   const settled = uncovered.filter(({ peer }) => staysOnOldCode(peer))
-  return { covered, uncovered: uncovered.filter((one) => !settled.includes(one)), settled }
+  return { covered, uncovered: uncovered.filter((one) => !settled.includes(one)), settled, ordered }
 }
 
 function adviseWithoutData(status: Status, { hosts, object, manifest, source }: RestoringRollback): Remedy {
@@ -145,6 +152,12 @@ async function confirm(terminal: Terminal, name: string | undefined, { append }:
   })
 }
 
+/**
+ * The expiry differs from run to run, and so does the hash of the rollback. If a run has sent its directives but not its rollback,
+ * those directives therefore never apply to the rollback of a later run, which may have shown other hosts.
+ */
+export const expiresUniquelyAt = (now: number): number => expiresAt(now) + 1000 * (Math.floor(now / 1000) % DAY_SECONDS)
+
 async function sign(
   trust: Trust,
   rollback: RestoringRollback,
@@ -158,7 +171,7 @@ async function sign(
     return { hash, path, orders, missing: missing ?? findMissing(trust, orders[0]!) }
   }
   if ('hash' in source) return finish(source.hash)
-  const entry = signEntry(manifest, expiresAt(Date.now()), signers)
+  const entry = signEntry(manifest, expiresUniquelyAt(Date.now()), signers)
   const missing = lacksSignatures(trust, entry)
   const path = options.out ?? keptUpgradePath(trust.fleet, `restore-${manifest.version}`)
   await mkdir(dirname(path), { recursive: true, mode: 0o700 }).catch(unwritable(dirname(path)))

@@ -4,7 +4,7 @@ import { existsSync, readdirSync, statSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { hasCode } from '../../../src/error-codes.ts'
 import { Refusal, toRefusal } from '../../../src/errors.ts'
-import { advise, option, step, upstart } from '../../../src/remedy.ts'
+import { advise, formatCommand, option, step, upstart } from '../../../src/remedy.ts'
 import { discardPreviousState, listGivenUpStates, listPreviousStates } from '../../daemon/objects/previous-states.ts'
 import { moveDirectory } from '../../files/directories.ts'
 import { canReach, takeRightsOf } from '../../files/owner-rights.ts'
@@ -56,6 +56,24 @@ async function deleteData(data: string, { objects }: StoredPeer, object: string)
   return paths.map((path) => ({ object, version, path }))
 }
 
+async function deleteStates(states: readonly Deleted[], otherwise: string): Promise<Answer> {
+  for (const state of states) await discardPreviousState(state)
+  const deleted = states.map(({ object, version, path }): Deleted => ({ object, version, path }))
+  const lines = deleted.map(
+    ({ object, version, path }) => `deleted the state of ${object} at version ${version}: ${path}`
+  )
+  return { json: { deleted }, text: lines.join('\n') || otherwise }
+}
+
+const listGivenUp = (data: string, object: string): Deleted[] =>
+  listGivenUpStates(resolve(data)).filter((one) => one.object === object)
+
+/** Data that was given up is the only copy of its writes, so the operator has to ask for its deletion by name (SPEC L31). */
+export async function discardGivenUp(data: string, object: string): Promise<Answer> {
+  await checkDirectory(data)
+  return await deleteStates(listGivenUp(data, object), `this peer keeps no data of ${object} that was given up`)
+}
+
 export async function discard(data: string, object: string): Promise<Answer> {
   await checkDirectory(data)
   const stored = await readStoredPeer(data)
@@ -67,14 +85,15 @@ export async function discard(data: string, object: string): Promise<Answer> {
     const lines = deleted.map(({ path }) => `deleted the data of the removed service ${object}: ${path}`)
     return { json: { deleted }, text: lines.join('\n') || `this peer has no data of the removed service ${object}` }
   }
-  const states = [...listPreviousStates(resolve(data)), ...listGivenUpStates(resolve(data))].filter(
-    (one) => one.object === object
-  )
-  for (const state of states) await discardPreviousState(state)
-  const deleted = states.map(({ version, path }): Deleted => ({ object, version, path }))
-  const lines = deleted.map(({ version, path }) => `deleted the state of ${object} at version ${version}: ${path}`)
-  const answer = { json: { deleted }, text: lines.join('\n') || `this peer keeps no earlier state of ${object}` }
-  return stored instanceof Refusal
-    ? withNotes(answer, [`it is unknown whether ${object} has been removed, because ${stored.problem}`])
-    : answer
+  const states = listPreviousStates(resolve(data)).filter((one) => one.object === object)
+  const answer = await deleteStates(states, `this peer keeps no state of ${object} from before a migration`)
+  const command = formatCommand(upstart`discard ${object} --given-up --data ${data}`)
+  return withNotes(answer, [
+    ...(listGivenUp(data, object).length > 0
+      ? [`the data that "undo --restore-data" has given up stays; to delete it too, run: ${command}`]
+      : []),
+    ...(stored instanceof Refusal
+      ? [`it is unknown whether ${object} has been removed, because ${stored.problem}`]
+      : [])
+  ])
 }

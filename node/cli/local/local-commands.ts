@@ -267,19 +267,22 @@ export const findingsCommand = defineCommand<FindingsOptions>({
     (await import('./rehearsal-commands.ts')).showFindings(connect, peer, options)
 })
 
-export const discardCommand = defineCommand<{ data: string }>({
+export const discardCommand = defineCommand<{ data: string; givenUp?: boolean }>({
   name: 'discard',
   summary: 'delete old states, or the data of a removed service',
-  description:
-    'delete the states that the local peer keeps after migrations or has given up in a rollback, and all its data of a removed service',
+  description: 'delete the states that the local peer keeps after migrations, and all its data of a removed service',
   examples: { 'discard Cart --data /var/lib/upstart-peer/data': 'free the space before the day is over' },
   answer: { deleted: 'the `object`, `version` and `path` of each deleted state', 'notes?': '' },
   isLocal: true,
   options: (command) =>
     command
       .argument('<service>', 'name of the service, as "upstart status" shows it')
-      .addOption(dataOption().makeOptionMandatory()),
-  run: async ({ data }, [object]) => (await import('./discard.ts')).discard(data, object!)
+      .addOption(dataOption().makeOptionMandatory())
+      .option('--given-up', 'delete only the data that "undo --restore-data" has given up, which has no other copy'),
+  run: async ({ data, givenUp }, [object]) => {
+    const { discard, discardGivenUp } = await import('./discard.ts')
+    return await (givenUp === true ? discardGivenUp : discard)(data, object!)
+  }
 })
 
 export const readyCommand = defineCommand<ReadyOptions>({

@@ -170,7 +170,7 @@ describe('undo --restore-data', function () {
   it('L31: the status names the data that was given up, until "discard" deletes it', async () => {
     const countGivenUp = async () => (await fleet.status()).peers.find(({ self }) => self)!.givenUpStates?.length ?? 0
     await until('three states are reported', async () => (await countGivenUp()) === 3, WAIT_MS)
-    await inProcess(fleet.directory, ['discard', SERVICE, '--data', 'first'], 'upstart')
+    await inProcess(fleet.directory, ['discard', SERVICE, '--given-up', '--data', 'first'], 'upstart')
     await until('none is reported', async () => (await countGivenUp()) === 0, WAIT_MS)
     assert.deepEqual(listGivenUp(first!), [])
     assert.equal(await fleet.ask(first!), '6:a')
