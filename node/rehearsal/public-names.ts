@@ -10,6 +10,10 @@ import { listFiles } from './inventory.ts'
 
 const MAX_SEARCHED_BYTES = 64 * 1024 * 1024
 const WORD = /[\p{L}\p{N}]+/gu
+const WORD_START = /(?<![\p{L}\p{N}])/uy
+const WORD_END = /(?![\p{L}\p{N}])/uy
+/** Splitting an application's packages into words takes seconds, which is about as long as this many searches for one word. */
+const MAX_SEPARATE_SEARCHES = 64
 /** The parts of a name between its separators. */
 const PART = /[^\s/:.[\]*$#+]+/g
 /** The comparison itself puts these words into names, and a framework's templates need not be part of the code. */
@@ -23,6 +27,27 @@ const POSITION = /((?<=^|\.)t[dh]\[\d{1,3}\]|(?<=^rows\[\]\.|^heading\.)column\d
 
 const wordsIn = (text: string): string[] => text.toLowerCase().match(WORD) ?? []
 
+function matchesAt(pattern: RegExp, text: string, at: number): boolean {
+  pattern.lastIndex = at
+  return pattern.test(text)
+}
+
+function containsWord(text: string, word: string): boolean {
+  for (let at = text.indexOf(word); at >= 0; at = text.indexOf(word, at + 1))
+    if (matchesAt(WORD_START, text, at) && matchesAt(WORD_END, text, at + word.length)) return true
+  return false
+}
+
+/** Removes the words that occur in a text from a set. */
+function removeFound(sought: Set<string>, text: string): void {
+  if (sought.size > MAX_SEPARATE_SEARCHES) {
+    for (const word of wordsIn(text)) sought.delete(word)
+    return
+  }
+  const lowered = text.toLowerCase()
+  for (const word of sought) if (containsWord(lowered, word)) sought.delete(word)
+}
+
 /** Returns the words that do not occur in the code. The smallest files are searched first, because packages are large. */
 async function findUnknown(words: Iterable<string>, directories: readonly string[]): Promise<Set<string>> {
   const unknown = new Set([...words].filter((word) => !OWN_WORDS.has(word)))
@@ -33,7 +58,7 @@ async function findUnknown(words: Iterable<string>, directories: readonly string
   let left = MAX_SEARCHED_BYTES
   for (const { path } of files.sort((a, b) => a.size - b.size))
     for await (const text of createReadStream(path, { encoding: 'utf8', highWaterMark: 1024 * 1024 })) {
-      for (const word of wordsIn(text)) unknown.delete(word)
+      removeFound(unknown, text)
       left -= text.length
       if (unknown.size === 0 || left <= 0) return unknown
     }
