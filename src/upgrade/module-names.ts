@@ -6,7 +6,7 @@
 import { memoize } from '../caches.ts'
 import type { ClassUpgrade } from './manifest.ts'
 
-/** The suffix of each role. The module of the class `Notes` with the suffix `object` is named `Notes.object.js`. */
+/** The suffix of each role. The module of the class `Notes` with the suffix `object` is `./Notes.object.js`. */
 const SUFFIXES = {
   /** The wrapper of an external program. */
   program: 'object',

@@ -34,6 +34,7 @@ describe('references', () => {
 
   it('a file that a comment names exists', () => {
     const names = new Set(tracked.flatMap((file) => file.split('/').map((_, at, all) => all.slice(at).join('/'))))
+    const products = ['Node.js', 'Next.js']
     const comment = /\/\*\*?[\s\S]*?\*\/|(?<=^|\s)\/\/ .*$/gm
     // Match only the extensions of sources and pages. A name such as `./past.ts` refers to a user's module.
     const name = /(?<![\w@.*/:$-])\w[\w./-]*\.(?:tsx?|js|md)\b(?![\w/])/g
@@ -41,7 +42,7 @@ describe('references', () => {
       .filter((file) => /\.(tsx?|js)$/.test(file) && existsSync(join(ROOT, file)))
       .flatMap((file) =>
         [...new Set((read(file).match(comment) ?? []).join('\n').match(name))]
-          .filter((one) => !names.has(one))
+          .filter((one) => !names.has(one) && !products.includes(one))
           .map((one) => `${file}: ${one}`)
       )
     assert.deepEqual(wrong, [])

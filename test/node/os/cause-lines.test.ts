@@ -77,8 +77,8 @@ const FAILURES: Record<string, { output: PrintedLine[]; quote: string; own?: str
     quote: 'web.exceptions.ImproperlyConfigured: set KEY'
   },
   "Django's checks, whose message continues on later lines": {
-    output: err('SystemCheckError: some issues:', '', 'ERRORS:', 'notes.Note.title: (fields.E120) no length'),
-    quote: 'SystemCheckError: some issues: ERRORS: notes.Note.title: (fields.E120) no length'
+    output: err('SystemCheckError: some issues:', '', 'ERRORS:', 'notes.Note.title: (fields.length) no length'),
+    quote: 'SystemCheckError: some issues: ERRORS: notes.Note.title: (fields.length) no length'
   },
   'Node.js below npm': {
     output: err(
