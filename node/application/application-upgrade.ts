@@ -7,11 +7,11 @@ import { checkEarly } from '../library/program/early-check.ts'
 import { listPaths } from '../library/program/installation-plan.ts'
 import { runDataCommand } from './application-commands.ts'
 import { readMigration, recordHop } from './application-record.ts'
-import { FormerData } from './former-data.ts'
 import { type ApplicationCode, FreshDirectory } from './fresh-directory.ts'
 import { isKept } from './kept-files.ts'
 import { listColumns } from './sqlite-columns.ts'
 import { StrayFinder, type Survey } from './stray-files.ts'
+import { FormerData } from './unlisted-paths.ts'
 
 /** While the old version is serving, the search for stray files is repeated at most this often. */
 const RECHECK_MS = 5_000
