@@ -170,6 +170,7 @@ const conversation = new IpcChannel(new Socket({ fd: PIPE, readable: true, writa
       // A sandboxed process cannot write to the cache, so every upgrade would otherwise compile these modules again.
       await Promise.all([import('./transform.ts'), import('../sqlite/changed-keys.ts')])
       await Promise.all([import('../application/peer-runtime.ts'), import('../application/stale-files.ts')])
+      await import('../../src/schedule/custom-api.ts')
       flushCompileCache()
     },
     probe: async ([module]: [string]) => {

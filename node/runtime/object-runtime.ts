@@ -19,7 +19,7 @@ import {
   PROGRAM_ADDRESS,
   START_EARLY
 } from '../../src/http-method.ts'
-import { contextOf, type ScheduleContext, type ScheduleFacts } from '../../src/schedule/custom-api.ts'
+import type { ScheduleContext, ScheduleFacts } from '../../src/schedule/custom-api.ts'
 import type { GroupMember, HostedObject, SimulationContext, Value } from '../../src/versions/author-api.ts'
 import { type CallerSideLink, CallerSideLinks, type DelegateCall } from '../../src/versions/caller-side-links.ts'
 import { Chain } from '../../src/versions/chain.ts'
@@ -43,11 +43,11 @@ import { countdown, within } from '../host-protocol/deadlines.ts'
 import type { CallerSidePlan, LinkPlan, ObjectPlan, Started } from '../host-protocol/host.ts'
 import { InFlight } from '../host-protocol/in-flight.ts'
 import { encoded, type Handlers } from '../host-protocol/ipc.ts'
+import { enterStablePaths } from '../host-protocol/stable-paths.ts'
 import { connectFailure, connectTo, type ServiceAddress } from '../http1/service-address.ts'
 import type { Step } from '../http1/tunnel.ts'
 import { filesOf, ObjectState, STORE_CHANGED } from '../sqlite/object-state.ts'
 import type { RequestService } from './request-service.ts'
-import { enterStablePaths } from './stable-paths.ts'
 
 /** `node:crypto` is loaded on first use, because loading it takes a tenth of the start of a process. */
 export const newCallId = (): string => process.getBuiltinModule('node:crypto').randomUUID()
@@ -505,6 +505,8 @@ async function importClass(module: string): Promise<Construct> {
 /** Runs a custom schedule and returns its result without validating it. */
 export async function runSchedule(module: string, facts: ScheduleFacts): Promise<unknown> {
   const schedule: (context: ScheduleContext) => unknown = await importDefault(module)
+  // This is loaded on demand, because few processes evaluate a schedule.
+  const { contextOf } = await import('../../src/schedule/custom-api.ts')
   return await schedule(contextOf(facts))
 }
 

@@ -9,7 +9,6 @@ import { parseEntry, signEntry } from '../../../src/trust/signed-metadata.ts'
 import type { RehearsalInit } from '../../authoring/rehearse/rehearse.ts'
 import type { Rehearsal } from '../../authoring/rehearse/result.ts'
 import { openUpgradeFile, readEntry, writeUpgradeFile } from '../../bundles/upgrade-file.ts'
-import { listInvalidVariables } from '../../library/program/host-variables.ts'
 import { defineCommand } from '../command.ts'
 import type { Answer, Terminal } from '../command-output.ts'
 import { collect, readBounded } from '../options.ts'
@@ -78,6 +77,7 @@ async function readRequests(path: string, credentials: string | undefined): Prom
   if (credentials === undefined) return { sent, credentials: {} }
   const bytes = Buffer.from(await readBounded(credentials, MAX_RECORD_BYTES, 'specify a file of NAME=VALUE lines'))
   const used = new Set(sent.flatMap(({ headers }) => headers.flatMap(([, value]) => placeholdersIn(value))))
+  const { listInvalidVariables } = await import('../../library/program/host-variables.ts')
   const invalid = listInvalidVariables(bytes).find((name) => used.has(name))
   if (invalid !== undefined)
     throw new Refusal('Malformed', `${credentials}: the value of ${invalid} is not valid UTF-8`, {

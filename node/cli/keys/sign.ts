@@ -19,7 +19,6 @@ import { openUpgradeFile, writeUpgradeFile } from '../../bundles/upgrade-file.ts
 import { writeWhole } from '../../files/whole-file.ts'
 import { generateKeyFiles } from '../../keys/operator-keys.ts'
 import { readPassphrase } from '../../keys/passphrase.ts'
-import { describeUnignored } from '../../keys/work-tree.ts'
 import { ofFile } from '../../os/system-errors.ts'
 import { COMMON, defineCommand } from '../command.ts'
 import { type Answer, printMessage, withNotes } from '../command-output.ts'
@@ -169,6 +168,7 @@ export const keygenCommand = defineCommand<{ encrypt?: true }>({
   run: async ({ encrypt = false }, [file], { terminal }) => {
     const made = await generateKeyFiles(file!, encrypt ? await readPassphrase(file!, true) : undefined)
     const note = encrypt ? 'encrypted' : 'keep it secret'
+    const { describeUnignored } = await import('../../keys/work-tree.ts')
     const unignored = await describeUnignored(made.privatePath)
     if (unignored !== undefined) printMessage(terminal, `warning: ${unignored}`)
     return {
