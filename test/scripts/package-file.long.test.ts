@@ -10,7 +10,7 @@ import { testFleet } from '../src/upgrade/fleet.ts'
 import { copyLibraries, copySources, FLAGS, manifestOf, ROOT, UNREACHED } from './package-sources.ts'
 
 /** The bounds keep tests, sources and libraries that are already bundled out of the package. The prebuilt daemon takes 2.2 MB. */
-const MOST_BYTES = 4_400_000
+const MOST_BYTES = 4_500_000
 const MOST_UNPACKED_BYTES = 15_800_000
 
 interface Packed {
