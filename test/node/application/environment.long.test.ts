@@ -80,7 +80,7 @@ describe('the environment of an application', function () {
   it('Y35: its old version starts on the copy of a rehearsal, and its paths stay the same', async () => {
     const paths = /^(\/application\/files\/object ){3}\/application-tmp\/program-\w+$/
     assert.match(await ask('/paths'), paths)
-    assert.match(await deploy('b'), /checked: a rehearsal on a .*response/)
+    assert.match(await deploy('b'), /^checked: a rehearsal on a \(\d+ reads?, with the rollback/m)
     assert.match(await ask('/paths'), paths)
   })
 
