@@ -86,7 +86,8 @@ class Row {
     const { remedy } = (await fleet.run(['undo'])).error
     assert.deepEqual(
       remedy.map(({ action }: { action: string }) => action),
-      ['replace'],
+      // The host of an application has kept the data from before the release.
+      this.#service === RELEASE ? ['replace', 'roll-back'] : ['replace'],
       'a second undo'
     )
   }
