@@ -85,7 +85,10 @@ describe('a correction', function () {
     await untilKnown((versions) => versions.filter((one) => one === 2).length === 2)
     await deploy(release('worse', { columns: 'id due', exits: 'at once' }))
     await deploy(release('fixed', { columns: 'id due' }), '--for 1s')
-    assert.match(fleet.said, /corrects versions 2.*3.*rollback restores version 1.*version 2 on a \S+ c \S+$/ms)
+    assert.match(
+      fleet.said,
+      /corrects versions 2.*3.*rollback restores version 1.*version 2 on a \S+ c \S+; note: without a sandbox/s
+    )
     await fleet.upstart('release b')
     await untilRuns(4, 'a', 'b')
     // The failed start of version 3 has restarted the faulty version once.
