@@ -186,7 +186,7 @@ function createSupervisor(
   })
 }
 
-/** The report is posted before the upgrade continues, so that whoever sees the new version has the report too. */
+/** The report is posted before the upgrade continues, so that it spreads no later than the new version. */
 function reportForcedStops(log: Logger, loop: Below['loop']): ObjectSupervisorInit['forced'] {
   let forcedStops: Record<string, ForcedStop> = {}
   return (object, stop) => {
