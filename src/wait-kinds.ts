@@ -120,3 +120,7 @@ const BY_KIND: ReadonlyMap<string, WaitProperties> = new Map(Object.entries(WAIT
  */
 export const propertiesOf = (why: { readonly kind: string } | undefined): WaitProperties =>
   why === undefined ? PASSING : (BY_KIND.get(why.kind) ?? PASSING)
+
+/** Whether the record of an object says that the schedule assigns its class only to other peers, so that its peer will never host it. */
+export const isPlacedElsewhere = (record: { version: number; why?: { kind: string } | undefined }): boolean =>
+  record.version === 0 && propertiesOf(record.why).member === 'exempt'

@@ -5,7 +5,9 @@ import type { Logger } from 'pino'
 import { HTTP_METHOD, isFailureStatus } from '../../src/http-method.ts'
 import { MAX_PREVIOUS_STATES } from '../../src/overlay/protocol/annex.ts'
 import type { ForcedStop } from '../../src/overlay/protocol/annex-reports.ts'
+import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
 import { CHANGED_VALUE } from '../../src/versions/exact-values.ts'
+import { isPlacedElsewhere } from '../../src/wait-kinds.ts'
 import { type Calls, createCalls } from '../calls/connections.ts'
 import { Router } from '../calls/router.ts'
 import type { Serve } from '../calls/server.ts'
@@ -221,12 +223,15 @@ function selectPublished<State extends { object: string }>(states: readonly Stat
   return states.length === 0 ? undefined : states.filter((one) => chosen.includes(one))
 }
 
+const isUnsettled = ({ target, serving, why }: ObjectRecord): boolean =>
+  target > 0 || !serving || why?.kind === 'minReady'
+
 /** Returns true if this peer or a member of its group has a turn or a pending upgrade of the object, is not serving it, or has to stay ready. */
 function isRollingOut(core: Below['core'], object: string): boolean {
   const others = core.members().flatMap(({ peer, self }) => (self ? [] : (core.view.get(peer)?.objects[object] ?? [])))
   if (core.members().some(({ peer }) => core.annexOf(peer).turn !== undefined)) return true
   return [core.objectRecords[object], ...others].some(
-    (one) => one !== undefined && (one.target > 0 || !one.serving || one.why?.kind === 'minReady')
+    (one) => one !== undefined && !isPlacedElsewhere(one) && isUnsettled(one)
   )
 }
 

@@ -1,5 +1,6 @@
 /** Exports the status of the peer as Prometheus metrics. */
 import { Counter, collectDefaultMetrics, Gauge, type Metric, Registry } from 'prom-client'
+import { isPlacedElsewhere } from '../../src/wait-kinds.ts'
 import { DURATION_BOUNDS_MS, type ServedCount } from '../operator/served-counts.ts'
 import type { Status, VersionHealth } from '../operator/status.ts'
 
@@ -76,7 +77,7 @@ export const FIGURES: readonly Figure[] = [
     name: 'upstart_object_serving',
     help: 'Whether a service on this peer is serving calls',
     labels: ['object'],
-    read: ofObjects(({ serving }, object) => [[{ object }, Number(serving)]])
+    read: ofObjects((record, object) => (isPlacedElsewhere(record) ? [] : [[{ object }, Number(record.serving)]]))
   },
   {
     name: 'upstart_object_phase',

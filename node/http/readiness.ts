@@ -4,6 +4,7 @@ import type { Peer } from '../../src/overlay/peer.ts'
 import type { ObjectRecord, PeerRecord } from '../../src/overlay/protocol/record.ts'
 import { trafficAt } from '../../src/overlay/protocol/traffic-report.ts'
 import { type CallCounts, exceedsLimits, failureRate, mostlyFails } from '../../src/schedule/traffic-comparison.ts'
+import { isPlacedElsewhere } from '../../src/wait-kinds.ts'
 import { HttpError } from '../http1/problem.ts'
 import type { Libp2pMetrics } from '../network/libp2p-metrics.ts'
 import type { FleetEvent } from '../operator/history.ts'
@@ -37,7 +38,8 @@ export function unreadiness(peer: Pick<ObservedPeer, 'core' | 'outside'>): strin
   const down = [...peer.core.objects].flatMap(([name, object]) => {
     const record = object.record()
     // During a turn, the record may show an object as not serving although it serves.
-    return object.isUp || peer.core.removed.has(name) ? [] : [describeDown(name, record)]
+    const isMissing = !object.isUp && !isPlacedElsewhere(record) && !peer.core.removed.has(name)
+    return isMissing ? [describeDown(name, record)] : []
   })
   return describeAbsence(peer) ?? (down.length === 0 ? undefined : down.join('; '))
 }

@@ -5,7 +5,7 @@
 import { findOpenWindow } from '../../src/schedule/weekly-window.ts'
 import { appliesTo } from '../../src/statements/statement.ts'
 import { forecast } from './forecast.ts'
-import { isGone, isSwitching, listUnseenMembers, nameOf, namesIn } from './peer-status.ts'
+import { hostsService, isGone, isSwitching, listUnseenMembers, nameOf, namesIn } from './peer-status.ts'
 import type { PeerStatus, Status } from './status.ts'
 import { listHosted } from './version-obstacles.ts'
 import { findNewestOf } from './version-remedies.ts'
@@ -68,7 +68,7 @@ export function findServiceObstacle(status: Status): string | undefined {
     if (down !== undefined) return `${down} does not serve on ${nameOf(member)}`
   }
   const hosted = Object.entries(own.objects).filter(([, { version, target }]) => version > 0 || target > 0)
-  for (const [object] of hosted) {
+  for (const [object] of hosted.filter(([name]) => hostsService(own, name))) {
     const newest = findNewestOf(status, object)
     if (newest === undefined) continue
     const { state, outcome, done, of } = forecast(status, newest.hash)

@@ -6,10 +6,13 @@ import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
 import { crashesOf, findKill } from '../../src/overlay/protocol/recorded-kill.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
 import { awaitsOperator, type ReasonFacts } from '../../src/schedule/verdict.ts'
+import { isPlacedElsewhere } from '../../src/wait-kinds.ts'
 import { shortened } from '../../src/waiting-times.ts'
 import { lastingReason, readEarlierWait } from './earlier-releases.ts'
 import type { PeerStatus, Status } from './status.ts'
 import type { HaltStatus } from './traffic-status.ts'
+
+export { isPlacedElsewhere }
 
 /** Returns true if a peer is not expected to return. Either the peer has left, or it is disconnected and was excluded or told to leave. */
 export const isGone = ({
@@ -136,9 +139,9 @@ export const findFailure = (record: ObjectRecord | undefined, version: number) =
 export const isSwitching = ({ phase }: Pick<ObjectRecord, 'phase'>): boolean =>
   phase !== 'idle' && phase !== 'waiting' && phase !== 'fetching'
 
-/** Returns true if the schedule assigns the class only to peers with other labels, so that this peer will never host it. */
-export const isPlacedElsewhere = ({ version, why }: Pick<ObjectRecord, 'version' | 'why'>): boolean =>
-  version === 0 && (why?.kind === 'where' || why?.kind === 'never')
+/** Whether a peer runs a service, or is meant to. */
+export const hostsService = ({ objects }: Pick<PeerStatus, 'objects'>, object: string): boolean =>
+  objects[object] !== undefined && !isPlacedElsewhere(objects[object])
 
 /** Returns true if failed or slow calls caused a halt. The other causes already show up in the records of the affected peers. */
 export const isAboutCalls = ({ cause }: HaltStatus): boolean => cause !== 'rolled-back' && cause !== 'unhealthy'

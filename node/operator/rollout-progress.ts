@@ -9,7 +9,7 @@ import type { Peer } from '../../src/overlay/peer.ts'
 import type { PeerRecord } from '../../src/overlay/protocol/record.ts'
 import { abortOf } from '../../src/overlay/rollout/objects/target.ts'
 import { propertiesOf } from '../../src/wait-kinds.ts'
-import { isCatchingUp, isStayingReady, waitOf, waitsIn } from './peer-status.ts'
+import { hostsService, isCatchingUp, isStayingReady, waitOf, waitsIn } from './peer-status.ts'
 import { type ObjectTally, RolloutTimeline, type Tally, type VersionTally } from './rollout-timeline.ts'
 
 /** The number of samples to keep, and the window over which the rate is computed. */
@@ -97,7 +97,7 @@ export class RolloutProgress {
 
   #object(peer: Peer, object: string, records: readonly PeerRecord[]): ObjectTally {
     const { log, now } = peer
-    const hosting = records.filter((record) => record.objects[object] !== undefined)
+    const hosting = records.filter((record) => hostsService(record, object))
     const versions = tallied(peer, object, hosting, this.#isUnreachable)
     const newest = log.schema.versions(object).at(-1)
     const { run = 0, failed = 0, unreachable = 0 } = versions.find((one) => one.version === newest?.version) ?? {}

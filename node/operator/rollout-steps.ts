@@ -10,7 +10,7 @@ import { exactDuration, formatTime } from '../../src/schedule/duration.ts'
 import type { Candidate } from '../../src/schedule/peer-sample.ts'
 import { MILLION } from '../../src/schedule/schedule.ts'
 import { type Cohort, formatStep, type ScheduleStep, stepsOf } from '../../src/schedule/schedule-steps.ts'
-import { isGone, isSwitching, type ObjectWait, waitOf } from './peer-status.ts'
+import { hostsService, isGone, isSwitching, type ObjectWait, waitOf } from './peer-status.ts'
 import type { RolloutStep, RolloutSteps, Status } from './status.ts'
 
 /** What the peers report about the upgrade of one object. */
@@ -73,7 +73,7 @@ export function rolloutSteps(
 
 function collectReports({ peers }: Pick<Status, 'peers'>, object: string, version: number): Reports {
   // A peer that runs twice reports only that, wherever it is in the schedule.
-  const hosting = peers.filter((peer) => !isGone(peer) && peer.duplicates == null && object in peer.objects)
+  const hosting = peers.filter((peer) => !isGone(peer) && peer.duplicates == null && hostsService(peer, object))
   const reasons = new Map<string, Reported>()
   // The last reason of an unreachable peer may be long out of date.
   for (const peer of hosting.filter(({ missed }) => !missed)) {

@@ -3,7 +3,7 @@
  * fault, but it never makes an outage look healthy (SPEC X4).
  */
 import { shortened } from '../../src/waiting-times.ts'
-import { isCatchingUp, isDown, isGone, isStayingReady, isSwitching } from './peer-status.ts'
+import { hostsService, isCatchingUp, isDown, isGone, isStayingReady, isSwitching } from './peer-status.ts'
 import type { PeerStatus, Status } from './status.ts'
 
 /** The peer holds the calls of a class or a program during a short stop, and an election takes less time too. */
@@ -80,7 +80,7 @@ export function describeUnservedClients({ peers, log }: Pick<Status, 'peers' | '
 }
 
 export function describeUnreadyGroup({ peers }: Pick<Status, 'peers'>, object: string, group: string | null): string {
-  const isOnlyGroup = peers.every((peer) => isGone(peer) || peer.group === group || !(object in peer.objects))
+  const isOnlyGroup = peers.every((peer) => isGone(peer) || peer.group === group || !hostsService(peer, object))
   const isComplete = peers.every((peer) => isGone(peer) || peer.group !== group || isReachable(peers, peer))
   const where = isOnlyGroup ? '' : group === null ? ' outside of the groups' : ` in group ${group}`
   return `no ${isComplete ? '' : 'reachable '}member of ${object}${where} is ready`

@@ -4,6 +4,7 @@
  * into the bundle, and not into another name.
  */
 import { memoize } from '../caches.ts'
+import { HTTP_METHOD } from '../http-method.ts'
 import type { ClassUpgrade } from './manifest.ts'
 
 /** The suffix of each role. The module of the class `Notes` with the suffix `object` is `./Notes.object.js`. */
@@ -170,3 +171,14 @@ export const decodeVersion = memoize((upgrade: ClassUpgrade): VersionDescription
     isTranslating: !NOT_TRANSLATING.has(past)
   }
 })
+
+/**
+ * Whether a version belongs to an application, which shares nothing with other hosts or other services. Nothing in the manifest
+ * tells the first version of an application from that of another plain HTTP program, and a service file can continue either.
+ */
+export function isApplicationVersion(upgrade: ClassUpgrade): boolean {
+  const { isOfApplication, isProgram } = decodeVersion(upgrade)
+  if (upgrade.from !== null || !isProgram) return isOfApplication
+  const methods = Object.keys(upgrade.interface.methods)
+  return methods.length === 1 && methods[0] === HTTP_METHOD
+}

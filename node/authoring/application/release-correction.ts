@@ -8,7 +8,7 @@ import { option, step, upstart } from '../../../src/remedy.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import { MAX_REPLACED, MAX_WAYS, type Manifest } from '../../../src/upgrade/manifest.ts'
 import { decodeVersion } from '../../../src/upgrade/module-names.ts'
-import { isGone, nameOf } from '../../operator/peer-status.ts'
+import { hostsService, isGone, nameOf } from '../../operator/peer-status.ts'
 import {
   findOpenAbort,
   isFaulty,
@@ -150,7 +150,7 @@ export function describeCorrection(
   irreversible = 0
 ): string[] {
   const versions = [...new Set(faulty.map(({ version }) => version))]
-  const peers = fleet.status.peers.filter((peer) => !isGone(peer) && peer.objects[object] !== undefined)
+  const peers = fleet.status.peers.filter((peer) => !isGone(peer) && hostsService(peer, object))
   const running = Map.groupBy(peers, ({ objects }) => objects[object]!.version)
   const reached = versions.flatMap((version) => {
     const names = running.get(version)?.map(nameOf) ?? []

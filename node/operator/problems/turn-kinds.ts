@@ -4,7 +4,7 @@ import { hasBegun } from '../../../src/overlay/protocol/turn.ts'
 import { advise, option, step, upstart } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { hostOf, removePeer, reviveStep, seeExplanation, seeOutput } from '../peer-remedies.ts'
-import { isDown, isGone, nameIn, nameOf, namesIn } from '../peer-status.ts'
+import { hostsService, isDown, isGone, nameIn, nameOf, namesIn } from '../peer-status.ts'
 import { awaitsRepair, findRepairObstacle, forceMember, forceRestart, hasFailed, listUncorrected } from '../repairs.ts'
 import type { PeerStatus, Status } from '../status.ts'
 import { isAwayAsPlanned, isOverdue } from '../turns.ts'
@@ -28,7 +28,7 @@ const listConditions = ({ peers }: Pick<Status, 'peers'>) =>
 /** Returns the member that keeps a drained member from stopping. One that has failed is the more likely cause. */
 function findOtherDown({ peers }: Pick<Status, 'peers'>, { peer, group }: PeerStatus, object: string) {
   const others = peers.filter((one) => one.peer !== peer && group !== null && one.group === group && !isGone(one))
-  const down = others.filter(({ missed, objects }) => missed || objects[object]?.serving === false)
+  const down = others.filter((one) => one.missed || (hostsService(one, object) && !one.objects[object]!.serving))
   return down.find((one) => one.missed || hasFailed(one, object)) ?? down[0]
 }
 

@@ -243,7 +243,7 @@ export class ObjectHost {
       served: (peer) => this.guards.served(peer, entry, object),
       probes: (peer) => this.guards.probes(peer, object),
       evidence: () => this.#observing().guards.evidence(entry, object),
-      groupMembers: () => this.#observing().permit.otherMembers()
+      groupMembers: () => this.#observing().permit.otherMembers(object)
     }
   }
 }

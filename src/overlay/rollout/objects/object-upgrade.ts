@@ -301,7 +301,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     const missing = missingBundle(this, target, this.host)
     const refused = refusedPermission(target, this.host.context.allowed)
     if (missing !== undefined || refused !== undefined) {
-      this.#reason = missing ?? { kind: 'allow', sentence: refused! }
+      this.#reason = this.decision.findOtherPlace(target) ?? missing ?? { kind: 'allow', sentence: refused! }
       return Number.POSITIVE_INFINITY
     }
     if (this.state.phase.name === 'fetching')

@@ -6,14 +6,15 @@
 import { PHRASES } from '../../../earlier-releases.ts'
 import { peersInReason } from '../../../format.ts'
 import type { Reason } from '../../../schedule/verdict.ts'
-import { propertiesOf } from '../../../wait-kinds.ts'
+import { isApplicationVersion } from '../../../upgrade/module-names.ts'
+import { isPlacedElsewhere, propertiesOf } from '../../../wait-kinds.ts'
 import type { View } from '../../gossip/view.ts'
 import { describeDuplicates } from '../../membership/duplicate-election.ts'
 import type { Membership } from '../../membership/membership.ts'
 import { changedFields } from '../../protocol/annex.ts'
 import { BEGUN } from '../../protocol/lifecycle.ts'
-import type { PeerContext } from '../../protocol/peer-context.ts'
-import { hasLeft, type PeerRecord, type PermitRecord } from '../../protocol/record.ts'
+import type { ObjectView, PeerContext } from '../../protocol/peer-context.ts'
+import { hasLeft, type ObjectRecord, type PeerRecord, type PermitRecord } from '../../protocol/record.ts'
 import { mayRepairNextTo, readUnreadiness } from '../../protocol/turn.ts'
 import type { Repair } from '../outages/outage-work.ts'
 import { findEndedAttempt, listForgottenReleases } from './forgotten-attempts.ts'
@@ -205,12 +206,13 @@ export class OwnPermit {
     return this.#membership.isAlone && this.#permitView.newestRoster() === 0
   }
 
-  /** Counts the other members of the newest roster that are serving and that are down. Excluded members are not counted. */
-  otherMembers(): { group: string; serving: number; down: number } | undefined {
+  /** Counts the other members of the newest roster that serve an object and that are down. Excluded members are not counted. */
+  otherMembers(object: string): { group: string; serving: number; down: number } | undefined {
     const [view, others] = [this.#permitView, this.listOthers()]
     if (view === undefined || others === undefined) return undefined
-    const down = others.filter((peer) => view.down(peer) !== undefined).length
-    return { group: view.group, serving: others.length - down, down }
+    const up = others.filter((peer) => view.down(peer) === undefined)
+    const serving = up.filter((peer) => this.#view.get(peer)?.objects[object]?.serving !== false)
+    return { group: view.group, serving: serving.length, down: others.length - up.length }
   }
 
   /**
@@ -220,7 +222,7 @@ export class OwnPermit {
    */
   decide(wish: Wish): boolean {
     if (this.#permitView === undefined) return false
-    const [{ state: before, reports }, { statements, connected, duplicates, self }] = [this, this.#context]
+    const [{ state: before, reports }, { statements, connected, duplicates, self, log }] = [this, this.#context]
     if (this.#isCancelled) {
       this.#persist(endAttempt(before, self))
       return true
@@ -241,7 +243,18 @@ export class OwnPermit {
     if (before.holding && before.askedUnder < before.active && !wish.begun) this.#persist(endAttempt(this.state, self))
     const { unavailable, begun } = wish
     const signed = statements.size + this.#context.removed.size
-    const inputs = [this.state, unavailable, begun, this.#view.changes, signed, reports.changes, connected]
+    const installed = this.#context.hosted.reduce((count, one) => count + Number(isInstalled(one)), 0)
+    const inputs = [
+      this.state,
+      unavailable,
+      begun,
+      this.#view.changes,
+      signed,
+      reports.changes,
+      connected,
+      log.schema,
+      installed
+    ]
     // A repair also reads the annexes.
     if (wish.repair === 'none' && this.#settled?.every((input, at) => input === inputs[at])) return false
     this.#settled = wish.repair === 'none' ? inputs : undefined
@@ -279,6 +292,20 @@ function skipEarlierRosters(state: PermitState, view: PermitView, wish: PermitWi
     if (view.roster(number)?.members.includes(view.self) === true) return state
   const skipped = decidePermits({ ...state, active: 0 }, view, wish)
   return skipped.active > state.active ? skipped : state
+}
+
+const isInstalled = (object: ObjectView | undefined): boolean => object !== undefined && object.state.current !== null
+
+/** Whether another member counts as down while it does not serve an object (P8). */
+function isExpectedToServe(context: PeerContext, name: string, record: ObjectRecord): boolean {
+  // The member may not have ended a removed service yet, or may be unable to.
+  if (context.removed.has(name)) return false
+  if (record.version > 0) return true
+  if (isPlacedElsewhere(record)) return false
+  const newest = context.log.schema.versions(name).at(-1)
+  if (newest !== undefined && isApplicationVersion(newest.upgrade)) return false
+  // The member has no version that it could install. Unless this peer runs the service, its stop takes nothing from that service.
+  return record.phase !== 'idle' || isInstalled(context.objects.get(name))
 }
 
 /** Builds the view of the group that the protocol reads. @param startedUnder the roster under which this peer gave grants at startup */
@@ -332,8 +359,7 @@ function permitView(
       const annex = repair === 'none' ? undefined : view.annexes.get(peer)?.annex
       const isIgnored = (name: string): boolean =>
         annex !== undefined && mayRepairNextTo(repair === 'failed', readUnreadiness(annex, name))
-      // A member that has not ended a removed service yet, or cannot, is not down because of that service.
-      const objects = Object.entries(record.objects).filter(([name]) => !context.removed.has(name))
+      const objects = Object.entries(record.objects).filter(([name, one]) => isExpectedToServe(context, name, one))
       const stopped = objects.find(([name, { serving, phase }]) => !serving && (!isIgnored(name) || BEGUN.has(phase)))
       if (stopped !== undefined)
         return `${BEGUN.has(stopped[1].phase) ? 'is upgrading' : 'is not serving'} ${stopped[0]}`

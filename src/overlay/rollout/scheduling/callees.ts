@@ -2,8 +2,8 @@
  * Makes callees upgrade before their callers (SPEC S49). If a new version calls a version of another class, an object does not
  * upgrade to it until some peer serves the called version. Otherwise the new version would run, but its calls would fail.
  */
-import { evaluate, type Facts } from '../../../schedule/conditions.ts'
-import { type Condition, combinedCondition, conditionsOf, placesOf, type Schedule } from '../../../schedule/schedule.ts'
+import type { Facts } from '../../../schedule/conditions.ts'
+import { combinedCondition, conditionsOf } from '../../../schedule/schedule.ts'
 import type { Reason } from '../../../schedule/verdict.ts'
 import type { ClassUpgrade, Entry } from '../../../upgrade/manifest.ts'
 import type { LineageVersion, Schema } from '../../../upgrade/version-schema.ts'
@@ -11,6 +11,7 @@ import type { Census } from '../../gossip/census.ts'
 import type { View } from '../../gossip/view.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
 import { isWrittenOff, type ObjectRecord } from '../../protocol/record.ts'
+import { findOtherPlace } from './placement.ts'
 
 type Callee = LineageVersion & { object: string }
 
@@ -50,7 +51,7 @@ export class Callees {
   /** Whether the callee's schedule gives its new version only to other peers. */
   #isForOthers({ version }: ObjectRecord, { version: wanted, upgrade, entry, object }: Callee): boolean {
     if (version >= wanted) return false
-    return !evaluate(placesIn(upgrade.schedule), {}, 0, this.#factsOf(entry, object)).go
+    return findOtherPlace(upgrade.schedule, () => this.#factsOf(entry, object)) !== undefined
   }
 
   #waitForOthers(callee: Callee): Reason | undefined {
@@ -73,14 +74,6 @@ export class Callees {
     const sentence = `waits for ${name}, which its code calls: no known peer serves it${end}`
     return { kind: 'turn', sentence, peers: failed.slice(0, MAX_NAMED) }
   }
-}
-
-/** Reduces a schedule to the condition that selects which peers it applies to. */
-function placesIn({ when, constraints }: Schedule): Condition {
-  const exceptions = constraints.flatMap((one): Condition[] =>
-    one.kind === 'notWhile' ? [{ kind: 'not', of: one.condition }] : []
-  )
-  return placesOf({ kind: 'all', of: [when, ...exceptions] })
 }
 
 function waitHere(hosted: ObjectRecord, callee: Callee): Reason | undefined {

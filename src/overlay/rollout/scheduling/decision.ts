@@ -7,6 +7,7 @@
 import { evaluate } from '../../../schedule/conditions.ts'
 import { evaluateConstraints } from '../../../schedule/constraints.ts'
 import { earlier, type Reason, type Verdict, type Wait } from '../../../schedule/verdict.ts'
+import { isApplicationVersion } from '../../../upgrade/module-names.ts'
 import { findRestore } from '../../../upgrade/restore.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import { shortened } from '../../../waiting-times.ts'
@@ -16,6 +17,7 @@ import { chooseData, UNCOVERED } from '../objects/restores.ts'
 import { findPause } from '../objects/target.ts'
 import { type Claim, needsRepair, type OutageObject } from '../outages/outage-work.ts'
 import type { ServerMember } from '../servers/server-member.ts'
+import { findOtherPlace } from './placement.ts'
 import { SoakTimer } from './soak-timer.ts'
 
 /** How long to wait after a failure that is not the version's fault. */
@@ -156,9 +158,23 @@ export class Decision {
     )
   }
 
+  /**
+   * Returns why this peer is not meant to install the service at all. That comes before any other reason, such as a pause or a
+   * download, which would make the service look as if it were missing here.
+   */
+  findOtherPlace({ upgrade, entry }: LineageVersion): Reason | undefined {
+    const { host, state } = this.#owner
+    if (state.current !== null) return undefined
+    // A further instance of an application would start without data (U32).
+    if (host.statements.hastened(entry.hash) && !isApplicationVersion(upgrade)) return undefined
+    return findOtherPlace(upgrade.schedule, () => host.facts(entry, state.object))
+  }
+
   /** Checks everything except the outage and its permit. */
   judge(target: LineageVersion, now: number): Verdict {
     const { host, state, server } = this.#owner
+    const elsewhere = this.findOtherPlace(target)
+    if (elsewhere !== undefined) return { go: false, progress: state.progress, reason: elsewhere, inMs: undefined }
     const isRepair = this.#isRepair(target, now)
     const facts = host.facts(target.entry, state.object)
     if (isRepair || this.#isInTheWay(target))

@@ -9,6 +9,7 @@ import { peersInReason } from '../../../format.ts'
 import type { Reason } from '../../../schedule/verdict.ts'
 import { finishTarget } from '../../../upgrade/server.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
+import { isPlacedElsewhere } from '../../../wait-kinds.ts'
 import { shortened } from '../../../waiting-times.ts'
 import type { FinishStep } from '../../protocol/annex.ts'
 import type { Done } from '../../protocol/events.ts'
@@ -80,7 +81,8 @@ export class ServerFinish {
     // A member that does not know the version may still install an older version.
     if (record === undefined || record.head.version < version) return false
     // The class is not installed on that member.
-    if (state === undefined || (state.version === 0 && state.target === 0)) return true
+    if (state === undefined || isPlacedElsewhere(state)) return true
+    if (state.version === 0 && state.target === 0) return true
     const said: FinishStep | undefined = annex.finish?.[object]
     if (state.version <= version) return state.serving && said?.version === version
     // A member moves past a version only after finishing it, unless that version was replaced. A later version that this peer

@@ -1,0 +1,95 @@
+import assert from 'node:assert/strict'
+import { FIGURES } from '../../../../../node/http/metrics.ts'
+import { unreadiness } from '../../../../../node/http/readiness.ts'
+import { verdictOf } from '../../../../../node/operator/headline.ts'
+import { findServiceObstacle } from '../../../../../node/operator/patch-gate.ts'
+import { all, any, manual, not, rolling, where } from '../../../../../src/schedule/dsl.ts'
+import { HOSTS, ServiceHosts } from '../service-hosts.ts'
+
+const ON_A = where({ role: 'peer-a' })
+const IN_TURNS = [rolling({ by: 'group', unavailable: 1 })]
+const PLACES = {
+  'one label': ON_A,
+  'a negated label': not(where({ role: 'peer-b' })),
+  'either of two labels': any(ON_A, where({ role: 'other' }))
+}
+
+describe('a service that only some hosts run (SPEC P8)', () => {
+  for (const kind of ['install', 'class'] as const)
+    for (const [title, when] of Object.entries(PLACES))
+      it(`P8: both hosts get their turns next to ${kind === 'class' ? 'a class' : 'an application'} for ${title}`, () => {
+        const hosts = new ServiceHosts()
+        hosts.ship('Shelf', { kind, when })
+        hosts.ship('Mail')
+        hosts.ship('Mail', { constraints: IN_TURNS })
+        hosts.ship('Shelf', { kind, when, constraints: IN_TURNS })
+        assert.deepEqual([...hosts.versions('Shelf'), ...hosts.versions('Mail')], [4, 0, 3, 3])
+        for (const host of HOSTS) assert.ok(hosts.maintain(host), host)
+      })
+
+  it('P8: a pause or an approval does not make the other host count as down', () => {
+    const hosts = new ServiceHosts()
+    hosts.ship('Shelf', { kind: 'class', when: ON_A })
+    hosts.ship('Shelf', { kind: 'class', when: all(manual(), ON_A) })
+    hosts.state({ what: 'pause', target: null })
+    assert.equal(hosts.record('peer-b', 'Shelf').why?.kind, 'where')
+    assert.ok(hosts.maintain('peer-a'))
+  })
+
+  for (const kind of ['install', 'class'] as const)
+    it(`P8: a first version of ${kind === 'class' ? 'a class' : 'an application'} that has failed everywhere holds up no turn`, () => {
+      const hosts = new ServiceHosts()
+      hosts.ship('Mail')
+      hosts.ship('Shelf', { kind, failsOn: HOSTS })
+      hosts.ship('Mail', { constraints: IN_TURNS })
+      assert.deepEqual([...hosts.versions('Shelf'), ...hosts.versions('Mail')], [0, 0, 3, 3])
+    })
+
+  it('P8: a member that has failed to install a class still counts as down for a member that runs it, unlike with an application', () => {
+    const turns = (['class', 'install'] as const).map((kind) => {
+      const hosts = new ServiceHosts()
+      hosts.ship('Shelf', { kind, failsOn: ['peer-b'] })
+      return hosts.maintain('peer-a')
+    })
+    assert.deepEqual(turns, [false, true])
+  })
+
+  it('a host that does not run the service does not count towards its minimum', () => {
+    const hosts = new ServiceHosts()
+    hosts.ship('Shelf', { when: ON_A })
+    hosts.ship('Shelf', { when: ON_A, constraints: [rolling({ by: 'group', unavailable: 1, minimumAlive: 1 })] })
+    assert.deepEqual([hosts.versions('Shelf'), hosts.record('peer-a', 'Shelf').why?.kind], [[1, 0], 'rolling'])
+  })
+
+  it('U32: hasten starts no second instance of an application', () => {
+    const hosts = new ServiceHosts()
+    hosts.state({ what: 'hasten', target: hosts.ship('Shelf', { when: ON_A }).hash })
+    assert.deepEqual(hosts.versions('Shelf'), [1, 0])
+  })
+
+  it('the status counts only the hosts of the service, and shows no halt', () => {
+    const hosts = new ServiceHosts()
+    hosts.ship('Shelf', { when: ON_A })
+    for (const host of HOSTS) {
+      const status = hosts.status(host)
+      const { tally, rollouts, headline, forecast } = status
+      assert.deepEqual([tally.objects[0]!.peers, rollouts, forecast?.state], [1, [], 'done'])
+      assert.deepEqual([headline?.text, verdictOf(status)], ['the one peer runs version 1', 'no problem is known'])
+    }
+  })
+
+  it('the other host is ready, has no gauge that says otherwise, and is patched during a roll-out of the service', () => {
+    const hosts = new ServiceHosts()
+    hosts.ship('Shelf', { when: ON_A })
+    hosts.ship('Shelf', { when: all(ON_A, manual()) })
+    assert.equal(unreadiness({ core: hosts.network.peer('peer-b'), outside: () => undefined }), undefined)
+    const serving = FIGURES.find(({ name }) => name === 'upstart_object_serving')!
+    assert.deepEqual(
+      HOSTS.map((host) => [serving.read(hosts.status(host)).length, findServiceObstacle(hosts.status(host))]),
+      [
+        [1, 'the roll-out of version 2 is unfinished'],
+        [0, undefined]
+      ]
+    )
+  })
+})
