@@ -258,6 +258,7 @@ function loggedUpgrade(peer: Peer, entry: Entry, usage: Usage): LoggedUpgrade {
     migrates: manifest.classes.filter(({ transform }) => transform !== null).map(({ to }) => objectOf(to)),
     ...(isPending && { schedules: schedulesOf(manifest) }),
     ...(isAvailable(peer, entry) && { available: true as const }),
+    ...(isStored(peer, entry) && { stored: true as const }),
     rehearsed: manifest.rehearsed ?? [],
     evidence: version < log.head.version ? usage.of(objects, version) : null,
     classes: manifest.classes.map(({ to, interface: { calls } }) => ({
@@ -269,10 +270,14 @@ function loggedUpgrade(peer: Peer, entry: Entry, usage: Usage): LoggedUpgrade {
   }
 }
 
-function isAvailable({ pieces, neighbours }: Peer, { manifest: { bundle } }: Entry): boolean {
+function isStored({ pieces }: Peer, { manifest: { bundle } }: Entry): boolean {
   const [held, all] = pieces.pieceCounts(bundle.sha256)
-  return (all > 0 && held === all) || [...neighbours.all()].some((one) => pieces.isSeeder(one, bundle.sha256))
+  return all > 0 && held === all
 }
+
+const isAvailable = (peer: Peer, entry: Entry): boolean =>
+  isStored(peer, entry) ||
+  [...peer.neighbours.all()].some((one) => peer.pieces.isSeeder(one, entry.manifest.bundle.sha256))
 
 function listServers({ log }: Peer, { version, manifest }: Entry): NonNullable<LoggedUpgrade['servers']> {
   return manifest.classes.flatMap((one) => {

@@ -273,6 +273,8 @@ export interface LoggedUpgrade {
   irreversible?: number | undefined
   /** Whether the peer or one of its neighbours has the whole bundle. Releases up to 0.4.0 omit this field. */
   available?: true
+  /** Whether the peer itself has the whole bundle. Releases up to 0.5.0 omit this field. */
+  stored?: true
   /** The rehearsal results by object. It is empty if none were recorded. */
   rehearsed: NonNullable<Manifest['rehearsed']>
   /** What still uses this version or an older one. It is null for the newest version, which cannot be retired. */

@@ -19,6 +19,8 @@ import { signUpgradeFile } from '../keys/sign.ts'
 import { readSigners } from '../options.ts'
 import { injectUpgrade } from '../rollout/inject.ts'
 import { withObstacles } from '../rollout/obstacles.ts'
+import { awaitSecondCopy, type Injection, listFallbacks } from '../rollout/second-copy.ts'
+import type { WaitResult } from '../watching/wait.ts'
 import { isBlamed } from './deploy-halt.ts'
 import type { DeployReport } from './deploy-report.ts'
 import { offerToAccept } from './finding-questions.ts'
@@ -88,9 +90,15 @@ export class Delivery {
     if (incomplete !== undefined) return incomplete
     this.#steps.begin(`sending version ${this.#init.version}`)
     const { connect, options, terminal } = this.#steps
-    const { sent, obstacles } = await injectUpgrade(connect, this.#file, options, terminal, this.#init.isTemporary)
+    const { sent, obstacles, injection } = await injectUpgrade(
+      connect,
+      this.#file,
+      options,
+      terminal,
+      this.#init.isTemporary
+    )
     this.#init.report.injected(sent, obstacles)
-    const answer = await this.awaitOutcome(manifest)
+    const answer = await this.awaitOutcome(manifest, injection)
     return { ...answer, json: { obstacles: withObstacles(sent, obstacles).json['obstacles'], ...answer.json } }
   }
 
@@ -140,10 +148,27 @@ export class Delivery {
     )
   }
 
-  async awaitOutcome(manifest: Manifest): Promise<Answer> {
+  /** Waits for the roll-out, and meanwhile sees to it that the code reaches a second peer. */
+  async #waitAndCopy(manifest: Manifest, injection: Injection | undefined): Promise<Answer<WaitResult>> {
+    const { report } = this.#init
+    if (injection === undefined) return await report.waitAndWatch(manifest, this.#steps.options)
+    this.#steps.addFallbacks(listFallbacks(injection.status))
+    const { options, terminal } = this.#steps
+    const ended = new AbortController()
+    const [waited] = await Promise.all([
+      report.waitAndWatch(manifest, options).finally(() => ended.abort()),
+      awaitSecondCopy(injection, terminal, { forMs: options.for, signal: ended.signal }).then(({ lines }) =>
+        report.interject(lines)
+      )
+    ])
+    return waited
+  }
+
+  /** @param injection is given if this command has sent the version */
+  async awaitOutcome(manifest: Manifest, injection?: Injection): Promise<Answer> {
     const { version } = this.#init
     const asks = this.#init.offersAcceptance === true && this.#steps.options.undoOnFailure !== true
-    let waited = await this.#init.report.waitAndWatch(manifest, this.#steps.options)
+    let waited = await this.#waitAndCopy(manifest, injection)
     while (asks && waited.json.outcome !== 'done' && (await offerToAccept(this.#steps, version)))
       waited = await this.#init.report.waitAndWatch(manifest, this.#steps.options)
     const { outcome, reason, remedy } = waited.json

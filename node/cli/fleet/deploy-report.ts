@@ -4,6 +4,7 @@
  *
  * A success of one service fits into ten lines. Three lines are fixed, and the remarks of each of three steps share one line:
  * the start, the packing and the injection. A missing listener takes two lines, and `formatEvidence` needs only the other two.
+ * The line on the second copy of the code is an eleventh only if all of these are needed.
  */
 
 import { Refusal } from '../../../src/errors.ts'
@@ -22,7 +23,7 @@ import { type CheckedUpgrade, describePacked } from '../authoring/pack.ts'
 import { type Answer, noteLines, withNotes } from '../command-output.ts'
 import { askEach, dialAddresses } from '../connection.ts'
 import { readRoot } from '../options.ts'
-import { openPeerProgress } from '../peer-progress.ts'
+import { openPeerProgress, type PeerProgress } from '../peer-progress.ts'
 import { remedyLines } from '../remedy-text.ts'
 import { forecastDeployment } from '../rollout/obstacles.ts'
 import {
@@ -71,6 +72,8 @@ export class DeployReport {
   /** The warnings and notes of the present step. */
   readonly #remarks: string[] = []
   #remarkLines = 0
+  /** The display of the roll-out, while a terminal shows one. */
+  #progress: PeerProgress | undefined
 
   constructor(steps: ReportedSteps, definition: UpgradeDefinition, before: Status, earlier?: readonly Manifest[]) {
     this.#steps = steps
@@ -102,6 +105,13 @@ export class DeployReport {
   endStep(): void {
     const { verbose, dryRun } = this.#steps.options
     const lines = foldLines(this.#remarks.splice(0), verbose === true || dryRun === true ? Number.POSITIVE_INFINITY : 1)
+    this.#remarkLines += lines.length
+    for (const line of lines) this.#steps.say(this.#steps.fit(line))
+  }
+
+  /** Prints lines at once, even during the wait for the roll-out. */
+  interject(lines: readonly string[]): void {
+    if (lines.length > 0) this.#progress?.erase()
     this.#remarkLines += lines.length
     for (const line of lines) this.#steps.say(this.#steps.fit(line))
   }
@@ -176,11 +186,13 @@ export class DeployReport {
     this.endStep()
     terminal.progress?.('')
     process.once('SIGINT', interrupt)
+    this.#progress = progress
     try {
       return await wait(...waiting, isBrief ? (frame) => progress?.show(frame) : undefined, review)
     } finally {
       process.off('SIGINT', interrupt)
       progress?.erase()
+      this.#progress = undefined
     }
   }
 

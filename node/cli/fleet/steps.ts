@@ -22,7 +22,7 @@ type StepOptions = FleetOptions & { verbose?: boolean | undefined; undoOnFailure
  */
 export class Steps<Options extends StepOptions = StepOptions> {
   readonly #invocation: Invocation
-  readonly options: Options
+  options: Options
   readonly terminal: Terminal
   readonly context: FleetContext | undefined
   #lastProgress = ''
@@ -86,6 +86,11 @@ export class Steps<Options extends StepOptions = StepOptions> {
     const { ticket, identity } = this.options
     const credentials = ticket === undefined || identity === undefined ? undefined : { ticket, key: identity }
     return this.#invocation.connect(root, addresses, credentials)
+  }
+
+  /** Lets the later steps turn to these addresses if none of the given peers responds. */
+  addFallbacks(addresses: readonly string[]): void {
+    this.options = { ...this.options, peer: [...new Set([...(this.options.peer ?? []), ...addresses])] }
   }
 
   connected<Result>(

@@ -27,10 +27,12 @@ import {
   INJECTORS,
   openAnnexDocument,
   refuseLapsed,
+  toUnreachable,
   withConnection
 } from '../connection.ts'
-import { isDocument, outOption, readBounded, readRoot, withFleet } from '../options.ts'
+import { isDocument, outOption, readBounded, readRoot, waitOption, withFleet } from '../options.ts'
 import { type Content, checkTakes, findFinished, predictEffect, settledAnswer } from './command-effect.ts'
+import type { Injection } from './second-copy.ts'
 import { describeServers } from './server-summary.ts'
 import { findEntryHash } from './statement.ts'
 
@@ -78,10 +80,25 @@ function describeFinality({ envelope: { hash, content } }: UpgradeFile, status: 
   return isFinal ? [`version ${logged.version} has no rollback, so "upstart undo" will be refused`] : []
 }
 
+/** The number of peers that may fail during one upload. */
+const MAX_RECEIVERS = 3
+
+/** Uploads an upgrade. If the peer fails meanwhile, the connection turns to another peer of its last status. */
+async function upload(connection: Connection, file: UpgradeFile, terminal: Terminal): Promise<string> {
+  const { version } = file.envelope.content
+  const send = () =>
+    connection.injectUpgrade(file, (done, of) => terminal.progress?.(`sending version ${version}`, done / of))
+  for (let receivers = 1; receivers < MAX_RECEIVERS; receivers++) {
+    const answer = await send().catch(toUnreachable)
+    if (!(answer instanceof Refusal)) return answer
+  }
+  return await send()
+}
+
 /**
  * Sends an upgrade file.
  * @param isFresh whether this command has just written the file. Only the peer then verifies its bundle.
- * @returns The result of `inject` without the obstacles, and the obstacles.
+ * @returns The result of `inject` without the obstacles, and the obstacles. `injection` is undefined if no peer shows its status.
  */
 export async function injectUpgrade(
   connect: Connect,
@@ -89,7 +106,7 @@ export async function injectUpgrade(
   options: ConnectionOptions,
   terminal: Terminal,
   isFresh = false
-): Promise<{ sent: Answer; obstacles: Obstacle[] }> {
+): Promise<{ sent: Answer; obstacles: Obstacle[]; injection: Injection | undefined }> {
   const { findUpgradeObstacles } = await import('./obstacles.ts')
   const rootBytes = await readRoot(options.root)
   await using file = await openUpgradeFile(path)
@@ -97,13 +114,17 @@ export async function injectUpgrade(
   if (!isFresh) await file.verify()
   return await connected(connect, rootBytes, options.peer, async (connection) => {
     const { version, hash } = await openForFleet(connection, await fetchTrust(connection), path, file)
-    const answer = await connection.injectUpgrade(file, (done, of) =>
-      terminal.progress?.(`sending version ${version}`, done / of)
-    )
+    // The connection learns the addresses of the other peers from this status.
+    const before = await connection.status().catch(toRefusal)
+    const answer = await upload(connection, file, terminal)
     const status = await connection.status().catch(toRefusal)
     const notes = [...describeServers(file.envelope.content), ...describeFinality(file, status)]
     const sent = withNotes({ json: { kind: 'entry', version, hash, answer }, text: `${answer}; entry ${hash}` }, notes)
-    return { sent, obstacles: await findUpgradeObstacles(connection, file.envelope, status) }
+    const obstacles = await findUpgradeObstacles(connection, file.envelope, status)
+    if (before instanceof Refusal) return { sent, obstacles, injection: undefined }
+    const given = (options.peer ?? []).filter((address) => address !== '')
+    const sending = { connect, root: rootBytes, given, path, version, hash, receiver: before.peer }
+    return { sent, obstacles, injection: { ...sending, status: status instanceof Refusal ? before : status } }
   })
 }
 
@@ -124,7 +145,22 @@ async function injectRoot(
   })
 }
 
-type InjectOptions = ConnectionOptions & { force?: boolean }
+type InjectOptions = ConnectionOptions & { force?: boolean; wait: boolean; for: number }
+
+async function injectAndWait(
+  connect: Connect,
+  path: string,
+  options: InjectOptions,
+  terminal: Terminal
+): Promise<Answer> {
+  const { withObstacles } = await import('./obstacles.ts')
+  const { awaitSecondCopy } = await import('./second-copy.ts')
+  const { sent, obstacles, injection } = await injectUpgrade(connect, path, options, terminal)
+  if (injection === undefined) return withObstacles(sent, obstacles)
+  if (options.wait) terminal.progress?.(`waiting until a second peer has the code of version ${injection.version}`)
+  const { holders, lines } = await awaitSecondCopy(injection, terminal, { forMs: options.wait ? options.for : 0 })
+  return withObstacles({ json: { ...sent.json, holders }, text: [sent.text, ...lines].join('\n') }, obstacles)
+}
 
 async function injectDocument(connect: Connect, path: string, options: InjectOptions): Promise<Answer> {
   const { findObstacles, withObstacles } = await import('./obstacles.ts')
@@ -256,6 +292,8 @@ export const injectCommand = defineCommand<InjectOptions>({
     'version?': '',
     'what?': 'kind of a statement',
     answer: '',
+    'holders?':
+      'the peers that were seen to have all the code of an upgrade. With two, the roll-out no longer depends on one host',
     'already?': 'true if the peer already had the statement, or if it changes nothing',
     'injected?': 'false if the statement was not sent because it would have no effect',
     'notes?': 'anything that prevents peers from installing it, such as a label in the schedule that no known peer has',
@@ -269,11 +307,12 @@ export const injectCommand = defineCommand<InjectOptions>({
       .option(
         '--force',
         'send a roster even if a replicated class may then stop serving or lose writes, or a removal even if the service is in use'
-      ),
+      )
+      .addOption(waitOption('1m', 'maximum time to wait until a second peer has all the code of an upgrade'))
+      .option('--no-wait', 'exit as soon as one peer has the upgrade'),
   run: async (options, [file], { connect, terminal }) => {
     if (await isDocument(file!)) return await injectDocument(connect, file!, options)
-    const { sent, obstacles } = await injectUpgrade(connect, file!, options, terminal)
-    return (await import('./obstacles.ts')).withObstacles(sent, obstacles)
+    return await injectAndWait(connect, file!, options, terminal)
   }
 })
 

@@ -1,7 +1,7 @@
 /** Derives a peer's status with respect to one version from its record (SPEC S8). */
 import type { VersionState } from '../../schedule/peer-sample.ts'
 import { failsMore } from '../../schedule/traffic-comparison.ts'
-import type { UpgradeLog } from '../../upgrade/log.ts'
+import type { Head } from '../../upgrade/log.ts'
 import type { Entry } from '../../upgrade/manifest.ts'
 import { BEGUN } from './lifecycle.ts'
 import type { ObjectRecord, PeerRecord } from './record.ts'
@@ -41,7 +41,11 @@ export function isReadyFor(record: Shows, object: string, entry: Entry): boolean
 const UNREADY: ReadonlySet<string> = new Set(['fetching', 'returning'])
 
 /** Whether the record implies that the peer has the complete bundle, because an object runs the version or is ready to install it. */
-export function impliesBundle(record: Shows | undefined, { version, hash }: Entry, log: UpgradeLog): boolean {
+export function impliesBundle(
+  record: Shows | undefined,
+  { version, hash }: Head,
+  log: { at(version: number): Head | undefined }
+): boolean {
   // On another branch of a fork, the same number means a different version.
   if (record === undefined || log.at(record.head.version)?.hash !== record.head.hash) return false
   const { objects } = record

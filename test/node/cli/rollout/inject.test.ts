@@ -35,7 +35,7 @@ describe('upstart inject', () => {
     const upgrade = async (hash: string) =>
       core.peer.log.has(hash) ? { envelope: parseEntry(bytes), piece: lost } : lost()
     const connect = async () => ({ ...(await core.connect()), upgrade })
-    const inject = () => runUpstart(['inject', file, '--root', root, '--peer', ADDRESS], connect)
+    const inject = () => runUpstart(['inject', file, '--root', root, '--peer', ADDRESS, '--no-wait'], connect)
 
     assert.match((await inject()).error, /Expired/)
     core.step({ type: 'published', from: core.hear(1, {}), topic: 'entry', bytes })
