@@ -551,6 +551,7 @@ export class Peer {
         const isReport = message.what === 'accept'
         if (message.record !== undefined && !this.#onRecordBytes(from, message.record, this.now, isReport)) return
         if (added !== undefined) this.#greet(added)
+        if (added !== undefined && message.what === 'accept') this.#gossip.neighbourUpdates.onAccepted(added, this.now)
         // The sender has received this peer's record in an `ask` or an `accept`, and those messages cannot carry an annex.
         const isGreetedMember = added !== undefined && this.membership.isGroupMember(from)
         if (this.neighbours.has(from) && !isGreetedMember) this.#gossip.antiEntropy.pushOwnAnnex(from)

@@ -85,6 +85,11 @@ const BY_NAME = {
     wokenBy: ['objectStates', 'identity'],
     tick: (peer, now) => void announce(peer, now)
   },
+  neighbourUpdates: {
+    wokenBy: ['objectStates', 'identity', 'signed'],
+    wokenIf: { view: ({ gossip }) => gossip.neighbourUpdates.watchesView },
+    tick: ({ gossip }, now) => gossip.neighbourUpdates.tick(now)
+  },
   membership: {
     wokenBy: ['signed', 'contacts', 'shuffles'],
     wokenIf: { view: ({ membership }) => membership.watchesView },

@@ -2,14 +2,14 @@
 import assert from 'node:assert/strict'
 import { run } from '../../sim/fleet/simulator.ts'
 import type { ScheduleCode } from '../../sim/scenario.ts'
-import { type Action, scenario } from '../../sim/scenario.ts'
+import { type Action, type Scenario, scenario } from '../../sim/scenario.ts'
 
 const PEERS = 60
 const INJECTED_MS = 30_000
 const MINUTE = 60_000
 
-function upgraded(code: ScheduleCode[string], peers = PEERS) {
-  const calm = scenario({ seed: 9, peers, strict: false, history: 0 })
+function upgraded(code: ScheduleCode[string], peers = PEERS, fields: Partial<Scenario> = {}) {
+  const calm = scenario({ seed: 9, peers, strict: false, history: 0, ...fields })
   const [install, ...others] = calm.actions
   const when = { kind: 'custom' as const, module: 'schedule.js' }
   const upgrade = { ...others.pop()!, atMs: INJECTED_MS, code: { 'schedule.js': code } } as Action & { what: 'upgrade' }
@@ -56,6 +56,15 @@ describe('custom schedules on a simulated fleet of sixty', function () {
     // The rolling constraint still applies, because custom code cannot override a constraint.
     assert.equal(result.groupDownMax, 1)
     assert.ok(times.at(-1)! - times[0]! > 5_000, 'it took rounds')
+  })
+
+  it('O30: an upgrade spreads from neighbour to neighbour in a fleet that is larger than the view', () => {
+    const large = { start: 'formed', groupSize: 0, limits: { view: 20, strangers: 8 } } as const
+    const follow: ScheduleCode[string] = ({ place, neighbours, version }) =>
+      place < 0.1 || neighbours.some((one) => one.version >= version) ? { go: true } : { wait: 'for a neighbour' }
+    const { result } = upgraded(follow, PEERS, large)
+    assert.equal(result.upgraded.peers, PEERS)
+    assert.ok(result.upgraded.p50 > 2_000 && result.upgraded.max < MINUTE, JSON.stringify(result.upgraded))
   })
 
   it('the code is not called again for a quarter of an hour while nothing changes', () => {

@@ -5,6 +5,7 @@ import { Census } from './census.ts'
 import { ClockSkew } from './clock-skew.ts'
 import { Ingest } from './ingest.ts'
 import { NamedSets } from './named-sets.ts'
+import { NeighbourUpdates } from './neighbour-updates.ts'
 import { PeerHistory } from './peer-history.ts'
 import { Roots } from './roots.ts'
 import { SelfRecord } from './self-record.ts'
@@ -18,6 +19,7 @@ export class Gossip {
   readonly view: View
   readonly ownRecord: SelfRecord
   readonly antiEntropy: AntiEntropy
+  readonly neighbourUpdates: NeighbourUpdates
   readonly ingest: Ingest
 
   /** @param snapshot the key-value pairs that earlier steps persisted */
@@ -29,6 +31,7 @@ export class Gossip {
     this.view = new View(context, this.census, new NamedSets(context, snapshot))
     this.ownRecord = new SelfRecord(context, this.view, snapshot.get('peer'))
     this.antiEntropy = new AntiEntropy(context, this)
+    this.neighbourUpdates = new NeighbourUpdates(context, this)
     this.ingest = new Ingest(context, this.roots, this.view, this.history)
   }
 }

@@ -7,6 +7,7 @@
 import { memoize } from '../../caches.ts'
 import { shortHash } from '../../names.ts'
 import {
+  type Condition,
   combinedCondition,
   conditionsOf,
   type Filter,
@@ -45,6 +46,8 @@ interface Watched {
    * may pass through those versions at any time.
    */
   readonly lines: ReadonlyMap<string, number>
+  /** Whether any version has custom code in a condition. Older versions count too, because a neighbour may still wait for one. */
+  readonly hasCustomCondition: boolean
 }
 
 /** Returns the fraction by which a census line must grow to spread quickly, or undefined if it never spreads quickly. */
@@ -62,6 +65,10 @@ export function isAlarming(schema: Schema, record: PeerRecord): boolean {
   return false
 }
 
+const isCustom = (condition: Condition): boolean => [...conditionsOf(condition)].some(({ kind }) => kind === 'custom')
+
+export const hasCustomCondition = (schema: Schema): boolean => watchedBy(schema).hasCustomCondition
+
 /** All simulated peers with the same schema share the result. */
 const watchedBy = memoize((schema: Schema): Watched => {
   const newest = (fits: (schedule: Schedule) => boolean): Judged[] => {
@@ -71,15 +78,15 @@ const watchedBy = memoize((schema: Schema): Watched => {
     return listed.sort((a, b) => b.entry.version - a.entry.version).slice(0, MAX_WATCHED)
   }
   const guarded = newest(({ constraints }) => constraints.some(({ kind }) => kind === 'guard'))
-  const coded = newest((schedule) =>
-    [...conditionsOf(combinedCondition(schedule))].some(({ kind }) => kind === 'custom')
-  )
+  const coded = newest((schedule) => isCustom(combinedCondition(schedule)))
   const sudden = newest(({ when }) => when.kind === 'immediately').filter(
     ({ object, entry }) => schema.versions(object).at(-1)?.entry === entry
   )
   const linesOf = (listed: Judged[], share: number) =>
     listed.map(({ object, entry }): [string, number] => [keyOf(object, shortHash(entry.hash)), share])
-  return { guarded, lines: new Map([...linesOf(sudden, SUDDEN_NEWS), ...linesOf([...guarded, ...coded], 0)]) }
+  const lines = new Map([...linesOf(sudden, SUDDEN_NEWS), ...linesOf([...guarded, ...coded], 0)])
+  const adapterConditions = [...schema.lineages.values()].flat().flatMap(({ upgrade }) => upgrade.simulate ?? [])
+  return { guarded, lines, hasCustomCondition: coded.length > 0 || adapterConditions.some(isCustom) }
 })
 
 /** The maximum number of schedules whose peers are pinned, across all classes. The newest upgrades are chosen. */

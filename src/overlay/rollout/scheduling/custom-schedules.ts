@@ -136,30 +136,19 @@ export class CustomSchedules {
   #facts(entry: Entry, object: string, now: number): ScheduleFacts {
     const { init, statements, generator, objects } = this.#context
     const { view } = this.#gossip
-    const neighbours: ScheduledPeer[] = []
-    const group: ScheduledPeer[] = []
-    const census = { known: 0, run: 0, simulate: 0, failed: 0 }
-    const count = (one: ScheduledPeer): void => {
-      census.known += 1
-      if (one.version >= entry.version) census.run += 1
-      else if (one.highest >= entry.version) census.simulate += 1
-      if (one.failed !== null) census.failed += 1
-    }
+    const isOther = (record: PeerRecord): boolean => record.peer !== init.peer && !isWrittenOff(record, statements)
+    const show = (record: PeerRecord): ScheduledPeer => shown(record, record.objects[object], entry.version)
+    const listKnown = (isWanted: (record: PeerRecord) => boolean): ScheduledPeer[] =>
+      view.all().flatMap(({ record }) => (isWanted(record) && isOther(record) ? show(record) : []))
     const self = shown(init, objects.get(object)?.record(), entry.version)
-    count(self)
-    for (const { record } of view.all()) {
-      if (record.peer === init.peer || isWrittenOff(record, statements)) continue
-      const one = shown(record, record.objects[object], entry.version)
-      if (this.#context.isNeighbour(record.peer)) neighbours.push(one)
-      if (init.group !== null && record.group === init.group) group.push(one)
-      if (record.objects[object] !== undefined) count(one)
-    }
-    // A view that is at capacity is only a sample of the fleet.
-    const reading = this.#context.fleet.estimatesByCensus ? this.#gossip.census.read(entry, object, now) : undefined
-    if (reading !== undefined) {
-      const { reached, simulate, failed } = reading
-      Object.assign(census, { known: this.#gossip.census.countHosts(object), run: reached, simulate, failed })
-    }
+    const neighbours = this.#context.neighbours
+      .flatMap((peer) => view.get(peer) ?? [])
+      .filter(isOther)
+      .map(show)
+    const group = init.group === null ? [] : listKnown((record) => record.group === init.group)
+    const census =
+      this.#estimate(entry, object, now) ??
+      count([self, ...listKnown((record) => record.objects[object] !== undefined)], entry.version)
     return {
       object,
       version: entry.version,
@@ -173,6 +162,25 @@ export class CustomSchedules {
       seed: generator.bits()
     }
   }
+
+  /** Reads the census if the view is at capacity, because the view is then only a sample of the fleet. */
+  #estimate(entry: Entry, object: string, now: number): ScheduleFacts['census'] | undefined {
+    const { census } = this.#gossip
+    const reading = this.#context.fleet.estimatesByCensus ? census.read(entry, object, now) : undefined
+    if (reading === undefined) return undefined
+    const { reached, simulate, failed } = reading
+    return { known: census.countHosts(object), run: reached, simulate, failed }
+  }
+}
+
+function count(peers: readonly ScheduledPeer[], version: number): ScheduleFacts['census'] {
+  const census = { known: peers.length, run: 0, simulate: 0, failed: 0 }
+  for (const one of peers) {
+    if (one.version >= version) census.run += 1
+    else if (one.highest >= version) census.simulate += 1
+    if (one.failed !== null) census.failed += 1
+  }
+  return census
 }
 
 /** Sorts and truncates the list. Without sorting, a different order of arrival would look like a change. */
