@@ -81,6 +81,7 @@ export const simCommand = defineCommand({
   description: 'simulate the roll-out of an upgrade on a fleet of any size; "upstart sim --help" lists the options',
   examples: {
     'sim --upgrade v2.upgrade --peers 300': 'simulate this upgrade on 300 peers',
+    "sim --schedule 'custom: ./mine.ts' --peers 10000 --groups 0": 'try a scheduling function of your own',
     'sim lan-30 --compare rolling,careful --seeds 5': 'compare two schedules'
   },
   answer: { '…': 'one object for each run: [docs/reference/simulator.md](simulator.md)' },

@@ -4,6 +4,7 @@
  */
 
 const ALTERNATIVES = 'any of these: '
+const CUSTOM = /^\S+ (?:says|failed): [^;]{1,80}/
 
 /** Reduces a waiting reason to its first clause, and replaces peer names and numbers with an ellipsis. */
 export function summarizeReason(sentence: string): string {
@@ -14,7 +15,8 @@ export function summarizeReason(sentence: string): string {
     const own = text.replace(/^(is for peers with [^;]*; this peer has [^;]*; )+/, '')
     if (!/^(this node never|waits until this condition)/.test(own)) text = own
   }
-  const [first = ''] = text.split(/[:;(]/, 1)
+  // The first clause of a custom schedule only names its module, so the second clause is kept too.
+  const [first = ''] = CUSTOM.exec(text) ?? text.split(/[:;(]/, 1)
   if (text.includes('; soaks until ') && !first.startsWith('waits')) return `soak of ${first}`
   return first.trim().replace(/…?\b[PG]?\d[\w.]*/g, '…')
 }

@@ -7,13 +7,15 @@ import { checkSwept, prepareReport, writeReport, writeSweepPlot } from '../repor
 import { formatBriefing } from '../runs/briefing.ts'
 import { availableMemory, checkResources } from '../runs/estimate.ts'
 import { readCommit } from '../runs/git-commit.ts'
-import { NO_CURVES, type Run } from '../runs/outcome.ts'
+import { formatComparison } from '../runs/measure-table.ts'
+import { hasFailed, NO_CURVES, type Run } from '../runs/outcome.ts'
 import { performAll } from '../runs/parallel-runs.ts'
 import { correctedByPilot } from '../runs/pilot.ts'
+import { createProgressDisplay, createProgressLog, PILOT } from '../runs/progress.ts'
 import { measureNamed, parseRequirement, type Requirement, unmetBy } from '../runs/requirements.ts'
 import { assignedShard, countMissing, mergeRuns, parseShard, runsOfShard } from '../runs/shards.ts'
-import { formatComparison, formatVariant, summarize } from '../runs/statistics.ts'
-import { createProgressDisplay, formatSummary } from '../runs/terminal.ts'
+import { formatVariant, summarize } from '../runs/statistics.ts'
+import { formatSummary } from '../runs/terminal.ts'
 import { builtInScenarios } from '../scenario-file/files.ts'
 import { readText } from '../scenario-file/input-files.ts'
 import { ScenarioText } from '../scenario-file/yaml-parser.ts'
@@ -22,7 +24,7 @@ import { type PlanOptions, planRuns } from './plan.ts'
 export interface Streams {
   out(text: string): void
   error(text: string): void
-  /** The stream on which the progress bar is drawn. */
+  /** The stream on which progress is shown. */
   screen: NodeJS.WriteStream
   environment: NodeJS.ProcessEnv
 }
@@ -146,6 +148,9 @@ function addResultOptions(program: Command): void {
     .option('--out <directory>', 'write the results, CSV time series and an HTML report to this directory')
 }
 
+const SCHEDULE_HELP =
+  'schedule of the last upgrade: a name, a condition such as "gradual: { over: 1h }", or your own function, as in "custom: ./mine.ts"'
+
 function createProgram(args: readonly string[], streams: Streams, ended: (failed: boolean) => void): Command {
   const swept = (text: string): [string, string[]] => {
     const [key, values] = assignment(text)
@@ -178,11 +183,8 @@ function createProgram(args: readonly string[], streams: Streams, ended: (failed
       'repeat all runs for each schedule, which can be a name defined in the scenario, an upgrade file or a YAML file',
       commaSeparated
     )
-    .option(
-      '--schedule <schedule>',
-      'schedule of the last upgrade: a name, or a condition such as "gradual: { over: 1h }"'
-    )
-    .option('--upgrade <file>', 'use this file from "upstart pack" as the last upgrade')
+    .option('--schedule <schedule>', SCHEDULE_HELP)
+    .option('--upgrade <file>', 'use this file from "upstart pack" as the last upgrade, and run its schedule')
     .option('--rehearsal <file>', 'take the duration of the migration from the output of "upstart rehearse --json"')
     .option(
       '--transform-ms <n>',
@@ -242,14 +244,17 @@ async function runAll(
   const ours = <T>(all: T[]): T[] => (shard === undefined ? all : runsOfShard(all, shard))
   const tasks = ours(plan.tasks)
   for (const measure of options.plot) checkSwept(tasks, measure)
-  const warning = checkResources(correctedByPilot(tasks, ours(plan.estimates)), {
-    jobs: options.jobs,
-    memoryBytes: availableMemory()
-  })
+  const { screen } = streams
+  const display = screen.isTTY
+    ? createProgressDisplay(screen, tasks.length)
+    : createProgressLog((line) => screen.write(sanitize(line)), tasks.length)
+  const estimates = correctedByPilot(tasks, ours(plan.estimates), (progress) => display.progress(PILOT, progress))
+  display.ended(PILOT)
+  display.done()
+  const warning = checkResources(estimates, { jobs: options.jobs, memoryBytes: availableMemory() })
   if (warning !== undefined) streams.error(`upstart: ${warning}\n`)
   for (const note of plan.notes) streams.error(`upstart: ${note}\n`)
   if (options.out !== undefined) await prepareReport(options.out)
-  const display = createProgressDisplay(streams.screen, tasks.length)
   const runs: Run[] = []
   await performAll(tasks, options.jobs, {
     progress: display.progress,
@@ -258,7 +263,7 @@ async function runAll(
       // Curves use a lot of memory, and only the HTML report needs them.
       runs.push(options.out === undefined ? { outcome: run.outcome, curves: NO_CURVES } : run)
       if (options.json) streams.out(`${JSON.stringify(run.outcome)}\n`)
-      else if (tasks.length <= MAX_SUMMARIES || run.outcome.violations.length > 0) {
+      else if (tasks.length <= MAX_SUMMARIES || hasFailed(run.outcome)) {
         display.done()
         streams.out(options.brief ? `${formatBriefing(run.outcome).join('\n')}\n` : formatSummary(run.outcome))
       }
@@ -275,7 +280,7 @@ async function runAll(
 /** If there are more runs than this, only the failed runs are printed individually. */
 const MAX_SUMMARIES = 24
 
-/** Writes the report and the statistics. Returns true if any run violated a rule or missed a `--require` condition. */
+/** Writes the report and the statistics. Returns true if any run failed or missed a `--require` condition. */
 async function conclude(
   runs: Run[],
   { json, out, require, plot }: Options,
@@ -299,5 +304,5 @@ async function conclude(
   )
   for (const text of unmet.slice(0, MAX_SUMMARIES)) streams.error(`upstart: requirement not met: ${text}\n`)
   if (unmet.length > MAX_SUMMARIES) streams.error(`upstart: and ${unmet.length - MAX_SUMMARIES} more\n`)
-  return unmet.length > 0 || outcomes.some((one) => one.violations.length > 0)
+  return unmet.length > 0 || outcomes.some(hasFailed)
 }

@@ -8,7 +8,13 @@ import { type Estimate, estimateRun } from '../runs/estimate.ts'
 import type { Task, Variant } from '../runs/outcome.ts'
 import { isUpgrade, type Scenario, schedulesOf } from '../scenario.ts'
 import { compile } from '../scenario-file/compile.ts'
-import { type Loaded, loadScenario, loadSchedule, withFieldPositions } from '../scenario-file/files.ts'
+import {
+  type ComparedSchedule,
+  type Loaded,
+  loadScenario,
+  loadSchedule,
+  withFieldPositions
+} from '../scenario-file/files.ts'
 import type { PeerList } from '../scenario-file/inventory.ts'
 import { simple } from '../scenario-file/inventory-cells.ts'
 import { labelsNamedIn } from '../scenario-file/inventory-fleet.ts'
@@ -38,7 +44,9 @@ export interface PlanOptions {
   compare?: string[]
 }
 
-type Axis = { key: string; values: { label: string; override: Override }[] }
+/** The override of a compared schedule brings the code of its custom conditions, if the schedule comes from an upgrade file. */
+type AxisOverride = Override & Pick<ComparedSchedule, 'code'>
+type Axis = { key: string; values: { label: string; override: AxisOverride }[] }
 
 /** Converts command-line options into overrides of scenario fields. */
 function collectOverrides(options: PlanOptions): Override[] {
@@ -73,10 +81,10 @@ async function loadAxes({ sweep, compare }: PlanOptions): Promise<Axis[]> {
   if (compare !== undefined) {
     const path = 'upgrades.last.schedule'
     const values = await Promise.all(
-      compare.map(async (label) => ({
-        label: labelOf(label),
-        override: { option: `--compare ${label}`, path, value: await loadSchedule(label) }
-      }))
+      compare.map(async (label) => {
+        const { schedule, code } = await loadSchedule(label)
+        return { label: labelOf(label), override: { option: `--compare ${label}`, path, value: schedule, code } }
+      })
     )
     axes.push({ key: 'schedule', values })
   }
@@ -88,8 +96,8 @@ const labelOf = (written: string): string =>
   /\.(upgrade|ya?ml)$/.test(written) ? basename(written, extname(written)) : written
 
 /** Returns all combinations of one value from each axis. The last axis varies fastest. */
-function combinations(axes: readonly Axis[]): { variant: Variant; overrides: Override[] }[] {
-  return axes.reduce<{ variant: Variant; overrides: Override[] }[]>(
+function combinations(axes: readonly Axis[]): { variant: Variant; overrides: AxisOverride[] }[] {
+  return axes.reduce<{ variant: Variant; overrides: AxisOverride[] }[]>(
     (all, { key, values }) =>
       all.flatMap(({ variant, overrides }) =>
         values.map(({ label, override }) => ({
@@ -212,7 +220,8 @@ export async function planRuns(scenario: string | undefined, options: PlanOption
   const notes = new Set<string>()
   let description = ''
   for (const { variant, overrides } of variants) {
-    const loaded: Loaded = await loadScenario(scenario, [...flags, ...overrides])
+    const code = overrides.find((one) => one.code !== undefined)?.code
+    const loaded: Loaded = await loadScenario(scenario, [...flags, ...overrides], code)
     const { name, document, enclosed } = loaded
     const compiled = withFieldPositions(loaded, () => compile(document, enclosed, options.seed))
     const columns = enclosed.inventory?.labels ?? []

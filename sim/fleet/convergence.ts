@@ -103,6 +103,9 @@ export class Convergence {
   /** The index of the machine at which the previous check stopped. The next check resumes there. */
   #nextToCheck = 0
   #sentBeforeLastMinute = 0
+  /** The longest wait that custom code has announced. The scenario does not show it, so `#patienceMs` does not cover it. */
+  #customWaitMs = 0
+  #gaveUpAtMs: number | undefined
 
   constructor(fleet: Fleet, operator: Operator) {
     const { faults, actions, peers, lineages } = fleet.scenario
@@ -129,8 +132,29 @@ export class Convergence {
   /** The virtual time at which the run is abandoned unless there is further progress. */
   get givenUpAtMs(): number {
     const { durationMs } = this.#fleet.scenario
+    if (this.#gaveUpAtMs !== undefined) return this.#gaveUpAtMs
     if (durationMs !== Number.POSITIVE_INFINITY) return durationMs
-    return Math.max(this.progressMs, this.#endedMs) + this.#patienceMs
+    return Math.max(this.progressMs, this.#endedMs) + this.#patienceMs + this.#customWaitMs
+  }
+
+  /** Whether the operator has carried out all actions of the scenario. */
+  get hasActed(): boolean {
+    return this.#operator.finished
+  }
+
+  /** Whether all faults are over, and every peer has had the time to learn of the last change. */
+  get isQuiet(): boolean {
+    return this.#fleet.kernel.now >= Math.max(this.changedMs, this.#endedMs) + this.#informedMs
+  }
+
+  /** Lets the run continue for this much longer without progress. */
+  allowWait(ms: number): void {
+    this.#customWaitMs = Math.max(this.#customWaitMs, ms)
+  }
+
+  /** Ends the run now. */
+  giveUp(): void {
+    this.#gaveUpAtMs = this.#fleet.kernel.now
   }
 
   /** Called when the stored state of an object has changed. */
@@ -216,8 +240,11 @@ export class Convergence {
     })
   }
 
-  /** Explains why a machine has not reached the newest version. Returns undefined if it has, or if it is not expected to. */
-  whyNot(machine: Machine): string | undefined {
+  /**
+   * Explains why a machine has not reached the newest version. Returns undefined if it has, or if it is not expected to.
+   * @param isExcused accepts further reasons of a waiting object
+   */
+  whyNot(machine: Machine, isExcused?: (object: string, record: ObjectRecord) => boolean): string | undefined {
     const { scenario, world } = this.#fleet
     if (machine.departed) return undefined
     if (!machine.up && !machine.isSwitchedOff) return 'is down'
@@ -255,6 +282,7 @@ export class Convergence {
       // For servers, legitimate halts were already handled by `isHalted` above.
       if (servers === undefined ? isSettled || isHeld : isWaiting && this.#isHeldBySchedule(machine, name, object))
         continue
+      if (isWaiting && isExcused?.(name, object) === true) continue
       return `${name} is ${object.phase} at version ${object.version} (served ${served}, target ${object.target})${object.reason === '' ? noReason : `: ${object.reason}`}`
     }
     return undefined
@@ -264,14 +292,14 @@ export class Convergence {
     return this.#awaitsEmptyDomain(machine, name) || this.#isForOthers(machine, name, target)
   }
 
-  #findSchedule(object: string, version: number): Schedule | undefined {
+  findSchedule(object: string, version: number): Schedule | undefined {
     const { scenario, world } = this.#fleet
     const lineage = scenario.lineages.indexOf(object.replace(/v1$/, ''))
     return world.entries[version - 1]?.manifest.classes[lineage]?.schedule
   }
 
   #isForOthers({ index }: Machine, object: string, target: number): boolean {
-    const schedule = this.#findSchedule(object, target)
+    const schedule = this.findSchedule(object, target)
     return schedule !== undefined && isForOthers(combinedCondition(schedule), labelsOf(this.#fleet.scenario, index))
   }
 
@@ -284,7 +312,7 @@ export class Convergence {
     const { why, target } = machine.objects[object]!
     if (why === undefined) return false
     if (why.kind === 'label' || why.kind === 'any' || why.kind === 'notWhile') {
-      const schedule = this.#findSchedule(object, target)
+      const schedule = this.findSchedule(object, target)
       return schedule !== undefined && conditionsBehind(why.kind, schedule).some((one) => this.#hasEmptyDomain(one))
     }
     const awaited = propertiesOf(why).awaitsCohort ? this.#fleet.machines[indexOfPeer(why.peers[0] ?? '')] : undefined

@@ -47,6 +47,7 @@ import type { LoadReport } from './load.ts'
 import { Operator } from './operator.ts'
 import { Presence } from './presence.ts'
 import { Requests } from './requests.ts'
+import { mayWaitForever, ScheduleWaits, type Waits } from './schedule-waits.ts'
 import { ServerChecker } from './server-checker.ts'
 import { Turns } from './turns.ts'
 import { WarmStart } from './warm-start.ts'
@@ -82,6 +83,8 @@ export interface Result {
   gaveUp?: { because: 'duration' | 'no progress'; progressMs: number }
   /** The peers of a converged fleet that are waiting for something that will never happen, and their reason. */
   halted?: Halt
+  /** Present if the run ended while all unfinished peers were merely waiting for their schedule. */
+  waits?: Waits
   /** When peers reached each stage, in milliseconds after the latest upgrade was accepted. */
   informed: Reached
   fetched: Reached
@@ -126,12 +129,19 @@ export interface RunOptions {
   prepare?: (simulator: Simulator) => void
   /** Called every few thousand events, to show progress. */
   watch?: (simulator: Simulator) => void
+  /** Called every few hundred peers during the warm start, which is a single event. */
+  watchForming?: () => void
   /**
    * The number of stretches of a successful run to check for missed change notifications (SPEC M76). This requires a fleet that
    * starts empty.
    * @default 0
    */
   rechecks?: number
+  /**
+   * Whether a schedule may wait forever without a violation of M18. A user's schedule may, but a generated one must not.
+   * @default false
+   */
+  mayWait?: boolean
 }
 
 export function run(scenario: Scenario, options: RunOptions = {}): Result {
@@ -172,6 +182,7 @@ export class Simulator implements Fleet {
   /** Undefined once the fleet is formed, or if it starts empty. */
   warmStart: WarmStart | undefined
   readonly #options: RunOptions
+  readonly #waits: ScheduleWaits | undefined
   readonly #marks: ForgottenMarks | undefined
   /** The random generator for the peers' seeds, contacts and start times. */
   readonly #random: Generator
@@ -225,6 +236,8 @@ export class Simulator implements Fleet {
     this.measures = new Measures(peers, () => kernel.now, counts)
     this.downtime = new Downtime(scenario, () => kernel.now)
     this.convergence = new Convergence(this, this.operator)
+    if (options.mayWait === true && mayWaitForever(scenario)) this.#waits = new ScheduleWaits(this, this.convergence)
+    this.world.scheduleObserver = this.#waits
     const context = this.#machineContext()
     this.#makeMachines(context)
     if (scenario.start === 'formed')
@@ -334,7 +347,7 @@ export class Simulator implements Fleet {
       case EventKind.call:
         return about === 0 ? this.#write() : this.clients.act(kernel.payload)
       case EventKind.form:
-        this.warmStart?.form()
+        this.warmStart?.form(() => this.#options.watchForming?.())
         this.warmStart = undefined
         this.measures.onFormed()
         return
@@ -388,6 +401,7 @@ export class Simulator implements Fleet {
     this.#messagesPerMinute[minute] = this.network.sent - this.#sentBeforeMinute
     this.#sentAtCheck = this.network.sent
     this.convergence.check()
+    this.#waits?.check()
     this.clients.measure()
     this.kernel.after(CHECK_MS, EventKind.check, 0)
   }
@@ -579,14 +593,16 @@ export class Simulator implements Fleet {
   #result(): Result {
     const { scenario, checkers, kernel, network, measures, machines } = this
     const { isReached: converged, atMs } = this.convergence
-    const stuck = converged ? [] : this.convergence.stuck()
     this.convergence.checkIdle()
     const overlay = measureOverlay(machines, (peer) => this.indexOf(peer))
     this.convergence.checkShape(overlay)
     const unfinished = this.clients.unfinished()
     if (unfinished !== undefined) checkers.violation('M44', machines[0]!, unfinished)
-    const isTimeUp = checkers.violations.length === 0
-    if (!converged && isTimeUp) {
+    const isTimeUp = !converged && checkers.violations.length === 0
+    const waits = isTimeUp ? this.#waits?.describe() : undefined
+    const stuck = converged || waits !== undefined ? [] : this.convergence.stuck()
+    const isAbandoned = isTimeUp && waits === undefined
+    if (isAbandoned) {
       const machine = machines[this.indexOf(stuck[0]?.peer ?? '') ?? 0]!
       checkers.violation('M18', machine, this.#describeStuck(stuck))
     }
@@ -601,7 +617,8 @@ export class Simulator implements Fleet {
       trace: kernel.trace,
       converged,
       endedAtMs: converged ? atMs : kernel.now,
-      ...(converged || !isTimeUp ? {} : { gaveUp: this.#gaveUp() }),
+      ...(isAbandoned ? { gaveUp: this.#gaveUp() } : {}),
+      ...(waits === undefined ? {} : { waits }),
       ...(halted === undefined ? {} : { halted }),
       informed: percentiles(measures.informed.at, since),
       fetched: percentiles(measures.fetched.at, since),

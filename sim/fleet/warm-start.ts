@@ -45,6 +45,8 @@ const SPREAD_MS = 300_000
 const MAX_EXCHANGES = 16
 /** The maximum number of neighbours that are stored as contacts on a peer's disk. */
 const MAX_STORED = 16
+/** The number of peers between two reports of progress. */
+const WATCH_PEERS = 256
 
 /** Performs the warm start in two stages: `install` prepares the disks, and `form` starts the peers at virtual time 0. */
 export class WarmStart {
@@ -100,14 +102,15 @@ export class WarmStart {
     kernel.at(0, EventKind.form, 0)
   }
 
-  /** Starts all peers, delivers what they would have received, and lets them become idle. */
-  form(): void {
+  /** Starts all peers, delivers what they would have received, and lets them become idle. @param watch shows progress */
+  form(watch?: () => void): void {
     const { machines } = this.#fleet
     const past = this.#past
     this.#startedAt = new Float64Array(machines.length)
     this.#picked = new Int32Array(machines.length)
     const common = this.#commonEvents()
     for (const node of this.#peers) {
+      if (node % WATCH_PEERS === 0) watch?.()
       this.#startedAt[node] = -this.#random.fraction() * SPREAD_MS - ROUNDS_MS.at(-1)!
       const machine = machines[node]!
       past.runAt(this.#startedAt[node]!, machine, () => {
@@ -119,6 +122,7 @@ export class WarmStart {
     this.#signed = machines.map(({ signed }) => signed)
     for (const node of this.#peers) {
       const machine = machines[node]!
+      if (node % WATCH_PEERS === 0) watch?.()
       if (this.#mayRest(machine)) {
         this.#rest(machine)
         continue
@@ -129,6 +133,7 @@ export class WarmStart {
       })
     }
     for (const nodes of this.#groups()) {
+      if (nodes.some((node) => node % WATCH_PEERS === 0)) watch?.()
       const group = nodes.map((node) => machines[node]!).filter((one) => one.up)
       this.#agree(group)
       for (const one of group) past.runAt(this.#startedAt[one.index]!, one, () => this.#becomeIdle(one))

@@ -10,7 +10,7 @@ import { type Annex, type SignedAnnex, signedAnnex } from '../../src/overlay/pro
 import type { Authority, Effect, Event, Trusted } from '../../src/overlay/protocol/events.ts'
 import type { PeerInit } from '../../src/overlay/protocol/peer-defaults.ts'
 import type { PeerRecord, SignedRecord } from '../../src/overlay/protocol/record.ts'
-import { contextOf } from '../../src/schedule/custom-api.ts'
+import { contextOf, type ScheduleContext } from '../../src/schedule/custom-api.ts'
 import type { Constraint, Schedule } from '../../src/schedule/schedule.ts'
 import type { Directive, DirectiveBody, Statement, StatementBody } from '../../src/statements/statement.ts'
 import { StatementIndex } from '../../src/statements/statement-index.ts'
@@ -31,6 +31,12 @@ import {
   type SimulatedRoot,
   simulated
 } from './bytes.ts'
+
+export type AnswerEvent = Extract<Event, { type: 'schedule-answer' }>
+
+interface ScheduleObserver {
+  observe(module: string, context: ScheduleContext, ask: (context: ScheduleContext) => AnswerEvent): AnswerEvent
+}
 
 export interface SimulatedBundle {
   sha256: string
@@ -160,6 +166,8 @@ export class SigningWorld {
   readonly bundles = new Map<string, SimulatedBundle>()
   /** The code of custom schedules, by bundle hash. */
   readonly schedules = new Map<string, ScheduleCode>()
+  /** If this is set, every run of custom code goes through it. */
+  scheduleObserver: ScheduleObserver | undefined
   /** For each version, the fraction of peers on which it fails its health check. */
   readonly broken = new Map<number, number>()
   /** The versions that are servers. */
@@ -290,13 +298,17 @@ export class SigningWorld {
 
   /** Evaluates a custom schedule using the scenario's code. */
   answerOf({ question, bundle, module, facts }: Extract<Effect, { type: 'ask-schedule' }>): Event {
-    try {
-      const code = this.schedules.get(bundle)?.[module]
-      if (code === undefined) throw new Error(`the scenario has no code for ${module}`)
-      return { type: 'schedule-answer', question, value: code(contextOf(facts)) }
-    } catch (error) {
-      return { type: 'schedule-answer', question, failure: (error as Error).message }
+    const ask = (context: ScheduleContext): AnswerEvent => {
+      try {
+        const code = this.schedules.get(bundle)?.[module]
+        if (code === undefined) throw new Error(`the scenario has no code for ${module}`)
+        return { type: 'schedule-answer', question, value: code(context) }
+      } catch (error) {
+        return { type: 'schedule-answer', question, failure: (error as Error | undefined)?.message ?? String(error) }
+      }
     }
+    const context = contextOf(facts)
+    return this.scheduleObserver?.observe(module, context, ask) ?? ask(context)
   }
 
   /** Returns the hash of a piece, or undefined if the bytes are not a genuine piece. */

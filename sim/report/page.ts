@@ -1,7 +1,9 @@
 /** Renders the report as a self-contained HTML page, without scripts, web fonts or other files. */
+import { formatCount } from '../../src/format.ts'
 import { formatBriefing } from '../runs/briefing.ts'
-import type { Run } from '../runs/outcome.ts'
-import { formatSpread, formatVariant, MEASURES, summarize } from '../runs/statistics.ts'
+import { type MeasureRow, tabulate } from '../runs/measure-table.ts'
+import { isTimeOver, type Outcome, type Run } from '../runs/outcome.ts'
+import { formatVariant, summarize } from '../runs/statistics.ts'
 import { formatFindings, formatResult } from '../runs/terminal.ts'
 import { buildPlots, comparisons, medianRuns } from './report-plots.ts'
 import { escapeXml, type Plot, renderSvg } from './svg-plot.ts'
@@ -24,28 +26,35 @@ th, td { border: 1px solid #ddd; padding: 3px 10px; text-align: right; } th:firs
 const figure = (plot: Plot): string =>
   `<figure>${renderSvg(plot)}<figcaption>${escapeXml(plot.caption)}</figcaption></figure>`
 export const gallery = (plots: readonly Plot[]): string => `<div class="plots">${plots.map(figure).join('\n')}</div>`
-const number = (one: number): string =>
-  one.toLocaleString('en', { maximumFractionDigits: one >= 1 ? 1 : one > 0.99 ? 6 : 4 })
 
-/** Renders a table with the p50 and p95 of each measure over the runs of each variant. */
-function table(runs: readonly Run[]): string {
-  const summaries = summarize(runs.map(({ outcome }) => outcome))
-  const row = (cells: readonly string[], tag = 'td') =>
-    `<tr>${cells.map((one) => `<${tag}>${escapeXml(one)}</${tag}>`).join('')}</tr>`
-  const measured = Object.keys(MEASURES).filter((name) => summaries.some((one) => one.measures[name] !== undefined))
-  const rows = measured.map((name) =>
-    row([name, ...summaries.map((one) => formatSpread(one, name, number) ?? 'not measured')])
-  )
-  const head = [row(['p50 / p95 of runs', ...summaries.map((one) => formatVariant(one.variant))], 'th')]
-  const counts = [
-    row(['runs', ...summaries.map((one) => String(one.runs))]),
-    row(['with violations', ...summaries.map((one) => String(one.failed))])
-  ]
-  return `<div class="wide"><table>${[...head, ...counts, ...rows].join('\n')}</table></div>`
+const cellsOf = (cells: readonly string[], tag = 'td'): string =>
+  cells.map((one) => `<${tag}>${escapeXml(one)}</${tag}>`).join('')
+
+/** Says how the runs of a variant ended, for example "finished", or "8 finished, 2 halted". */
+function describeEnds(outcomes: readonly Outcome[]): string {
+  const ends = Map.groupBy(outcomes, ({ outcome }) => outcome ?? 'not recorded')
+  return [...ends].map(([end, { length }]) => (outcomes.length === 1 ? end : `${length} ${end}`)).join(', ')
+}
+
+/** Renders the table of the first section of measures, and the table of the other sections. Each variant has a column. */
+function renderTables(runs: readonly Run[]): { summary: string; details: string } {
+  const outcomes = runs.map(({ outcome }) => outcome)
+  const summaries = summarize(outcomes)
+  const variants = summaries.map((one) => formatVariant(one.variant))
+  const head = (title: string): string => `<tr>${cellsOf([title, ...variants], 'th')}</tr>`
+  const row = ({ measure, name, cells }: MeasureRow): string =>
+    `<tr><td title="${escapeXml(measure)}">${escapeXml(name)}</td>${cellsOf(cells.map((one) => one ?? 'not measured'))}</tr>`
+  const table = (rows: readonly string[]): string => `<div class="wide"><table>${rows.join('\n')}</table></div>`
+  const ends = variants.map((variant) => describeEnds(outcomes.filter((one) => formatVariant(one.variant) === variant)))
+  const [first, ...others] = tabulate(summaries)
+  return {
+    summary: table([head(''), `<tr>${cellsOf(['Result', ...ends])}</tr>`, ...first!.rows.map(row)]),
+    details: table(others.flatMap(({ title, rows }) => [head(title), ...rows.map(row)]))
+  }
 }
 
 function troubles(runs: readonly Run[]): string {
-  const bad = runs.filter(({ outcome }) => outcome.violations.length > 0)
+  const bad = runs.filter(({ outcome }) => outcome.violations.length > 0 && !isTimeOver(outcome))
   if (bad.length === 0) return ''
   const lines = bad
     .slice(0, 20)
@@ -72,28 +81,35 @@ export function renderReport(runs: readonly Run[], description: string, command:
   const compared = comparisons(runs)
   const single = medianRuns(runs)
   const plots: Record<string, string> = Object.fromEntries(compared.map((plot) => [plot.name, renderSvg(plot)]))
-  const sections = single.map((run, index) => {
+  const titleOf = ({ outcome }: Run): string => (single.length > 1 ? formatVariant(outcome.variant) : 'The run')
+  const galleries = single.map((run, index) => {
     const drawn = buildPlots(run)
     const prefix = single.length > 1 ? `${index + 1}-` : ''
     for (const plot of drawn) plots[`${prefix}${plot.name}`] = renderSvg(plot)
-    const { variant, seed, peers, trace } = run.outcome
-    const title = single.length > 1 ? formatVariant(variant) : 'The run'
-    const said = `Seed ${seed}, ${number(peers)} peers, trace ${trace}${runs.length > single.length ? '; this is the median run across all seeds' : ''}.`
+    return drawn.length === 0 ? '' : `<h2>${escapeXml(titleOf(run))} in charts</h2>${gallery(drawn)}`
+  })
+  const findings = single.map((run) => {
+    const { seed, peers, trace } = run.outcome
+    const said = `Seed ${seed}, ${formatCount(peers, 'peer')}, trace ${trace}${runs.length > single.length ? '; this is the median run across all seeds' : ''}.`
     const answers = [formatResult(run.outcome), ...formatFindings(run.outcome)]
     const brief = `<p>${formatBriefing(run.outcome).slice(1).map(escapeXml).join('<br>')}</p>`
     const told = `<ul>${answers.map((line) => `<li>${escapeXml(line.trim())}</li>`).join('')}</ul>`
-    return drawn.length === 0
-      ? ''
-      : `<h2>${escapeXml(title)}</h2><p class="dim">${escapeXml(said)}</p>${brief}${told}${gallery(drawn)}`
+    return `<h2>${escapeXml(titleOf(run))}</h2><p class="dim">${escapeXml(said)}</p>${brief}${told}`
   })
+  const { summary, details } = renderTables(runs)
+  const spread =
+    runs.length > single.length ? ' Two figures in a cell are the median and the 95th percentile of the runs.' : ''
   const body = `<h1>${escapeXml(scenario)}</h1>
 <p>${escapeXml(description)}</p>
 <p class="dim said">${runs.length} run${runs.length === 1 ? '' : 's'}; commit ${escapeXml(commit)}; <code>${escapeXml(command)}</code></p>
 ${troubles(runs)}
-${compared.length === 0 ? sections.join('\n') : `<h2>Comparison</h2>${gallery(compared)}`}
-<h2>Measurements</h2><p class="dim">Times are measured from when the last upgrade was accepted. A round is the mean time that a broadcast takes for one hop.</p>
-${table(runs)}
-${compared.length === 0 ? '' : sections.join('\n')}`
+<h2>Summary</h2><p class="dim">Times count from the injection of the last upgrade, and cover the peers that got that far.${spread}</p>
+${summary}
+${findings.join('\n')}
+${compared.length === 0 ? '' : `<h2>Comparison</h2>${gallery(compared)}`}
+${galleries.join('\n')}
+<h2>Measurements</h2><p class="dim">A round is the mean time that a broadcast takes for one hop. Point at a name to see what <code>--require</code> calls it.</p>
+${details}`
   return { html: framed(`${scenario}: simulated roll-out`, body), plots }
 }
 

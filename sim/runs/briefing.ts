@@ -38,11 +38,12 @@ export function formatBriefing(outcome: Outcome): string[] {
   ]
 }
 
-function resultIn({ outcome, halted, peers, upgraded, gaveUp, versions }: Outcome): string {
+function resultIn({ outcome, halted, waits, peers, upgraded, gaveUp, versions }: Outcome): string {
   const { failed = 0 } = versions.at(-1) ?? {}
   const back = failed === 0 ? '' : `, and it failed on ${failed.toLocaleString('en')}`
   const reached = `${upgraded.peers.toLocaleString('en')} of ${formatCount(peers, 'peer')} run the new version${back}`
   if (halted !== undefined) return `HALTED: ${reached}, ${halted.peers.toLocaleString('en')} are blocked: ${halted.why}`
+  if (waits !== undefined) return `WAITING: ${reached}, ${waits.peers.toLocaleString('en')} wait: ${waits.why}`
   if (gaveUp !== undefined) return `NOT FINISHED: ${reached} at the end of the simulation`
   return `${outcome ?? 'finished'}; ${reached}.`
 }

@@ -5,7 +5,7 @@
 
 import { type CensusError, censusError } from '../checks/census-error.ts'
 import { type Percentiles, type Point, quantilesOf, type Reached, type Stage } from '../checks/measures.ts'
-import { type Result, Simulator } from '../fleet/simulator.ts'
+import { type Result, type RunOptions, Simulator } from '../fleet/simulator.ts'
 import { roundTo, sum } from '../numbers.ts'
 import { drawScenario } from '../random/scenario.ts'
 import { drawServerScenario } from '../random/servers.ts'
@@ -41,11 +41,12 @@ export type Task = { variant: Variant; seed: number; commit: string; scenario: s
  * How a run ended.
  * - `finished`: every peer runs the newest version or will never try it again.
  * - `halted`: some peers wait for something that will never happen. The field `halted` says what.
+ * - `waiting`: the remaining peers wait for a condition of their schedule that need not ever hold. The field `waits` says which.
  * - `stuck`: no peer makes progress any more, although some should.
  * - `time over`: the run reached its time limit.
  * - `rule broken`: an invariant was violated.
  */
-export type End = 'finished' | 'halted' | 'stuck' | 'time over' | 'rule broken'
+export type End = 'finished' | 'halted' | 'waiting' | 'stuck' | 'time over' | 'rule broken'
 
 interface ReachedInRounds extends Reached {
   /** The same percentiles, measured in rounds. A round is the mean time that a broadcast takes to travel one hop. */
@@ -122,6 +123,8 @@ export interface RunProgress {
   upgraded: number
   peers: number
   versions: Record<number, number>
+  /** The number of waiting peers by reason. */
+  reasons?: Record<string, number>
 }
 
 const MAX_STUCK = 8
@@ -131,13 +134,12 @@ export function perform(task: Task, watch?: (progress: RunProgress) => void): Ru
   const plan =
     'faults' in task ? (task.servers === true ? drawServerScenario : drawScenario)(seed, task.peers) : undefined
   const scenario = 'document' in task ? compile(task.document, task.enclosed, seed) : plan!.scenario
-  const endMs = expectedEndMs(scenario) + scenario.idleMs
-  const begunMs = performance.now()
   optimizeFor(scenario.peers)
   const simulator = new Simulator(scenario, {
     commit,
     rechecks: 'faults' in task ? task.rechecks : undefined,
-    watch: watch && ((one) => watch({ ...progressOf(one), endMs, tookMs: performance.now() - begunMs }))
+    mayWait: 'document' in task,
+    ...(watch === undefined ? {} : reportProgress(scenario, watch))
   })
   const runBegunMs = performance.now()
   const result = simulator.run()
@@ -160,11 +162,32 @@ export function perform(task: Task, watch?: (progress: RunProgress) => void): Ru
   return { outcome: { ...outcome, ...found }, curves: curvesOf(simulator) }
 }
 
-function progressOf({ kernel, measures, scenario }: Simulator): Omit<RunProgress, 'endMs' | 'tookMs'> {
-  const { versions } = measures.now()
-  const { now: atMs, events } = kernel
-  return { atMs, events, upgraded: measures.upgraded.count, peers: scenario.peers, versions }
+/** Returns the options with which a run that starts now reports its progress. */
+export function reportProgress(
+  scenario: Scenario,
+  watch: (progress: RunProgress) => void
+): Required<Pick<RunOptions, 'watch' | 'watchForming'>> {
+  const endMs = expectedEndMs(scenario) + scenario.idleMs
+  const begunMs = performance.now()
+  const report = (state: Omit<RunProgress, 'endMs' | 'tookMs' | 'peers'>): void =>
+    watch({ ...state, peers: scenario.peers, endMs, tookMs: performance.now() - begunMs })
+  return {
+    watchForming: () => report({ atMs: 0, events: 0, upgraded: 0, versions: {} }),
+    watch: ({ kernel, measures }) => {
+      const { versions, reasons, upgraded } = measures.now()
+      report({ atMs: kernel.now, events: kernel.events, upgraded, versions, reasons })
+    }
+  }
 }
+
+/** Whether a run makes the command fail. */
+export const hasFailed = ({ violations, waits }: Outcome): boolean => violations.length > 0 || waits?.hasFailed === true
+
+/**
+ * Whether a run merely exceeded a time limit that the user chose. That is not a violation, because peers may just be soaking.
+ * Random scenarios always have enough time.
+ */
+export const isTimeOver = ({ gaveUp, summary }: Outcome): boolean => gaveUp?.because === 'duration' && summary === ''
 
 function outcomeOf(
   result: Result,
@@ -203,8 +226,9 @@ function outcomeOf(
   }
 }
 
-function endOf({ converged, gaveUp, halted }: Result): End {
+function endOf({ converged, gaveUp, halted, waits }: Result): End {
   if (converged) return halted === undefined ? 'finished' : 'halted'
+  if (waits !== undefined) return 'waiting'
   if (gaveUp === undefined) return 'rule broken'
   return gaveUp.because === 'duration' ? 'time over' : 'stuck'
 }

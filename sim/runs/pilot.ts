@@ -9,21 +9,27 @@ import { Simulator } from '../fleet/simulator.ts'
 import { compile } from '../scenario-file/compile.ts'
 import { type Estimate, estimateRun } from './estimate.ts'
 import { optimizeFor } from './optimizing.ts'
-import type { Task } from './outcome.ts'
+import { type RunProgress, reportProgress, type Task } from './outcome.ts'
 
 /** Runs that are shorter than this are not worth a pilot. */
 const WORTH_SECONDS = 10
 /** The size of the pilot fleet: a fraction of the real fleet, with a minimum and a maximum. */
 const [SHARE, LEAST, MOST] = [1 / 20, 300, 1000]
 
+type Watch = (progress: RunProgress) => void
+
 /** Runs a pilot of the longest task, and scales all time estimates by the result. */
-export function correctedByPilot(tasks: readonly Task[], estimates: readonly Estimate[]): readonly Estimate[] {
+export function correctedByPilot(
+  tasks: readonly Task[],
+  estimates: readonly Estimate[],
+  watch: Watch = () => undefined
+): readonly Estimate[] {
   const longest = estimates.reduce((at, one, index) => (one.seconds > estimates[at]!.seconds ? index : at), 0)
   const [task, estimate] = [tasks[longest], estimates[longest]]
   if (task === undefined || estimate === undefined || !('document' in task)) return estimates
   const size = Math.round(Math.min(MOST, Math.max(LEAST, estimate.peers * SHARE)))
   if (estimate.seconds < WORTH_SECONDS || size * 4 > estimate.peers) return estimates
-  const factor = measureSlowdown(task, size)
+  const factor = measureSlowdown(task, size, watch)
   return estimates.map((one) => ({
     ...one,
     seconds: one.seconds * factor,
@@ -32,7 +38,11 @@ export function correctedByPilot(tasks: readonly Task[], estimates: readonly Est
 }
 
 /** Returns how much longer the pilot takes than predicted, as a factor of at least 1. Returns 1 if the scenario cannot be scaled down. */
-function measureSlowdown({ document, enclosed, seed }: Extract<Task, { document: unknown }>, peers: number): number {
+function measureSlowdown(
+  { document, enclosed, seed }: Extract<Task, { document: unknown }>,
+  peers: number,
+  watch: Watch
+): number {
   let scenario: ReturnType<typeof compile>
   try {
     scenario = compile({ ...document, peers, strict: false }, enclosed, seed)
@@ -45,7 +55,15 @@ function measureSlowdown({ document, enclosed, seed }: Extract<Task, { document:
   // Measure only the second half of the run, because events are several times slower until the code has been optimised.
   const seen: { events: number; ms: number }[] = []
   const look = ({ kernel }: Simulator) => seen.push({ events: kernel.events, ms: cpuMs() })
-  const simulator = new Simulator(scenario, { watch: look })
+  const shown = reportProgress(scenario, watch)
+  const simulator = new Simulator(scenario, {
+    mayWait: true,
+    watchForming: shown.watchForming,
+    watch: (one) => {
+      look(one)
+      shown.watch(one)
+    }
+  })
   look(simulator)
   simulator.run()
   look(simulator)

@@ -1,8 +1,7 @@
-/** Computes the distribution of each measure over the runs of a variant, and formats a table that compares variants. */
+/** Computes the distribution of each measure over the runs of a variant. `measure-table.ts` presents the results. */
 import type { Reached } from '../checks/measures.ts'
-import { formatElapsed } from '../format.ts'
 import { peakRate } from '../network/traffic-meter.ts'
-import type { Outcome, Variant } from './outcome.ts'
+import { hasFailed, type Outcome, type Variant } from './outcome.ts'
 
 export interface Spread {
   p50: number
@@ -15,7 +14,7 @@ export interface Summary {
   variant: Variant
   runs: number
   seeds: number[]
-  /** The number of runs with a violation. */
+  /** The number of runs with a violation, or with a schedule whose code fails. */
   failed: number
   measures: Record<string, Spread>
 }
@@ -89,7 +88,7 @@ export function summarize(outcomes: readonly Outcome[]): Summary[] {
     variant: runs[0]!.variant,
     runs: runs.length,
     seeds: runs.map((one) => one.seed).toSorted((a, b) => a - b),
-    failed: runs.filter((one) => one.violations.length > 0).length,
+    failed: runs.filter(hasFailed).length,
     measures: Object.fromEntries(
       Object.entries(MEASURES).flatMap(([name, of]) => {
         const values = runs.map(of).filter((value) => !Number.isNaN(value))
@@ -105,42 +104,10 @@ export const formatVariant = (variant: Variant): string =>
     .join(' ') || 'all runs'
 
 /** Shortens field paths to their last segment to save terminal width, unless that would make them ambiguous. */
-function shortened(variant: Variant): Variant {
+export function shortenVariant(variant: Variant): Variant {
   const short = Object.entries(variant).map(([key, value]) => [key.split('.').at(-1)!, value] as const)
   return new Set(short.map(([key]) => key)).size < short.length ? variant : Object.fromEntries(short)
 }
-
-/** Formats the p50 and p95 of a measure, or returns undefined if no run has the measure. @param format formats values other than times */
-export function formatSpread(
-  { measures }: Summary,
-  measure: string,
-  format: (value: number) => string
-): string | undefined {
-  const spread = measures[measure]
-  if (spread === undefined) return undefined
-  const [p50, p95] = [spread.p50, spread.p95].map((one) =>
-    isTime(measure) && one > 0 ? formatElapsed(one) : format(one)
-  )
-  return p50 === p95 ? p50 : `${p50} / ${p95}`
-}
-
-/** Formats a table of the measures that differ between variants. For a single variant, it shows all non-zero measures. */
-export function formatComparison(summaries: readonly Summary[]): string {
-  const many = summaries.length > 1
-  const rows = Object.keys(MEASURES).flatMap((measure) => {
-    const cells = summaries.map((one) => formatSpread(one, measure, short) ?? '-')
-    const shown = many ? cells.some((cell) => cell !== cells[0]) : cells[0] !== '0' && cells[0] !== '-'
-    return shown ? [[measure, ...cells]] : []
-  })
-  const failed = summaries.some((one) => one.failed > 0)
-  const head = ['p50 / p95 of runs', ...summaries.map((one) => formatVariant(shortened(one.variant)))]
-  const runs = ['runs', ...summaries.map((one) => String(one.runs))]
-  const bad = ['with violations', ...summaries.map((one) => String(one.failed))]
-  return aligned([head, runs, ...(failed ? [bad] : []), ...rows])
-}
-
-const short = (number: number): string =>
-  Number.isInteger(number) ? String(number) : number.toFixed(number >= 1 ? 1 : number > 0.99 ? 6 : 4)
 
 /** Formats rows as a table, with the first column aligned left and the other columns aligned right. */
 export function aligned(rows: readonly (readonly string[])[]): string {

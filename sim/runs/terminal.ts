@@ -1,86 +1,15 @@
-/** Formats the terminal output: a progress bar during the runs, and a summary of each run. The bar is drawn only on a TTY. */
+/** Formats the summary of a run for the terminal and the report. */
 
-import { createLogUpdate } from 'log-update'
 import { formatPercent } from '../../src/format.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
 import { formatBandwidth, formatBytes, formatElapsed } from '../format.ts'
 import type { Peak } from '../network/traffic-meter.ts'
 import { hasPlanningMeasures } from './earlier-releases.ts'
-import type { Outcome, RunProgress } from './outcome.ts'
-
-const BAR_WIDTH = 24
-const REDRAW_MS = 100
-
-export interface ProgressDisplay {
-  progress(index: number, progress: RunProgress): void
-  ended(index: number): void
-  done(): void
-}
-
-const silent: ProgressDisplay = { progress: () => {}, ended: () => {}, done: () => {} }
-
-export function createProgressDisplay(stream: NodeJS.WriteStream, runs: number): ProgressDisplay {
-  if (!stream.isTTY) return silent
-  // Hiding the cursor would install signal handlers, and a run that never yields would then ignore Ctrl-C until it finishes.
-  const draw = createLogUpdate(stream, { showCursor: true })
-  const running = new Map<number, { progress: RunProgress; first: RunProgress; firstMs: number }>()
-  let ended = 0
-  let drawnMs = 0
-  const redraw = () => {
-    drawnMs = Date.now()
-    const lines = [...running.values()].map(({ progress, first, firstMs }) => {
-      const passedMs = drawnMs - firstMs
-      return formatProgress(progress, passedMs > 0 ? ((progress.events - first.events) / passedMs) * 1000 : undefined)
-    })
-    draw([...lines, ...(runs > 1 ? [`${bar(ended / runs)} ${ended} of ${runs} runs`] : [])].join('\n'))
-  }
-  return {
-    progress: (index, progress) => {
-      const { first, firstMs } = running.get(index) ?? { first: progress, firstMs: Date.now() }
-      running.set(index, { progress, first, firstMs })
-      if (Date.now() - drawnMs >= REDRAW_MS) redraw()
-    },
-    ended: (index) => {
-      ended += 1
-      running.delete(index)
-    },
-    done: () => draw.clear()
-  }
-}
-
-/** The remaining time is shown only if it exceeds `MIN_LEFT_MS`, and only once the fraction `MIN_PASSED` of the run is complete. */
-const [MIN_LEFT_MS, MIN_PASSED] = [10_000, 0.05]
-
-/** Estimates the remaining time, assuming that virtual time advances at a constant rate. */
-function timeLeft({ atMs, endMs, tookMs }: RunProgress): string {
-  const leftMs = (tookMs * (endMs - atMs)) / atMs
-  return atMs < endMs * MIN_PASSED || leftMs < MIN_LEFT_MS ? '' : ` · about ${formatDuration(leftMs)} left`
-}
-
-export function formatProgress(progress: RunProgress, eventsPerSecond: number | undefined): string {
-  const { atMs, upgraded, peers, versions } = progress
-  const speed = eventsPerSecond === undefined ? '' : ` · ${Math.round(eventsPerSecond).toLocaleString('en')} events/s`
-  const held = Object.entries(versions).map(([version, count]) => `v${version}: ${count.toLocaleString('en')}`)
-  const simulated = `${(atMs / 1000).toFixed(1)} s simulated`
-  return `${bar(upgraded / peers)} ${simulated}${speed}${timeLeft(progress)} · ${held.join('  ') || 'starting'}`
-}
-
-const bar = (share: number): string => {
-  const full = Math.round(Math.min(1, share) * BAR_WIDTH)
-  return `${'█'.repeat(full)}${'░'.repeat(BAR_WIDTH - full)}`
-}
+import { isTimeOver, type Outcome } from './outcome.ts'
 
 /** Describes how a run ended, and how long the peers took to upgrade. */
 export function formatResult(outcome: Outcome): string {
   const { peers, upgraded } = outcome
-  const ended = formatElapsed(outcome.endedAtMs)
-  const end = outcome.converged
-    ? outcome.halted === undefined
-      ? `finished after ${ended}`
-      : `HALTED after ${formatElapsed(outcome.halted.atMs)}`
-    : outcome.gaveUp === undefined
-      ? `stopped by violations after ${ended}`
-      : `ABANDONED after ${ended}`
   const { version } = outcome.versions?.at(-1) ?? {}
   const injected = version === undefined ? 'the upgrade' : `version ${version}`
   const went =
@@ -89,7 +18,14 @@ export function formatResult(outcome: Outcome): string {
       : upgraded.max === 0
         ? ' before the run'
         : `: half within ${formatElapsed(upgraded.p50)} and all within ${formatElapsed(upgraded.max)} of injecting ${injected}`
-  return `${outcome.summary || `${peers} peers`}; ${end}; ${upgraded.peers} upgraded${went}`
+  return `${outcome.summary || `${peers} peers`}; ${describeEnd(outcome)}; ${upgraded.peers} upgraded${went}`
+}
+
+function describeEnd({ converged, halted, waits, gaveUp, endedAtMs }: Outcome): string {
+  if (halted !== undefined) return `HALTED ${after(halted.atMs)}`
+  if (converged) return `finished ${after(endedAtMs)}`
+  if (waits !== undefined) return `WAITING ${after(endedAtMs)}`
+  return `${gaveUp === undefined ? 'stopped by violations' : 'ABANDONED'} ${after(endedAtMs)}`
 }
 
 /** Summarises a run: its result, the shape of the overlay, and anything that went wrong. */
@@ -98,9 +34,6 @@ export function formatSummary(outcome: Outcome): string {
   const variant = Object.entries(outcome.variant)
     .map(([key, value]) => `${key}=${value} `)
     .join('')
-  // Exceeding a time limit that the user chose is not a violation: peers may just be soaking. Random scenarios always have
-  // enough time.
-  const isTimeOver = outcome.gaveUp?.because === 'duration' && outcome.summary === ''
   const { components, oneSided, neighbours, known } = overlay
   return [
     `${variant}seed ${seed}: ${formatResult(outcome)}`,
@@ -109,13 +42,13 @@ export function formatSummary(outcome: Outcome): string {
     ...describeVersions(outcome),
     ...describeStragglers(outcome),
     ...violations
-      .filter(({ rule }) => !isTimeOver || rule !== 'M18')
+      .filter(({ rule }) => !isTimeOver(outcome) || rule !== 'M18')
       .flatMap((one) => [
         `  VIOLATION ${one.rule} seed ${seed} commit ${commit} at ${one.atMs.toFixed(1)} ms, ${one.peer}: ${one.text}`,
         // If the run was abandoned, one peer's recent events do not explain why, so omit them.
         ...(outcome.gaveUp === undefined ? one.history.map((line) => `    ${line}`) : [])
       ]),
-    ...stuck.first.map(({ peer, why }) => `  ${isTimeOver ? 'unfinished' : 'STUCK'} ${peer}: ${why}`),
+    ...stuck.first.map(({ peer, why }) => `  ${isTimeOver(outcome) ? 'unfinished' : 'STUCK'} ${peer}: ${why}`),
     `  run: ${outcome.messages.sent} messages; ${events} events in ${formatElapsed(wallMs)}; trace ${outcome.trace}`,
     ''
   ].join('\n')
@@ -131,6 +64,7 @@ export function formatFindings(outcome: Outcome): string[] {
     ...describeTraffic(outcome),
     ...describeSites(outcome),
     ...describeHalt(outcome),
+    ...describeWaits(outcome),
     ...describeAbandonment(outcome)
   ]
 }
@@ -234,6 +168,17 @@ function describeHalt({ halted, peers }: Outcome): string[] {
   return [`  halted: ${halted.peers} of ${peers} peers are blocked until an operator intervenes: ${halted.why}`]
 }
 
+function describeWaits({ waits, peers, endedAtMs }: Outcome): string[] {
+  if (waits === undefined) return []
+  const waiting = `  waiting: ${waits.peers} of ${peers} peers wait for their schedule: ${waits.why}`
+  if (waits.hasFailed) return [waiting, "  the schedule's function fails; correct it, and run the simulation again"]
+  if (waits.mayEnd) return [waiting, `  the wait may still end; ${adviseLonger(endedAtMs)}`]
+  return [waiting, '  the run ended because nothing that the schedule reads was changing any more']
+}
+
+const adviseLonger = (endedAtMs: number): string =>
+  `use --duration ${formatDuration(endedAtMs * 2).replace(' ', '')} to allow more time`
+
 /** Explains why a run was abandoned, and how to give it more time. */
 function describeAbandonment({ gaveUp, endedAtMs, stuck, peers }: Outcome): string[] {
   if (gaveUp === undefined) return []
@@ -242,10 +187,7 @@ function describeAbandonment({ gaveUp, endedAtMs, stuck, peers }: Outcome): stri
     gaveUp.because === 'duration'
       ? `the time limit of ${formatElapsed(endedAtMs)} was reached ${formatElapsed(quiet)} after any peer last made progress`
       : `no peer made progress for ${formatElapsed(quiet)}`
-  const longer = formatDuration(endedAtMs * 2).replace(' ', '')
-  return [
-    `  abandoned with ${stuck.peers} of ${peers} peers unfinished: ${why}; use --duration ${longer} to allow more time`
-  ]
+  return [`  abandoned with ${stuck.peers} of ${peers} peers unfinished: ${why}; ${adviseLonger(endedAtMs)}`]
 }
 
 /** Reports the peers that never upgraded. A run can converge with most peers on the old version, for example after a canary failed. */

@@ -18,6 +18,8 @@ export interface RealUpgrade {
   }[]
   pieces: number
   pieceBytes: number
+  /** The source code of the custom conditions in the bundle, by module name. */
+  code?: Record<string, string>
 }
 
 /** The longest times that any object took in a rehearsal. */

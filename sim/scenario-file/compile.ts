@@ -238,6 +238,7 @@ function upgradeAction(
   const ended = ({ when, constraints }: Schedule): Schedule =>
     one.deadline === undefined ? { when, constraints } : { when: deadline(when, { after: one.deadline }), constraints }
   const simulate = real?.classes.find((each) => each.simulate !== undefined)?.simulate
+  const code = { ...real?.code, ...(own === undefined ? {} : enclosed.code) }
   if (one.replaces !== undefined && one.replaces > index)
     throw new FieldError([...path, 'replaces'], `version ${index + 1} can only replace versions 1 to ${index}`)
   return {
@@ -248,7 +249,7 @@ function upgradeAction(
       ? { schedules: mapValues(lineageSchedules(real, lineages), ended) }
       : {}),
     ...(simulate === undefined ? {} : { simulate }),
-    ...(enclosed.code === undefined ? {} : { code: mapValues(enclosed.code, evaluateModule) }),
+    ...(Object.keys(code).length === 0 ? {} : { code: mapValues(code, evaluateModule) }),
     pieces,
     pieceBytes,
     future: one.future ?? real?.classes.some((each) => each.future) ?? true,

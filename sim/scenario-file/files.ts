@@ -1,30 +1,26 @@
 /** Reads scenario files and the files that they refer to. All I/O is done before a run begins (M1). */
 
+import { existsSync } from 'node:fs'
 import { readdir, readFile } from 'node:fs/promises'
 import { basename, dirname, extname, resolve } from 'node:path'
-import { Readable } from 'node:stream'
 import { fileURLToPath } from 'node:url'
-import { extract } from 'tar-stream'
 import { z } from 'zod'
 import { didYouMean } from '../../src/did-you-mean.ts'
 import { hasCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import { FieldError, type FieldPath } from '../../src/field-issues.ts'
-import { parseEntry } from '../../src/trust/signed-metadata.ts'
-import { MAX_ENTRY_BYTES } from '../../src/upgrade/manifest.ts'
-import { type Enclosed, type RealRehearsal, type RealUpgrade, realUpgrade } from './attachments.ts'
+import type { Enclosed, RealRehearsal } from './attachments.ts'
 import { malformed, parseJson, readPrefix } from './input-files.ts'
 import { groupSizes, type PeerList, parseInventory } from './inventory.ts'
 import { labelsNamedIn, withLabels } from './inventory-fleet.ts'
 import { customModulesIn, readCode } from './schedule-code.ts'
 import { type Document, upgradesWithPaths } from './schema.ts'
 import { normalText } from './table.ts'
+import { readUpgrade } from './upgrade-file.ts'
 import { type Override, parseOverride, ScenarioText } from './yaml-parser.ts'
 
 const MAX_SCENARIO_BYTES = 4 * 1024 * 1024
 const MAX_INVENTORY_BYTES = 256 * 1024 * 1024
-/** The prefix of an upgrade file that contains its log entry: a tar header, the entry, and the padding of its last block. */
-const HEAD_BYTES = 512 + MAX_ENTRY_BYTES + 512
 
 /** The two possible locations of the built-in scenarios: in the source tree, and as seen from a build. */
 const BUILT_IN = ['../scenarios/', '../../../sim/scenarios/'].map((path) => new URL(path, import.meta.url))
@@ -61,8 +57,15 @@ export interface Loaded {
   enclosed: Enclosed
 }
 
-/** @param named a file path or the name of a built-in scenario, or undefined for the default fault-free fleet */
-export async function loadScenario(named: string | undefined, overrides: readonly Override[]): Promise<Loaded> {
+/**
+ * @param named a file path or the name of a built-in scenario, or undefined for the default fault-free fleet
+ * @param code the modules of custom conditions that are not read from files
+ */
+export async function loadScenario(
+  named: string | undefined,
+  overrides: readonly Override[],
+  code?: Enclosed['code']
+): Promise<Loaded> {
   if (named?.endsWith('.upgrade'))
     throw new Refusal('Usage', `${named} is an upgrade file, not a scenario`, { fix: `use --upgrade ${named}` })
   const { name, text: written, folder, own = folder } = named === undefined ? empty() : await readScenario(named)
@@ -71,7 +74,7 @@ export async function loadScenario(named: string | undefined, overrides: readonl
   // A `peers` array means that the file is the output of `upstart status --json`.
   if (Array.isArray((text.plain as { peers?: unknown }).peers)) throw listsPeers(named!)
   const document = text.document()
-  const enclosed: Enclosed = { upgrades: {}, rehearsals: {} }
+  const enclosed: Enclosed = { upgrades: {}, rehearsals: {}, ...(code === undefined ? {} : { code: { ...code } }) }
   for (const [{ file, transform, schedule }, path] of upgradesWithPaths(document)) {
     const load = <T>(field: string, read: (path: string) => Promise<T>, name: string): Promise<T> =>
       attributeToField(text, [...path, field], read(resolve(folder, name)))
@@ -80,7 +83,9 @@ export async function loadScenario(named: string | undefined, overrides: readonl
       enclosed.rehearsals[transform.rehearsal] ??= await load('transform', readRehearsal, transform.rehearsal)
     for (const module of customModulesIn(typeof schedule === 'string' ? document.schedules[schedule] : schedule)) {
       enclosed.code ??= {}
-      enclosed.code[module] ??= await load('schedule', readCode, module)
+      // A module on the command line may also be in the working directory.
+      const isLocal = text.isSetByOption([...path, 'schedule']) && !existsSync(resolve(folder, module))
+      enclosed.code[module] ??= await load('schedule', readCode, isLocal ? resolve(module) : module)
     }
   }
   if (document.inventory !== undefined) {
@@ -161,36 +166,21 @@ async function readScenario(named: string): Promise<Written> {
   return { name: basename(named, extname(named)), text: normalText(named, bytes), folder: dirname(resolve(named)) }
 }
 
-/** Reads the log entry, which is the first member of an upgrade file. Signatures are irrelevant to a simulation and are not verified. */
-async function readUpgrade(path: string): Promise<RealUpgrade> {
-  const fix = 'specify a file created by "upstart pack"'
-  const head = await readPrefix(path, HEAD_BYTES, fix)
-  const archive = extract()
-  Readable.from([head])
-    .on('error', (error) => archive.destroy(error))
-    .pipe(archive)
-  try {
-    for await (const member of archive) {
-      if (member.header.name !== 'entry.json' || (member.header.size ?? 0) > MAX_ENTRY_BYTES) break
-      const parts: Uint8Array[] = []
-      for await (const part of member) parts.push(part as Uint8Array)
-      return realUpgrade(parseEntry(new Uint8Array(Buffer.concat(parts))).content)
-    }
-  } catch (error) {
-    throw malformed(path, `it is not an upgrade file (${(error as Error).message})`, fix)
-  }
-  throw malformed(path, 'it does not begin with entry.json', fix)
+/** A schedule for --compare. If it comes from an upgrade file, `code` has the modules of its custom conditions. */
+export interface ComparedSchedule {
+  schedule: unknown
+  code?: Enclosed['code']
 }
 
 /** Loads a schedule for --compare from an upgrade file, from a YAML file, or from an inline name or condition. */
-export async function loadSchedule(written: string): Promise<unknown> {
+export async function loadSchedule(written: string): Promise<ComparedSchedule> {
   if (written.endsWith('.upgrade')) {
-    const { classes } = await readUpgrade(resolve(written))
-    return classes[0]!.schedule
+    const { classes, code } = await readUpgrade(resolve(written))
+    return { schedule: classes[0]!.schedule, code }
   }
-  if (!/\.ya?ml$/.test(written)) return parseOverride('--compare', 'schedule', written).value
+  if (!/\.ya?ml$/.test(written)) return { schedule: parseOverride('--compare', 'schedule', written).value }
   const bytes = await readPrefix(written, MAX_SCENARIO_BYTES, 'specify a file that contains a schedule')
-  return new ScenarioText(written, normalText(written, bytes)).plain
+  return { schedule: new ScenarioText(written, normalText(written, bytes)).plain }
 }
 
 /** The part of the output of `upstart rehearse --json` that is used here. */

@@ -9,9 +9,9 @@ import { fileURLToPath } from 'node:url'
 import { writeUpgradeFile } from '../../../node/bundles/upgrade-file.ts'
 import { commaSeparated, simulate } from '../../../sim/cli/command-line.ts'
 import type { Outcome } from '../../../sim/runs/outcome.ts'
+import { createProgressDisplay, formatProgress } from '../../../sim/runs/progress.ts'
 import { assignedShard, parseShard, runsOfShard } from '../../../sim/runs/shards.ts'
 import type { Summary } from '../../../sim/runs/statistics.ts'
-import { createProgressDisplay, formatProgress } from '../../../sim/runs/terminal.ts'
 import { immediately } from '../../../src/schedule/dsl.ts'
 import { signEntry } from '../../../src/trust/signed-metadata.ts'
 import { FAR, testManifest } from '../../src/upgrade/fleet.ts'
@@ -233,9 +233,9 @@ describe('sim/cli/command-line', () => {
       rows.find(([name]) => name?.startsWith('p50 / p95')),
       ['p50 / p95 of runs', 'schedule=slow', 'schedule=immediately']
     )
-    const upgraded = rows.find(([name]) => name === 'upgraded.max')!
-    assert.match(upgraded.join(' '), /^upgraded\.max \dm( \d+s)? \d[\d.]*m?s$/)
-    assert.ok(!rows.some(([name]) => name === 'stuck'), 'what is the same is left out')
+    const upgraded = rows.find(([name]) => name === 'Time until the last had upgraded')!
+    assert.match(upgraded.slice(1).join(' '), /^\dm( \d+s)? \d[\d.]*m?s$/)
+    assert.ok(!rows.some(([name]) => name === 'Unfinished'), 'what is the same is left out')
   })
 
   it('an upgrade file supplies the classes, schedules and bundle, and a rehearsal supplies the times', async () => {
@@ -330,8 +330,8 @@ describe('sim/cli/command-line', () => {
     await writeFile(file, [1, 2].map((seed) => `${JSON.stringify({ ...earlier, availability, seed })}\n`).join(''))
     const merged = await say(['merge', file, '--out', join(folder, 'merged')])
     assert.deepEqual([merged.code, merged.error], [0, ''])
-    assert.match(merged.out, /availability\.calls/)
-    assert.doesNotMatch(merged.out, /served|NaN|undefined/)
+    assert.match(merged.out, /All calls +[\d,]+ calls/)
+    assert.doesNotMatch(merged.out, /uptime|Successful|NaN|undefined/)
   })
 
   it('a shard is selected by a flag, by Kubernetes or by Slurm, and each run belongs to exactly one shard', () => {

@@ -49,13 +49,13 @@ describe('sim/fleet/patience', () => {
     assert.doesNotMatch(more.join('\n'), /VIOLATION|STUCK/)
   })
 
-  it('a run in which a peer waits for a low load is eventually abandoned, with the load as the reason', async () => {
+  it('a run in which a peer waits for a low load eventually ends as waiting, with the load as the reason', async () => {
     const schedule = { quiet: { loadBelow: 5, for: '1m' } }
     const calls = { perSecond: 30, overDay: { '08:00': 1 } }
     const fields = { 'upgrades.0.schedule': schedule, 'calls.perSecond': undefined, calls }
     const busy = await play(fields)
-    assert.deepEqual([busy.converged, busy.gaveUp?.because, busy.stuck.peers], [false, 'no progress', 3])
-    assert.match(busy.stuck.first[0]!.why, /Thingv1 is waiting .*\b5 calls/)
+    assert.deepEqual([busy.outcome, busy.waits?.peers, busy.violations], ['waiting', 3, []])
+    assert.match(busy.waits!.why, /\b5 calls/)
     assert.ok(busy.endedAtMs > 2 * HOUR && busy.endedAtMs < 3 * HOUR, `${busy.endedAtMs}`)
     // Each peer gets 10 calls per second at 08:00, and 4 from 08:36 on.
     const later = await play({ ...fields, calls: { perSecond: 30, overDay: { '08:00': 1, '09:00': 0 } } })

@@ -7,6 +7,8 @@ import { summarizeReason } from '../../../sim/checks/reason-summary.ts'
 import { simulate } from '../../../sim/cli/command-line.ts'
 import { formatCsv } from '../../../sim/report/report-files.ts'
 import { type Plot, renderSvg } from '../../../sim/report/svg-plot.ts'
+import { tabulate } from '../../../sim/runs/measure-table.ts'
+import { MEASURES } from '../../../sim/runs/statistics.ts'
 
 const quiet = { out: () => undefined, error: () => undefined, screen: process.stderr, environment: {} }
 
@@ -63,9 +65,37 @@ describe('sim/report', () => {
     assert.equal(html.match(/<li>served: [\d.]+% of the time, [\d.]+% of \d+ calls/g)!.length, 2)
     for (const plot of ['upgraded', 'fetched', 'informed', 'down'])
       assert.match(files[`compared-${plot}.svg`]!, /^<svg xmlns=/)
-    for (const cell of ['network.delay=1ms', 'network.delay=30ms', 'upgraded.p99'])
+    for (const cell of ['network.delay=1ms', 'network.delay=30ms', 'Time until 99% had upgraded'])
       assert.ok(html.includes(`>${cell}<`), cell)
     assert.doesNotMatch(html, /NaN|undefined|Infinity/)
+  })
+
+  it('the summaries come first, and figures have names and units', () => {
+    const html = files['report.html']!
+    const places = ['<h2>Summary', '>Result<', '<li>4 peers; finished', '<svg ', '<h2>Measurements'].map((one) =>
+      html.indexOf(one)
+    )
+    assert.ok(
+      places.every((place, at) => place > (places[at - 1] ?? 0)),
+      places.join()
+    )
+    assert.match(html, />Result<\/td><td>2 finished<\/td><td>2 finished</)
+    assert.match(html, />Upgraded<\/td><td>4 peers</)
+    assert.match(html, />Service uptime<\/td><td>[\d.]+%/)
+    assert.match(html, />Data sent per peer<\/td><td>[\d.]+ [kM]B/)
+    for (const measure of Object.keys(MEASURES)) assert.ok(!html.includes(`>${measure}<`), measure)
+  })
+
+  it('every measure has one row, and a share of 1 is 100%', () => {
+    const spread = { p50: 1, p95: 1, least: 1, most: 1 }
+    const measures = Object.fromEntries(Object.keys(MEASURES).map((name) => [name, spread]))
+    const rows = tabulate([{ variant: {}, runs: 1, seeds: [1], failed: 0, measures }]).flatMap((one) => one.rows)
+    assert.deepEqual(rows.map(({ measure }) => measure).sort(), Object.keys(MEASURES).sort())
+    const shares = rows.filter(({ measure }) => measure.startsWith('availability.served.'))
+    assert.deepEqual(
+      shares.map(({ cells }) => cells),
+      [['100%'], ['100%']]
+    )
   })
 
   it('the time series show how the fleet moved from one version to the next', () => {
@@ -146,6 +176,10 @@ describe('sim/report', () => {
     assert.equal(
       summarizeReason('canaries: 2 of 2 run version 2; soaks until 2027-01-15T08:05:00Z, 5m in all'),
       'soak of canaries'
+    )
+    assert.equal(
+      summarizeReason('./mine.ts says: 3 of 8 neighbours: too few'),
+      './mine.ts says: … of … neighbours: too few'
     )
     const other = 'is for peers with region=eu; this peer has region=us'
     assert.equal(

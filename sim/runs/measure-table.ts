@@ -1,0 +1,116 @@
+/** Names the measures for readers, gives them units, and arranges them in the tables of the terminal and the report. */
+import { formatPercent } from '../../src/format.ts'
+import { formatBandwidth, formatBytes, formatElapsed } from '../format.ts'
+import { aligned, formatVariant, type Summary, shortenVariant } from './statistics.ts'
+
+type Format = (value: number) => string
+
+/** A measure's key in `MEASURES`, its name for readers, and the format of its values. */
+type Figure = readonly [measure: string, name: string, format: Format]
+
+const plain: Format = (value) => value.toLocaleString('en', { maximumFractionDigits: value >= 100 ? 1 : 4 })
+const counting =
+  (singular: string, plural = `${singular}s`): Format =>
+  (value) =>
+    `${plain(value)} ${value === 1 ? singular : plural}`
+const peers = counting('peer')
+const calls = counting('call')
+const messages = counting('message')
+
+/** The first section answers the usual questions about a roll-out. */
+const SECTIONS: Readonly<Record<string, readonly Figure[]>> = {
+  Summary: [
+    ['upgraded.peers', 'Upgraded', peers],
+    ['upgraded.p50', 'Time until half had upgraded', formatElapsed],
+    ['upgraded.max', 'Time until the last had upgraded', formatElapsed],
+    ['availability.served.time', 'Service uptime', formatPercent],
+    ['availability.served.calls', 'Successful calls', formatPercent],
+    ['availability.longestOutageMs', 'Longest outage', formatElapsed],
+    ['mostDown.peers', 'Most down at once', peers],
+    ['badVersion.tried', 'Tried the bad version', peers],
+    ['stuck', 'Unfinished', peers]
+  ],
+  'Roll-out': [
+    ['informed.p50', 'Time until half knew of the upgrade', formatElapsed],
+    ['informed.p95', 'Time until 95% knew of the upgrade', formatElapsed],
+    ['informed.p99', 'Time until 99% knew of the upgrade', formatElapsed],
+    ['informed.max', 'Time until the last knew of the upgrade', formatElapsed],
+    ['informed.rounds.p9999', 'Gossip until 99.99% knew of the upgrade', counting('round')],
+    ['fetched.p50', 'Time until half had the bundle', formatElapsed],
+    ['fetched.p95', 'Time until 95% had the bundle', formatElapsed],
+    ['fetched.p99', 'Time until 99% had the bundle', formatElapsed],
+    ['fetched.max', 'Time until the last had the bundle', formatElapsed],
+    ['upgraded.p95', 'Time until 95% had upgraded', formatElapsed],
+    ['upgraded.p99', 'Time until 99% had upgraded', formatElapsed],
+    ['badVersion.canaries', 'Canaries that tried the bad version', peers]
+  ],
+  Service: [
+    ['availability.calls', 'All calls', calls],
+    ['availability.failed', 'Failed calls', calls],
+    ['availability.refused', 'Refused because of overload', calls],
+    ['availability.disallowed', 'Disallowed by an adapter', calls],
+    ['availability.simulated', 'Served by an adapter', calls],
+    ['availability.waited', 'Calls that had to wait', calls],
+    ['availability.longestMs', 'Longest call', formatElapsed],
+    ['mostDown.ofGroup', 'Most down at once in one group', peers],
+    ['availability.groupDownMax', 'Most upgrading at once in one group', peers],
+    ['load.highest', 'Highest load on a peer', (value) => `${plain(value)} calls/s`],
+    ['load.aboveMs', 'Time under overload', formatElapsed]
+  ],
+  Network: [
+    ['messages.bytesPerPeer', 'Data sent per peer', formatBytes],
+    ['messages.perPeer', 'Messages sent per peer', messages],
+    ['messages.duplicates', 'Duplicate broadcasts', messages],
+    ['sites.peakBytesPerSecond', 'Peak traffic of the busiest site', formatBandwidth],
+    ['sites.source.sentBytes', 'Data sent by the injecting site', formatBytes],
+    ['cost', "Cost of traffic, in the scenario's currency", plain]
+  ],
+  Simulation: [
+    ['endedAtMs', 'Simulated time', formatElapsed],
+    ['events', 'Simulated events', counting('event')],
+    ['census.rmsError', 'Error of the census', formatPercent]
+  ]
+}
+
+export interface MeasureRow {
+  /** The name of the measure in `--require`, `--plot` and the JSON output. */
+  measure: string
+  name: string
+  /** One cell per variant. It is undefined if no run of the variant has the measure. */
+  cells: (string | undefined)[]
+}
+
+/** Returns the measures that any run has, by section. A cell shows the p50 and, if that differs, the p95 of the runs. */
+export function tabulate(summaries: readonly Summary[]): { title: string; rows: MeasureRow[] }[] {
+  return Object.entries(SECTIONS).map(([title, figures]) => ({
+    title,
+    rows: figures
+      .map(([measure, name, format]) => ({
+        measure,
+        name,
+        cells: summaries.map((one) => formatSpread(one, measure, format))
+      }))
+      .filter(({ cells }) => cells.some((cell) => cell !== undefined))
+  }))
+}
+
+function formatSpread({ measures }: Summary, measure: string, format: Format): string | undefined {
+  const spread = measures[measure]
+  if (spread === undefined) return undefined
+  const [p50, p95] = [spread.p50, spread.p95].map(format)
+  return p50 === p95 ? p50 : `${p50} / ${p95}`
+}
+
+/** Formats a table of the measures that differ between variants. For a single variant, it shows all non-zero measures. */
+export function formatComparison(summaries: readonly Summary[]): string {
+  const isShown = ({ measure, cells }: MeasureRow): boolean =>
+    summaries.length > 1 ? cells.some((cell) => cell !== cells[0]) : summaries[0]!.measures[measure]!.p95 !== 0
+  const rows = tabulate(summaries)
+    .flatMap((section) => section.rows.filter(isShown))
+    .map(({ name, cells }) => [name, ...cells.map((cell) => cell ?? '-')])
+  const failed = summaries.some((one) => one.failed > 0)
+  const head = ['p50 / p95 of runs', ...summaries.map((one) => formatVariant(shortenVariant(one.variant)))]
+  const runs = ['Runs', ...summaries.map((one) => String(one.runs))]
+  const bad = ['Failed runs', ...summaries.map((one) => String(one.failed))]
+  return aligned([head, runs, ...(failed ? [bad] : []), ...rows])
+}
