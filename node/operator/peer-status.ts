@@ -24,6 +24,10 @@ export const isGone = ({
   // Earlier releases do not report `gone`.
   gone ?? (left || (excluded && !connected))
 
+/** Whether a peer is known to run a release on which an abort stops all later versions, even those of other applications. */
+export const isStoppedByAnyAbort = ({ release }: Pick<PeerStatus, 'release'>): boolean =>
+  /^0\.[1-5]\./.test(release ?? '')
+
 /** What an object is waiting for. The kind is an empty string if it names no wait. */
 export interface ObjectWait extends ReasonFacts {
   kind: string

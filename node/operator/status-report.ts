@@ -11,7 +11,7 @@ import { abortOf, listNextStops } from '../../src/overlay/rollout/objects/target
 import { parseRoot } from '../../src/trust/root.ts'
 import { isLeftOut, replacedHolders } from '../../src/trust/rotation.ts'
 import type { Entry, Manifest } from '../../src/upgrade/manifest.ts'
-import { decodeVersion } from '../../src/upgrade/module-names.ts'
+import { decodeVersion, findApplicationRole } from '../../src/upgrade/module-names.ts'
 import { findDowngrade, findServer, findUnit, finishTarget } from '../../src/upgrade/server.ts'
 import { readRollbackFacts } from '../bundles/release-record.ts'
 import { canRollBack } from '../bundles/rollback.ts'
@@ -246,12 +246,14 @@ function loggedUpgrade(peer: Peer, entry: Entry, usage: Usage): LoggedUpgrade {
   const objectOf = (name: string): string => log.schema.find(name, version)?.object ?? name
   const objects = manifest.classes.map(({ to }) => objectOf(to))
   const isPending = usage.listBehind(objects, version - 1).length > 0
+  const application = findApplicationRole(manifest.classes)
   return {
     version,
     hash,
     description: manifest.description,
     replaces: manifest.replaces ?? [],
     aborted: log.schema.replaced.has(hash) || (statements.abort(hash) !== undefined && !isAllRemoved(peer, entry)),
+    ...(application && { application }),
     retired: statements.retired(hash) !== undefined,
     ordered: listCommandsInEffect(statements, entry),
     servers: listServers(peer, entry),

@@ -267,6 +267,8 @@ export interface LoggedUpgrade {
   schedules?: Record<string, Schedule>
   /** Whether the version is a release from a service file. For a first version, it is set only if the peer has its bundle. */
   fromServiceFile?: true
+  /** Present if the version belongs to an application, which an abort of another service does not stop. Release 0.5.0 omits it. */
+  application?: 'release' | 'rollback' | undefined
   /** For a correction, the first faulty version. It is set only if the peer has the bundle, and so is `irreversible`. */
   corrects?: number | undefined
   /** The newest earlier release of the service whose rollback has failed in a rehearsal. */

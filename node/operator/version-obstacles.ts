@@ -22,12 +22,12 @@ import { appliesTo } from '../../src/statements/statement.ts'
 import type { Manifest } from '../../src/upgrade/manifest.ts'
 import { oneLine } from '../os/text-layout.ts'
 import { describeProblem, findRosterObstacles, findUnreachable, type Obstacle } from './peer-obstacles.ts'
-import { isGone, isPlacedElsewhere, listAbsentVoters, namesIn } from './peer-status.ts'
+import { isGone, isPlacedElsewhere, isStoppedByAnyAbort, listAbsentVoters, namesIn } from './peer-status.ts'
 import type { DescribedProblem } from './problems/problem.ts'
 import { needsFinish } from './server-rollback.ts'
 import type { LoggedUpgrade, PauseStatus, PeerStatus, Status } from './status.ts'
-import { endOf, listOpen } from './upgrade-end.ts'
-import { leaveVersion, replaceVersion } from './version-remedies.ts'
+import { endOf, listAborted, listOpen } from './upgrade-end.ts'
+import { findAbortBefore, leaveVersion, replaceVersion } from './version-remedies.ts'
 
 /** An upgrade of one object that one peer has yet to install. */
 export interface Installation {
@@ -128,6 +128,7 @@ export function findVersionObstacles(status: Status, pending: readonly Installat
   const labels = status.peers.filter((one) => !isGone(one)).map(withPeerLabel)
   return [
     ...status.pauses.flatMap((pause) => describePause(status, pause, pending)),
+    ...findPassedAborts(status, pending),
     ...findFailures(status, pending, members),
     ...findUnfinished(status, pending),
     ...[...Map.groupBy(unapproved, ({ upgrade }) => upgrade.version)].map(([version, some]) => ({
@@ -154,6 +155,26 @@ export function findVersionObstacles(status: Status, pending: readonly Installat
       'so the roll-out cannot be completed'
     )
   ]
+}
+
+/** Finds the peers that an earlier abort keeps from a version, although that abort does not stop the version itself (SPEC L11). */
+function findPassedAborts(status: Status, pending: readonly Installation[]): Obstacle[] {
+  const [first] = listAborted(status)
+  if (first === undefined) return []
+  return [...Map.groupBy(pending, ({ upgrade }) => upgrade)].flatMap(([upgrade, some]): Obstacle[] => {
+    const { version } = upgrade
+    const earlier = first.version < version ? peersOf(some.filter(({ peer }) => isStoppedByAnyAbort(peer))) : []
+    if (earlier.length > 0) {
+      const text = `the abort of version ${first.version} also stops version ${version} on ${namesIn(status, earlier)}, where an earlier release of upstart-peer runs`
+      const remedy = advise('repair', 'update the peers', upstart`host update`)
+      return [{ kind: 'earlier-release', text, peers: earlier, remedy }]
+    }
+    const aborted = findAbortBefore(status, upgrade)?.version ?? 0
+    const peers = peersOf(some.filter(({ peer, object }) => (peer.objects[object]?.version || aborted) < aborted))
+    if (peers.length === 0) return []
+    const text = `version ${aborted} never ran on ${namesIn(status, peers)}, so its rollback is not installed there`
+    return [{ kind: 'aborted', text, peers, remedy: [replaceVersion(status, version, 'to continue')] }]
+  })
 }
 
 /** A peer that has just started knows few records, so an absent member counts only once the status lists a problem for it. */

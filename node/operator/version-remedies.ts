@@ -9,13 +9,9 @@ import { findFailure, isGone, isSwitching } from './peer-status.ts'
 import { listHalting } from './rehearsal-status.ts'
 import { findMembers, forbidRollback, isFinishing, listRefusingGroups } from './server-rollback.ts'
 import type { LoggedUpgrade, Status } from './status.ts'
-import { findSuccessor } from './upgrade-end.ts'
+import { findOpenAbort, findUncorrectedAbort, listAbortsOf } from './upgrade-end.ts'
 
 type Known = Pick<Status, 'at' | 'log' | 'fork' | 'peers' | 'health' | 'halts' | 'tally'>
-
-/** Returns the first aborted version that nothing replaces. No peer installs that version, nor any later one. */
-export const findOpenAbort = (status: Pick<Known, 'log'>): LoggedUpgrade | undefined =>
-  status.log.find((one) => one.aborted && findSuccessor(status, one.hash) === undefined)
 
 /** Returns the newest version of an object. */
 export const findNewestOf = ({ log }: Pick<Known, 'log'>, object: string): LoggedUpgrade | undefined =>
@@ -118,15 +114,26 @@ export function needsReplacement(status: Known, upgrade: LoggedUpgrade): boolean
   return aborted || isClusterUnready || isStuck || isCrashing || isBehind
 }
 
+/**
+ * Returns the aborted release that keeps some peers from a rollback. A rollback that replaces nothing can be installed only on top
+ * of the release that it rolls back, so the peers that never had that release stay where they are until the next one.
+ */
+export function findAbortBefore(status: Known, rollback: LoggedUpgrade): LoggedUpgrade | undefined {
+  if (rollback.application !== 'rollback') return undefined
+  const aborted = findUncorrectedAbort(status, rollback.classes[0]!.object)
+  if (aborted === undefined || aborted.version >= rollback.version) return undefined
+  return listRecords(status, rollback).some(({ version }) => version < aborted.version) ? aborted : undefined
+}
+
 /** Whether it is pointless to wait for a version. */
 export function isStopped(status: Known, upgrade: LoggedUpgrade): boolean {
-  const isAborted = (findOpenAbort(status)?.version ?? Number.POSITIVE_INFINITY) <= upgrade.version
+  const isAborted = (listAbortsOf(status, upgrade)[0] ?? findAbortBefore(status, upgrade)) !== undefined
   return isAborted || hasFailed(status, upgrade) || isRefusedRollback(status, upgrade)
 }
 
 /** Whether `upstart undo` would roll this version back, as far as the status tells, and whether peers would install the rollback. */
 function mayUndo(status: Known, upgrade: LoggedUpgrade): boolean {
-  const isBlocked = status.fork.length > 0 || (findOpenAbort(status) ?? upgrade) !== upgrade
+  const isBlocked = status.fork.length > 0 || listAbortsOf(status, upgrade).some((one) => one !== upgrade)
   if (isBlocked || upgrade.version === 1 || status.log.at(-1) !== upgrade) return false
   return upgrade.rollback !== false && forbidRollback(status, upgrade) === undefined
 }
@@ -175,17 +182,21 @@ export const stepsToRepeat = (version: number, deploy = DEPLOY): RemedyStep[] =>
 ]
 
 /** Whether a version is a release from a service file, or the rollback of one. */
-const isOfApplication = ({ log }: Pick<Known, 'log'>, { fromServiceFile, replaces, classes }: LoggedUpgrade): boolean =>
-  classes.length === 1 &&
-  (fromServiceFile === true || log.some((one) => one.fromServiceFile === true && replaces.includes(one.hash)))
+export function isOfApplication({ log }: Pick<Known, 'log'>, upgrade: LoggedUpgrade): boolean {
+  const { fromServiceFile, application, replaces, classes } = upgrade
+  if (classes.length !== 1) return false
+  if (fromServiceFile === true || application === 'rollback') return true
+  return log.some((one) => one.fromServiceFile === true && replaces.includes(one.hash))
+}
 
 /**
- * Whether `deploy` gets past a version by itself (SPEC U34). It does if the service comes from a service file, unless an abort
- * also stops a version of another service.
+ * Whether `deploy` gets past a version by itself (SPEC U34). It does if the service comes from a service file, unless it would
+ * have to replace a version of another service too.
  */
 export function isCorrectedByDeploy(status: Pick<Known, 'log'>, upgrade: LoggedUpgrade): boolean {
   const { object } = upgrade.classes[0]!
-  const aborted = findOpenAbort(status)?.version ?? Number.POSITIVE_INFINITY
+  const next = { classes: [{ object }], application: upgrade.application && ('release' as const) }
+  const aborted = findOpenAbort(status, next)?.version ?? Number.POSITIVE_INFINITY
   return (
     isOfApplication(status, upgrade) &&
     isOfApplication(status, findNewestOf(status, object)!) &&
@@ -203,7 +214,7 @@ function listStepsToReplace(status: Known, upgrade: LoggedUpgrade): RemedyStep[]
       ...(isWithdrawable(status, upgrade) ? [] : [stepToUndo(status, upgrade)]),
       ...stepsToRepeat(version, deploy)
     ]
-  const aborted = findOpenAbort(status)
+  const aborted = findOpenAbort(status, { classes })
   if (aborted !== undefined && aborted.version <= version) return [GENERATE, deploy]
   if (aborted !== undefined || status.log.at(-1) === upgrade || needsReplacement(status, upgrade))
     return [stepToAbort(upgrade), GENERATE, deploy]
@@ -236,9 +247,12 @@ export function replaceVersion(status: Known, version: number, when: string | nu
 /** Returns the option that ships the code from before a version, when versions of other services have followed that version. */
 export function appendRollback(status: Known, upgrade: LoggedUpgrade, name: string, when: string | null): RemedyOption {
   const append = step('ship the previous code as a new version', upstart`undo ${name} --append`)
-  const aborted = findOpenAbort(status)
+  const { classes, application } = upgrade
+  const aborted = findOpenAbort(status, { classes, application: application && 'rollback' })
   if (aborted === undefined && !needsReplacement(status, upgrade)) return option('roll-back', when, append)
-  const stop = aborted !== undefined && aborted.version <= upgrade.version ? [] : [stepToAbort(upgrade)]
+  const stop = listAbortsOf(status, upgrade).length > 0 ? [] : [stepToAbort(upgrade)]
+  // The hosts that lack an aborted release of an application keep their code, and skip to the next release.
+  if (application !== undefined) return option('roll-back', when, ...stop, append)
   const skip = step(`generate the version with which peers skip version ${upgrade.version}`, upstart`init --running`)
   return option('roll-back', when, ...stop, append, skip, stepToDeploy(status, upgrade, 'deploy it unchanged'))
 }

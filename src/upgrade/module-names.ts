@@ -182,3 +182,9 @@ export function isApplicationVersion(upgrade: ClassUpgrade): boolean {
   const methods = Object.keys(upgrade.interface.methods)
   return methods.length === 1 && methods[0] === HTTP_METHOD
 }
+
+/** Returns what the entry with these classes is to an application, or undefined if it belongs to none. */
+export function findApplicationRole([only, ...others]: readonly ClassUpgrade[]): 'release' | 'rollback' | undefined {
+  if (only === undefined || others.length > 0 || !isApplicationVersion(only)) return undefined
+  return decodeVersion(only).kind === 'rollback' ? 'rollback' : 'release'
+}

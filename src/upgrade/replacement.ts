@@ -1,7 +1,7 @@
 /**
  * Validates upgrades that replace other upgrades, after an abort or to resolve a fork (SPEC R1 to R3). Every peer checks that
  * the replacing entry has an upgrade path from each version that a node may be running. The check uses only the peer's upgrade
- * log.
+ * log. It also decides which later upgrades an abort stops until it is replaced (SPEC L11).
  */
 import { Refusal } from '../errors.ts'
 import type { Entry } from './manifest.ts'
@@ -103,4 +103,31 @@ function checkUpgradePaths(
     `version ${entry.version}, class ${target.className}: there is no upgrade path from version ${lacking.version} (${lacking.className}, entry ${lacking.entry.hash.slice(0, 12)}), which some nodes may be running`,
     { fix: 'add a migration from that version to "ways"' }
   )
+}
+
+/** What decides whether an abort stops an entry. */
+export interface AbortScope {
+  readonly classes: readonly { readonly object: string }[]
+  /** This is undefined unless the entry is a version of an application. */
+  readonly application?: 'release' | 'rollback' | undefined
+}
+
+export const sharesService = (one: AbortScope, other: AbortScope): boolean =>
+  one.classes.some(({ object }) => other.classes.some((own) => own.object === object))
+
+/**
+ * Whether an abort that nothing has replaced stops a later entry. An application is independent of all other services. Once another
+ * service has followed an aborted release, a replacement would have to contain that service too (R1). The next release then takes
+ * the place of the replacement, and peers skip to it.
+ * @param later the entries after the aborted one, up to the entry in question
+ */
+export function doesAbortReach(aborted: AbortScope, later: readonly AbortScope[]): boolean {
+  const entry = later.at(-1)
+  if (entry === undefined) return true
+  if (!sharesService(aborted, entry)) return (aborted.application ?? entry.application) === undefined
+  if (aborted.application === undefined) return true
+  const foreign = later.findIndex((one) => !sharesService(aborted, one))
+  if (foreign < 0) return true
+  if (entry.application !== undefined) return false
+  return !later.slice(foreign).some((one) => one.application === 'release' && sharesService(aborted, one))
 }

@@ -42,6 +42,7 @@ function dropBypassed(hops: Hop[], held: HeldVersion, { upgrade: { ways = [] } }
  * @param last the highest version to consider
  * @param mustStop whether the peer has a reason of its own not to skip a version
  * @param hasFailed whether the peer has failed to install a version
+ * @param isAborted whether an abort stops a version
  */
 export function listStops(
   schema: Schema,
@@ -49,7 +50,8 @@ export function listStops(
   held: HeldVersion,
   last = Number.POSITIVE_INFINITY,
   mustStop: (one: LineageVersion) => boolean = () => false,
-  hasFailed: (one: LineageVersion) => boolean = () => false
+  hasFailed: (one: LineageVersion) => boolean = () => false,
+  isAborted: (one: LineageVersion) => boolean = () => false
 ): LineageVersion[] {
   const hops: Hop[] = []
   for (const target of schema.versions(lineage)) {
@@ -57,8 +59,10 @@ export function listStops(
     if (decodeVersion(target.upgrade).kind === 'rollback') dropBypassed(hops, held, target)
     const from = hops.at(-1)?.target.entry.hash ?? held.entry
     // A peer that cannot run `revert` would never get further. It goes forward on its current data, as it does for a correction.
-    const isFailedRevert = hops.length === 0 && decodeVersion(target.upgrade).runsRevert && hasFailed(target)
-    const mayPass = isFailedRevert || isSkippable(schema, lineage, target, from)
+    const previous = hops.at(-1)?.target
+    const cannotRevert = (): boolean => (previous ? isAborted(previous) : hasFailed(target) || isAborted(target))
+    const mayPass =
+      (decodeVersion(target.upgrade).runsRevert && cannotRevert()) || isSkippable(schema, lineage, target, from)
     hops.push({ target, isSkippable: mayPass && !mustStop(target) })
   }
   const stops: LineageVersion[] = []
@@ -76,7 +80,9 @@ export function listStops(
 export function findWay(schema: Schema, lineage: string, target: LineageVersion, held: HeldVersion): Step['way'] {
   const way = schema.wayTo(lineage, target, held.entry)
   if (way !== undefined || decodeVersion(target.upgrade).kind !== 'release') return way
-  const [first, ...others] = listStops(schema, lineage, held, target.version, undefined, () => true)
+  // Only the peer knows what has failed or has been aborted.
+  const mayBe = (): boolean => true
+  const [first, ...others] = listStops(schema, lineage, held, target.version, undefined, mayBe, mayBe)
   return first === target && others.length === 0 ? { transform: target.upgrade.transform } : undefined
 }
 

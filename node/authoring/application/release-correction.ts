@@ -9,13 +9,8 @@ import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import { MAX_REPLACED, MAX_WAYS, type Manifest } from '../../../src/upgrade/manifest.ts'
 import { decodeVersion } from '../../../src/upgrade/module-names.ts'
 import { hostsService, isGone, nameOf } from '../../operator/peer-status.ts'
-import {
-  findOpenAbort,
-  isFaulty,
-  leaveVersion,
-  needsReplacement,
-  replaceVersion
-} from '../../operator/version-remedies.ts'
+import { findOpenAbort } from '../../operator/upgrade-end.ts'
+import { isFaulty, leaveVersion, needsReplacement, replaceVersion } from '../../operator/version-remedies.ts'
 import { findRestored } from '../pack/restored-class.ts'
 import type { ReleaseHistory, ServiceVersion } from './release-history.ts'
 
@@ -71,12 +66,13 @@ function passHandWritten({ versions, fleet: { status }, replaced }: ReleaseHisto
   )
 }
 
-/** @throws Refusal if an abort or a fork stops all later versions, and the release cannot replace everything that it has to */
+/** @throws Refusal if an abort or a fork stops the release, and the release cannot replace everything that it has to */
 function listReplaced(history: ReleaseHistory, faulty: readonly ServiceVersion[]): Envelope<Manifest>[] {
   const { status, chain, rivals } = history.fleet
   const isReplaceable = (entry: Envelope<Manifest>): boolean =>
     entry.content.classes.length === 1 && faulty.some((one) => one.entry === entry && !isHandWritten(one))
-  const barred = (findOpenAbort(status) ?? status.fork[0])?.version ?? Number.POSITIVE_INFINITY
+  const aborted = findOpenAbort(status, { classes: [{ object: history.object }], application: 'release' })
+  const barred = (aborted ?? status.fork[0])?.version ?? Number.POSITIVE_INFINITY
   const entries = chain.map(({ envelope }) => envelope)
   const others = rivals.map(({ envelope }) => envelope)
   const foreign = [...entries, ...others].find((one) => one.content.version >= barred && !isReplaceable(one))

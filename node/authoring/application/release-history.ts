@@ -7,7 +7,7 @@ import { decodeVersion, isProgramArchive } from '../../../src/upgrade/module-nam
 import { findServer } from '../../../src/upgrade/server.ts'
 import { isGone } from '../../operator/peer-status.ts'
 import type { Status } from '../../operator/status.ts'
-import { findOpenAbort } from '../../operator/version-remedies.ts'
+import { findUncorrectedAbort } from '../../operator/upgrade-end.ts'
 import { splitBundle } from '../pack/former-code.ts'
 import { findRestored } from '../pack/restored-class.ts'
 import { isPlainService } from '../pack/rollback-plan.ts'
@@ -124,10 +124,10 @@ export class ReleaseHistory {
     return this.fleet.status.peers.some((peer) => !isGone(peer) && (peer.objects[this.object]?.version ?? 0) >= version)
   }
 
-  /** Whether no peer will ever take the newest version, so that deploying its contents again has an effect. */
+  /** Whether an abort or a fork keeps peers from the newest version, so that deploying its contents again has an effect. */
   get isBarred(): boolean {
     const { status } = this.fleet
-    return status.fork.length > 0 || (findOpenAbort(status)?.version ?? Infinity) <= (this.newest?.version ?? 0)
+    return status.fork.length > 0 || findUncorrectedAbort(status, this.object) !== undefined
   }
 
   /**

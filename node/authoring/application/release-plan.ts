@@ -18,6 +18,7 @@ import { isFile } from '../pack/file-trees.ts'
 import type { BuildOutput } from './build-command.ts'
 import { checkNativeCode } from './native-code.ts'
 import type { ReleaseRecord } from './packed-release.ts'
+import { checkPassedAborts } from './passed-aborts.ts'
 import { checkPeerFeatures, describeLackingProtections } from './peer-features.ts'
 import { type AdapterOptions, type AdapterPlan, planAdapters, readAdapters } from './release-adapters.ts'
 import { buildContents, type ReleaseContents } from './release-contents.ts'
@@ -154,6 +155,7 @@ export async function planRelease(
     const definition = define(previous!.version, { past: given?.past ?? 'subtype', future: given?.future })
     return { ...release, isUnchanged: true, definition }
   }
+  const aborts = checkPassedAborts(fleet.status, history.object, hosts.peers)
   const correction = await findCorrection(history)
   const faulty = correction?.faulty ?? []
   const ancestry = await history.checkAncestry(contents, faulty, options.force === true)
@@ -176,6 +178,6 @@ export async function planRelease(
     restored: correction === undefined ? previous : correction.good,
     faulty,
     texts,
-    notes: [...corrected, ...contents.notes, ...ancestry, ...notes, ...describeLackingProtections(hosts)]
+    notes: [...corrected, ...aborts, ...contents.notes, ...ancestry, ...notes, ...describeLackingProtections(hosts)]
   }
 }

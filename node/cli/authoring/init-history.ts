@@ -6,8 +6,8 @@ import { formatOption } from '../../../src/remedy.ts'
 import { waitOf } from '../../operator/peer-status.ts'
 import { listHalting } from '../../operator/rehearsal-status.ts'
 import type { LoggedUpgrade, Status } from '../../operator/status.ts'
-import { listRemoved } from '../../operator/upgrade-end.ts'
-import { findOpenAbort, needsReplacement, replaceVersion } from '../../operator/version-remedies.ts'
+import { findOpenAbort, findUncorrectedAbort, listRemoved } from '../../operator/upgrade-end.ts'
+import { findNewestOf, isOfApplication, needsReplacement, replaceVersion } from '../../operator/version-remedies.ts'
 import { unwritable } from '../../os/system-errors.ts'
 import type { Terminal } from '../command-output.ts'
 import { type Connect, type ConnectionOptions, canConnect, fetchStatus, withConnection } from '../connection.ts'
@@ -64,19 +64,37 @@ export interface History {
 }
 
 /** Lists the versions that peers still have to install and that upgrade one of the classes. @param names by default, all classes */
-function listInForce({ log }: Status, names: readonly string[] | undefined): LoggedUpgrade[] {
-  const objects = log
-    .flatMap(({ classes }) => classes.filter(({ name }) => names?.includes(name) ?? true))
-    .map(({ object }) => object)
-  return log.filter(({ aborted, classes }) => !aborted && classes.some(({ object }) => objects.includes(object)))
+function listInForce(status: Status, names: readonly string[] | undefined): LoggedUpgrade[] {
+  const objects = listClasses(status, names).map(({ object }) => object)
+  return status.log.filter(({ aborted, classes }) => !aborted && classes.some(({ object }) => objects.includes(object)))
+}
+
+const listClasses = ({ log }: Status, names: readonly string[] | undefined): LoggedUpgrade['classes'] =>
+  log.flatMap(({ classes }) => classes.filter(({ name }) => names?.includes(name) ?? true))
+
+/** Returns the names of the classes that are released from numbered directories, and not from a service file. */
+export function listNumbered(status: Status | undefined): string[] {
+  if (status === undefined) return []
+  const isNumbered = (object: string): boolean => !isOfApplication(status, findNewestOf(status, object)!)
+  return listClasses(status, undefined).flatMap(({ name, object }) => (isNumbered(object) ? name : []))
 }
 
 /**
- * Determines where the next version of some classes has to begin replacing versions (SPEC R1). An abort or a fork stops all
- * classes. A version that works on no peer stops only its own classes, because the peers on which it failed cannot skip it.
+ * Determines where the next version of some classes has to begin replacing versions (SPEC R1). A fork stops all classes, and
+ * so does an abort, except for applications. A version that works on no peer stops only its own classes, because the peers on which
+ * it failed cannot skip it.
+ * @param isRelease whether the next version comes from a service file
  */
-export function replacementFor(status: Status | undefined, names?: readonly string[]): Replacement | undefined {
+export function replacementFor(
+  status: Status | undefined,
+  names?: readonly string[],
+  isRelease = false
+): Replacement | undefined {
   if (status === undefined) return undefined
+  const classes = listClasses(status, names)
+  const aborted = isRelease
+    ? findUncorrectedAbort(status, classes.at(-1)?.object ?? '')
+    : findOpenAbort(status, { classes })
   const failed = listInForce(status, names).flatMap(({ version }): Replacement[] => {
     const { isAdopted, isBarred, hasFailed, works } = summarizeHealth(status, version)
     return hasFailed && !works && (isBarred || version === status.log.at(-1)!.version)
@@ -85,7 +103,7 @@ export function replacementFor(status: Status | undefined, names?: readonly stri
   })
   const stop = (one: { version: number } | undefined, cause: Replacement['cause']): Replacement[] =>
     one === undefined ? [] : [{ version: one.version, cause, isAdopted: false }]
-  return [...stop(findOpenAbort(status), 'aborted'), ...stop(status.fork[0], 'forked'), ...failed].sort(
+  return [...stop(aborted, 'aborted'), ...stop(status.fork[0], 'forked'), ...failed].sort(
     (a, b) => a.version - b.version
   )[0]
 }

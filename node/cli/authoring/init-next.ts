@@ -41,6 +41,7 @@ import {
   CAUSES,
   failureNotes,
   type History,
+  listNumbered,
   type Replacement,
   refuseUnreplaced,
   replacementFor
@@ -98,7 +99,7 @@ export async function findService(
   )
   const all = [...logged, ...forked]
   const { again, undo, class: names } = options
-  const replacement = replacementFor(status)
+  const replacement = replacementFor(status, listNumbered(status))
   const version = again ?? (undo === true ? status.head.version : replacement?.version)
   const meant =
     replacement?.cause === 'forked' && names === undefined

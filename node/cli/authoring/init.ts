@@ -34,6 +34,7 @@ import {
   historyOfFiles,
   historyOfFleet,
   type InitRun,
+  listNumbered,
   refuseUnreplaced,
   replacementFor
 } from './init-history.ts'
@@ -291,7 +292,7 @@ async function writeRunning(run: InitRun<InitOptions>, upgrades: string): Promis
 async function placeNewClass(run: InitRun<InitOptions>, upgrades: string, again?: string) {
   const { paths, status, notes } = await findHistory(run, upgrades, again)
   const files = await readParents(paths)
-  refuseUnreplaced(status, replacementFor(status))
+  refuseUnreplaced(status, replacementFor(status, listNumbered(status)))
   const version = (files.at(-1)?.content.version ?? status?.head.version ?? 0) + 1
   const taken = [
     ...files.flatMap(({ content }) => content.classes.map(({ to }) => to)),

@@ -23,11 +23,10 @@ import { nameOf } from '../../operator/peer-status.ts'
 import { withProblems } from '../../operator/problems/earlier-releases.ts'
 import { findIrreversible, findMembers, forbidRollback, listRefusingGroups } from '../../operator/server-rollback.ts'
 import type { LoggedUpgrade, Status } from '../../operator/status.ts'
-import { findRemovedName, isRemoved } from '../../operator/upgrade-end.ts'
+import { findOpenAbort, findRemovedName, isRemoved, listAbortsOf } from '../../operator/upgrade-end.ts'
 import {
   appendRollback,
   findNewestOf,
-  findOpenAbort,
   isCorrectedByDeploy,
   isStopped,
   needsReplacement,
@@ -170,7 +169,7 @@ export function checkAppended(status: Status, undone: LoggedUpgrade, name: strin
       `the newest version, ${newest.version}, belongs to ${namesOf(newest)}, and replacing version ${undone.version} of ${name} would abort it`,
       { fix }
     )
-  const isAborted = (findOpenAbort(status)?.version ?? Number.POSITIVE_INFINITY) <= undone.version
+  const isAborted = listAbortsOf(status, undone).length > 0
   if (!isAborted && needsReplacement(status, undone))
     throw new Refusal(
       'Usage',
@@ -274,7 +273,7 @@ export async function undo(
     if (!answer.json.injected) return noted
     const obstacles = await findUpgradeObstacles(connection, { hash: answer.json.hash, content: manifest })
     // Waiting is pointless while an abort stops the rollback, and the obstacle says what to do instead.
-    const aborted = findOpenAbort(status)
+    const aborted = findOpenAbort(status, { classes: undone.classes, application: undone.application && 'rollback' })
     const isAborted = aborted !== undefined && manifest.replaces?.includes(aborted.hash) !== true
     const next = isAborted ? [] : advise('wait', 'see its progress', upstart`wait ${manifest.version}`)
     const advised = withObstacles(withNextSteps(noted, next), obstacles)
@@ -331,7 +330,7 @@ function refuseWithoutRollback(status: Status, undone: LoggedUpgrade, { classes 
   const { version, replaces, aborted, servers = [] } = undone
   const problem = `version ${version} (${namesOf(undone)}) was packed without a rollback`
   const hasOwnCode = classes.every((one) => one.from !== null && decodeVersion(one).repeats === undefined)
-  const isLast = undone === status.log.at(-1) && (findOpenAbort(status) ?? undone) === undone
+  const isLast = undone === status.log.at(-1) && listAbortsOf(status, undone).every((one) => one === undone)
   if (!isLast || !hasOwnCode || replaces.length > 0 || servers.length > 0)
     return new Refusal('Usage', problem, { fix: [replaceVersion(status, version, 'if it is faulty')] })
   const steps = [

@@ -32,7 +32,13 @@ export class FleetReader implements AsyncDisposable {
           piece: (index) => this.#readPiece(envelope, index, status, trust)
         }))
       const chain = await load([...status.log, ...branch])
-      return { status, trust, chain, rivals: await load(rivals), firstFaulty: replacementFor(status, [name])?.version }
+      return {
+        status,
+        trust,
+        chain,
+        rivals: await load(rivals),
+        firstFaulty: replacementFor(status, [name], true)?.version
+      }
     })
   }
 

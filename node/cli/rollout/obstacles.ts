@@ -6,6 +6,7 @@
 import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { advise, formatRemedy, option, step, upstart } from '../../../src/remedy.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
+import { findApplicationRole } from '../../../src/upgrade/module-names.ts'
 import { forecast } from '../../operator/forecast.ts'
 import { predictLostMajority } from '../../operator/lost-majority.ts'
 import { findOutage, findUnreachable, type Obstacle, warnOfLostMajority } from '../../operator/peer-obstacles.ts'
@@ -120,6 +121,7 @@ function extendLog(log: readonly LoggedUpgrade[], { hash, content }: Signed): Lo
   const upgrade: LoggedUpgrade = {
     ...{ version, hash, description, replaces, aborted: false, retired: false, rehearsed: [], evidence: null },
     schedules: schedulesOf(content),
+    application: findApplicationRole(classes),
     classes: classes.map(({ from, to }) => ({
       name: to,
       object: known.findLast(({ name }) => name === from)?.object ?? to,

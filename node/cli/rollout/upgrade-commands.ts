@@ -6,7 +6,11 @@
 
 import { Refusal } from '../../../src/errors.ts'
 import { formatCount } from '../../../src/format.ts'
+import { option, step, upstart } from '../../../src/remedy.ts'
+import { doesAbortReach, sharesService } from '../../../src/upgrade/replacement.ts'
 import { isGone } from '../../operator/peer-status.ts'
+import type { Status } from '../../operator/status.ts'
+import { listOpen } from '../../operator/upgrade-end.ts'
 import { leaveVersion } from '../../operator/version-remedies.ts'
 import { findPeer } from '../named-peer.ts'
 import { intervalOption, settleOption, waitOption } from '../options.ts'
@@ -108,7 +112,7 @@ const EFFECTS = {
     return count === 0 && objects.length > 0 ? { idle } : { follows }
   },
   abort: (version, objects) => {
-    const idle = `every known peer already runs version ${version} and keeps it; no later version is installed unless it replaces version ${version}`
+    const idle = `every known peer already runs version ${version} and keeps it; no version that builds on it is installed unless it replaces version ${version}`
     if (objects.length > 0 && objects.every((one) => one.version >= version)) return { idle }
     const kept = peersIn(objects.filter((one) => one.version >= version))
     const those = kept === 0 ? '' : `${peers(kept, 'runs it and keeps', 'run it and keep')} it, `
@@ -126,6 +130,16 @@ const EFFECTS = {
 
 type Decision = { what: keyof typeof EFFECTS; target: string; peer?: string | null }
 
+/** Names the later releases of an application that count as corrections of a version, so that its abort does not stop them (SPEC L11). */
+function noteUnstopped(status: Status, version: number, making: Making): void {
+  const aborted = status.log[version - 1]!
+  const later = listOpen(status).filter((one) => one.version > version && sharesService(aborted, one))
+  for (const one of later.filter((own) => !doesAbortReach(aborted, status.log.slice(version, own.version))))
+    making.note(`this abort does not stop version ${one.version} of ${one.classes[0]!.name}, to which peers skip`, [
+      option('proceed', 'if it is faulty too', step('stop it', upstart`abort ${one.version}`))
+    ])
+}
+
 /** Extends the output with the effect that a command will have, or with a note that it currently has no effect. */
 async function describeEffect({ what, target, peer }: Decision, status: AskStatus, making: Making): Promise<void> {
   const { version, objects: all } = await listAffectedObjects(target, status)
@@ -134,6 +148,7 @@ async function describeEffect({ what, target, peer }: Decision, status: AskStatu
       making.note('the peer does not have this upgrade; the abort takes effect as soon as the upgrade arrives')
     return
   }
+  if (what === 'abort') noteUnstopped(await status(), version, making)
   const objects = all.filter((one) => one.peer === (peer ?? one.peer))
   const effect: Effect = EFFECTS[what](version, objects)
   if ('idle' in effect) {
@@ -309,7 +324,7 @@ export const abortCommand = defineStatement({
   name: 'abort',
   summary: 'stop an upgrade permanently',
   description:
-    'stop an upgrade and its successors permanently; peers that have already committed the upgrade are not affected',
+    'stop an upgrade and its successors permanently, except for those of other applications; peers that have already committed the upgrade are not affected',
   examples: {
     'abort 2 --sign operator':
       'stop any further peers from installing version 2; peers that already run it are not affected'

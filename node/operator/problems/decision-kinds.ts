@@ -11,7 +11,7 @@ import { passWithCurrentData } from '../kept-copies.ts'
 import { hostOf, onItsHost, placeOn, removePeer, seeOutput, signRoster } from '../peer-remedies.ts'
 import { findFinishDeadline, isCatchingUp, isGone, isStayingReady, nameIn, namesIn, waitOf } from '../peer-status.ts'
 import { findMembers, isFinishing, needsFinish } from '../server-rollback.ts'
-import { endOf, findNewestInUse } from '../upgrade-end.ts'
+import { endOf, listNewestInUse } from '../upgrade-end.ts'
 import { leaveVersion, replaceVersion } from '../version-remedies.ts'
 import { derivedKind, type Known } from './kind-definition.ts'
 
@@ -105,15 +105,18 @@ export const DECISION_KINDS = {
     title: 'the version is aborted',
     concern: 'aborted',
     find: ({ status }) => {
-      const newest = findNewestInUse(status)
-      const end = newest === undefined ? undefined : endOf(status, newest)
-      if (newest === undefined || end?.by !== 'abort') return []
-      const isNewest = end.version === newest.version
-      const facts = { hasSuccessors: !isNewest, canUndo: isNewest && newest.rollback === true }
-      return [{ subject: { version: end.version }, severity: 'asks', facts }]
+      const stopped = listNewestInUse(status).flatMap((newest) => {
+        const end = endOf(status, newest)
+        return end?.by === 'abort' ? [[end.version, newest] as const] : []
+      })
+      return [...new Map(stopped)].map(([version, newest]) => {
+        const isNewest = version === newest.version
+        const facts = { hasSuccessors: !isNewest, canUndo: isNewest && newest.rollback === true }
+        return { subject: { version }, severity: 'asks', facts }
+      })
     },
     text: ({ subject, facts }) =>
-      `version ${subject.version} is aborted${facts.hasSuccessors ? ', along with every later version that does not replace it' : ''}`,
+      `version ${subject.version} is aborted${facts.hasSuccessors ? ', along with the later versions that build on it' : ''}`,
     remedy: ({ subject }, { status }) => leaveVersion(status, subject.version!, 'to continue'),
     example: { subject: { version: 2 }, severity: 'asks', facts: { hasSuccessors: false, canUndo: true } }
   }),

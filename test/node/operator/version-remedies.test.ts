@@ -40,7 +40,9 @@ describe('the ways on from a faulty version', () => {
     assert.deepEqual(listWays(release, release), ['wait 3'])
     assert.deepEqual(listWays({ ...release, aborted: true }, { ...ROLLBACK, aborted: true }), ['deploy'])
     const other = { classes: [{ name: 'Db', object: 'Db', calls: {} }] }
+    // Release 0.5.0 does not say which versions belong to applications, and stops at every abort.
     assert.match(listWays({ ...release, aborted: true }, other).at(-1)!, /^init --running; deploy/)
+    assert.deepEqual(listWays({ ...release, application: 'release', aborted: true }, other), ['deploy --class IntSet'])
   })
 
   it('offer the rollback of a release only if its fault may reach clients', () => {

@@ -10,8 +10,9 @@ import type { PauseSubject, Statement } from '../../../statements/statement.ts'
 import type { StatementSet } from '../../../statements/statement-set.ts'
 import type { UpgradeLog } from '../../../upgrade/log.ts'
 import type { Entry } from '../../../upgrade/manifest.ts'
-import { decodeVersion } from '../../../upgrade/module-names.ts'
+import { decodeVersion, findApplicationRole } from '../../../upgrade/module-names.ts'
 import { type Accepted, type FindingLevel, isAccepted, isFindingAccepted } from '../../../upgrade/peer-rehearsal.ts'
+import { type AbortScope, doesAbortReach } from '../../../upgrade/replacement.ts'
 import { findRestore } from '../../../upgrade/restore.ts'
 import { type HeldVersion, listStops } from '../../../upgrade/skipping.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
@@ -44,9 +45,25 @@ interface ScheduleContext extends Knowledge {
   facts(entry: Entry, object: string): ConstraintFacts
 }
 
+/** A cache, because the abort of a release stays in the upgrade log for good, and is checked against all later entries. */
+const scopes = new WeakMap<Entry, AbortScope>()
+
+function scopeOf(log: UpgradeLog, entry: Entry): AbortScope {
+  const known = scopes.get(entry)
+  if (known !== undefined) return known
+  const [schema, { classes }] = [log.schemaOf(entry.hash), entry.manifest]
+  const scope: AbortScope = {
+    classes: classes.map(({ to }) => ({ object: schema.find(to, entry.version)?.object ?? to })),
+    application: findApplicationRole(classes)
+  }
+  scopes.set(entry, scope)
+  return scope
+}
+
 /**
  * Returns the abort that applies to an entry. It is either the abort of the entry itself, or the abort of an ancestor that has
- * not been replaced since (L11, R1). An entry that has only removed services cannot be replaced, so its abort no longer applies.
+ * not been replaced since and that reaches the entry (L11, R1). An entry that has only removed services cannot be replaced, so its
+ * abort no longer applies.
  */
 export function abortOf(
   knowledge: Pick<Knowledge, 'log' | 'statements' | 'removed'>,
@@ -55,9 +72,14 @@ export function abortOf(
   const { log, statements } = knowledge
   if (!statements.mayHave('abort')) return undefined
   const replaced = new Set<string>()
+  const later: Entry[] = []
+  const reaches = (aborted: Entry): boolean =>
+    !isAllRemoved(knowledge, aborted) &&
+    doesAbortReach(scopeOf(log, aborted), later.map((one) => scopeOf(log, one)).reverse())
   for (let one: Entry | undefined = entry; one !== undefined; one = log.get(one.parent)) {
     const abort = replaced.has(one.hash) ? undefined : statements.abort(one.hash)
-    if (abort !== undefined && (one === entry || !isAllRemoved(knowledge, one))) return abort
+    if (abort !== undefined && (one === entry || reaches(one))) return abort
+    later.push(one)
     for (const hash of one.manifest.replaces ?? []) replaced.add(hash)
   }
   return undefined
@@ -186,14 +208,8 @@ export function listNextStops(
   // A later release builds on the restored data, so only an operator lets a peer pass with its newer data (L31).
   const awaitsRestore = ({ entry, upgrade }: LineageVersion): boolean =>
     held.version > (findRestore(upgrade) ?? held.version) && !statements.approved(entry.hash)
-  return listStops(
-    log.schema,
-    object,
-    held,
-    last?.version ?? 0,
-    (one) => isPaused(one) || awaitsRestore(one),
-    hasFailed
-  )
+  const mustStop = (one: LineageVersion): boolean => (isPaused(one) || awaitsRestore(one)) && isOpen(one)
+  return listStops(log.schema, object, held, last?.version ?? 0, mustStop, hasFailed, (one) => !isOpen(one))
 }
 
 function nextTarget(state: ObjectState, held: HeldVersion, knowledge: ScheduleContext, now: number): Choice {
@@ -208,8 +224,12 @@ function nextTarget(state: ObjectState, held: HeldVersion, knowledge: ScheduleCo
     return { target: undefined, reason: isOnChain || knowledge.log.fork.length === 0 ? reason : '' }
   }
   const { self: peer, labels } = knowledge
-  // A future simulation object hands its state only to the migration of its own version.
-  const maySkip = state.futures.length === 0 && decodeVersion(target.upgrade).isOfApplication
+  const isAborted = (version: number): boolean => {
+    const entry = knowledge.log.at(version)
+    return entry !== undefined && abortOf(knowledge, entry) !== undefined
+  }
+  // A future simulation object hands its state to the migration of its own version, unless that migration will never run (R5).
+  const maySkip = decodeVersion(target.upgrade).isOfApplication && state.futures.every(isAborted)
   const hasFailed = ({ entry }: LineageVersion): boolean => failureOf(knowledge, state, entry.hash) !== undefined
   const time = knowledge.fleetTime(now)
   const stops = maySkip ? listNextStops(knowledge, state.object, held, { peer, labels }, time, hasFailed) : []

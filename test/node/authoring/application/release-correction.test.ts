@@ -55,12 +55,13 @@ function toUpgrade({ name = 'Desk', transform, replaces, restores, corrects, irr
 /** @param later the versions that follow a first release */
 function historyOf(later: Shipped[], held: Held[]): ReleaseHistory {
   const { status } = new FakeFleet()
-  const [all, [logged], [peer]] = [[{}, ...later], status.log, status.peers]
+  const [all, [logged], [peer]] = [[{}, ...later] as Shipped[], status.log, status.peers]
   status.log = all.map(({ name = 'Desk', replaces = [], aborted = false }: Shipped, at) => ({
     ...logged!,
     ...{ version: at + 1, hash: hashOf(at + 1), replaces: replaces.map(hashOf), rollback: true },
     aborted: aborted || later.some((one) => one.replaces?.includes(at + 1)),
-    classes: [{ name, object: name, calls: {} }]
+    classes: [{ name, object: name, calls: {} }],
+    application: all[at]!.transform === undefined ? 'release' : undefined
   }))
   status.peers = held.map(([version, failure], at) => {
     const failed = failure === undefined ? [] : [{ version: failure, reason: 'it exits' }]
@@ -73,7 +74,7 @@ function historyOf(later: Shipped[], held: Held[]): ReleaseHistory {
   status.health = []
   const chain = all.map((one, at) => toUpgrade(one, at + 1)) as never
   return new ReleaseHistory(
-    { status, chain, rivals: [], firstFaulty: replacementFor(status, ['Desk'])?.version },
+    { status, chain, rivals: [], firstFaulty: replacementFor(status, ['Desk'], true)?.version },
     'Desk'
   )
 }
@@ -133,7 +134,13 @@ describe('the correction of a release', () => {
     const other = { name: 'Wiki' }
     assert.deepEqual(await correct([{}, other], [1, 2]), { good: 1, replaced: [], ways: [] })
     assert.deepEqual(await correct([{}, other, { corrects: 2 }], [1, 4]), { good: 1, replaced: [4], ways: ['h2'] })
-    await assert.rejects(correct([{ aborted: true }, other], [1]), { code: 'StaleParent' })
+    assert.deepEqual(await correct([{ aborted: true }, other], [1]), { good: 1, replaced: [], ways: [] })
+  })
+
+  it('U34: is not needed after the abort of another service, nor once a release has passed the own abort', async () => {
+    assert.equal(await correct([{ name: 'Wiki', aborted: true }, {}], [3]), undefined)
+    assert.equal(await correct([{ name: 'Cart', transform: 'transform.js', aborted: true }, {}], [3]), undefined)
+    assert.equal(await correct([{ aborted: true }, { name: 'Wiki' }, { corrects: 2 }], [4]), undefined)
   })
 
   it('U34: never lets a peer skip a hand-written migration', async () => {
