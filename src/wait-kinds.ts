@@ -78,6 +78,8 @@ export const WAIT_KINDS = {
   clock: PASSING,
   pause: { ...HELD, isFirm: true },
   permit: { ...PASSING, isFirm: true, isSteady: true },
+  /** The hosts are independent, and enough of this peer's neighbours are upgrading already. */
+  pace: { ...PASSING, isFirm: true, isSteady: true },
   bundle: { ...PASSING, isFirm: true },
   turn: { ...PASSING, isFirm: true, isSteady: true },
   adoption: { ...HELD, isFirm: true },

@@ -3,6 +3,7 @@ import type { Components } from './components.ts'
 import { countsOf } from './gossip/census-line.ts'
 import type { RecordContent } from './gossip/self-record.ts'
 import type { ObjectRecord } from './protocol/record.ts'
+import { paceStageOf } from './protocol/version-status.ts'
 import { withWaits } from './rollout/objects/object-record.ts'
 import type { HostedObject } from './rollout/objects/object-upgrade.ts'
 
@@ -20,13 +21,22 @@ export function announce(peer: Components, now: number): void {
   if (change === undefined) return
   // In a large fleet, only neighbours track this peer's record closely, so a change in readiness is pushed to them at once.
   const isCounted = !fleet.awaitsEveryChange && view.judged.isReadinessNews(present)
-  if (present.left || isCounted || change.isUrgent === true) antiEntropy.push(neighbours, ownRecord.seal())
+  const isForNeighbours = isCounted || change.isUrgent === true || hasNewPaceStage(peer, present)
+  if (present.left || isForNeighbours) antiEntropy.push(neighbours, ownRecord.seal())
   else if (context.group !== null && (change.forGroup || peer.objects.all.some(isServer)))
     antiEntropy.push(membership.groupNeighbours(), ownRecord.seal())
   else if (neighbours.length === 0) ownRecord.seal()
   // In a large fleet, other peers wait only for failures, new addresses, and the records that schedules depend on.
   const isAwaited = change.forAll || (change.isMinor !== true && view.judged.isAwaited(context.self))
   if (isAwaited || fleet.awaitsEveryChange) antiEntropy.wake(now, isAwaited ? [context.self] : [])
+}
+
+/** Independent hosts take turns with their neighbours (SPEC S55). */
+function hasNewPaceStage({ context, gossip, objects }: Components, present: RecordContent): boolean {
+  return objects.all.some(({ decision, state: { object } }) => {
+    if (decision.pace === undefined) return false
+    return paceStageOf(present.objects[object]) !== paceStageOf(gossip.view.get(context.self)?.objects[object])
+  })
 }
 
 /** The members of a cluster also act on each other's versions, log heads and reasons (SPEC X6, X8). */

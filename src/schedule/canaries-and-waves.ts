@@ -63,20 +63,21 @@ export function evaluateWaves(
     soakMs,
     minimum: minimumOf(condition, published),
     waitsForInformed: false,
-    ownCohort: () => peers.countBetween(Math.max(from / MILLION, leaders.at(-1)!.place), to / MILLION)
+    areIndependent: peers.areIndependent,
+    ownCohort: () => peers.countBetween(from / MILLION, to / MILLION, leaders)
   }
   return awaitCohorts(cohorts, rules, evaluation)
 }
 
 /**
  * Returns the members of the first wave. They are either a fixed number of peers with the lowest places, or all peers with a
- * place below a fraction. The wave always has at least one peer.
+ * place below a fraction. The wave always has at least one peer. Among independent hosts, those that have begun take these seats.
  */
 export function firstWave(first: Share, panel: Pick<Panel, 'judged'>): Panel['judged'] {
   const lowest = panel.judged.slice(0, MAX_JUDGED)
   if ('count' in first) return lowest.slice(0, first.count)
   const below = lowest.filter((one) => one.place * MILLION < first.perMillion)
-  return below.length > 0 ? below : lowest.slice(0, 1)
+  return lowest.slice(0, Math.max(1, below.length))
 }
 
 /**
@@ -126,6 +127,7 @@ export function evaluateDomains(
     soakMs: everyMs,
     minimum: minimumOf(condition, published),
     waitsForInformed: true,
+    areIndependent: peers.areIndependent,
     ownCohort
   }
   return awaitCohorts(cohorts, rules, evaluation)

@@ -57,6 +57,8 @@ export interface CohortRules {
    * `PATIENCE_MS`.
    */
   readonly waitsForInformed: boolean
+  /** Whether a cohort's members may be replaced, and peers often arrive after the soak (S54). */
+  readonly areIndependent?: boolean | undefined
   /** Counts the other peers in this peer's own cohort. If most of them run the version, this peer skips the soak. */
   ownCohort?(): { known: number; run: number }
 }
@@ -94,7 +96,9 @@ export function awaitCohorts(cohorts: readonly Cohort[], rules: CohortRules, eva
     const first = missing[0]
     if (first === undefined || (canSkip && (progress[patience] ?? 0) >= PATIENCE_MS)) continue
     const sentence = `waits for ${describe(cohort, rules)}; ${nameAndReason(first, NOT_UPGRADED)}`
-    if (!canSkip) return waits(without(progress, counting), sentence, undefined, missing)
+    // A host that replaces an offline canary has to soak for the whole time.
+    const stopped = rules.areIndependent === true ? [counting, path] : [counting]
+    if (!canSkip) return waits(without(progress, ...stopped), sentence, undefined, missing)
     progress = countTime({ progress, passedMs }, patience, counting, PATIENCE_MS, PATIENCE)
     const leftMs = PATIENCE_MS - progress[patience]!
     const deadline = now + leftMs
@@ -108,10 +112,13 @@ export function awaitCohorts(cohorts: readonly Cohort[], rules: CohortRules, eva
   if (own !== undefined && 2 * own.run > own.known) return { go: true, progress }
   const last = cohorts.findLast((one) => one.judged.length > 0) ?? cohorts.at(-1)!
   const awaited = describe(last, rules)
-  if (!isSettled) return waits(without(progress, counting), `waits for ${awaited}; ${sayUnsettled(isCutOff)}`)
+  const creditMs = rules.areIndependent === true && (own?.run ?? 0) > 0 ? measureSoak(last, now) : 0
+  const hasSoaked = creditMs > rules.soakMs
+  if (!isSettled && !hasSoaked)
+    return waits(without(progress, counting), `waits for ${awaited}; ${sayUnsettled(isCutOff)}`)
   if (last.judged.length === 0) return { go: true, progress }
   progress = countTime({ progress, passedMs }, path, counting, rules.soakMs, SOAK)
-  const leftMs = rules.soakMs - progress[path]!
+  const leftMs = rules.soakMs - Math.max(progress[path]!, creditMs)
   if (leftMs > 0) {
     const soak = `soaks until ${formatTime(now + leftMs)}, ${formatDuration(rules.soakMs)} in all`
     return withFacts(waits(progress, `${awaited}; ${soak}`, leftMs), { until: now + leftMs })
@@ -131,6 +138,15 @@ export function awaitCohorts(cohorts: readonly Cohort[], rules: CohortRules, eva
     undefined,
     running
   )
+}
+
+/**
+ * Returns for how long a cohort says that it has run the version. Its clocks may be wrong, so this counts only once a peer of a
+ * later cohort runs the version too.
+ */
+function measureSoak({ judged }: Cohort, now: number): number {
+  const times = judged.filter((one) => one.state === 'runs').map(({ triedAt = now }) => triedAt)
+  return times.length === 0 ? 0 : now - Math.max(...times)
 }
 
 /** Explains why this peer cannot yet rely on what it knows about other peers: the information may be outdated or incomplete. */

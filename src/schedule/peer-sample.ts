@@ -30,10 +30,15 @@ export interface Candidate {
   readonly state: VersionState
   /** The reason why the peer is waiting or has failed, taken from its record. */
   readonly reason: string
+  /** Among independent hosts, when the peer installed the version or failed to, in Unix milliseconds on its own clock. */
+  readonly triedAt?: number
 }
 
 export interface Panel {
-  /** The members in ascending order of place, possibly including this peer. A panel that selects by label lists all known members. */
+  /**
+   * The members in the order in which they go, possibly including this peer. That is the order of their places, unless the hosts are
+   * independent (S54). A panel that selects by label lists all known members.
+   */
   readonly judged: readonly Candidate[]
   /** How long the members have been the same, or undefined while this peer has no neighbour. */
   readonly settledMs: number | undefined
@@ -47,9 +52,11 @@ export interface PeerSample {
   readonly version: number
   /** This peer's own place, from 0 to 1. */
   readonly place: number
+  /** Whether the hosts are independent (S53). The panels then leave out the offline hosts. @default false */
+  readonly areIndependent?: boolean
   panel(filter: Filter): Panel
   /** Counts the other known peers with a place in this range, and how many of them run the version. */
-  countBetween(from: number, to: number): { known: number; run: number }
+  countBetween(from: number, to: number, except?: readonly Candidate[]): { known: number; run: number }
   /** Counts the known peers including this peer, and how many are ready or upgraded. For `group`, both are 0 if there is no group. */
   countReady(of: ReadinessScope): { known: number; ready: number; settledMs: number | undefined }
 }

@@ -6,6 +6,7 @@
 import { setAsNewest } from '../../caches.ts'
 import { type Candidate, MAX_JUDGED, type Panel, type PeerSample } from '../../schedule/peer-sample.ts'
 import { type Filter, filterKey, MAX_PANELS, type ReadinessScope } from '../../schedule/schedule.ts'
+import { selectsPeer } from '../../schedule/selected-peers.ts'
 import { SmallMap } from '../../small-map.ts'
 import type { Entry } from '../../upgrade/manifest.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
@@ -15,12 +16,15 @@ import type { NamedSets } from './named-sets.ts'
 import { countsFor, mayWriteOff, type PanelListener, PanelRanking } from './panel-ranking.ts'
 import { placeOf } from './places.ts'
 import { FurthestBehind, type Ranking, type Records } from './ranking.ts'
+import { findIndependent, listReachable } from './reachable-panel.ts'
 import { type Judged, panelsWatchedBy } from './watched-upgrades.ts'
 
 /** A peer that is cut off has no neighbour, so its view may be outdated. A peer that is alone has never known another peer. */
 interface Reach {
   readonly isCutOff: boolean
   readonly isAlone: boolean
+  /** Whether a peer has stopped responding to dials. */
+  isSilent(peer: string): boolean
 }
 
 /** The maximum number of peers that are pinned because they run old versions. */
@@ -186,8 +190,14 @@ export class JudgedPeers implements PanelListener {
   // ---- what schedules read
 
   /** Returns the view of other peers that an upgrade's schedule evaluates. Settling time only passes while there is a neighbour (S8). */
-  others(entry: Entry, object: string, now: number, { isCutOff, isAlone }: Reach): PeerSample {
-    const { self, authority } = this.#context
+  others(entry: Entry, object: string, now: number, reach: Reach): PeerSample {
+    const { self, authority, log } = this.#context
+    const { isCutOff, isAlone } = reach
+    // A host that is online learns of an upgrade within seconds, so its record shows that before the panel has settled.
+    const isOffline = ({ peer, state }: Candidate): boolean => {
+      if (peer === self || this.#context.isNeighbour(peer)) return false
+      return state === 'behind' || reach.isSilent(peer)
+    }
     const since = (before: number | undefined) => (isCutOff ? undefined : (before ?? now))
     const settledMs = (from: number | undefined) =>
       isAlone ? Number.POSITIVE_INFINITY : from === undefined ? undefined : now - from
@@ -195,14 +205,15 @@ export class JudgedPeers implements PanelListener {
       self,
       version: entry.version,
       place: placeOf(authority, entry.hash, self),
+      areIndependent: findIndependent(log, { entry, object }) !== undefined,
       panel: (filter): Panel => {
         const panel = this.#panel({ entry, object }, filter)
         panel.settledSince = since(panel.settledSince)
-        const judged = panel.members
+        const judged = this.#withoutOffline({ entry, object }, filter, panel.members, isOffline)
         const wasKnown = judged.length > 0 || this.named.has(entry, object, filterKey(filter))
         return { judged, settledMs: settledMs(panel.settledSince), wasKnown }
       },
-      countBetween: (from, to) => this.#countBetween(entry, object, from, to),
+      countBetween: (from, to, except = NONE) => this.#countBetween({ entry, object }, from, to, except),
       countReady: (of) => {
         this.#connectedSince = since(this.#connectedSince)
         return { ...this.#countReady(entry, object, of), settledMs: settledMs(this.#connectedSince) }
@@ -211,8 +222,21 @@ export class JudgedPeers implements PanelListener {
   }
 
   /** Returns the peers of a panel for display. Unlike `others`, this does not start the panel's settling time. */
-  members(entry: Entry, object: string, filter: Filter): readonly Candidate[] {
-    return this.#panel({ entry, object }, filter).members
+  members(entry: Entry, object: string, filter: Filter, offline: readonly string[] = NONE): readonly Candidate[] {
+    const { members } = this.#panel({ entry, object }, filter)
+    return this.#withoutOffline({ entry, object }, filter, members, ({ peer }) => offline.includes(peer))
+  }
+
+  /** Only independent hosts go on without their offline members. */
+  #withoutOffline(
+    own: Judged,
+    filter: Filter,
+    members: readonly Candidate[],
+    isOffline: (member: Candidate) => boolean
+  ): readonly Candidate[] {
+    if (findIndependent(this.#context.log, own) === undefined) return members
+    const recordOf = (peer: string) => this.#view.get(peer)!.objects[own.object]!
+    return listReachable(members, filter, { version: own.entry.version, recordOf, isOffline })
   }
 
   #panel(own: Judged, filter: Filter): PanelRanking {
@@ -232,13 +256,17 @@ export class JudgedPeers implements PanelListener {
     return panel
   }
 
-  #countBetween(entry: Entry, object: string, from: number, to: number): { known: number; run: number } {
-    const { self, authority, statements } = this.#context
+  #countBetween(own: Judged, from: number, to: number, except: readonly Candidate[]): { known: number; run: number } {
+    const { self, authority, statements, log } = this.#context
+    const { entry, object } = own
+    const selection = findIndependent(log, own)?.schedule.when
     const counts = { known: 0, run: 0 }
     for (const { record } of this.#view.all()) {
       const place = placeOf(authority, entry.hash, record.peer)
       if (place <= from || place >= to) continue
       if (record.peer === self || !countsFor(object, record, statements)) continue
+      if (selection !== undefined && !selectsPeer(selection, record)) continue
+      if (except.some(({ peer }) => peer === record.peer)) continue
       counts.known += 1
       if (statusIn(record, object, entry).state === 'runs') counts.run += 1
     }

@@ -1,12 +1,15 @@
 /** A panel is a set of peers whose state a schedule depends on, such as the canaries, a wave or a domain (SPEC O9, S7). */
 import type { Candidate, VersionState } from '../../schedule/peer-sample.ts'
 import { type Filter, type FirstWave, filterKey, MILLION } from '../../schedule/schedule.ts'
+import { selectsPeer } from '../../schedule/selected-peers.ts'
 import type { StatementSet } from '../../statements/statement-set.ts'
+import type { ClassUpgrade } from '../../upgrade/manifest.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { hasLeft, isWrittenOff, type PeerRecord } from '../protocol/record.ts'
 import { statusIn } from '../protocol/version-status.ts'
 import type { NamedSets } from './named-sets.ts'
 import { type PinListener, Ranking, type Records } from './ranking.ts'
+import { findIndependent } from './reachable-panel.ts'
 import type { Judged } from './watched-upgrades.ts'
 
 /** This many peers just beyond the first wave are awaited as if they were in it, because they replace any members that leave. */
@@ -46,6 +49,8 @@ export class PanelRanking extends Ranking {
   /** The version that the peers are compared with. It is undefined while the upgrade log lacks the class that the filter names. */
   #subject: Judged | undefined
   #firstWave: FirstWave | undefined
+  /** The upgrade, if its hosts are independent. Any pinned host may then have to replace an offline canary (S54). */
+  #independent: ClassUpgrade | undefined
 
   /** The panel is empty until `configure` is called. */
   constructor(context: PeerContext, listener: PanelListener, { entry, object }: Judged, filter: Filter) {
@@ -71,6 +76,7 @@ export class PanelRanking extends Ranking {
     if (limit !== this.limit || subject?.entry !== this.#subject?.entry) this.isStale = true
     this.#subject = subject
     this.limit = limit
+    this.#independent = filter.by === 'class' ? undefined : findIndependent(this.context.log, own)
     this.#firstWave = filter.by === 'place' && filter.from === 0 && filter.to === MILLION ? firstWave : undefined
     return this
   }
@@ -94,6 +100,7 @@ export class PanelRanking extends Ranking {
     if (this.#subject === undefined || !countsFor(this.#subject.object, record, this.context.statements))
       return undefined
     if (filter.by === 'label' && !filter.values.includes(record.labels[filter.label] ?? '')) return undefined
+    if (this.#independent !== undefined && !selectsPeer(this.#independent.schedule.when, record)) return undefined
     const place = this.ownPlaceOf(record.peer)
     const isOutside = filter.by === 'place' && (place * MILLION < filter.from || place * MILLION >= filter.to)
     return isOutside ? undefined : place
@@ -163,13 +170,15 @@ export class PanelRanking extends Ranking {
   /** Reports the peer at an index if it is awaited, and its state differs from `before` in a way that matters to the schedule. */
   #reportChange(at: number, before: VersionState): void {
     const { peer, state } = this.ranked[at]!
-    // A panel that selects by place does not distinguish whether a waiting peer knows of the upgrade.
-    const isAlike = state === before || (this.#filter.by === 'place' && isWaiting(before) && isWaiting(state))
+    // In a panel that selects by place, it matters only among independent hosts whether a waiting peer knows of the upgrade.
+    const ignoresKnowledge = this.#filter.by === 'place' && this.#independent === undefined
+    const isAlike = state === before || (ignoresKnowledge && isWaiting(before) && isWaiting(state))
     if (!isAlike && this.#isAwaitedAt(at)) this.#listener.onNews(peer)
   }
 
   #isAwaitedAt(at: number): boolean {
     if (at < 0 || at >= this.limit) return false
+    if (this.#independent !== undefined) return true
     const wave = this.#firstWave
     return wave === undefined || at < wave.count + NEXT_IN_LINE || this.ranked[at]!.place * MILLION < wave.perMillion
   }

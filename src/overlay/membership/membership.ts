@@ -6,6 +6,7 @@
  * A peer that has been silent for `silentMs` (three days by default) is dialled, and its record is dropped if the dial fails.
  * The records of neighbours and group members are never dropped for silence.
  */
+import { shortened } from '../../waiting-times.ts'
 import type { Gossip } from '../gossip/gossip-components.ts'
 import type { View } from '../gossip/view.ts'
 import type { MessageOf } from '../protocol/messages.ts'
@@ -31,6 +32,10 @@ const EARLY = 1 / 4
  * The delay is deliberate, because the member is usually just down.
  */
 const DIALS_TO_SEARCH = 15
+/** A peer that cannot be dialled may still gossip, so a failed dial counts only this long after the peer's last sign of life. */
+const SILENCE_MS = 10_000
+/** The time between two dials to a peer that a schedule waits for. */
+const REDIAL_MS = 2_000
 
 export class Membership {
   readonly neighbours: Neighbours
@@ -78,6 +83,29 @@ export class Membership {
   /** Handles a call that could not reach a peer. */
   onUnreached(peer: string, now: number): void {
     if (!this.neighbours.isConnected(peer)) this.neighbours.reversal.request(peer, now)
+  }
+
+  /** Whether several dials to a peer have failed, and the peer has shown no sign of life for a while before the last one. */
+  isSilent(peer: string): boolean {
+    const failed = this.neighbours.findFailedDial(peer)
+    if (failed?.isConclusive !== true || this.neighbours.isConnected(peer)) return false
+    return failed.at >= this.#view.lastSeenAt(peer) + shortened(SILENCE_MS)
+  }
+
+  /**
+   * Finds out whether a peer is offline, once it has shown no sign of life for `afterMs` (S54).
+   * @returns The time at which to call this again.
+   */
+  checkOn(peer: string, afterMs: number, now: number): number {
+    const isKnown = peer === this.#context.self || this.neighbours.isConnected(peer) || this.isSilent(peer)
+    if (isKnown) return Number.POSITIVE_INFINITY
+    const failed = this.neighbours.findFailedDial(peer)
+    const dueAt = Math.max(this.#view.lastSeenAt(peer) + afterMs, failed === undefined ? 0 : failed.at + REDIAL_MS)
+    if (now < dueAt) return dueAt
+    // A peer behind a firewall has to dial back.
+    if (failed !== undefined) this.onUnreached(peer, now)
+    this.neighbours.probe(peer, now)
+    return now + REDIAL_MS
   }
 
   onConnected(peer: string, now: number): void {

@@ -62,6 +62,8 @@ interface Dial {
   underWay: boolean
   /** The number of consecutive dials without any response. A refusal counts as a response. */
   unanswered?: number
+  /** When the last of those dials failed. */
+  failedAt?: number | undefined
 }
 
 export class Neighbours {
@@ -171,6 +173,12 @@ export class Neighbours {
     return !this.isConnected(peer) && (this.#dials.get(peer)?.unanswered ?? 0) >= dials && this.#wants(peer)
   }
 
+  /** Returns when the last dial to a peer failed, and whether enough dials have failed in a row. */
+  findFailedDial(peer: string): { at: number; isConclusive: boolean } | undefined {
+    const { failedAt, unanswered = 0 } = this.#dials.get(peer) ?? {}
+    return failedAt === undefined ? undefined : { at: failedAt, isConclusive: unanswered >= DIALS_TO_UNREACHABLE }
+  }
+
   #hasFailedDials(peer: string): boolean {
     return (this.#dials.get(peer)?.unanswered ?? 0) > 0
   }
@@ -183,7 +191,8 @@ export class Neighbours {
     const isAbsent = unanswered >= this.#dialsToAbsent && this.size > 0 && !this.#isGroup(peer)
     const absentMs = this.missingCount > 0 ? MAX_ABSENT_MS : MAX_LATE_SEED_MS
     const waitMs = isAbsent ? absentMs : Math.min(shortened(MAX_RETRY_MS), FIRST_RETRY_MS * 2 ** failures)
-    this.#dials.set(peer, { failures, notBefore: now + this.#jitter(waitMs), underWay: false, unanswered })
+    const notBefore = now + this.#jitter(waitMs)
+    this.#dials.set(peer, { failures, notBefore, underWay: false, unanswered, failedAt: now })
     this.#boundDials()
     if (unanswered >= DIALS_TO_REVERSAL && this.#wants(peer)) this.#requestReversal(peer, now)
   }
@@ -399,8 +408,8 @@ export class Neighbours {
     let underWay = 0
     for (const dial of this.#dials.values()) if (dial.underWay) underWay += 1
     if (underWay >= MAX_DIALS) return false
-    const { failures = 0, unanswered = 0 } = this.#dials.get(peer) ?? {}
-    this.#dials.set(peer, { failures, notBefore: now, underWay: true, unanswered })
+    const { failures = 0, unanswered = 0, failedAt } = this.#dials.get(peer) ?? {}
+    this.#dials.set(peer, { failures, notBefore: now, underWay: true, unanswered, failedAt })
     this.#context.outbox.send({ type: 'connect', peer, addresses: this.#book.dialAddresses(peer) })
     return true
   }

@@ -37,6 +37,13 @@ export function isReadyFor(record: Shows, object: string, entry: Entry): boolean
   return state === 'runs' || (target === entry.version && phase !== 'fetching' && phase !== 'idle')
 }
 
+/** Returns how far an object has got with its turn among independent hosts (S55), or undefined if it neither wants nor has one. */
+export function paceStageOf(record: ObjectRecord | undefined): 'claiming' | 'switching' | undefined {
+  if (record === undefined) return undefined
+  if (record.phase === 'warming' || BEGUN.has(record.phase)) return 'switching'
+  return record.why?.kind === 'pace' ? 'claiming' : undefined
+}
+
 /** The phases in which the target's bundle may be missing. */
 const UNREADY: ReadonlySet<string> = new Set(['fetching', 'returning'])
 

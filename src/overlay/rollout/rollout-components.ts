@@ -9,17 +9,19 @@ import type { StatementSet } from '../../statements/statement-set.ts'
 import type { UpgradeLog } from '../../upgrade/log.ts'
 import type { Entry } from '../../upgrade/manifest.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
+import { shortened } from '../../waiting-times.ts'
 import type { PieceTransfer } from '../bundles/transfer.ts'
 import type { Census } from '../gossip/census.ts'
 import type { ClockSkew } from '../gossip/clock-skew.ts'
 import type { Gossip } from '../gossip/gossip-components.ts'
 import type { PeerHistory } from '../gossip/peer-history.ts'
+import { placeOf } from '../gossip/places.ts'
 import type { Membership } from '../membership/membership.ts'
 import { type AnnexFields, changedFields, type FinishStep, NO_FIELDS } from '../protocol/annex.ts'
 import type { ObjectState } from '../protocol/lifecycle.ts'
 import type { Outbox } from '../protocol/outbox.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
-import { isWrittenOff, type PeerRecord } from '../protocol/record.ts'
+import { isWrittenOff, MAX_AWAITED, type PeerRecord } from '../protocol/record.ts'
 import { Acceptances } from './documents/acceptances.ts'
 import { Directives } from './documents/directives.ts'
 import { AdoptedClasses } from './objects/adoptions.ts'
@@ -36,6 +38,9 @@ import { LocalConditions } from './scheduling/local-conditions.ts'
 import { Rehearsals } from './scheduling/rehearsals.ts'
 import { ObjectTraffic, storedHistories } from './traffic/own-traffic.ts'
 import type { TrafficHistory } from './traffic/traffic-history.ts'
+
+/** Each host waits this much longer than the host before it until it dials an awaited host, so that few hosts dial the same canary. */
+const CHECK_STEP_MS = 5_000
 
 /** Another member of the cluster that a server of this peer belongs to. */
 export interface OtherMember {
@@ -97,7 +102,8 @@ export class ObjectHost {
     this.adopted = new AdoptedClasses(context.outbox, context.log, context.init.adopt, snapshot)
     this.acceptances = context.annex.takesAcceptances === true ? new Acceptances(context, gossip) : undefined
     this.directives = context.annex.obeys === undefined ? undefined : new Directives(context, gossip)
-    this.rehearsals = context.init.rehearses === true ? new Rehearsals(context, view, this.acceptances) : undefined
+    this.rehearsals =
+      context.init.rehearses === true ? new Rehearsals(context, view, this.acceptances, membership) : undefined
     this.#histories = storedHistories(snapshot)
   }
 
@@ -196,6 +202,24 @@ export class ObjectHost {
         annex: view.annexes.get(peer)?.annex ?? NO_FIELDS,
         isConnected: this.context.isConnected(peer)
       }))
+  }
+
+  /** Returns the records of the neighbours that run an object. */
+  listHostingNeighbours(object: string): PeerRecord[] {
+    const { view } = this.#observing().#gossip
+    const records = this.context.neighbours.flatMap((peer) => view.get(peer) ?? [])
+    return records.filter(({ objects }) => (objects[object]?.version ?? 0) > 0)
+  }
+
+  /** Finds out whether the hosts that an upgrade waits for have gone offline (S54). Returns the delay until the next check. */
+  checkOnHosts(peers: readonly string[], entry: Entry, object: string, now: number): number | undefined {
+    const { authority, self, fleet } = this.context
+    const { view, census } = this.#gossip
+    const hosts = fleet.estimatesByCensus ? Math.max(view.size, census.countHosts(object)) : view.size
+    const rank = Math.floor(placeOf(authority, entry.hash, self) * hosts)
+    const afterMs = shortened(CHECK_STEP_MS) * (1 + rank)
+    const at = Math.min(...peers.slice(0, MAX_AWAITED).map((peer) => this.#membership.checkOn(peer, afterMs, now)))
+    return Number.isFinite(at) ? at - now : undefined
   }
 
   /** Publishes a fact about a server in this peer's annex. */

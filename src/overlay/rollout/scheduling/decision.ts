@@ -7,6 +7,7 @@
 import { evaluate } from '../../../schedule/conditions.ts'
 import { evaluateConstraints } from '../../../schedule/constraints.ts'
 import { earlier, type Reason, type Verdict, type Wait } from '../../../schedule/verdict.ts'
+import { hasIndependentHosts, isPaced } from '../../../upgrade/independent-hosts.ts'
 import { isApplicationVersion } from '../../../upgrade/module-names.ts'
 import { findRestore } from '../../../upgrade/restore.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
@@ -17,6 +18,7 @@ import { chooseData, UNCOVERED } from '../objects/restores.ts'
 import { findPause } from '../objects/target.ts'
 import { type Claim, needsRepair, type OutageObject } from '../outages/outage-work.ts'
 import type { ServerMember } from '../servers/server-member.ts'
+import { Pace } from './pace.ts'
 import { findOtherPlace } from './placement.ts'
 import { SoakTimer } from './soak-timer.ts'
 
@@ -42,6 +44,8 @@ export class Decision {
   isWaitTimed = false
   /** Whether only the outage of this peer was in the way at the last verdict. */
   awaitsOutage = false
+  /** This is undefined until the object has to take turns with independent hosts. */
+  pace: Pace | undefined
 
   constructor(owner: DecisionOwner) {
     this.#owner = owner
@@ -50,6 +54,7 @@ export class Decision {
   /** Starts the schedule's timers for a new target version. */
   begin(now: number): void {
     this.#timer.begin(now)
+    this.pace = undefined
   }
 
   /** Delays the next attempt after a failure that was not the version's fault. */
@@ -106,6 +111,28 @@ export class Decision {
    * @param keepsProcess whether the version is a rollback that stops nothing here (L27)
    */
   consider(target: LineageVersion, now: number, attempt?: number, keepsProcess = false): Verdict & { wish?: Claim } {
+    const verdict = this.#considerOwnTurn(target, now, attempt, keepsProcess)
+    if (!hasIndependentHosts(target.upgrade)) return verdict
+    const { host, state, isUp } = this.#owner
+    if (!verdict.go) {
+      this.pace?.withdraw()
+      const checkInMs = host.checkOnHosts(verdict.reason.peers ?? [], target.entry, state.object, now)
+      return { ...verdict, inMs: earlier(verdict.inMs, checkInMs) }
+    }
+    const interruptsService = state.current !== null && isUp && !keepsProcess
+    if (!interruptsService || !isPaced(target.upgrade)) return verdict
+    this.pace ??= new Pace(host.context, state.object)
+    const awaited = this.pace.awaited(target, host.listHostingNeighbours(state.object), now)
+    if (awaited === undefined) return verdict
+    return { go: false, progress: verdict.progress, reason: awaited.reason, inMs: earlier(awaited.inMs, verdict.forMs) }
+  }
+
+  #considerOwnTurn(
+    target: LineageVersion,
+    now: number,
+    attempt: number | undefined,
+    keepsProcess: boolean
+  ): Verdict & { wish?: Claim } {
     const verdict = this.judge(target, now)
     this.isWaitTimed = !verdict.go && verdict.inMs !== undefined
     if (!verdict.go) return { ...verdict, inMs: this.#timer.nextEvaluation(verdict, now) }

@@ -10,6 +10,7 @@ import { firstWave } from '../../../schedule/canaries-and-waves.ts'
 import type { Facts } from '../../../schedule/conditions.ts'
 import { type Condition, conditionsOf, filtersOf, MILLION } from '../../../schedule/schedule.ts'
 import type { Reason, Wait } from '../../../schedule/verdict.ts'
+import { hasIndependentHosts } from '../../../upgrade/independent-hosts.ts'
 import {
   type HaltingFinding,
   haltedBy,
@@ -22,6 +23,7 @@ import {
 import { findServer } from '../../../upgrade/server.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import type { View } from '../../gossip/view.ts'
+import type { Membership } from '../../membership/membership.ts'
 import { type AnnexFields, changedFields, jsonBytes } from '../../protocol/annex.ts'
 import type { Effect, EventOf } from '../../protocol/events.ts'
 import { fail, type ObjectState } from '../../protocol/lifecycle.ts'
@@ -69,6 +71,7 @@ export class Rehearsals {
   readonly #context: PeerContext
   readonly #view: View
   readonly #accepted: Pick<PeerContext, 'statements'> & { acceptances: Acceptances | undefined }
+  readonly #membership: Membership
   readonly #plans = new Map<string, Plan>()
   #requests = 0
   /** For each object, the list of failures that its published result reflects. */
@@ -76,7 +79,8 @@ export class Rehearsals {
   /** The revision that the published results reflect. */
   #publishedRevision = 0
 
-  constructor(context: PeerContext, view: View, acceptances: Acceptances | undefined) {
+  constructor(context: PeerContext, view: View, acceptances: Acceptances | undefined, membership: Membership) {
+    this.#membership = membership
     this.#context = context
     this.#view = view
     this.#accepted = { statements: context.statements, acceptances }
@@ -183,13 +187,14 @@ export class Rehearsals {
    * Waits while other peers rehearse a version that no peer runs yet, even if the deadline of the schedule has passed. The wait
    * is limited, because the record of a peer that has died during its rehearsal never changes.
    */
-  #hold(object: string, { version }: LineageVersion, plan: Plan, now: number): Waiting | undefined {
+  #hold(object: string, { version, upgrade }: LineageVersion, plan: Plan, now: number): Waiting | undefined {
     const { self, statements } = this.#context
-    const peers = this.#view.all().flatMap(({ record }) => {
+    const rehearsing = this.#view.all().flatMap(({ record }) => {
       const other = record.objects[object]
       const isRehearsing = other?.target === version && other.why?.kind === 'rehearsal'
       return isRehearsing && record.peer !== self && !isWrittenOff(record, statements) ? [record.peer] : []
     })
+    const peers = rehearsing.filter((peer) => !hasIndependentHosts(upgrade) || !this.#membership.isSilent(peer))
     if (peers.length === 0) return undefined
     plan.heldSince ??= now
     const inMs = plan.heldSince + plan.wish!.limitMs + HOLD_MARGIN_MS - now

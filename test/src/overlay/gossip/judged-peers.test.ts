@@ -45,6 +45,7 @@ class Sample {
   hashed: string[] = []
   isCutOff = false
   isAlone = false
+  isSilent = (): boolean => false
 
   constructor(
     size: number,
