@@ -123,6 +123,8 @@ export type Action = { atMs: number } & (
       /** The factor by which this version makes requests slower. @default 1 */
       slowdown?: number
       effort?: Effort
+      /** Makes the version a release from a service file, whose hosts are independent unless its schedule has `rolling`. */
+      isRelease?: boolean
       /** Makes the version a server, which requires `servers` in the scenario. @default its classes are ordinary objects */
       server?: ServerVersion
     }

@@ -6,6 +6,7 @@
 import type { ObjectState } from '../../src/overlay/protocol/lifecycle.ts'
 import { hasLeft, type PeerRecord } from '../../src/overlay/protocol/record.ts'
 import { type Condition, MILLION } from '../../src/schedule/schedule.ts'
+import { hasIndependentHosts } from '../../src/upgrade/independent-hosts.ts'
 import type { Entry } from '../../src/upgrade/manifest.ts'
 import { hasStatement, type ObservedMachine } from '../machine/observer.ts'
 import type { SigningWorld } from '../machine/simulated-signatures.ts'
@@ -138,7 +139,8 @@ export class CanaryChecker {
       this.#violations.add('M50', machine, text)
     }
     const first = canariesOf(upgrade.schedule.when)
-    if (first === undefined) return
+    // Among independent hosts, any host may replace an offline canary (S54).
+    if (first === undefined || hasIndependentHosts(upgrade)) return
     const process = this.#noCanaries.get(`${machine.index}/${hash}/${state.object}`) ?? 0
     // A freshly started peer holds few records, so it may consider itself a canary and pass a step of a sequence permanently.
     const wasNoCanary = first.isStep ? process === machine.process : process > 0

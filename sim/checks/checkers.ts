@@ -12,6 +12,7 @@ import { entryKey, rootKey } from '../../src/overlay/protocol/snapshot.ts'
 import type { PermitState } from '../../src/overlay/rollout/permits/permits.ts'
 import type { Statement } from '../../src/statements/statement.ts'
 import type { Entry } from '../../src/upgrade/manifest.ts'
+import { decodeVersion } from '../../src/upgrade/module-names.ts'
 import { groupCount } from '../inventory.ts'
 import { hasStatement, hasStored, type MachineObserver, type ObservedMachine } from '../machine/observer.ts'
 import type { ServedVersions } from '../machine/reference-object.ts'
@@ -240,7 +241,11 @@ export class Checkers implements MachineObserver {
       this.#illegal(machine, state, `version ${current.version} is committed during the ${name} phase`)
     const skipped = this.#world.entries.slice(old ?? current.version - 1, current.version - 1)
     const replaced = this.#replacedOn(machine)
-    if (skipped.some((entry) => !replaced.has(entry.hash)))
+    // A release from a service file converts the data of any earlier release (L26).
+    const isRelease = (one: Entry | undefined): boolean =>
+      one?.manifest.classes.every((upgrade) => decodeVersion(upgrade).kind === 'release') === true
+    const maySkipReleases = isRelease(this.#world.entryOf(current.entry))
+    if (skipped.some((entry) => !replaced.has(entry.hash) && !(maySkipReleases && isRelease(entry))))
       this.#illegal(machine, state, `it skips from version ${old} to version ${current.version}`)
     const entry = this.#world.entries[current.version - 1]
     if (replaced.has(current.entry) || this.#isAborted(machine, entry))

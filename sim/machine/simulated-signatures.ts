@@ -17,6 +17,7 @@ import { StatementIndex } from '../../src/statements/statement-index.ts'
 import type { Ticket } from '../../src/trust/ticket.ts'
 import { SharedLogs } from '../../src/upgrade/log.ts'
 import { type Entry, MIN_PIECE_BYTES } from '../../src/upgrade/manifest.ts'
+import { encodeModule } from '../../src/upgrade/module-names.ts'
 import type { Acceptance, AcceptanceBody } from '../../src/upgrade/peer-rehearsal.ts'
 import type { Needs } from '../../src/upgrade/permissions.ts'
 import { hash53, hash64, hashFraction } from '../names.ts'
@@ -58,8 +59,10 @@ export interface EntryRequest extends Omit<UpgradeAction, 'atMs' | 'what' | 'rep
   replaces?: Entry[]
 }
 
-const transformOf = ({ server }: EntryRequest): string | null =>
-  server === undefined || server.migrates === true ? 'transform.js' : null
+function transformOf({ server, isRelease }: EntryRequest, className: string): string | null {
+  if (isRelease === true) return encodeModule(className, { role: 'install' }).slice('./'.length)
+  return server === undefined || server.migrates === true ? 'transform.js' : null
+}
 
 /** An immutable chain of trust roots. Peers that know the same roots share one instance. */
 class SimulatedTrust implements Trusted {
@@ -414,10 +417,10 @@ export class SigningWorld {
   }
 
   /** Lists a transform from each earlier entry, because a peer may still run the version of any earlier entry. */
-  #waysOf(request: EntryRequest): { ways?: { entry: string; transform: string | null }[] } {
+  #waysOf(request: EntryRequest, className: string): { ways?: { entry: string; transform: string | null }[] } {
     if (request.replaces === undefined) return {}
     const held = [...this.entries, ...this.rivals].slice(-32)
-    return { ways: held.map((one) => ({ entry: one.hash, transform: transformOf(request) })) }
+    return { ways: held.map((one) => ({ entry: one.hash, transform: transformOf(request, className) })) }
   }
 
   /** Returns a lineage's schedule, including the constraints that `pack` adds for a server. */
@@ -461,13 +464,13 @@ export class SigningWorld {
           to: `${lineage}v${version}`,
           object: 'object.js',
           interface: { ...made, calls: this.#callsOf(request.calls?.[lineage], version) },
-          transform: version === 1 ? null : transformOf(request),
+          transform: version === 1 ? null : transformOf(request, `${lineage}v${version}`),
           future: request.future && version > 1 ? simulation('future.js') : null,
           past: request.past && version > 1 ? simulation('past.js') : null,
           schedule: this.#scheduleOf(lineage, request),
           ...(request.needs === undefined ? {} : { needs: request.needs }),
           ...(request.simulate === undefined || !request.future ? {} : { simulate: request.simulate }),
-          ...this.#waysOf(request)
+          ...this.#waysOf(request, `${lineage}v${version}`)
         })),
         ...(request.replaces === undefined ? {} : { replaces: request.replaces.map((one) => one.hash) }),
         bundle: {

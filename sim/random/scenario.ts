@@ -17,6 +17,7 @@ import {
   scenario
 } from '../scenario.ts'
 import { drawHostility, drawStatements, drawTickets } from './events.ts'
+import { withIndependentHosts } from './independent-hosts.ts'
 import { addPeerConditions, laterUpgrades, REGIONS } from './schedules.ts'
 import { withTurns } from './turns.ts'
 
@@ -35,6 +36,13 @@ const fitting = (drawn: number, peers = 0): number =>
 
 /** @param peers the fleet size, which is rounded to whole groups @default random */
 export function drawScenario(seed: number, peers?: number): RandomScenario {
+  const drawn = drawGroupScenario(seed, peers)
+  const scenario = withIndependentHosts(drawn.scenario)
+  return { scenario, summary: scenario === drawn.scenario ? drawn.summary : `${drawn.summary}, independent hosts` }
+}
+
+/** Draws a scenario in which every upgrade needs a permit. */
+export function drawGroupScenario(seed: number, peers?: number): RandomScenario {
   const drawn = drawWithoutTurns(seed, peers)
   return { ...drawn, scenario: withTurns(drawn.scenario) }
 }

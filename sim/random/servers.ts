@@ -7,7 +7,7 @@ import { Generator } from '../../src/prng.ts'
 import { calmHost, calmNetwork, type Range, type ServerOptions } from '../environment.ts'
 import { type Action, isUpgrade, type Scenario, type ServerVersion, type UpgradeAction } from '../scenario.ts'
 import { withActions } from './parts.ts'
-import { drawScenario, type RandomScenario } from './scenario.ts'
+import { drawGroupScenario, type RandomScenario } from './scenario.ts'
 
 /**
  * Only seeds from this number on have minimum ready times, late crashes and `afterAbort`. Fresh seeds are above it. The seeds below
@@ -18,7 +18,7 @@ export const FIRST_SEED_WITH_MIN_READY = 799_300_000
 /** @param peers the fleet size, which is rounded to whole groups @default random */
 export function drawServerScenario(seed: number, peers?: number): RandomScenario {
   const random = new Generator(seed, 61)
-  const { scenario: drawn, summary } = drawScenario(seed, peers)
+  const { scenario: drawn, summary } = drawGroupScenario(seed, peers)
   const untilMs = drawn.faults.find(({ what }) => what === 'stop')!.atMs
   const isCalm = random.chance(0.15)
   const base = isCalm ? withoutFaults(drawn) : drawn

@@ -1,5 +1,6 @@
 /** Scenarios that are drawn from a seed. */
 import assert from 'node:assert/strict'
+import { FIRST_SEED_WITH_INDEPENDENT_HOSTS } from '../../../sim/random/independent-hosts.ts'
 import { drawScenario, freshSeed } from '../../../sim/random/scenario.ts'
 
 describe('sim/random/scenario', () => {
@@ -15,6 +16,15 @@ describe('sim/random/scenario', () => {
         assert.ok((peers as readonly number[]).includes(scenario.peers), `${scenario.peers} peers instead of ${asked}`)
       }
     }
+  })
+
+  it('M11: only seeds above a threshold have independent hosts, so that the earlier seeds keep their scenarios', () => {
+    const countFrom = (first: number): number =>
+      Array.from({ length: 40 }, (_, at) => drawScenario(first + at).scenario).filter(({ actions }) =>
+        actions.some((one) => one.what === 'upgrade' && one.isRelease)
+      ).length
+    assert.equal(countFrom(FIRST_SEED_WITH_INDEPENDENT_HOSTS - 40), 0)
+    assert.ok(countFrom(FIRST_SEED_WITH_INDEPENDENT_HOSTS) > 0)
   })
 
   it('fresh seeds differ from second to second', () => {
