@@ -1,6 +1,7 @@
 /** `host add`: installs, admits and starts peers over ssh, and adds them to the roster of their group. */
 
 import { Refusal, toRefusal } from '../../../src/errors.ts'
+import { formatSome } from '../../../src/format.ts'
 import { option, step, upstart } from '../../../src/remedy.ts'
 import type { Grant } from '../../agent/grants.ts'
 import { type FleetHost, peerOfHost } from '../../fleet/context-file.ts'
@@ -10,6 +11,7 @@ import type { Invocation } from '../command.ts'
 import { type Answer, EXIT_CODES, withNotes } from '../command-output.ts'
 import { changeMembers } from '../members/roster-change.ts'
 import { HostAdmission } from './host-admission.ts'
+import { assignGroups } from './host-groups.ts'
 import { applySettings, awaitListeners, setOnAllHosts } from './host-set.ts'
 import { type HostOptions, HostSetup, isElsewhere, remoteOf, type SshHost } from './host-setup.ts'
 import { onAllHosts } from './host-turns.ts'
@@ -51,9 +53,16 @@ export async function addHosts(
   steps.signingFor('operator')
   // All hosts are examined before any is changed, so that a typo in the last destination leaves the first host untouched.
   // They are examined one by one, because ssh may ask the user about each host's key.
-  const candidates: Candidate[] = []
+  const examined: Examined[] = []
   for (const destination of new Set(destinations))
-    candidates.push(await examine(setup, new RemoteHost(destination), group))
+    examined.push(await examine(setup, new RemoteHost(destination), group))
+  const others = context.hosts.filter((host) => examined.every(({ listed }) => listed !== host))
+  const candidates = assignGroups(context.name, examined, others)
+  const overflowing = candidates.filter((one, at) => examined[at]!.group === undefined && one.group !== context.name)
+  for (const [further, members] of Map.groupBy(overflowing, (one) => one.group))
+    setup.notes.push(
+      `the group ${context.name} is full, so the group ${further} takes ${formatSome(members.map(({ name }) => name))}; members of different groups do not wait for each other`
+    )
   const twice = candidates.find(({ name }, index) => candidates.findIndex((other) => other.name === name) !== index)
   if (twice !== undefined)
     throw new Refusal('Usage', `two of the hosts would be called ${twice.name}`, { fix: 'list each host only once' })
@@ -90,7 +99,10 @@ export async function addHosts(
   return withNotes({ json, text: `${done}\n${next}`, code: EXIT_CODES['waits for you'] }, setup.notes)
 }
 
-async function examine(setup: HostSetup, remote: RemoteHost, wantedGroup: string | undefined): Promise<Candidate> {
+/** A new host has no group yet, unless the operator has named one. */
+type Examined = Omit<Candidate, 'group'> & { group: string | undefined }
+
+async function examine(setup: HostSetup, remote: RemoteHost, wantedGroup: string | undefined): Promise<Examined> {
   const { destination } = remote.ssh
   setup.steps.say(`> examining ${destination}`)
   const state = await setup.inspect(remote)
@@ -139,7 +151,7 @@ async function examine(setup: HostSetup, remote: RemoteHost, wantedGroup: string
     throw new Refusal('Usage', `${name} is a member of the group ${present}, and would lose its membership`, {
       fix: `pass --group ${present}`
     })
-  return { remote, state, name, group: present ?? wantedGroup ?? listed?.group ?? setup.context.name, listed }
+  return { remote, state, name, group: present ?? wantedGroup ?? listed?.group, listed }
 }
 
 async function planGrants({ remote, name }: Candidate, units: readonly string[], options: ManageOptions) {
