@@ -6,9 +6,10 @@
 import { formatCount, shortPeer } from '../../src/format.ts'
 import { formatTime } from '../../src/schedule/duration.ts'
 import { affectsClients, remedyOf } from './earlier-releases.ts'
+import { describeOfflineHosts, listOfflineHosts } from './offline-hosts.ts'
 import { describeProblem, type Obstacle } from './peer-obstacles.ts'
 import { seeExplanation } from './peer-remedies.ts'
-import { findHiddenWait, isStayingReady, isSwitching, nameIn, waitOf } from './peer-status.ts'
+import { findFailure, findHiddenWait, isStayingReady, isSwitching, nameIn, waitOf } from './peer-status.ts'
 import type { Concern, Forecast, LoggedUpgrade, PeerStatus, Status } from './status.ts'
 import { findTurnDeadline, isAwayAsPlanned } from './turns.ts'
 import { isRemoved } from './upgrade-end.ts'
@@ -40,7 +41,7 @@ const HOST_FAULTS = new Set([
   'stuck'
 ])
 /** The kinds of waits during which a peer is at work, or is about to be. */
-const WORKING = new Set(['rehearsal', 'check', 'turn', 'permit', 'beforeStop', 'ready', 'minReady'])
+const WORKING = new Set(['rehearsal', 'check', 'turn', 'permit', 'pace', 'beforeStop', 'ready', 'minReady'])
 /** The kinds under which the status lists those obstacles that have another name there. */
 const PROBLEM_KINDS: Readonly<Record<string, string>> = { hold: 'pause', label: 'held', roster: 'held', group: 'held' }
 const URGENCY: readonly Forecast['state'][] = ['needs-operator', 'moving', 'waiting', 'done', 'replaced', 'removed']
@@ -100,11 +101,36 @@ function judgeProgress(status: Status, upgrade: LoggedUpgrade): Verdict {
   // When a host goes down, its last record still says that it is serving.
   const done = of - count([...behind, ...hosted.filter(({ peer }) => peer.missed)])
   const verdict =
-    behind.length === 0
-      ? judgeInstalled(status, upgrade, hosted)
-      : withLostPeers(status, judgeRest(status, upgrade, behind), hosted)
+    upgrade.hasIndependentHosts === true && hosted.some(({ peer }) => !peer.missed)
+      ? judgeReachable(status, upgrade, hosted)
+      : judgeAll(status, upgrade, hosted, behind)
   const share = `version ${version} runs on ${done} of ${formatCount(of, 'peer')}`
   return { ...verdict, done, of, text: verdict.text === '' ? share : `${share}; ${verdict.text}` }
+}
+
+function judgeAll(
+  status: Status,
+  upgrade: LoggedUpgrade,
+  hosted: readonly Hosted[],
+  behind: readonly Hosted[]
+): Verdict {
+  if (behind.length === 0) return judgeInstalled(status, upgrade, hosted)
+  return withLostPeers(status, judgeRest(status, upgrade, behind), hosted)
+}
+
+/** Independent hosts go on without those that are offline, which need no operator either. */
+function judgeReachable(status: Status, upgrade: LoggedUpgrade, hosted: readonly Hosted[]): Verdict {
+  const reachable = hosted.filter(({ peer }) => !peer.missed)
+  // A host on which the version has failed will not follow when it returns.
+  const failed = hosted.filter(({ peer, object }) => peer.missed && findFailure(peer.objects[object], upgrade.version))
+  const behind = [...reachable.filter((one) => !hasUpgraded(one, upgrade.version)), ...failed]
+  if (behind.length > 0) return judgeRest(status, upgrade, behind)
+  const verdict = judgeInstalled(status, upgrade, reachable)
+  if (verdict.state !== 'done') return verdict
+  const offline = listOfflineHosts(status, upgrade)
+  const text = describeOfflineHosts(status, offline).join('; ')
+  const { following } = offline
+  return following.length === 0 ? { ...verdict, text } : { state: 'waiting', text, peers: following, following }
 }
 
 /** A peer that was lost after its upgrade holds nobody back, but the roll-out will not be done without it. */

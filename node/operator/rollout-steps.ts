@@ -35,7 +35,7 @@ type Described = Pick<ScheduleStep, 'text' | 'constraints'> & Pick<RolloutStep, 
 
 /** The kinds of waits that begin only after all conditions of the schedule are met. */
 const AFTER_CONDITIONS: ReadonlySet<string> = new Set([
-  ...['permit', 'turn', 'rolling', 'guard', 'notWhile', 'adoption', 'rehearsal', 'otherRehearsal'],
+  ...['permit', 'pace', 'turn', 'rolling', 'guard', 'notWhile', 'adoption', 'rehearsal', 'otherRehearsal'],
   ...['check', 'leader', 'beforeStop', 'unfinished', 'downgrade', 'restore']
 ])
 const BEFORE_SCHEDULE: ReadonlySet<string> = new Set(['idle', 'fetching'])
@@ -57,9 +57,10 @@ export function rolloutSteps(
     const when =
       logged?.ordered?.includes('hasten') === true ? ({ kind: 'immediately' } as const) : upgrade.schedule.when
     const classes = lineage.map((one) => one.className)
+    const offline = status.peers.filter(({ missed }) => missed).map(({ peer }) => peer)
     const stages = stepsOf({ ...upgrade.schedule, when }, classes).map((step): Stage => {
       const { cohort } = step
-      const members = cohort?.membersOf(view.judged.members(entry, object, cohort.filter)) ?? []
+      const members = cohort?.membersOf(view.judged.members(entry, object, cohort.filter, offline)) ?? []
       return { ...step, members, minimumCalls: cohort?.minimumCalls ?? 0 }
     })
     const steps = place(selectApplicable(stages, reports), reports, { known: peers, run })

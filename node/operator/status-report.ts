@@ -46,7 +46,7 @@ import type {
 } from './status.ts'
 import { peerTraffic, trafficStatusOf } from './traffic-status.ts'
 import { findUnobserved } from './unobserved.ts'
-import { schedulesOf } from './version-obstacles.ts'
+import { independenceOf, schedulesOf } from './version-obstacles.ts'
 
 export interface StatusInit
   extends Pick<
@@ -259,6 +259,7 @@ function loggedUpgrade(peer: Peer, entry: Entry, usage: Usage): LoggedUpgrade {
     servers: listServers(peer, entry),
     migrates: manifest.classes.filter(({ transform }) => transform !== null).map(({ to }) => objectOf(to)),
     ...(isPending && { schedules: schedulesOf(manifest) }),
+    ...independenceOf(manifest),
     ...(isAvailable(peer, entry) && { available: true as const }),
     ...(isStored(peer, entry) && { stored: true as const }),
     rehearsed: manifest.rehearsed ?? [],

@@ -269,6 +269,8 @@ export interface LoggedUpgrade {
   fromServiceFile?: true
   /** Present if the version belongs to an application, which an abort of another service does not stop. Release 0.5.0 omits it. */
   application?: 'release' | 'rollback' | undefined
+  /** Whether the roll-out goes on without offline hosts. Releases up to 0.5.0 omit this field. */
+  hasIndependentHosts?: true
   /** For a correction, the first faulty version. It is set only if the peer has the bundle, and so is `irreversible`. */
   corrects?: number | undefined
   /** The newest earlier release of the service whose rollback has failed in a rehearsal. */
@@ -563,7 +565,7 @@ export interface Forecast {
   /**
    * - `done`: every peer that hosts a service of the version serves it or a later one, and no problem affects its clients.
    * - `moving`: a peer is at work, and the roll-out will end by itself unless a fault occurs.
-   * - `waiting`: the same, except that all remaining peers wait for a time or a condition of the schedule.
+   * - `waiting`: the same, except that all remaining peers wait for a time or a condition of the schedule, or will follow when they return.
    * - `needs-operator`: the roll-out will not end unless an operator acts.
    * - `replaced`: a later version has taken its place.
    * - `removed`: its services have been removed.
@@ -589,6 +591,8 @@ export interface Forecast {
   keys: string[]
   /** Whether the cause is a fault of a host, which may pass without an operator, as a reboot does. */
   mayRecover: boolean
+  /** The ids of the offline hosts that will follow. It is present only once every reachable host runs the version. */
+  following?: string[]
 }
 
 /** A ticket that is still valid and expires within a week. */

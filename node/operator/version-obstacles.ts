@@ -19,6 +19,7 @@ import { withPeerLabel } from '../../src/schedule/peer-label.ts'
 import { type Condition, childrenOf, type Schedule } from '../../src/schedule/schedule.ts'
 import { commandToLift, isHold } from '../../src/statements/describe.ts'
 import { appliesTo } from '../../src/statements/statement.ts'
+import { hasIndependentHosts } from '../../src/upgrade/independent-hosts.ts'
 import type { Manifest } from '../../src/upgrade/manifest.ts'
 import { oneLine } from '../os/text-layout.ts'
 import { describeProblem, findRosterObstacles, findUnreachable, type Obstacle } from './peer-obstacles.ts'
@@ -42,6 +43,9 @@ export interface Installation {
 
 export const schedulesOf = ({ classes }: Manifest): Record<string, Schedule> =>
   Object.fromEntries(classes.map(({ to, schedule }) => [to, schedule]))
+
+export const independenceOf = ({ classes }: Manifest): Pick<LoggedUpgrade, 'hasIndependentHosts'> =>
+  classes.every(hasIndependentHosts) ? { hasIndependentHosts: true } : {}
 
 const classIn = (upgrade: LoggedUpgrade | undefined, object: string): string | undefined =>
   upgrade?.classes.find((one) => one.object === object)?.name
@@ -118,7 +122,8 @@ export function findVersionObstacles(status: Status, pending: readonly Installat
     (one) => one.from !== undefined && scheduleOf(one)?.constraints.some(({ kind }) => kind === 'rolling')
   )
   const groups = new Set(rolling.flatMap(({ peer }) => peer.group ?? []))
-  const behind = new Set(pending.map(({ peer }) => peer))
+  const awaited = pending.filter(({ upgrade }) => upgrade.hasIndependentHosts !== true)
+  const behind = new Set(awaited.map(({ peer }) => peer))
   const members = status.peers.filter(({ group }) => group !== null && groups.has(group))
   const conditional = pending.filter(({ upgrade }) => upgrade.ordered?.includes('hasten') !== true)
   const unapproved = conditional.filter((one) => {

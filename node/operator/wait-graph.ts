@@ -196,6 +196,9 @@ export class WaitGraph {
     // A peer keeps the records of its whole group, so a member without a record has never been seen.
     if (other === undefined || this.#status.rosters.some(({ awaited }) => awaited?.includes(id)))
       return wait.kind === 'permit' ? there : undefined
+    const isReplaceable = this.#status.log.some((one) => one.version === target && one.hasIndependentHosts)
+    // A domain is the only cohort whose offline members cannot always be replaced (S54).
+    if (other.missed && isReplaceable && wait.kind !== 'domains') return undefined
     const { version = 0, phase, failed = [] } = other.objects[object] ?? {}
     const isBehind = phase !== undefined && version < target
     if (isBehind && phase === 'idle' && failed.some((one) => one.version === target)) return there

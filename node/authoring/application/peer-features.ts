@@ -22,7 +22,9 @@ const PROTECTIONS = [
   'a 503 that hides its cause from clients',
   'undo --restore-data',
   'the halt if skipped releases are needed to drop data',
-  'X-Forwarded-For'
+  'X-Forwarded-For',
+  'releases on a few hosts at a time',
+  'a replacement for an offline canary'
 ]
 
 const namesOf = (peers: readonly PeerStatus[]): string => formatSome(peers.map(nameOf).sort())

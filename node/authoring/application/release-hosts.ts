@@ -2,9 +2,11 @@
 import { Refusal } from '../../../src/errors.ts'
 import { formatSome } from '../../../src/format.ts'
 import { advise, option, step, upstart } from '../../../src/remedy.ts'
-import { all, defaultSchedule, lock, where } from '../../../src/schedule/dsl.ts'
+import { all, lock, where } from '../../../src/schedule/dsl.ts'
 import { PEER_LABEL } from '../../../src/schedule/peer-label.ts'
 import { placesOf, type Schedule } from '../../../src/schedule/schedule.ts'
+import { selectsPeer } from '../../../src/schedule/selected-peers.ts'
+import { independentSchedule } from '../../../src/upgrade/independent-hosts.ts'
 import { isGone, nameOf } from '../../operator/peer-status.ts'
 import type { PeerStatus } from '../../operator/status.ts'
 import { fileNameOf } from '../scaffold/scaffold.ts'
@@ -12,7 +14,7 @@ import type { ServiceFile, ServiceSettings } from './service-file.ts'
 
 export interface ReleaseHosts {
   peers: PeerStatus[]
-  /** What the schedule selects the host by, or undefined if each host runs the service. */
+  /** What the schedule selects the hosts by, or undefined if each host runs the service. */
   labels: Record<string, string> | undefined
 }
 
@@ -70,9 +72,31 @@ function chooseOne(
   return only
 }
 
+/** @throws Refusal if no host has the label, or if a host without it has data that no release would reach any more */
+function checkLabelled(
+  { settings, placeOf }: ServiceFile,
+  peers: readonly PeerStatus[],
+  object: string,
+  label: string
+) {
+  const hasLabel = ({ labels }: PeerStatus): boolean => Object.entries(labels).some((one) => one.join('=') === label)
+  const giveLabel = upstart`host add HOST --set label+=${label}`
+  const strays = peers.filter((peer) => !hasLabel(peer) && (peer.objects[object]?.version ?? 0) > 0)
+  if (strays.length > 0)
+    throw new Refusal(
+      'Usage',
+      `${placeOf('hosts')}: ${settings.name} runs without the label ${label} on ${namesOf(strays)}, where it would get no more releases`,
+      { fix: advise('repair', 'add the label there', giveLabel) }
+    )
+  if (!peers.some(hasLabel))
+    throw new Refusal('Usage', `${placeOf('hosts')}: none of ${namesOf(peers)} has the label ${label}`, {
+      fix: advise('repair', 'correct the label, or give it to a host', giveLabel)
+    })
+}
+
 /**
  * @param object the name that the service has across all of its versions
- * @throws Refusal if the service is for one host, and it is not clear for which
+ * @throws Refusal if the service is for one host and it is not clear for which, or if its label does not fit the fleet
  */
 export function chooseHosts(
   service: ServiceFile,
@@ -80,18 +104,18 @@ export function chooseHosts(
   object: string,
   defaultPeer?: string
 ): ReleaseHosts {
-  if (service.settings.hosts === 'one') {
+  const { hosts, schedule } = service.settings
+  if (hosts === 'one') {
     const only = chooseOne(service, known, object, defaultPeer)
     // The schedule names the peer, because any host can get the label later, and would then start a second instance with no data.
     return { peers: [only], labels: { [PEER_LABEL]: only.peer } }
   }
   const peers = known.filter((peer) => !isGone(peer))
-  const { schedule } = service.settings
-  const places = schedule && placesOf(schedule.when)
-  const wanted = Object.entries(places?.kind === 'where' ? places.labels : {})
-  const isWanted = ({ labels }: PeerStatus): boolean =>
-    wanted.every(([label, values]) => values.includes(labels[label] ?? ''))
-  return { peers: peers.filter(isWanted), labels: undefined }
+  const scheduled = peers.filter((peer) => schedule === undefined || selectsPeer(schedule.when, peer))
+  if (hosts === 'each') return { peers: scheduled, labels: undefined }
+  checkLabelled(service, peers, object, hosts.label)
+  const [name, value] = hosts.label.split('=') as [string, string]
+  return { peers: scheduled.filter(({ labels }) => labels[name] === value), labels: { [name]: value } }
 }
 
 /** A peer whose report has not arrived is taken to have the CPU of this machine. */
@@ -108,7 +132,9 @@ export function isAtLeast({ release }: PeerStatus, needed: string): boolean {
 
 /** @throws Refusal if a peer that would run the service is not known to be recent enough. The other peers only pass it on. */
 export function checkPeerReleases({ peers }: ReleaseHosts): void {
-  const earlier = peers.filter((peer) => !isAtLeast(peer, NEEDED_RELEASE))
+  // An offline host cannot report its release, and must not hold the others back.
+  const judged = peers.length === 1 ? peers : peers.filter(({ missed, release }) => !missed || release != null)
+  const earlier = judged.filter((peer) => !isAtLeast(peer, NEEDED_RELEASE))
   if (earlier.length === 0) return
   // A peer that has just restarted knows the other peers before their reports arrive.
   if (earlier.every(({ release }) => release == null))
@@ -132,18 +158,14 @@ export function checkPeerReleases({ peers }: ReleaseHosts): void {
 
 /** The schedule in the file is for releases. A first installation interrupts nothing, so only the choice of hosts applies to it. */
 export function scheduleRelease(
-  { schedule: written }: ServiceSettings,
+  { schedule: written, hosts }: ServiceSettings,
   { labels }: ReleaseHosts,
   kind: 'first' | 'next'
 ): Schedule {
-  const usual = defaultSchedule()
-  // A single instance has no canaries, and no other instance that would have to stay up.
-  const defaults: Schedule =
-    labels === undefined
-      ? usual
-      : { when: lock({ timeout: '1d' }), constraints: usual.constraints.filter((one) => one.kind !== 'rolling') }
-  const own = written?.when ?? defaults.when
+  const usual = independentSchedule()
+  // A single instance has no canaries.
+  const own = written?.when ?? (hosts === 'one' ? lock({ timeout: '1d' }) : usual.when)
   const when = labels === undefined ? own : all(where(labels), own)
   if (kind === 'first') return { when: placesOf(when), constraints: [] }
-  return { when, constraints: written?.constraints ?? defaults.constraints }
+  return { when, constraints: written?.constraints ?? usual.constraints }
 }

@@ -122,6 +122,10 @@ const innerPath = (fixIfOutside: string) =>
       abort: true
     })
 
+const hostLabel = z
+  .string({ error: orMissing('write a label of the hosts, such as "label: role=till"') })
+  .regex(/^[^=\s,]{1,64}=[^=\s,]{1,64}$/, 'this is not a label; write one name and one value, such as role=till')
+
 const rehearsing = z.enum(['canaries', 'all', 'none'])
 const duration = z
   .string()
@@ -137,10 +141,10 @@ export const serviceSchema = mapping({
     .describe('The name of the service.'),
   command: line('node server.js').describe('The shell line that starts the service. It must listen on $PORT.'),
   hosts: z
-    .enum(['one', 'each'], {
+    .union([z.enum(['one', 'each']), mapping({ label: hostLabel })], {
       error: orMissing('write "hosts: one" for a single instance, or "hosts: each" to give every host its own data')
     })
-    .describe('Whether one host or each host runs the service. Each host has its own data.'),
+    .describe('Whether one host, each host, or each host with a `label` runs the service. Each host has its own data.'),
   build: line('npm ci').optional().describe('A shell line that `deploy` runs on the deploying machine first.'),
   include: list(innerPath('let "build" copy it into that directory')).describe(
     'Paths or glob patterns to ship although git ignores them, such as the output of `build`.'

@@ -33,6 +33,7 @@ export interface DeployOptions extends FleetOptions, ReleaseOptions {
   effort?: string
   undo: boolean
   undoOnFailure?: boolean
+  acceptAbsent?: boolean
   dryRun?: boolean
   verbose?: boolean
   settle?: number
@@ -138,7 +139,8 @@ export class Delivery {
       ...(this.#steps.options.strict ? [] : ['--no-strict']),
       ...(this.#steps.options.effort === undefined ? [] : ['--effort', this.#steps.options.effort]),
       ...(this.#steps.options.undo ? [] : ['--no-undo']),
-      ...(this.#steps.options.undoOnFailure === true ? ['--undo-on-failure'] : [])
+      ...(this.#steps.options.undoOnFailure === true ? ['--undo-on-failure'] : []),
+      ...(this.#steps.options.acceptAbsent === true ? ['--accept-absent'] : [])
     ]
     const reason = `${this.#file} has ${present} of ${threshold} signatures, so it was not injected`
     const json = { outcome: 'needs signatures', version, path: this.#file, reason }

@@ -20,7 +20,7 @@ import { listRehearsals } from '../../operator/rehearsal-status.ts'
 import type { PeerStatus, Status } from '../../operator/status.ts'
 import { unobservedIn } from '../../operator/unobserved.ts'
 import { type CheckedUpgrade, describePacked } from '../authoring/pack.ts'
-import { type Answer, noteLines, withNotes } from '../command-output.ts'
+import { type Answer, EXIT_CODES, noteLines, withNotes } from '../command-output.ts'
 import { askEach, dialAddresses } from '../connection.ts'
 import { readRoot } from '../options.ts'
 import { openPeerProgress, type PeerProgress } from '../peer-progress.ts'
@@ -55,7 +55,7 @@ const MAX_LINES = 10
 const FIXED_LINES = 3
 
 type Waiting = Omit<WaitOptions, 'interval'>
-type ReportedSteps = Steps<Steps['options'] & { dryRun?: boolean }>
+type ReportedSteps = Steps<Steps['options'] & { dryRun?: boolean; acceptAbsent?: boolean }>
 
 export class DeployReport {
   readonly #steps: ReportedSteps
@@ -187,8 +187,13 @@ export class DeployReport {
     terminal.progress?.('')
     process.once('SIGINT', interrupt)
     this.#progress = progress
+    // The offline hosts may follow days later, so the command is finished once the reachable hosts are.
+    const withoutOffline: Review = (forecast, status, isLast) => {
+      const revised = forecast.following === undefined ? forecast : { ...forecast, outcome: 'done' as const }
+      return review?.(revised, status, isLast) ?? revised
+    }
     try {
-      return await wait(...waiting, isBrief ? (frame) => progress?.show(frame) : undefined, review)
+      return await wait(...waiting, isBrief ? (frame) => progress?.show(frame) : undefined, withoutOffline)
     } finally {
       process.off('SIGINT', interrupt)
       progress?.erase()
@@ -263,7 +268,10 @@ export class DeployReport {
     const { notes, next } = this.#closing
     const isCovered = notes.length + urls.length > 0
     const aboutListeners = (status.fleetProblems ?? []).filter(({ kind }) => kind === 'no-listener' && isCovered)
-    const others = waited.otherConcerns.filter(({ keys }) => !aboutListeners.some(({ key }) => keys?.includes(key)))
+    const { following = [] } = waited.forecast
+    const others = waited.otherConcerns
+      .filter(({ keys }) => !aboutListeners.some(({ key }) => keys?.includes(key)))
+      .filter(({ kind, peers }) => kind !== 'peer' || !peers.every((peer) => following.includes(peer)))
     const remarks = [
       ...(others.length === 0 ? [] : [`"upstart status" lists ${formatCount(others.length, 'other problem')}`]),
       ...unobservedIn(status).map(({ text }) => text),
@@ -279,8 +287,16 @@ export class DeployReport {
     const lines = formatEvidence(evidence, steps.options.verbose === true ? Number.POSITIVE_INFINITY : room)
     const text = [...lines, ...urls, waited.forecast.text].join('\n')
     const json = { ...answer.json, next, ...(listeners.length > 0 && { listeners }) }
-    const noted = withNotes({ ...answer, json, text, next }, notes)
+    const noted = withNotes(this.#withFollowers({ ...answer, json, text, next }, waited, status), notes)
     return { ...noted, text: steps.fit(noted.text) }
+  }
+
+  /** A roll-out that offline hosts have yet to follow is not done. */
+  #withFollowers(answer: Answer, { forecast: { following } }: WaitResult, { peers }: Status): Answer {
+    if (following === undefined) return answer
+    const named = following.map((peer) => ({ peer, name: peers.find((one) => one.peer === peer)?.name ?? null }))
+    const code = EXIT_CODES[this.#steps.options.acceptAbsent === true ? 'done' : 'time is over']
+    return { ...answer, json: { ...answer.json, outcome: 'continues', following: named }, code }
   }
 
   #warn(warnings: readonly string[]): void {

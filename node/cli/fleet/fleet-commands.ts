@@ -123,7 +123,7 @@ export const deployCommand = defineCommand<DeployOptions>({
   name: 'deploy',
   summary: 'release the next version of a service',
   description:
-    'check, pack, sign and inject the next version of a service, and wait for the outcome. The exit codes are the same as for "upstart wait". The command also exits with 5 if signatures are missing',
+    'check, pack, sign and inject the next version of a service, and wait for the outcome. The exit codes are the same as for "upstart wait". The command also exits with 5 if signatures are missing, and with 6 once only offline hosts have yet to follow',
   examples: {
     deploy: 'release the application here, as its upstart-service.yaml describes it',
     'deploy --past old-api.ts': 'release a breaking change of that application, with an adapter for its old clients',
@@ -134,12 +134,13 @@ export const deployCommand = defineCommand<DeployOptions>({
   },
   answer: {
     outcome:
-      'as for `upstart wait`, or `dry run`, `needs signatures`, `undone`, or `undoing` if the rollback is not complete',
+      'as for `upstart wait`, or `dry run`, `needs signatures`, `continues` if offline hosts will follow, `undone`, or `undoing` if the rollback is not complete',
     version: '',
     path: 'the upgrade file, or null if none is kept',
     reason: '',
     next: 'the commands to run next',
     'unchanged?': 'true if the fleet already had the contents of the service file',
+    'following?': 'the `peer` and the `name` of each offline host that will follow',
     'remedy?': 'the advice in the text, as a list of options',
     'obstacles?': 'as for `upstart inject`',
     'listeners?': LISTENERS,
@@ -171,6 +172,7 @@ export const deployCommand = defineCommand<DeployOptions>({
         'with --past: ship this adapter, which serves the new API on hosts that run the old code'
       )
       .option('--force', 'with a service file: deploy a commit that lacks the changes of the running one')
+      .option('--accept-absent', 'with a service file: exit with 0 although offline hosts have yet to follow')
       .option('--no-undo', 'deploy the version without a rollback')
       .option('--undo-on-failure', 'roll the version back if it halts the roll-out, or fails its first requests')
       .option('-v, --verbose', 'also print each step, the complete report of the checks, and what each peer does')
@@ -232,7 +234,10 @@ export const hostAddCommand = defineCommand<AddOptions>({
         '[destination...]',
         'ssh destinations, or the names of practice peers; a user other than root needs passwordless sudo (default with --set: all hosts)'
       )
-      .option('--group <group>', 'group of the new peers (default: the name of the fleet)'),
+      .option(
+        '--group <group>',
+        'group of the new peers (default: the name of the fleet, with a number after every 64 hosts)'
+      ),
   run: async (options, destinations, invocation) =>
     (await import('./host-add.ts')).addHosts(invocation, destinations, options)
 })

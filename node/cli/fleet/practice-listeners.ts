@@ -32,8 +32,11 @@ async function reach(fleet: PracticeFleet, context: FleetContext, status: Status
   const listOwn = async (host: string): Promise<string[]> =>
     (await fleet.peerOf(host).readSettings()).proxy.filter((text) => objectOf(status, pinnedOf(text)!.class) === object)
   const runners = status.peers.filter(({ objects }) => (objects[object]?.version ?? 0) > 0).map(({ peer }) => peer)
+  const online = context.hosts.filter(
+    (host) => !status.peers.some((one) => one.missed && one.peer === peerOfHost(host))
+  )
   const lacking: string[] = []
-  for (const host of context.hosts)
+  for (const host of online)
     if (runners.includes(peerOfHost(host)) && (await listOwn(host.name)).length === 0) lacking.push(host.name)
   if (lacking.length > 0) {
     const port = await findFreePort(fleet, lacking.length)
@@ -42,7 +45,7 @@ async function reach(fleet: PracticeFleet, context: FleetContext, status: Status
     )
   }
   const open: OpenListener[] = []
-  for (const host of context.hosts) open.push(...(await fleet.awaitListeners(host.name, await listOwn(host.name))))
+  for (const host of online) open.push(...(await fleet.awaitListeners(host.name, await listOwn(host.name))))
   return open
 }
 

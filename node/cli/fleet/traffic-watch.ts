@@ -95,6 +95,7 @@ export class TrafficWatch {
   listWatched(status: Status): Watched[] {
     return this.#listObjects(status).flatMap((object) => {
       const busy = listHosted(status, object)
+        .filter(({ missed }) => !missed)
         .map((peer) => ({ peer, object }))
         .filter((one) => one.peer.objects[object]?.version === this.#version && !this.#isQuiet(one))
       const last = busy.toSorted((a, b) => upgradedAt(a) - upgradedAt(b)).at(-1)
@@ -147,7 +148,8 @@ export class TrafficWatch {
   findHalt(status: Status): HaltStatus | undefined {
     const version = this.#version
     for (const object of this.#listObjects(status)) {
-      const hosts = listHosted(status, object)
+      const isAwaited = status.log.find((one) => one.version === version)?.hasIndependentHosts !== true
+      const hosts = listHosted(status, object).filter(({ missed }) => isAwaited || !missed)
       if (hosts.some(({ objects }) => objects[object]?.version !== version)) continue
       if (hosts.every((peer) => this.#wasSettled(status, { peer, object }))) continue
       const health = status.health

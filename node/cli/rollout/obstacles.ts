@@ -20,6 +20,7 @@ import { findNewestInUse } from '../../operator/upgrade-end.ts'
 import {
   findEnd,
   findVersionObstacles,
+  independenceOf,
   isHeldBy,
   listInstallations,
   schedulesOf
@@ -122,6 +123,7 @@ function extendLog(log: readonly LoggedUpgrade[], { hash, content }: Signed): Lo
     ...{ version, hash, description, replaces, aborted: false, retired: false, rehearsed: [], evidence: null },
     schedules: schedulesOf(content),
     application: findApplicationRole(classes),
+    ...independenceOf(content),
     classes: classes.map(({ from, to }) => ({
       name: to,
       object: known.findLast(({ name }) => name === from)?.object ?? to,

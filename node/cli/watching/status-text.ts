@@ -53,6 +53,7 @@ function newestLines(status: Status): string[] {
     .join(', ')
   return [
     `version ${newest.version}: ${newest.description} (${classes})${lacksRollback(status) ? '; it has no rollback' : ''}`,
+    ...(status.forecast?.following === undefined ? [] : [status.forecast.text]),
     ...removedLines(status)
   ]
 }

@@ -10,9 +10,13 @@
  * 3. If the claim is not refuted in time, the peer counts as unreachable.
  *
  * Nothing is sent as long as no connection breaks.
+ *
+ * An annex has room for few claims, but most independent hosts may be offline at once. Such a host also counts as unreachable if its
+ * record does not show a new version in time (SPEC S53).
  */
 import type { Peer } from '../../../src/overlay/peer.ts'
 import { type AnnexFields, type LostPeer, MAX_LOST } from '../../../src/overlay/protocol/annex.ts'
+import { hasIndependentHosts } from '../../../src/upgrade/independent-hosts.ts'
 import { shortened } from '../../../src/waiting-times.ts'
 
 /**
@@ -22,7 +26,7 @@ import { shortened } from '../../../src/waiting-times.ts'
 const REFUTATION_MS = 20_000
 
 export interface LostPeersInit {
-  core: Pick<Peer, 'id' | 'neighbours' | 'view' | 'annexOf' | 'isGone'>
+  core: Pick<Peer, 'id' | 'neighbours' | 'view' | 'annexOf' | 'isGone' | 'log'>
   /** The claims that this peer made before its restart. */
   stored: readonly LostPeer[]
   /** Returns the current time in milliseconds. */
@@ -35,6 +39,8 @@ export class LostPeers {
   readonly #claims: Map<string, LostPeer>
   /** For each lost peer, when this peer first saw an unrefuted claim about it, in milliseconds. */
   #claimedSince = new Map<string, number>()
+  /** For each peer whose record lacks a version of independent hosts, when this peer first saw that. */
+  #behindSince = new Map<string, number>()
   #neighbours: readonly string[] = []
   #alive = 0
 
@@ -74,6 +80,7 @@ export class LostPeers {
       this.#alive += 1
     const lost = claims.filter((claim) => this.#holds(claim))
     this.#claimedSince = new Map(lost.map(({ peer }) => [peer, this.#claimedSince.get(peer) ?? now()]))
+    this.#behindSince = new Map(this.#listBehind().map((peer) => [peer, this.#behindSince.get(peer) ?? now()]))
     return {
       lost: this.#claims.size === 0 ? undefined : [...this.#claims.values()].slice(-MAX_LOST),
       alive: this.#alive === 0 ? undefined : this.#alive
@@ -84,8 +91,16 @@ export class LostPeers {
   isUnreachable(peer: string): boolean {
     const { core, now } = this.#init
     if (core.neighbours.isUnreachable(peer)) return true
-    const since = this.#claimedSince.get(peer)
-    return since !== undefined && now() - since >= shortened(REFUTATION_MS) && !core.neighbours.isConnected(peer)
+    const since = Math.min(this.#claimedSince.get(peer) ?? Infinity, this.#behindSince.get(peer) ?? Infinity)
+    return now() - since >= shortened(REFUTATION_MS) && !core.neighbours.isConnected(peer)
+  }
+
+  /** In a fleet that is larger than the view, most records are old, and so are all records of a peer that is cut off. */
+  #listBehind(): string[] {
+    const { log, view, neighbours } = this.#init.core
+    const newest = log.chain.findLast(({ manifest }) => manifest.classes.some(hasIndependentHosts))
+    if (newest === undefined || view.isFull || neighbours.all().length === 0) return []
+    return view.all().flatMap(({ record }) => (record.head.version < newest.version ? record.peer : []))
   }
 
   #holds({ peer, incarnation, alive }: LostPeer): boolean {

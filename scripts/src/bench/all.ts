@@ -1,6 +1,6 @@
 /**
- * `scripts/bench all [NAME …]` runs the benchmarks that docs/internals reports, one after another. It takes about forty
- * minutes, and needs an otherwise idle machine with 30 GB in /var/tmp. The output is Markdown: the date, commit and machine, followed by each command
+ * `scripts/bench all [NAME …]` runs the benchmarks that docs/internals reports, one after another. It takes about an
+ * hour, and needs an otherwise idle machine with 30 GB in /var/tmp. The output is Markdown: the date, commit and machine, followed by each command
  * and its output.
  */
 import { execFileSync, spawn } from 'node:child_process'
@@ -16,6 +16,7 @@ const COMMANDS: readonly { name: string; command: string }[] = [
   { name: 'bundles', command: 'scripts/bench bundles --rounds 2' },
   { name: 'deploy', command: 'scripts/bench deploy' },
   { name: 'releases', command: 'scripts/bench releases' },
+  { name: 'offline', command: 'scripts/bench offline' },
   { name: 'lines', command: 'scripts/bench lines --only simulated --peers 100 --mib 16' },
   { name: 'real-lines', command: 'scripts/bench lines --only real --speeds 1000,10000' },
   { name: 'sim', command: 'scripts/bench sim 1000 10000 100000' },

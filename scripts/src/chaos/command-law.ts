@@ -14,7 +14,7 @@ export interface CommandResult {
 /** The exit codes that the manual promises. They are repeated here, so that a change of the product's table is noticed. */
 const CODES: Readonly<Record<string, number>> = {
   ...{ done: 0, failed: 1, 'rolled back': 3, undone: 3, aborted: 4 },
-  ...{ 'waits for you': 5, undoing: 5, 'needs signatures': 5, 'time is over': 6 }
+  ...{ 'waits for you': 5, undoing: 5, 'needs signatures': 5, 'time is over': 6, continues: 6 }
 }
 const STACK_FRAME = /^\s+at .*:\d+:\d+\)?$/m
 const FAILURE = /^upstart: ([A-Z]\w+): /m

@@ -93,6 +93,45 @@ describe('C51: the forecast', () => {
       assertWordingIsIgnored(status)
     })
 
+  describe('S53: among independent hosts', () => {
+    const independent = (...states: State[]): Status => {
+      const status = fleetOf(states)
+      status.log[1]!.hasIndependentHosts = true
+      return withRemedies(status)
+    }
+    const OFF: State = { missed: true }
+    const independentRows: [string, State[], unknown[]][] = [
+      ['an offline host has yet to follow', [DONE, OFF], ['waiting', null, [MEMBERS[1]]]],
+      ['an offline host has the version', [DONE, { ...DONE, ...OFF }], ['done', 'done', undefined]],
+      ['a host still names an offline canary', [OFF, waits('any', {}, CANARY)], ['waiting', null, undefined]],
+      ['a host waits for its turn', [OFF, waits('pace')], ['moving', null, undefined]],
+      [
+        'a whole domain is offline',
+        [OFF, waits('domains', {}, CANARY)],
+        ['needs-operator', 'waits for you', undefined]
+      ],
+      ['the only reachable host has failed', [FAILED, OFF], ['needs-operator', 'rolled back', undefined]],
+      [
+        'a host has failed and gone offline',
+        [{ ...FAILED, ...OFF }, DONE],
+        ['needs-operator', 'rolled back', undefined]
+      ]
+    ]
+    for (const [what, states, expected] of independentRows)
+      it(`all views agree if ${what}`, async () => {
+        const status = independent(...states)
+        const { state, outcome, following } = status.forecast!
+        assert.deepEqual([state, outcome, following], expected)
+        await assertOneVerdict(status, page)
+      })
+
+    it('the status names the hosts that will follow, also a member of which no record is left', () => {
+      const follows = /runs on 1 of 2 peers; web-2 \S+ cannot be reached, and will follow when it returns/
+      assert.match(statusText(independent(DONE, OFF)), follows)
+      assert.deepEqual(independent(DONE).forecast!.following, [MEMBERS[1]])
+    })
+  })
+
   it('names the pause of the canary, its remedy, and the time at which the others stop waiting', () => {
     const { text, remedy } = fleetOf(BEHIND_PAUSED_CANARY).forecast!
     assert.match(text, /a pause \(lunch\) keeps web-1 \S+ from installing version 2; .* at 2030-01-01T12:09:00Z$/)

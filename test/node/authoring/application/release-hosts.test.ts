@@ -7,7 +7,7 @@ import {
 } from '../../../../node/authoring/application/release-hosts.ts'
 import { parseServiceFile } from '../../../../node/authoring/application/service-file.ts'
 import type { PeerStatus } from '../../../../node/operator/status.ts'
-import { defaultSchedule, where } from '../../../../src/schedule/dsl.ts'
+import { all, defaultSchedule, where } from '../../../../src/schedule/dsl.ts'
 import { conditionsOf, placesOf } from '../../../../src/schedule/schedule.ts'
 
 const serviceFor = (hosts: string, more = '') =>
@@ -72,6 +72,52 @@ describe('the hosts of a release', () => {
     const { when, constraints } = scheduleRelease(settings, hosts, 'next')
     assert.ok([...conditionsOf(when)].some(({ kind }) => kind === 'manual'))
     assert.deepEqual([placesOf(when), constraints.map(({ kind }) => kind)], [place, ['guard']])
-    assert.deepEqual(scheduleRelease(serviceFor('each').settings, choose('each', peer('a')), 'next'), defaultSchedule())
+  })
+
+  it('S53: a release has the canaries and the guard of the default schedule, and needs a permit only if the file says so', () => {
+    const scheduleFor = (more = '') =>
+      scheduleRelease(serviceFor('each', more).settings, choose('each', peer('a')), 'next')
+    const kindsFor = (more = '') => scheduleFor(more).constraints.map(({ kind }) => kind)
+    assert.deepEqual(scheduleFor().when, defaultSchedule().when)
+    assert.deepEqual([kindsFor(), kindsFor('schedule: immediately')], [['guard'], ['guard']])
+    const rolling = 'schedule: { when: immediately, constraints: [{ rolling: { by: group, unavailable: 1 } }] }'
+    assert.deepEqual(kindsFor(rolling), ['rolling'])
+  })
+
+  it('S53: an offline host whose release is not known holds no release back', () => {
+    const silent = peer('b', { release: null, missed: true })
+    checkPeerReleases(choose('each', peer('a'), silent))
+    assert.throws(() => checkPeerReleases(choose('each', silent)), { message: /not known which release runs on b/ })
+  })
+
+  const TILLS = '{ label: role=till }'
+  const till = (name: string) => peer(name, { labels: { role: 'till' } })
+
+  it('U32: a label selects each host that has it, also one that gets it later, and its releases have canaries', () => {
+    const hosts = choose(TILLS, till('a'), peer('b', { labels: { role: 'office' } }), till('c'))
+    assert.deepEqual(
+      hosts.peers.map(({ name }) => name),
+      ['a', 'c']
+    )
+    const [{ settings }, place] = [serviceFor(TILLS), where({ role: 'till' })]
+    assert.deepEqual(scheduleRelease(settings, hosts, 'first'), { when: place, constraints: [] })
+    assert.deepEqual(scheduleRelease(settings, hosts, 'next').when, all(place, defaultSchedule().when))
+  })
+
+  it('U32: it refuses a label that no host has, and one that leaves a host with data behind', () => {
+    assert.throws(() => choose(TILLS, peer('a')), {
+      message: /none of a \S+ has the label role=till.*label\+=role=till$/
+    })
+    assert.throws(() => choose(TILLS, till('a'), peer('b', HOLDER)), {
+      message: /Desk runs without the label role=till on b /
+    })
+  })
+
+  it('it refuses anything but one name and one value as the label', () => {
+    for (const label of ['till', 'role=', 'a=b=c', '"a=b, c=d"'])
+      assert.throws(() => serviceFor(`{ label: ${label} }`), {
+        message: /hosts\.label: this is not a label.*role=till/
+      })
+    assert.throws(() => serviceFor('{ labels: role=till }'), { message: /did you mean label\?/ })
   })
 })

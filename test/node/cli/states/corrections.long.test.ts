@@ -113,7 +113,8 @@ describe('a correction', function () {
 
   it('U34: has a canary, and does not wait for it on a member that keeps that canary from its permit', async () => {
     const port = await freePort()
-    const schedule = '{ canary: { where: { role: canary }, soak: 1s } }'
+    const constraints = '[{ rolling: { by: group, unavailable: 1 } }, { guard: { failedAbove: 0, unhealthyAbove: 0 } }]'
+    const schedule = `{ when: { canary: { where: { role: canary }, soak: 1s } }, constraints: ${constraints} }`
     await fleet.start('a', { group: 'a', labels: { role: 'canary' } })
     await fleet.start('b', { group: 'a', proxy: [`Web=127.0.0.1:${port}`] })
     await fleet.start('c')

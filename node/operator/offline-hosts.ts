@@ -1,0 +1,32 @@
+/** Tells which independent hosts a roll-out goes on without, for the forecast (SPEC S53, C51). */
+import { listUnseenMembers, namesIn } from './peer-status.ts'
+import type { LoggedUpgrade, Status } from './status.ts'
+import { listHosted } from './version-obstacles.ts'
+
+export interface OfflineHosts {
+  /** The hosts that will install the version when they return. */
+  following: string[]
+  /** The hosts that had installed the version before they went offline. */
+  upgraded: string[]
+}
+
+export function listOfflineHosts(status: Status, { version, classes }: LoggedUpgrade): OfflineHosts {
+  const { object } = classes[0]!
+  const missed = listHosted(status, object).filter((one) => one.missed)
+  const { following = [], upgraded = [] } = Object.groupBy(missed, ({ objects }) =>
+    (objects[object]?.version ?? 0) < version ? 'following' : 'upgraded'
+  )
+  // Records are not stored, so after a night in which all peers were off, only a roster names the hosts that are still off.
+  const unseen = status.tally.by === 'records' ? listUnseenMembers(status) : []
+  return { following: [...following.map(({ peer }) => peer), ...unseen], upgraded: upgraded.map(({ peer }) => peer) }
+}
+
+/** Returns a clause for each kind of offline host. */
+export function describeOfflineHosts(status: Status, { following, upgraded }: OfflineHosts): string[] {
+  const clauses: string[] = []
+  if (upgraded.length > 0) clauses.push(`${namesIn(status, upgraded)} installed it, but cannot be reached now`)
+  const returns = following.length === 1 ? 'it returns' : 'they return'
+  if (following.length > 0)
+    clauses.push(`${namesIn(status, following)} cannot be reached, and will follow when ${returns}`)
+  return clauses
+}

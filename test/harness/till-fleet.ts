@@ -1,0 +1,129 @@
+/**
+ * Real peers in one group, as `host add` leaves them, that run a shop's till from a service file. Hosts are switched off and on,
+ * and every sale that a till has acknowledged is remembered.
+ */
+import assert from 'node:assert/strict'
+import { mkdtempSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import type { Status } from '../../node/index.ts'
+import { inProcess } from '../node/cli/in-process.ts'
+import { type Daemon, LiveFleet, until } from './fleet.ts'
+import { freePort } from './free-port.ts'
+import { removeDirectory } from './removal.ts'
+import { Repository } from './repository.ts'
+
+const BOUND_MS = 300_000
+const REQUEST_MS = 20_000
+
+const serverText = (release: number): string => `const fs = require('node:fs')
+require('node:http').createServer((request, response) => {
+  const [, action, sale] = request.url.split('/')
+  if (action === 'sell') fs.appendFileSync('sales.txt', sale + '\\n', { flush: true })
+  if (action === 'sales') return response.end(fs.existsSync('sales.txt') ? fs.readFileSync('sales.txt') : '')
+  response.end(action === 'release' ? '${release}' : 'ok')
+}).listen(process.env.PORT)
+`
+
+export interface Till {
+  readonly name: string
+  readonly daemon: Daemon
+  readonly port: number
+  /** The sales that it has acknowledged. */
+  readonly sales: string[]
+  isOn: boolean
+}
+
+export class TillFleet {
+  readonly directory = mkdtempSync(join(tmpdir(), 'upstart-tills-'))
+  readonly tills: Till[] = []
+  readonly #live = LiveFleet.in(this.directory)
+  readonly #app = new Repository(join(this.directory, 'app'))
+  #sold = 0
+
+  /** @param flags the further options of each peer */
+  async start(flags: readonly (readonly string[])[], environment: NodeJS.ProcessEnv = {}): Promise<void> {
+    for (const line of ['keygen me', 'root new --open --root me.pub --sign me'])
+      assert.equal((await inProcess(this.directory, line.split(' '), 'upstart')).code, 0)
+    for (const [at, own] of flags.entries()) {
+      const [name, port] = [`till-${at + 1}`, await freePort()]
+      const listening = ['--listen', `/ip4/127.0.0.1/tcp/${await freePort()}`, '--proxy', `Till=127.0.0.1:${port}`]
+      const bootstrap = this.tills.map(({ daemon }) => daemon.addresses[0]!)
+      const init = { name, group: 'shops', bootstrap, environment, flags: ['--name', name, ...listening, ...own] }
+      this.tills.push({ name, daemon: await this.#live.processes.spawn(init), port, sales: [], isOn: true })
+    }
+    const isFormed = async () => (await this.status()).peers.filter(({ release }) => release).length === flags.length
+    await until('the peers know each other', isFormed, BOUND_MS)
+    const { code, error } = await this.sign('roster', '--group', 'shops')
+    assert.equal(code, 0, error)
+  }
+
+  get online(): Till[] {
+    return this.tills.filter(({ isOn }) => isOn)
+  }
+
+  /** Runs a command against the hosts that are on. */
+  upstart(...args: string[]): ReturnType<typeof inProcess> {
+    const peers = this.online.flatMap(({ daemon }) => ['--peer', daemon.addresses[0]!])
+    return inProcess(this.#app.directory, [...args, '--root', join(this.directory, 'root.json'), ...peers], 'upstart')
+  }
+
+  sign(...args: string[]): ReturnType<typeof inProcess> {
+    return this.upstart(...args, '--sign', join(this.directory, 'me'))
+  }
+
+  async status(): Promise<Status> {
+    return JSON.parse((await this.upstart('status', '--json')).out)
+  }
+
+  /** @param settings the lines of the service file after `name`, `command` and `data` */
+  commit(release: number, settings = 'hosts: each'): void {
+    this.#app.commit(`Release ${release}`, {
+      'upstart-service.yaml': `name: Till\ncommand: node server.cjs\ndata: [sales.txt]\n${settings}\n`,
+      'server.cjs': serverText(release)
+    })
+  }
+
+  /** The peer gets no time to say goodbye, as when the plug is pulled. */
+  async switchOff(till: Till): Promise<void> {
+    till.isOn = false
+    await this.#live.processes.stop(till.daemon, 'SIGKILL')
+  }
+
+  async switchOn(till: Till): Promise<void> {
+    await this.#live.processes.restart(till.daemon)
+    till.isOn = true
+  }
+
+  /** Returns undefined unless the till responds with a success. */
+  async #ask({ port }: Till, path: string, method = 'GET'): Promise<string | undefined> {
+    const request = fetch(`http://127.0.0.1:${port}/${path}`, { method, signal: AbortSignal.timeout(REQUEST_MS) })
+    return await request.then((response) => (response.ok ? response.text() : undefined)).catch(() => undefined)
+  }
+
+  async sell(till: Till): Promise<void> {
+    const sale = `sale-${++this.#sold}`
+    if ((await this.#ask(till, `sell/${sale}`, 'POST')) !== undefined) till.sales.push(sale)
+  }
+
+  async serves(till: Till, release: number): Promise<boolean> {
+    return (await this.#ask(till, 'release')) === String(release)
+  }
+
+  async untilServes(till: Till, release: number): Promise<void> {
+    const explain = () => till.daemon.stderr.slice(-10)
+    await until(`${till.name} serves release ${release}`, () => this.serves(till, release), BOUND_MS, explain)
+  }
+
+  /** Returns the acknowledged sales that a till no longer has. */
+  async listLost(till: Till): Promise<string[]> {
+    const kept = new Set((await this.#ask(till, 'sales'))?.split('\n'))
+    return till.sales.filter((sale) => !kept.has(sale))
+  }
+
+  async close(): Promise<void> {
+    await this.#live.processes.end('SIGTERM')
+    await this.#live.close()
+    removeDirectory(this.directory)
+  }
+}
