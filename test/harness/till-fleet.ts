@@ -117,8 +117,9 @@ export class TillFleet {
 
   /** Returns the acknowledged sales that a till no longer has. */
   async listLost(till: Till): Promise<string[]> {
+    const acknowledged = [...till.sales]
     const kept = new Set((await this.#ask(till, 'sales'))?.split('\n'))
-    return till.sales.filter((sale) => !kept.has(sale))
+    return acknowledged.filter((sale) => !kept.has(sale))
   }
 
   async close(): Promise<void> {

@@ -11,6 +11,7 @@ import { Refusal } from '../../../src/errors.ts'
 import { formatCount } from '../../../src/format.ts'
 import { formatCommand, formatRemedy, upstart, usualOptions } from '../../../src/remedy.ts'
 import type { UpgradeDefinition } from '../../../src/upgrade/define.ts'
+import { hasIndependentHosts } from '../../../src/upgrade/independent-hosts.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { describeRoutine } from '../../authoring/pack/interfaces.ts'
 import { countdown } from '../../host-protocol/deadlines.ts'
@@ -217,7 +218,7 @@ export class DeployReport {
     const lines = [
       ...services.map(describePlan),
       ...this.describeChecks(),
-      steps.fit(`forecast: ${summarizeForecast(forecast, status)}`),
+      steps.fit(`forecast: ${summarizeForecast(forecast, status, manifest.classes.every(hasIndependentHosts))}`),
       ...remedyLines(usualOptions(forecast.remedy), steps.terminal.columns?.() || Number.POSITIVE_INFINITY, '  fix: ')
     ]
     return { lines, services, forecast }

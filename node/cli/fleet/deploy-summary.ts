@@ -6,7 +6,7 @@ import type { UpgradeDefinition } from '../../../src/upgrade/define.ts'
 import { decodeVersion } from '../../../src/upgrade/module-names.ts'
 import { peerArgument } from '../../operator/peer-remedies.ts'
 import { listRehearsals, type PeerRehearsal } from '../../operator/rehearsal-status.ts'
-import type { Forecast, Status } from '../../operator/status.ts'
+import type { Concern, Forecast, Status } from '../../operator/status.ts'
 import type { CheckedUpgrade } from '../authoring/pack.ts'
 import { noteLines } from '../command-output.ts'
 import { listFindings, listGaps } from './rehearsal-verdict.ts'
@@ -69,10 +69,14 @@ export function summarizeChecks({ manifest, chains, types, hints, oldClients }: 
  * States the forecast of a dry run. No peer has said yet what it would wait for, so the forecast cannot tell whether a fault of
  * the running version, such as a stopped unit, would hold the new version up.
  */
-export function summarizeForecast({ state, text, cause, of }: Forecast, { concerns = [] }: Status): string {
+export function summarizeForecast(forecast: Forecast, status: Status, areHostsIndependent = false): string {
+  const [{ state, text, cause, of }, { concerns = [] }] = [forecast, status]
   if (state === 'needs-operator') return `the roll-out will need you: ${text}${cause === null ? '' : `: ${cause}`}`
   if (of === 0) return text
-  const faults = concerns.filter(({ grade }) => grade !== 'asks').length
+  const isOffline = (id: string): boolean => status.peers.some(({ peer, missed }) => peer === id && missed)
+  const isPassedBy = ({ kind, peers }: Concern): boolean =>
+    areHostsIndependent && kind === 'peer' && peers.every(isOffline)
+  const faults = concerns.filter((one) => one.grade !== 'asks' && !isPassedBy(one)).length
   if (faults === 0) return 'nothing that is known now would keep the roll-out from ending'
   return `"upstart status" lists ${formatCount(faults, 'problem')} that may hold the roll-out up`
 }

@@ -46,7 +46,10 @@ async function bringBack(till: Till, release: number): Promise<number> {
   await fleet.switchOn(till)
   await fleet.untilServes(till, release)
   const seconds = secondsSince(begun)
-  console.log(`  ${till.name} is current ${seconds} s after its return`)
+  const [acknowledged, lost] = [till.sales.length, await fleet.listLost(till)]
+  console.log(
+    `  ${till.name} is current ${seconds} s after its return, and lacks ${lost.length} of ${acknowledged} writes`
+  )
   return seconds
 }
 

@@ -11,11 +11,14 @@ describe('peers that their neighbours have lost', () => {
   let neighbours: Record<string, string[]>
   let connections: Record<string, string[]>
   let peers: Record<string, LostPeers>
+  let heads: Record<string, number>
+  let chain: object[]
 
   const start = (id: string, stored: readonly LostPeer[] = []): void => {
-    const get = (peer: string) => ({ peer, incarnation: incarnations[peer] })
+    const get = (peer: string) => ({ peer, incarnation: incarnations[peer], head: { version: heads[peer] } })
     const core = {
       id,
+      log: { chain },
       neighbours: {
         all: () => neighbours[id],
         isConnected: (peer: string) => connections[id]!.includes(peer),
@@ -49,6 +52,8 @@ describe('peers that their neighbours have lost', () => {
     neighbours = { far: ['near'], near: ['far', 'victim'], victim: ['near'] }
     connections = { ...neighbours }
     peers = {}
+    heads = { far: 1, near: 1, victim: 1 }
+    chain = []
     for (const id of IDS) start(id)
   })
 
@@ -62,6 +67,26 @@ describe('peers that their neighbours have lost', () => {
     incarnations['victim'] = 2
     run('near', 'far')
     assert.deepEqual([isMissed(), annexes['near']!.lost], [false, undefined])
+  })
+
+  it('S53: an independent host is unreachable without a claim, for as long as its record lacks a release', () => {
+    const release = (version: number, constraints: object[]): void => {
+      const upgrade = { to: 'Till', object: '', transform: 'Till.upstart-install.js' }
+      const schedule = { when: { kind: 'immediately' }, constraints }
+      chain.push({ version, manifest: { classes: [{ ...upgrade, schedule }] } })
+      Object.assign(heads, { far: version, near: version })
+    }
+    release(2, [{ kind: 'rolling' }])
+    run('far')
+    assert.equal(isMissed(), false)
+    release(3, [])
+    peers['far']!.poll()
+    assert.equal(isMissed(), false, 'the record may still be on its way')
+    run('far')
+    assert.equal(isMissed(), true)
+    heads['victim'] = 3
+    run('far')
+    assert.equal(isMissed(), false)
   })
 
   it('a peer that only lost one connection refutes the claim', () => {

@@ -125,6 +125,12 @@ describe('C51: the forecast', () => {
         await assertOneVerdict(status, page)
       })
 
+    it('a dry run does not take an offline host for an obstacle', () => {
+      const status = independent(DONE, OFF)
+      assert.match(summarizeForecast(status.forecast!, status, true), /^nothing that is known now/)
+      assert.match(summarizeForecast(status.forecast!, status), /may hold the roll-out up$/)
+    })
+
     it('the status names the hosts that will follow, also a member of which no record is left', () => {
       const follows = /runs on 1 of 2 peers; web-2 \S+ cannot be reached, and will follow when it returns/
       assert.match(statusText(independent(DONE, OFF)), follows)

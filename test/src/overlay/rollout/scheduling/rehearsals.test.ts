@@ -218,6 +218,21 @@ describe('a peer that rehearses before it upgrades', () => {
     }
   })
 
+  it('S54: rehearses in the place of a canary that goes offline during its rehearsal, if the hosts are independent', () => {
+    for (const isRelease of [true, false]) {
+      const peer = new RehearsingPeer()
+      peer.isRelease = isRelease
+      peer.other(REHEARSES)
+      peer.release(LATE)
+      for (let dials = 0; dials < 3; dials++) {
+        assert.deepEqual(peer.pending, [])
+        peer.passes(10_000)
+        peer.step({ type: 'connect-failed', peer: 'peer-b', reason: 'refused' })
+      }
+      assert.deepEqual(peer.pending, isRelease ? ['all'] : [])
+    }
+  })
+
   it('rehearses in the place of a canary that had no data to migrate', () => {
     const peer = new RehearsingPeer()
     peer.inject(LATE)
