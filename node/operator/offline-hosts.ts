@@ -1,4 +1,6 @@
 /** Tells which independent hosts a roll-out goes on without, for the forecast (SPEC S53, C51). */
+import { hasIndependentHosts } from '../../src/upgrade/independent-hosts.ts'
+import type { Manifest } from '../../src/upgrade/manifest.ts'
 import { listUnseenMembers, namesIn } from './peer-status.ts'
 import type { LoggedUpgrade, Status } from './status.ts'
 import { listHosted } from './version-obstacles.ts'
@@ -9,6 +11,9 @@ export interface OfflineHosts {
   /** The hosts that had installed the version before they went offline. */
   upgraded: string[]
 }
+
+export const independenceOf = ({ classes }: Manifest): Pick<LoggedUpgrade, 'hasIndependentHosts'> =>
+  classes.every(hasIndependentHosts) ? { hasIndependentHosts: true } : {}
 
 export function listOfflineHosts(status: Status, { version, classes }: LoggedUpgrade): OfflineHosts {
   const { object } = classes[0]!

@@ -23,6 +23,7 @@ import { forecastFields } from './forecast.ts'
 import { headlineOf } from './headline.ts'
 import { signedIn } from './history.ts'
 import { readLastCalls } from './last-calls.ts'
+import { independenceOf } from './offline-hosts.ts'
 import { isHalted, isStayingReady, namer, readableObjects, waitOf, waitsIn } from './peer-status.ts'
 import { assess, withFaultFixes } from './problems/assessment.ts'
 import type { Onsets, Problem } from './problems/problem.ts'
@@ -46,7 +47,7 @@ import type {
 } from './status.ts'
 import { peerTraffic, trafficStatusOf } from './traffic-status.ts'
 import { findUnobserved } from './unobserved.ts'
-import { independenceOf, schedulesOf } from './version-obstacles.ts'
+import { schedulesOf } from './version-obstacles.ts'
 
 export interface StatusInit
   extends Pick<

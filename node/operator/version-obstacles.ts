@@ -19,7 +19,6 @@ import { withPeerLabel } from '../../src/schedule/peer-label.ts'
 import { type Condition, childrenOf, type Schedule } from '../../src/schedule/schedule.ts'
 import { commandToLift, isHold } from '../../src/statements/describe.ts'
 import { appliesTo } from '../../src/statements/statement.ts'
-import { hasIndependentHosts } from '../../src/upgrade/independent-hosts.ts'
 import type { Manifest } from '../../src/upgrade/manifest.ts'
 import { oneLine } from '../os/text-layout.ts'
 import { describeProblem, findRosterObstacles, findUnreachable, type Obstacle } from './peer-obstacles.ts'
@@ -43,9 +42,6 @@ export interface Installation {
 
 export const schedulesOf = ({ classes }: Manifest): Record<string, Schedule> =>
   Object.fromEntries(classes.map(({ to, schedule }) => [to, schedule]))
-
-export const independenceOf = ({ classes }: Manifest): Pick<LoggedUpgrade, 'hasIndependentHosts'> =>
-  classes.every(hasIndependentHosts) ? { hasIndependentHosts: true } : {}
 
 const classIn = (upgrade: LoggedUpgrade | undefined, object: string): string | undefined =>
   upgrade?.classes.find((one) => one.object === object)?.name

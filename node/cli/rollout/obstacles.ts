@@ -9,6 +9,7 @@ import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { findApplicationRole } from '../../../src/upgrade/module-names.ts'
 import { forecast } from '../../operator/forecast.ts'
 import { predictLostMajority } from '../../operator/lost-majority.ts'
+import { independenceOf } from '../../operator/offline-hosts.ts'
 import { findOutage, findUnreachable, type Obstacle, warnOfLostMajority } from '../../operator/peer-obstacles.ts'
 import { removePeer } from '../../operator/peer-remedies.ts'
 import { isGone, isSwitching, namesIn } from '../../operator/peer-status.ts'
@@ -20,7 +21,6 @@ import { findNewestInUse } from '../../operator/upgrade-end.ts'
 import {
   findEnd,
   findVersionObstacles,
-  independenceOf,
   isHeldBy,
   listInstallations,
   schedulesOf

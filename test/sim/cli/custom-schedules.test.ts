@@ -41,7 +41,7 @@ describe('custom schedules in upstart sim', function () {
     return { code, ...(JSON.parse(text) as Outcome & { error?: { name: string; message: string } }) }
   }
 
-  /** Packs an upgrade whose schedule is `mine.js` in its bundle. */
+  /** Packs an upgrade whose schedule is a module in its bundle. */
   async function pack(name: string, source: string): Promise<string> {
     await writeFile(join(folder, 'mine.ts'), source)
     const bundle = await createArchive(await buildModules(folder, ['./mine.ts']))
