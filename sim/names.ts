@@ -11,6 +11,8 @@ export const peerName = (index: number): string => JSON.parse(`"P${String(index)
 export const groupName = (group: number): string => `G${group}`
 /** Returns the name of a lineage's object. An object keeps the name of the class that was installed first, such as Thingv1. */
 export const objectName = (lineage: string): string => `${lineage}v1`
+/** Returns the name of the object to which a class such as Thingv3 belongs. */
+export const objectOfClass = (className: string): string => objectName(className.slice(0, className.lastIndexOf('v')))
 export const addressOf = (index: number): string => `/sim/${index}`
 
 /** Returns the index of the peer with this name, or NaN if the string is not a peer name. */

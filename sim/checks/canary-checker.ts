@@ -10,7 +10,7 @@ import { hasIndependentHosts } from '../../src/upgrade/independent-hosts.ts'
 import type { Entry } from '../../src/upgrade/manifest.ts'
 import { hasStatement, type ObservedMachine } from '../machine/observer.ts'
 import type { SigningWorld } from '../machine/simulated-signatures.ts'
-import { hashFraction } from '../names.ts'
+import { hashFraction, objectOfClass } from '../names.ts'
 import { labelsOf } from '../network/topology.ts'
 import type { Scenario } from '../scenario.ts'
 import { NamedDomains } from './named-domains.ts'
@@ -84,10 +84,10 @@ export class CanaryChecker {
 
   /** Called when a machine has stored a log entry. */
   onEntry(machine: ObservedMachine, entry: Entry | undefined): void {
-    for (const [index, { schedule }] of (entry?.manifest.classes ?? []).entries()) {
+    for (const { schedule, to } of entry?.manifest.classes ?? []) {
       const first = canariesOf(schedule.when)
       if (first === undefined) continue
-      const object = this.#objectOf(index)
+      const object = objectOfClass(to)
       const process = this.#isNoCanary(machine, entry!, object, first) ? machine.process : 0
       this.#noCanaries.set(`${machine.index}/${entry!.hash}/${object}`, process)
       if (first.isStep && process > 0 && this.#scenario.strict)
@@ -118,7 +118,7 @@ export class CanaryChecker {
   /** Returns whether an object that is about to stop for an upgrade is among the first objects to upgrade under its schedule. */
   isCanary(machine: ObservedMachine, { object, phase }: ObjectState): boolean {
     const entry = 'entry' in phase ? this.#world.entryOf(phase.entry) : undefined
-    const upgrade = entry?.manifest.classes.find((_, index) => this.#objectOf(index) === object)
+    const upgrade = entry?.manifest.classes.find(({ to }) => objectOfClass(to) === object)
     const first = upgrade === undefined ? undefined : firstOf(upgrade.schedule.when)
     if (first === undefined) return false
     if ('label' in first) return first.values.includes(labelsOf(this.#scenario, machine.index)[first.label] ?? '')
@@ -131,7 +131,7 @@ export class CanaryChecker {
     const { entry: hash, target } = state.phase
     const entry = this.#world.entryOf(hash)
     if (entry === undefined || (this.#served.get(state.object) ?? 0) >= target) return
-    const upgrade = entry.manifest.classes.find((_, index) => this.#objectOf(index) === state.object)
+    const upgrade = entry.manifest.classes.find(({ to }) => objectOfClass(to) === state.object)
     if (upgrade === undefined || this.#isHastened(machine, hash)) return
     const empty = this.#domains.emptyBefore(machine.index, upgrade.schedule.when)
     if (empty !== undefined) {
@@ -147,11 +147,6 @@ export class CanaryChecker {
     if (!wasNoCanary || !this.#isNoCanary(machine, entry, state.object, first)) return
     const text = `${state.object} starts upgrading to the untested version ${target}, although it is not a canary`
     this.#violations.add('M41', machine, text)
-  }
-
-  /** Returns the object for a class index. Objects are named after their first class, and all upgrades list classes in the same order. */
-  #objectOf(index: number): string {
-    return this.#world.entries[0]!.manifest.classes[index]!.to
   }
 
   #isNoCanary(machine: ObservedMachine, { hash }: Entry, object: string, first: Canaries): boolean {

@@ -17,6 +17,7 @@ import { groupCount } from '../inventory.ts'
 import { hasStatement, hasStored, type MachineObserver, type ObservedMachine } from '../machine/observer.ts'
 import type { ServedVersions } from '../machine/reference-object.ts'
 import type { SigningWorld } from '../machine/simulated-signatures.ts'
+import { objectOfClass } from '../names.ts'
 import type { Scenario } from '../scenario.ts'
 import { CanaryChecker } from './canary-checker.ts'
 import { RecordChecker } from './record-checker.ts'
@@ -239,7 +240,9 @@ export class Checkers implements MachineObserver {
     this.servers?.onCommit(machine, state.object, current)
     if (name !== 'activating')
       this.#illegal(machine, state, `version ${current.version} is committed during the ${name} phase`)
-    const skipped = this.#world.entries.slice(old ?? current.version - 1, current.version - 1)
+    const skipped = this.#world.entries
+      .slice(old ?? current.version - 1, current.version - 1)
+      .filter(({ manifest }) => manifest.classes.some(({ to }) => objectOfClass(to) === state.object))
     const replaced = this.#replacedOn(machine)
     // A release from a service file converts the data of any earlier release (L26).
     const isRelease = (one: Entry | undefined): boolean =>

@@ -6,6 +6,7 @@
 
 import type { AnnexDocument } from '../../src/canonical-json.ts'
 import { Refusal } from '../../src/errors.ts'
+import { HTTP_METHOD } from '../../src/http-method.ts'
 import { type Annex, type SignedAnnex, signedAnnex } from '../../src/overlay/protocol/annex.ts'
 import type { Authority, Effect, Event, Trusted } from '../../src/overlay/protocol/events.ts'
 import type { PeerInit } from '../../src/overlay/protocol/peer-defaults.ts'
@@ -16,11 +17,11 @@ import type { Directive, DirectiveBody, Statement, StatementBody } from '../../s
 import { StatementIndex } from '../../src/statements/statement-index.ts'
 import type { Ticket } from '../../src/trust/ticket.ts'
 import { SharedLogs } from '../../src/upgrade/log.ts'
-import { type Entry, MIN_PIECE_BYTES } from '../../src/upgrade/manifest.ts'
+import { type ClassUpgrade, type Entry, MIN_PIECE_BYTES } from '../../src/upgrade/manifest.ts'
 import { encodeModule } from '../../src/upgrade/module-names.ts'
 import type { Acceptance, AcceptanceBody } from '../../src/upgrade/peer-rehearsal.ts'
 import type { Needs } from '../../src/upgrade/permissions.ts'
-import { hash53, hash64, hashFraction } from '../names.ts'
+import { hash53, hash64, hashFraction, objectName, objectOfClass } from '../names.ts'
 import { matches } from '../network/topology.ts'
 import type { Effort, ScheduleCode, ServerVersion, UpgradeAction } from '../scenario.ts'
 import {
@@ -63,6 +64,12 @@ function transformOf({ server, isRelease }: EntryRequest, className: string): st
   if (isRelease === true) return encodeModule(className, { role: 'install' }).slice('./'.length)
   return server === undefined || server.migrates === true ? 'transform.js' : null
 }
+
+/** The first version of an application has no migration, so peers recognize it by its program and its interface. */
+const describeFirstRelease = (className: string): Pick<ClassUpgrade, 'object' | 'interface'> => ({
+  object: encodeModule(className, { role: 'program' }).slice('./'.length),
+  interface: { methods: { [HTTP_METHOD]: { kind: 'mutator' } }, calls: {} }
+})
 
 /** An immutable chain of trust roots. Peers that know the same roots share one instance. */
 class SimulatedTrust implements Trusted {
@@ -431,9 +438,11 @@ export class SigningWorld {
     const undo = server.undo === undefined ? {} : { undo: server.undo }
     const added: Constraint[] = [{ kind: 'server', ...Object.fromEntries(hooks.map((hook) => [hook, true])), ...undo }]
     if (server.afterAbort === true) added.push({ kind: 'recipe', uses: ['afterAbort'] })
+    const isOwn = ({ manifest }: Entry): boolean =>
+      manifest.classes.some(({ to }) => objectOfClass(to) === objectName(lineage))
     const isKept = (entry: Entry): boolean =>
       !replaces.includes(entry) && !this.entries.some(({ manifest }) => manifest.replaces?.includes(entry.hash))
-    const older = server.downgrades === true ? this.entries.findLast(isKept) : undefined
+    const older = server.downgrades === true ? this.entries.filter(isOwn).findLast(isKept) : undefined
     if (older !== undefined) added.push({ kind: 'downgrade', to: older.version })
     return { ...schedule, constraints: [...schedule.constraints, ...added] }
   }
@@ -442,11 +451,32 @@ export class SigningWorld {
     return Object.fromEntries(lineages.map((lineage) => [`${lineage}v${version}`, version]))
   }
 
+  #classUpgrade(lineage: string, version: number, request: EntryRequest): ClassUpgrade {
+    const object = objectName(lineage)
+    const earlier = this.entries.slice(0, version - 1).flatMap(({ manifest }) => manifest.classes)
+    const from = earlier.findLast((one) => objectOfClass(one.to) === object)?.to ?? null
+    const to = from === null ? object : `${lineage}v${version}`
+    const made = { methods: {}, calls: {} }
+    const simulation = (path: string) => ({ module: path, interface: made, intercepts: [] })
+    return {
+      from,
+      to,
+      object: 'object.js',
+      interface: { ...made, calls: this.#callsOf(request.calls?.[lineage], version) },
+      transform: from === null ? null : transformOf(request, to),
+      future: request.future && from !== null ? simulation('future.js') : null,
+      past: request.past && from !== null ? simulation('past.js') : null,
+      schedule: this.#scheduleOf(lineage, request),
+      ...(request.needs === undefined ? {} : { needs: request.needs }),
+      ...(request.simulate === undefined || !request.future ? {} : { simulate: request.simulate }),
+      ...this.#waysOf(request, to),
+      ...(request.isRelease === true && from === null && describeFirstRelease(to))
+    }
+  }
+
   #entryAfter(parent: Entry | undefined, request: EntryRequest, salt: string): Entry {
     const version = (parent?.version ?? 0) + 1
     const name = `${this.fleet}/${version}/${salt}`
-    const made = { methods: {}, calls: {} }
-    const simulation = (path: string) => ({ module: path, interface: made, intercepts: [] })
     const pieceLength = request.pieceBytes ?? MIN_PIECE_BYTES
     return {
       version,
@@ -459,19 +489,7 @@ export class SigningWorld {
         version,
         parent: parent?.hash ?? this.fleet,
         description: `simulated upgrade ${version}${salt}`,
-        classes: request.lineages.map((lineage) => ({
-          from: version === 1 ? null : `${lineage}v${version - 1}`,
-          to: `${lineage}v${version}`,
-          object: 'object.js',
-          interface: { ...made, calls: this.#callsOf(request.calls?.[lineage], version) },
-          transform: version === 1 ? null : transformOf(request, `${lineage}v${version}`),
-          future: request.future && version > 1 ? simulation('future.js') : null,
-          past: request.past && version > 1 ? simulation('past.js') : null,
-          schedule: this.#scheduleOf(lineage, request),
-          ...(request.needs === undefined ? {} : { needs: request.needs }),
-          ...(request.simulate === undefined || !request.future ? {} : { simulate: request.simulate }),
-          ...this.#waysOf(request, `${lineage}v${version}`)
-        })),
+        classes: request.lineages.map((lineage) => this.#classUpgrade(lineage, version, request)),
         ...(request.replaces === undefined ? {} : { replaces: request.replaces.map((one) => one.hash) }),
         bundle: {
           length: request.pieces * pieceLength,

@@ -83,6 +83,8 @@ export interface Episode {
   quirks: ClusterQuirks
   /** The hosts that try new hooks and keep an unchanged process. The others always restart, as release 0.3.0 does. @default none */
   assessing?: number[]
+  /** A second service that only these hosts run. The operator aborts the first version of an `aborted application` at once. */
+  side?: { hosts: number[]; kind: 'class' | 'application' | 'aborted application' }
   first: Code
   steps: Step[]
   /**
@@ -213,7 +215,18 @@ export function drawEpisode(seed: number): Episode {
   const share = service === 'class' ? 0 : random.pick([1, 1, 1, 0.5, 0])
   const assessing = Array.from({ length: countHosts(setting) }, (_, node) => node).filter(() => random.chance(share))
   for (const step of steps) if (step.what === 'deploy' && random.chance(share / 2)) step.code.changesOnlyHooks = true
-  return { seed, ...setting, assessing, first, steps, ...drawRemoval(random, setting) }
+  const removal = drawRemoval(random, setting)
+  const side = removal.removal === undefined ? drawSide(seed, countHosts(setting)) : {}
+  return { seed, ...setting, assessing, ...side, first, steps, ...removal }
+}
+
+/** It has a generator of its own, so that the rest of an episode does not depend on it. */
+function drawSide(seed: number, hostCount: number): Pick<Episode, 'side'> {
+  const random = new Generator(seed, 65)
+  if (!random.chance(0.3)) return {}
+  const nodes = Array.from({ length: hostCount }, (_, node) => node)
+  const hosts = random.sample(nodes, random.between(1, 2)).sort()
+  return { side: { hosts, kind: random.pick(['class', 'application', 'aborted application'] as const) } }
 }
 
 function drawRemoval(random: Generator, setting: Setting): Pick<Episode, 'removal'> {

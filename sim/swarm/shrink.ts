@@ -65,6 +65,8 @@ export function shrinkEpisode(failing: Episode, breaks: (candidate: Episode) => 
       (isInRange) => takes({ ...best, steps: best.steps.filter((_, index) => !isInRange(index)) })
     )
     takes({ ...best, first: {} })
+    const { side: _, ...alone } = best
+    takes(alone)
     if (best.service === 'unit') takes({ ...best, service: 'server' })
     for (const plain of [{ readiness: 'self' }, { needsBootstrap: false }, { drainMs: null }, { replayMs: 0 }] as const)
       takes({ ...best, quirks: { ...best.quirks, ...plain } })

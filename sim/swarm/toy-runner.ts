@@ -92,7 +92,8 @@ export class ToyRunner implements HostClusters {
     return this.#cluster.haveSameProgram(a, b)
   }
 
-  onLaunched(node: number, _object: string, version: number): void {
+  onLaunched(node: number, object: string, version: number): void {
+    if (object !== OBJECT) return
     const [host, member, { now }] = [this.#hosts[node]!, this.#cluster.members[node]!, this.#fleet.kernel]
     if (!this.#isUnit || host.isStoppedByPeer) {
       // A reboot may have started the previous version again.
@@ -121,11 +122,13 @@ export class ToyRunner implements HostClusters {
   }
 
   onStopped(node: number, object: string | undefined): void {
+    if ((object ?? OBJECT) !== OBJECT) return
     this.#hosts[node]!.watch = undefined
     if (object === undefined && !this.#isUnit) this.#cluster.exit(node, 'its peer has stopped')
   }
 
   beginCommand(node: number, command: HostCommand): Course | undefined {
+    if (command.object !== OBJECT) return undefined
     const host = this.#hosts[node]!
     if (isHook(command)) return this.#beginHook(node, command)
     if (command.command === 'drain') return this.#stop(node, command.restarts ? 'restart' : 'upgrade')

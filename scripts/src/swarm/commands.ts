@@ -9,6 +9,7 @@ import { isGone } from '../../../node/operator/peer-status.ts'
 import { listRehearsals } from '../../../node/operator/rehearsal-status.ts'
 import { findMembers } from '../../../node/operator/server-rollback.ts'
 import type { Status } from '../../../node/operator/status.ts'
+import { findOpenAbort } from '../../../node/operator/upgrade-end.ts'
 import type { Said } from '../../../sim/fleet/operator.ts'
 import type { Machine } from '../../../sim/machine/machine.ts'
 import { groupName, indexOfPeer, peerName } from '../../../sim/names.ts'
@@ -108,10 +109,18 @@ export class Commands {
     const { log = [] } = this.status() ?? {}
     const { entries } = this.#site.fleet.world
     if (this.contacted === undefined || log.length < entries.length) return this.resend()
-    const first = log.findIndex(({ aborted, hash }) => aborted && !log.some(({ replaces }) => replaces.includes(hash)))
+    const aborted = findOpenAbort({ log }, { classes: [{ object: OBJECT }] })
     const schedule: Schedule =
-      log.length === 0 ? { when: { kind: 'immediately' }, constraints: [] } : defaultSchedule(first >= 0)
-    this.#ship(code, schedule, first < 0 ? [] : entries.slice(first))
+      this.#site.newest === 0
+        ? { when: { kind: 'immediately' }, constraints: [] }
+        : defaultSchedule(aborted !== undefined)
+    this.#ship(code, schedule, aborted === undefined ? [] : entries.slice(aborted.version - 1))
+  }
+
+  /** Ships the next version of the service that only some hosts run. */
+  deploySide(): void {
+    this.#site.side!.ship()
+    this.resend()
   }
 
   /** Injects the versions that the contacted peer lacks, as an operator repeats a `deploy` that was interrupted. */
@@ -166,9 +175,10 @@ export class Commands {
     const { log = [] } = this.status() ?? {}
     const newest = log.at(-1)
     if (newest?.rollback !== true || log.length < entries.length) return undefined
-    const kept = log.findLast((one) => one !== newest && !log.some(({ replaces }) => replaces.includes(one.hash)))
+    const own = log.filter(({ version }) => cluster.codes.has(version))
+    const kept = own.findLast((one) => one !== newest && !log.some(({ replaces }) => replaces.includes(one.hash)))
     const { losesData: _, ...code } = cluster.codes.get(kept?.version ?? newest.version - 1)!
-    return { code, replaces: entries.slice(kept?.version ?? 0) }
+    return { code, replaces: entries.slice(kept?.version ?? own[0]!.version - 1) }
   }
 
   #undo(): void {

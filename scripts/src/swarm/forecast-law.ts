@@ -39,6 +39,7 @@ export class ForecastLaw {
     const { state, version, hash, until, text } = forecast
     const report = (what: string): void => journal.report('C51', `${what}: ${text} (${forecast.cause})`, what)
     if (state === 'done') {
+      if (!cluster.codes.has(version!)) return
       const behind = cluster.listed.find(
         (one) => fleet.machines[one.node]!.up && one.version > 0 && one.version < version!
       )

@@ -24,13 +24,20 @@ const STUCK_MS = 45 * MINUTE_MS
 const MAX_REMEDIES = 20
 
 export function recover(site: Site, commands: Commands): void {
-  const { journal, cluster, fleet } = site
+  const { journal, cluster, side } = site
   const follower = new RemedyFollower(site, commands)
   journal.note('THE FAULTS STOP')
   site.wait(SETTLE_MS)
   if (!heal(site, commands, follower)) return
   do commands.deploy({ isCorrected: true })
-  while (heal(site, commands, follower) && !cluster.codes.get(fleet.world.entries.length)!.isCorrected)
+  while (heal(site, commands, follower) && !cluster.codes.get(site.newest)!.isCorrected)
+  if (side === undefined || journal.breaches.length > 0) return
+  const aborts = commands.status()!.fleetProblems!.filter((one) => side.isPostponed(one))
+  if (aborts.length === 0) commands.deploySide()
+  else follower.followOne(aborts)
+  if (side.versions.length === 1)
+    journal.report('law 4', 'the remedy for the abort of the other service does not release it')
+  else heal(site, commands, follower)
 }
 
 /** Returns whether the fleet has become healthy. Otherwise it reports a breach. */
@@ -52,7 +59,7 @@ function heal(site: Site, commands: Commands, follower: RemedyFollower): boolean
     if (commands.isBusy || hosts.isBusy || (ailment !== undefined && quietMs < SETTLE_MS)) continue
     const status = commands.status()
     if (status === undefined) throw new Error('no peer can be started')
-    const problems = status.fleetProblems!
+    const problems = status.fleetProblems!.filter((one) => site.side?.isPostponed(one) !== true)
     if (ailment === undefined && problems.length === 0) return true
     if (quietMs < SETTLE_MS) continue
     if (problems.length > 0) alarming = status
@@ -66,8 +73,7 @@ function heal(site: Site, commands: Commands, follower: RemedyFollower): boolean
 }
 
 /** Returns why the fleet is not healthy, or undefined if every member serves the newest version. */
-function findAilment({ cluster, fleet, leavers }: Site): string | undefined {
-  const newest = fleet.world.entries.length
+function findAilment({ cluster, fleet, leavers, newest, side }: Site): string | undefined {
   for (const { node, version, isServing } of cluster.listed) {
     if (!fleet.machines[node]!.up) return `the peer of ${peerName(node)} is down`
     if (version !== newest) return `${peerName(node)} has version ${version} instead of ${newest}`
@@ -76,7 +82,7 @@ function findAilment({ cluster, fleet, leavers }: Site): string | undefined {
   const outsider = cluster.members.find(
     ({ node, isListed }) => !isListed && fleet.machines[node]!.up && !leavers.has(node)
   )
-  return outsider && `${peerName(outsider.node)} is not in the group`
+  return outsider === undefined ? side?.findAilment() : `${peerName(outsider.node)} is not in the group`
 }
 
 /** Whether the host or the toy server contradicts a problem. */

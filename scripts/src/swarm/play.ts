@@ -28,6 +28,8 @@ export function play(episode: Episode, Daemon?: typeof SimulatedDaemon): Journal
   try {
     site.wait(JOINING_MS)
     commands.run('roster')
+    if (episode.side !== undefined) commands.deploySide()
+    if (episode.side?.kind === 'aborted application') commands.run('abort')
     commands.deploy(episode.first)
     for (const { atMs, ambush, ...deed } of episode.steps) {
       ambushes.waitUntil(atMs)
@@ -73,7 +75,7 @@ function perform(site: Site, commands: Commands, deed: Deed): void {
     case 'reload':
       return commands.run('restart', '--reload')
     case 'retire':
-      return commands.run('retire', `${fleet.world.entries.length - 1}`)
+      return commands.run('retire', `${site.newest - 1}`)
     case 'accept':
       return commands.run('accept', ...(deed.only ?? []).flatMap((rank) => ['--only', FINDING_IDS[rank]]))
     case 'hold':

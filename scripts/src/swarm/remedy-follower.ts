@@ -6,6 +6,7 @@ import type { DescribedProblem } from '../../../node/operator/problems/problem.t
 import { indexOfPeer } from '../../../sim/names.ts'
 import { formatOption, type RemedyOption, type RemedyStep } from '../../../src/remedy.ts'
 import type { Commands } from './commands.ts'
+import { SIDE_OBJECT } from './side-service.ts'
 import type { Site } from './site.ts'
 
 const MAX_TRIES = 2
@@ -63,8 +64,8 @@ export class RemedyFollower {
 
   /** The operator does not go back from a correction to the defect that it has corrected. */
   #wouldUndoCorrection(): boolean {
-    const { cluster, fleet } = this.#site
-    const isCorrected = cluster.codes.get(fleet.world.entries.length)!.isCorrected === true
+    const { cluster, newest } = this.#site
+    const isCorrected = cluster.codes.get(newest)!.isCorrected === true
     return isCorrected && this.#commands.findRollback()?.code.defect !== undefined
   }
 
@@ -77,6 +78,7 @@ export class RemedyFollower {
     if (command === null) for (const node of nodes) this.#workByHand(problem.kind, node)
     else if (program === 'systemctl' && name === 'start') for (const node of nodes) hosts.startUnit(node)
     else if (name === 'maintain' && rest.includes('--end')) for (const node of nodes) hosts.endCommand(node)
+    else if (name === 'deploy' && rest.includes(SIDE_OBJECT)) this.#commands.deploySide()
     else if (name === 'deploy') this.#correct()
     else if (name === 'doctor')
       // The operator corrects what `doctor` finds: peers that are down, and hooks that a change on the host has broken.
@@ -89,8 +91,8 @@ export class RemedyFollower {
 
   /** The operator first corrects only the hooks, unless the program itself has a defect. */
   #correct(): void {
-    const { cluster, fleet } = this.#site
-    const { defect, isCorrected } = cluster.codes.get(fleet.world.entries.length)!
+    const { cluster, newest } = this.#site
+    const { defect, isCorrected } = cluster.codes.get(newest)!
     this.#commands.deploy({
       isCorrected: true,
       ...((defect ?? isCorrected) === undefined && { changesOnlyHooks: true })

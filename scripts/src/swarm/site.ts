@@ -9,6 +9,7 @@ import { ToyHosts } from '../../../sim/swarm/toy-hosts.ts'
 import { LINEAGE, OBJECT, ToyRunner } from '../../../sim/swarm/toy-runner.ts'
 import { type DaemonHost, SimulatedDaemon } from './daemon.ts'
 import { saysNothingIsWrong } from './reassurance.ts'
+import { SideService } from './side-service.ts'
 
 const YEAR_MS = 365 * 24 * 3_600_000
 /** The interval at which a daemon publishes its problems. */
@@ -28,12 +29,14 @@ export class Site {
   readonly lostMajority: number[] = []
   /** The members whose peers have said that they left a removed unit out of service. */
   readonly leftDown = new Set<number>()
+  readonly side: SideService | undefined
   runner!: ToyRunner
 
   /** @param Daemon lets a test plant a defect */
   constructor(episode: Episode, Daemon = SimulatedDaemon) {
     const { seed, members, service } = episode
     this.episode = episode
+    this.side = episode.side && new SideService(this, episode.side)
     this.cluster = new ToyCluster(episode, this.journal, () => this.now)
     const empty = scenario({
       ...{ seed, peers: countHosts(episode), groupSize: countHosts(episode), lineages: [LINEAGE], actions: [] },
@@ -67,6 +70,11 @@ export class Site {
 
   get now(): number {
     return this.fleet.kernel.now
+  }
+
+  /** The newest version of the toy server, or 0. */
+  get newest(): number {
+    return Math.max(0, ...this.cluster.codes.keys())
   }
 
   wait(ms: number): void {
@@ -112,8 +120,8 @@ export class Site {
       machine: this.fleet.machines[node]!,
       isUnitStopped: () => this.runner.isUnitStopped(node),
       doHooksDisagree: () => this.runner.doHooksDisagree(node),
-      losesData: (version) => this.cluster.codes.get(version)!.losesData === true,
-      hasRollback: (version) => !this.rollbacks.has(version),
+      losesData: (version) => this.cluster.codes.get(version)?.losesData === true,
+      hasRollback: (version) => this.cluster.codes.has(version - 1) && !this.rollbacks.has(version),
       onCrash: () => {
         if (this.hosts.isRestartingAsPlanned)
           this.journal.report('X35', 'the restart of a patch has counted as a crash')

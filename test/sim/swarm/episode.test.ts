@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { drawEpisode, type Episode, WEIGHTS } from '../../../sim/swarm/episode.ts'
+import { countHosts, drawEpisode, type Episode, WEIGHTS } from '../../../sim/swarm/episode.ts'
 import { Journal } from '../../../sim/swarm/journal.ts'
 import { ToyCluster } from '../../../sim/swarm/toy-cluster.ts'
 
@@ -9,6 +9,8 @@ describe('the episodes of scripts/swarm', () => {
     const kinds = episodes.flatMap(({ steps }) => steps.map(({ what }) => what))
     assert.deepEqual(new Set(kinds), new Set(Object.keys(WEIGHTS)))
     assert.equal(new Set(episodes.map(({ quirks }) => quirks.readiness)).size, 4)
+    assert.equal(new Set(episodes.flatMap(({ side }) => side?.kind ?? [])).size, 3)
+    assert.ok(episodes.every((one) => (one.side?.hosts.length ?? 0) < countHosts(one)))
   })
 
   it('law 2 fails if a healthy member is stopped for a version that keeps crashing on another member', () => {
