@@ -59,7 +59,7 @@ export class Operator {
     }
   }
 
-  /** An aborted version cannot be corrected once a version of another service follows it, so only the newest one is aborted. */
+  /** Aborts the newest version of the fleet, if it belongs to the application. */
   async #abort(application: Application): Promise<void> {
     const newest = (await this.#site.commands.status())?.log.at(-1)
     if (newest !== undefined && isOf(newest, application))
