@@ -73,8 +73,8 @@ describe('the manual', function () {
     )
   })
 
-  it('the guides need no export, no background job and no peer id', () => {
-    for (const page of pages.filter((one) => one.startsWith('docs/guides/')))
+  it('the guides need no export, no background job and no peer id, except for the one that starts peers by hand', () => {
+    for (const page of pages.filter((one) => one.startsWith('docs/guides/') && one !== 'docs/guides/by-hand.md'))
       assert.doesNotMatch(readPage(page), /^(\$| {3}) (export |.* &$|.*(peer-id|\/p2p\/))/m, page)
   })
 

@@ -42,6 +42,15 @@ export function changed(source: string, diff: string): string {
   }, source)
 }
 
+/** Signals the process group of each job that still runs, as the `kill` of an interactive shell does, and waits for the job. */
+async function stopJobs(jobs: readonly ChildProcess[], signal: NodeJS.Signals): Promise<void> {
+  for (const job of jobs) {
+    if (job.exitCode !== null || job.signalCode !== null) continue
+    process.kill(-job.pid!, signal)
+    await once(job, 'exit')
+  }
+}
+
 export class Reader {
   /** The page that is being followed, for error messages. */
   #page: string
@@ -80,11 +89,7 @@ export class Reader {
 
   /** Stops everything that the page started, in reverse order. */
   async close(): Promise<void> {
-    for (const child of this.#started.reverse()) {
-      if (child.exitCode !== null || child.signalCode !== null) continue
-      process.kill(-child.pid!, 'SIGTERM')
-      await once(child, 'exit')
-    }
+    await stopJobs(this.#started.toReversed(), 'SIGTERM')
     // A page that failed halfway has not stopped its practice fleet.
     if (existsSync(join(this.workingDirectory, 'upstart-fleet.yaml')))
       await shell('upstart fleet stop', this.workingDirectory, this.environment)
@@ -127,6 +132,15 @@ export class Reader {
       }
       if (command.endsWith(' &')) {
         this.#start(command.slice(0, -2))
+        continue
+      }
+      const [, job] = /^kill -9 %(\d)$/.exec(command) ?? []
+      if (job !== undefined) {
+        await stopJobs([this.#started[Number(job) - 1]!], 'SIGKILL')
+        continue
+      }
+      if (command === 'kill $(jobs -p)') {
+        await stopJobs(this.#started, 'SIGTERM')
         continue
       }
       const [, name, value] = /^export (\w+)=(.*)$/.exec(command) ?? []
