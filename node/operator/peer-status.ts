@@ -24,8 +24,11 @@ export const isGone = ({
   // Earlier releases do not report `gone`.
   gone ?? (left || (excluded && !connected))
 
-/** Whether a peer is known to run a release on which an abort stops all later versions, even those of other applications. */
-export const isStoppedByAnyAbort = ({ release }: Pick<PeerStatus, 'release'>): boolean =>
+/**
+ * Whether a peer is known to run release 0.5.0 or an earlier one. There an abort stops all later versions, and a member counts as
+ * down for every service that it has not installed.
+ */
+export const hasCoupledServices = ({ release }: Pick<PeerStatus, 'release'>): boolean =>
   /^0\.[1-5]\./.test(release ?? '')
 
 /** What an object is waiting for. The kind is an empty string if it names no wait. */
@@ -146,6 +149,12 @@ export const isSwitching = ({ phase }: Pick<ObjectRecord, 'phase'>): boolean =>
 /** Whether a peer runs a service, or is meant to. */
 export const hostsService = ({ objects }: Pick<PeerStatus, 'objects'>, object: string): boolean =>
   objects[object] !== undefined && !isPlacedElsewhere(objects[object])
+
+/** Returns a service because of which a peer of an earlier release counts a member as down, although that member does not host it. */
+export function findMiscountedService(peer: PeerStatus, member: PeerStatus): string | undefined {
+  if (!hasCoupledServices(peer)) return undefined
+  return Object.keys(member.objects).find((object) => !hostsService(member, object))
+}
 
 /** Returns true if failed or slow calls caused a halt. The other causes already show up in the records of the affected peers. */
 export const isAboutCalls = ({ cause }: HaltStatus): boolean => cause !== 'rolled-back' && cause !== 'unhealthy'

@@ -22,7 +22,15 @@ import { appliesTo } from '../../src/statements/statement.ts'
 import type { Manifest } from '../../src/upgrade/manifest.ts'
 import { oneLine } from '../os/text-layout.ts'
 import { describeProblem, findRosterObstacles, findUnreachable, type Obstacle } from './peer-obstacles.ts'
-import { isGone, isPlacedElsewhere, isStoppedByAnyAbort, listAbsentVoters, namesIn } from './peer-status.ts'
+import {
+  findMiscountedService,
+  hasCoupledServices,
+  isGone,
+  isPlacedElsewhere,
+  listAbsentVoters,
+  nameOf,
+  namesIn
+} from './peer-status.ts'
 import type { DescribedProblem } from './problems/problem.ts'
 import { needsFinish } from './server-rollback.ts'
 import type { LoggedUpgrade, PauseStatus, PeerStatus, Status } from './status.ts'
@@ -148,6 +156,7 @@ export function findVersionObstacles(status: Status, pending: readonly Installat
       }))
     ),
     ...findRosterObstacles(status, [...new Set(rolling.map(({ peer }) => peer))]),
+    ...findMiscounts(status, rolling),
     ...findAbsentVoters(status, members),
     ...findUnreachable(status, members, 'which counts as down in a group that upgrades member by member'),
     ...findUnreachable(
@@ -158,23 +167,36 @@ export function findVersionObstacles(status: Status, pending: readonly Installat
   ]
 }
 
+const UPDATE_PEERS = advise('repair', 'update the peers', upstart`host update`)
+
 /** Finds the peers that an earlier abort keeps from a version, although that abort does not stop the version itself (SPEC L11). */
 function findPassedAborts(status: Status, pending: readonly Installation[]): Obstacle[] {
   const [first] = listAborted(status)
   if (first === undefined) return []
   return [...Map.groupBy(pending, ({ upgrade }) => upgrade)].flatMap(([upgrade, some]): Obstacle[] => {
     const { version } = upgrade
-    const earlier = first.version < version ? peersOf(some.filter(({ peer }) => isStoppedByAnyAbort(peer))) : []
+    const earlier = first.version < version ? peersOf(some.filter(({ peer }) => hasCoupledServices(peer))) : []
     if (earlier.length > 0) {
       const text = `the abort of version ${first.version} also stops version ${version} on ${namesIn(status, earlier)}, where an earlier release of upstart-peer runs`
-      const remedy = advise('repair', 'update the peers', upstart`host update`)
-      return [{ kind: 'earlier-release', text, peers: earlier, remedy }]
+      return [{ kind: 'earlier-release', text, peers: earlier, remedy: UPDATE_PEERS }]
     }
     const aborted = findAbortBefore(status, upgrade)?.version ?? 0
     const peers = peersOf(some.filter(({ peer, object }) => (peer.objects[object]?.version || aborted) < aborted))
     if (peers.length === 0) return []
     const text = `version ${aborted} never ran on ${namesIn(status, peers)}, so its rollback is not installed there`
     return [{ kind: 'aborted', text, peers, remedy: [replaceVersion(status, version, 'to continue')] }]
+  })
+}
+
+/** Finds the peers of earlier releases that wait for a permit because another member does not host one of the services. */
+function findMiscounts(status: Status, rolling: readonly Installation[]): Obstacle[] {
+  return rolling.flatMap(({ peer, object }) => {
+    const { kind, peers: awaited = [] } = peer.objects[object]?.why ?? {}
+    const members = kind === 'permit' ? status.peers.filter((one) => awaited.includes(one.peer)) : []
+    const member = members.find((one) => findMiscountedService(peer, one) !== undefined)
+    if (member === undefined) return []
+    const text = `an earlier release of upstart-peer on ${nameOf(peer)} counts ${nameOf(member)} as down, because that host does not run ${findMiscountedService(peer, member)}`
+    return [{ kind: 'earlier-release', text, peers: [peer.peer], remedy: UPDATE_PEERS }]
   })
 }
 

@@ -6,6 +6,8 @@
 import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
 import {
   findHiddenWait,
+  findMiscountedService,
+  hostsService,
   isCatchingUp,
   isDown,
   isGone,
@@ -22,6 +24,7 @@ import { awaitsRepair, awaitsReplacement, findRepairObstacle } from './repairs.t
 import type { PeerStatus, Status } from './status.ts'
 import { isAwayAsPlanned, isOverdue } from './turns.ts'
 import { findStoppedMember } from './unready-groups.ts'
+import { findNewestOf } from './version-remedies.ts'
 
 /** The id of the peer at which a chain of waits ends, and the object that cannot go on there. */
 export interface Blocker {
@@ -145,7 +148,8 @@ export class WaitGraph {
     if (record.phase === 'idle') return isFailing(record) && !this.#isExcused(peer.peer, object) ? 'blocked' : undefined
     if (isHeld || staysHalted || this.#crashesWithOthers(peer, object, record)) return 'blocked'
     for (const id of wait.peers) {
-      const blocker = this.#judgeAwaited(id, object, record.target, wait)
+      const missing = wait.kind === 'permit' ? this.#findMissingService(peer, object, id) : undefined
+      const blocker = missing ?? this.#judgeAwaited(id, object, record.target, wait)
       if (blocker !== undefined) return blocker
     }
     // An ordinary version is no repair, so an unready server needs all other members to be up.
@@ -188,6 +192,19 @@ export class WaitGraph {
       (halt) => halt.cause !== 'unhealthy' || !halt.peers.every((id) => this.#isExcused(id, halt.object))
     )
     return isHalted({ halts: lasting, peers, log }, object, version)
+  }
+
+  /** Finds another service that a member will not install by itself, and because of which it counts as down for a peer (SPEC P8). */
+  #findMissingService(peer: PeerStatus, object: string, id: string): Blocker | undefined {
+    const member = this.#peers.get(id)
+    if (member === undefined) return undefined
+    if (findMiscountedService(peer, member) !== undefined) return { peer: peer.peer, object }
+    const missing = Object.entries(member.objects).find(([name, { version, phase }]) => {
+      if (name === object || version > 0 || !hostsService(member, name)) return false
+      if (!peer.objects[name]?.version || findNewestOf(this.#status, name)?.application !== undefined) return false
+      return phase === 'idle' || this.findBlocker(member, name) !== undefined
+    })
+    return missing && { peer: id, object: missing[0] }
   }
 
   #judgeAwaited(id: string, object: string, target: number, wait: ObjectWait): Blocker | undefined {

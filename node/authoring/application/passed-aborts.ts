@@ -3,7 +3,7 @@ import { Refusal } from '../../../src/errors.ts'
 import { formatSome } from '../../../src/format.ts'
 import { advise, upstart } from '../../../src/remedy.ts'
 import { MAX_REPLACED } from '../../../src/upgrade/manifest.ts'
-import { isStoppedByAnyAbort, nameOf } from '../../operator/peer-status.ts'
+import { hasCoupledServices, nameOf } from '../../operator/peer-status.ts'
 import type { LoggedUpgrade, PeerStatus, Status } from '../../operator/status.ts'
 import { listAborted } from '../../operator/upgrade-end.ts'
 import { replaceVersion } from '../../operator/version-remedies.ts'
@@ -37,7 +37,7 @@ function refuseEarlier(status: Status, aborted: LoggedUpgrade, earlier: readonly
 export function checkPassedAborts(status: Status, object: string, hosts: readonly PeerStatus[]): string[] {
   const passed = listAborted(status).filter((aborted) => !isLeftTo(status, aborted, object))
   // The status of an earlier release does not say which versions belong to applications.
-  const earlier = status.peers.filter((peer) => (peer.self || hosts.includes(peer)) && isStoppedByAnyAbort(peer))
+  const earlier = status.peers.filter((peer) => (peer.self || hosts.includes(peer)) && hasCoupledServices(peer))
   if (passed[0] !== undefined && earlier.length > 0) throw refuseEarlier(status, passed[0], earlier)
   const aborted = passed.find(({ application }) => application === undefined)
   if (aborted === undefined) return []

@@ -7,6 +7,7 @@ import { PHRASES } from '../../../earlier-releases.ts'
 import { peersInReason } from '../../../format.ts'
 import type { Reason } from '../../../schedule/verdict.ts'
 import { isApplicationVersion } from '../../../upgrade/module-names.ts'
+import { findUnit } from '../../../upgrade/server.ts'
 import { isPlacedElsewhere, propertiesOf } from '../../../wait-kinds.ts'
 import type { View } from '../../gossip/view.ts'
 import { describeDuplicates } from '../../membership/duplicate-election.ts'
@@ -304,8 +305,10 @@ function isExpectedToServe(context: PeerContext, name: string, record: ObjectRec
   if (isPlacedElsewhere(record)) return false
   const newest = context.log.schema.versions(name).at(-1)
   if (newest !== undefined && isApplicationVersion(newest.upgrade)) return false
-  // The member has no version that it could install. Unless this peer runs the service, its stop takes nothing from that service.
-  return record.phase !== 'idle' || isInstalled(context.objects.get(name))
+  if (BEGUN.has(record.phase) || isInstalled(context.objects.get(name))) return true
+  // The stop of this peer takes nothing from a service that it does not run, unless that service is still outside of the peers' care.
+  const isOutside = findUnit(newest?.upgrade) !== undefined || record.why?.kind === 'adoption'
+  return isOutside && record.phase !== 'idle'
 }
 
 /** Builds the view of the group that the protocol reads. @param startedUnder the roster under which this peer gave grants at startup */

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { FIGURES } from '../../../../../node/http/metrics.ts'
 import { unreadiness } from '../../../../../node/http/readiness.ts'
+import { forecast } from '../../../../../node/operator/forecast.ts'
 import { verdictOf } from '../../../../../node/operator/headline.ts'
 import { findServiceObstacle } from '../../../../../node/operator/patch-gate.ts'
 import { all, any, manual, not, rolling, where } from '../../../../../src/schedule/dsl.ts'
@@ -59,6 +60,37 @@ describe('a service that only some hosts run (SPEC P8)', () => {
     hosts.ship('Shelf', { when: ON_A })
     hosts.ship('Shelf', { when: ON_A, constraints: [rolling({ by: 'group', unavailable: 1, minimumAlive: 1 })] })
     assert.deepEqual([hosts.versions('Shelf'), hosts.record('peer-a', 'Shelf').why?.kind], [[1, 0], 'rolling'])
+  })
+
+  it('P8: a new class that waits for its approval holds up no turn', () => {
+    const hosts = new ServiceHosts()
+    hosts.ship('Mail')
+    hosts.ship('Shelf', { kind: 'class', when: manual() })
+    hosts.ship('Mail', { constraints: IN_TURNS })
+    assert.deepEqual([...hosts.versions('Shelf'), ...hosts.versions('Mail')], [0, 0, 3, 3])
+  })
+
+  it('C51: a roll-out that waits for a member which lacks another class is not moving', () => {
+    const hosts = new ServiceHosts()
+    hosts.ship('Mail')
+    hosts.ship('Shelf', { kind: 'class', failsOn: ['peer-b'] })
+    hosts.ship('Mail', { constraints: IN_TURNS })
+    const { state, peers } = forecast(hosts.status(), '3')
+    assert.deepEqual([hosts.versions('Mail'), state, peers], [[1, 3], 'needs-operator', ['peer-b']])
+  })
+
+  it('C51: a peer of release 0.5.0 that waits for the other host is told to update', () => {
+    const hosts = new ServiceHosts({ 'peer-a': '0.5.0' })
+    hosts.ship('Mail')
+    hosts.ship('Shelf', { when: ON_A })
+    hosts.ship('Mail', { when: manual(), constraints: IN_TURNS })
+    const status = hosts.status('peer-b')
+    status.log[2]!.ordered = ['approve']
+    status.fleetProblems = []
+    for (const { objects } of status.peers) objects['Mail']!.why = { kind: 'permit', peers: ['peer-b'] }
+    const { state, text, remedy } = forecast(status, '3')
+    assert.match(text, /counts .*peer-b as down, because that host does not run Shelf/)
+    assert.deepEqual([state, remedy[0]!.steps[0]!.command!.argv.slice(1)], ['needs-operator', ['host', 'update']])
   })
 
   it('U32: hasten starts no second instance of an application', () => {
