@@ -38,7 +38,9 @@ describe('C51: the forecast in the states that the swarm reaches', function () {
   this.timeout(600_000)
   let statuses: Status[]
   before(() => {
-    statuses = Array.from({ length: SEEDS }, (_, at) => collect(drawEpisode(at + 1))).flat()
+    // A second service has fixed episodes of its own.
+    const episodes = Array.from({ length: SEEDS }, (_, at) => drawEpisode(at + 1))
+    statuses = episodes.flatMap(({ side: _, ...alone }) => collect(alone))
   })
 
   it('all commands, the dashboard and the notifications give the same verdict', async () => {
