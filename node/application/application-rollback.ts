@@ -13,7 +13,7 @@ import { listPaths, nextSavedDirectory } from '../library/program/installation-p
 import { type ApplicationCommands, type CommandOutcome, NOT_RUN, runDataCommand } from './application-commands.ts'
 import { historyOf, type RevertFacts, readMigration } from './application-record.ts'
 import { type ApplicationCode, FreshDirectory } from './fresh-directory.ts'
-import { compareColumns, watchUnknown } from './sqlite-columns.ts'
+import { compareColumns, watchMoved, watchUnknown } from './sqlite-columns.ts'
 import { StrayFinder } from './stray-files.ts'
 
 /** The version that a rollback restores. */
@@ -116,6 +116,7 @@ export class ApplicationRollback implements InPlaceTransform {
     // The author may choose not to recreate what a migration has dropped. One run of `revert` may not cover several runs, though.
     const excused = new Set(changes.length === 1 ? compareColumns(directory, expected, log).missing : [])
     const listWrittenUnknown = watchUnknown(directory, expected)
+    const listMovedAndDropped = watchMoved(directory, this.#paths.data, expected, log)
     const context = { ...this.#context, version: from, variables: { UPSTART_PREVIOUS_CODE: this.#olderDirectory } }
     // The command may recreate a file that only the older version lists. That is a change too, and has to be synced.
     const commands = { ...this.#newer, application: { ...this.#newer.application, data: [...this.#paths.data] } }
@@ -126,7 +127,7 @@ export class ApplicationRollback implements InPlaceTransform {
       throw new Error(
         `it is unknown whether "revert" keeps the columns of version ${this.#older.version}, because these databases were unreadable before "migrate" or after "revert": ${listPaths(unchecked)}`
       )
-    const missing = found.missing.filter((one) => !excused.has(one))
+    const missing = [...found.missing.filter((one) => !excused.has(one)), ...listMovedAndDropped()]
     if (missing.length === 0) return outcome
     throw new Error(
       `after "revert", the data would lack columns of version ${this.#older.version}: ${listPaths(missing)}`

@@ -78,6 +78,30 @@ export function compareColumns(
 }
 
 /**
+ * A `migrate` may have moved or copied tables to a new database. They are still those of the earlier version, so they may leave that
+ * database only by returning: to a database that had lost them, or to one that is all that remains. The returned function lists the
+ * columns that have left in another way since this call, in the form of `compareColumns`.
+ */
+export function watchMoved(directory: string, data: readonly string[], expected: Columns, log: Log): () => string[] {
+  const readEarlierDatabases = (): Set<string> =>
+    new Set(Object.keys(expected).flatMap((path) => readColumns(directory, path, log) ?? []))
+  const earlier = new Set(Object.values(expected).flatMap((columns) => columns ?? []))
+  const hadStayed = readEarlierDatabases()
+  const moved = listDatabases(directory, data)
+    .filter((path) => !Object.hasOwn(expected, path))
+    .map((path) => ({ path, columns: (readColumns(directory, path, log) ?? []).filter((one) => earlier.has(one)) }))
+  return () => {
+    const atHome = readEarlierDatabases()
+    return moved.flatMap(({ path, columns }) => {
+      const isRemoved = statusOf(join(directory, path)) === undefined
+      const present = new Set(readColumns(directory, path, log))
+      const hasReturned = (column: string): boolean => atHome.has(column) && (isRemoved || !hadStayed.has(column))
+      return columns.filter((one) => !present.has(one) && !hasReturned(one)).map((one) => `${one} in ${path}`)
+    })
+  }
+}
+
+/**
  * A database whose earlier columns are unknown cannot be checked, so it passes only if nothing writes to it. The returned function
  * lists those that have been written since this call.
  */

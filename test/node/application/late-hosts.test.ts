@@ -5,10 +5,10 @@ import { join } from 'node:path'
 import { readMigration, writeMigration } from '../../../node/application/application-record.ts'
 import { Site, shell } from '../library/program/application-fixture.ts'
 
-const sql = (statements: string): string[] => [
+const sql = (statements: string, database = 'storage/db'): string[] => [
   'node',
   '-e',
-  `const db = new (require('node:sqlite').DatabaseSync)('storage/db'); db.exec(process.argv[1]); db.close()`,
+  `const db = new (require('node:sqlite').DatabaseSync)('${database}'); db.exec(process.argv[1]); db.close()`,
   statements
 ]
 
@@ -71,6 +71,34 @@ describe('an application on a late host', function () {
       await site.install(good)
       await site.upgrade(faulty)
       await assert.rejects(site.rollBack(faulty, good), /lack columns of version 1: books\.isbn in storage\/db$/)
+    })
+
+    for (const program of ['cp', 'mv'])
+      it(`fails if "revert" drops a table that "migrate" has put into a new database with ${program}`, async () => {
+        const good = await site.version({ code: '1' }, { data, migrate: BOOKS })
+        const commands = {
+          migrate: shell(`${program} storage/db storage/new`),
+          revert: sql('DROP TABLE books', 'storage/new')
+        }
+        const faulty = await site.version({ code: '2' }, { data, ...commands })
+        await site.install(good)
+        await site.upgrade(faulty)
+        await assert.rejects(site.rollBack(faulty, good), /version 1: books\.title in storage\/new, books\.isbn in/)
+      })
+
+    it('lets "revert" return a table from a new database', async () => {
+      const good = await site.version({ code: '1' }, { data, migrate: BOOKS })
+      const moveBooks = (from: string, to: string) =>
+        sql(`ATTACH '${to}' AS other; CREATE TABLE other.books AS SELECT * FROM books; DROP TABLE main.books`, from)
+      const tables = { migrate: moveBooks('storage/db', 'storage/new'), revert: moveBooks('storage/new', 'storage/db') }
+      const files = { migrate: shell('cp storage/db storage/copy'), revert: shell('mv storage/copy storage/db') }
+      await site.install(good)
+      for (const [code, commands] of Object.entries({ tables, files })) {
+        const faulty = await site.version({ code }, { data, ...commands })
+        await site.upgrade(faulty)
+        await site.rollBack(faulty, good)
+        assert.equal(site.read()['code'], '1')
+      }
     })
 
     const DAMAGE = 'cp storage/db storage/sound; truncate -s 200 storage/db'
