@@ -232,7 +232,7 @@ export default defineUpgrade({ version: ${version}, description: 'version ${vers
       '-o',
       files.at(-1)!
     )
-    await this.succeed('inject', files.at(-1)!, ...this.fleet)
+    await this.succeed('inject', files.at(-1)!, '--no-wait', ...this.fleet)
     return version
   }
 

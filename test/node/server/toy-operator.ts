@@ -64,7 +64,7 @@ export class ToyOperator {
 
   async ship(version: number, recipe = {}, ofClass = '', ofUpgrade = '') {
     await this.pack(version, recipe, ofClass, ofUpgrade)
-    return await this.upstart(`inject ${version}.upgrade`)
+    return await this.upstart(`inject ${version}.upgrade --no-wait`)
   }
 
   async undo() {
