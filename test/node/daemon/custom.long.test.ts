@@ -2,7 +2,6 @@ import assert from 'node:assert/strict'
 import { copyFile, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { DEFAULT_LIMITS } from '../../../src/overlay/protocol/peer-defaults.ts'
 import { allAt, LiveFleet, until } from '../../harness/fleet.ts'
 
 const CODE = fileURLToPath(new URL('../../fixtures/host/schedule.ts', import.meta.url))
@@ -57,38 +56,6 @@ describe('custom schedules (real peers)', function () {
     await client.injectStatement(fleet.statement({ what: 'hasten', target: hash }))
     await until('all run v2', () => fleet.peers.every((peer) => allAt(peer.status(), 'IntSet', 2, MOODS.length)))
     assert.equal(await client.call({ ...insert, class: 'ColorSet', version: 2, method: 'getColor' }), 'blue')
-  })
-
-  describe('in a fleet that fills the view', () => {
-    const PEERS = 4
-    const { view } = DEFAULT_LIMITS
-    // No setting lowers the limit, but embedded peers share this process.
-    before(() => Object.assign(DEFAULT_LIMITS, { view: PEERS }))
-    after(() => Object.assign(DEFAULT_LIMITS, { view }))
-
-    it('O30: each peer upgrades once it sees that the peer before it has upgraded', async () => {
-      for (let rank = 0; rank < PEERS; rank++)
-        await fleet.embed(`rank-${rank}`, null, { labels: { rank: String(rank) }, hosted: 'here' })
-      const allRun = (version: number) =>
-        fleet.peers.every((peer) => peer.status().objects['IntSet']?.version === version)
-      const client = await fleet.client()
-      await client.injectUpgrade(await fleet.pack('', await fleet.variant('v1', 'v1', [])))
-      await until('all run v1', () => allRun(1))
-      const source = await fleet.variant('v2', 'trivial', [
-        ['immediately }', 'custom }'],
-        ['immediately()', "custom('./schedule.ts')"]
-      ])
-      await writeFile(
-        join(source, 'schedule.ts'),
-        `export default ({ self, neighbours, version }) => {
-          const before = neighbours.find((one) => Number(one.labels.rank) === self.labels.rank - 1)
-          return self.labels.rank === '0' || before?.version === version ? { go: true } : { wait: 'for its turn' }
-        }`
-      )
-      await client.injectUpgrade(await fleet.pack('', source))
-      const objects = () => fleet.peers.map((peer) => peer.status().objects['IntSet']?.version)
-      await until('all run v2', () => allRun(2), 90_000, objects)
-    })
   })
 
   it('packing refuses a module that is missing or exports no function', async () => {
