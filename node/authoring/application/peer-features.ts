@@ -5,7 +5,7 @@ import { advise, upstart } from '../../../src/remedy.ts'
 import { FEATURES, listFeatures } from '../../../src/upgrade/application-description.ts'
 import { nameOf } from '../../operator/peer-status.ts'
 import type { PeerStatus } from '../../operator/status.ts'
-import { isAtLeast, type ReleaseHosts } from './release-hosts.ts'
+import { listEarlierHosts, type ReleaseHosts } from './release-hosts.ts'
 import type { ServiceFile } from './service-file.ts'
 
 /** The first release whose peers run applications with their own code, instead of the copy in the bundle. */
@@ -33,10 +33,10 @@ const namesOf = (peers: readonly PeerStatus[]): string => formatSome(peers.map(n
  * Peers of release 0.5.0 never read the description of a version, so the roll-out would halt on them.
  * @throws Refusal PeerTooOld if the service file uses a key that one of its hosts does not support
  */
-export function checkPeerFeatures({ settings, placeOf }: ServiceFile, { peers }: ReleaseHosts): void {
+export function checkPeerFeatures({ settings, placeOf }: ServiceFile, hosts: ReleaseHosts): void {
   for (const feature of listFeatures(settings)) {
     const { since, keys } = FEATURES[feature]
-    const earlier = peers.filter((peer) => !isAtLeast(peer, since))
+    const earlier = listEarlierHosts(hosts, since)
     if (earlier.length === 0) continue
     const key = keys.find((one) => settings[one] !== undefined)!
     const problem = `${placeOf(key)}: nothing was signed, because "${key}" needs upstart-peer ${since} or newer on ${namesOf(earlier)}`
@@ -47,9 +47,9 @@ export function checkPeerFeatures({ settings, placeOf }: ServiceFile, { peers }:
 }
 
 /** Returns notes on the hosts where the application cannot rely on everything that the manual promises. */
-export function describeLackingProtections({ peers }: ReleaseHosts): string[] {
-  const earlier = peers.filter((peer) => !isAtLeast(peer, OWN_RUNTIME))
-  const unconfined = peers.filter(({ isUnconfined }) => isUnconfined === true)
+export function describeLackingProtections(hosts: ReleaseHosts): string[] {
+  const earlier = listEarlierHosts(hosts, OWN_RUNTIME)
+  const unconfined = hosts.peers.filter(({ isUnconfined }) => isUnconfined === true)
   const notes: string[] = []
   if (earlier.length > 0)
     notes.push(

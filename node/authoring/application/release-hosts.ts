@@ -124,17 +124,22 @@ export const listArchitectures = ({ peers }: ReleaseHosts): string[] => [
 ]
 
 /** Whether a peer is known to run a release of upstart-peer, or a later one. */
-export function isAtLeast({ release }: PeerStatus, needed: string): boolean {
+function isAtLeast({ release }: PeerStatus, needed: string): boolean {
   const [major = 0, minor = 0] = (release ?? '').split('.').map(Number)
   const [neededMajor = 0, neededMinor = 0] = needed.split('.').map(Number)
   return major === neededMajor ? minor >= neededMinor : major > neededMajor
 }
 
-/** @throws Refusal if a peer that would run the service is not known to be recent enough. The other peers only pass it on. */
-export function checkPeerReleases({ peers }: ReleaseHosts): void {
+/** Returns the hosts that may run a release of upstart-peer before the needed one. */
+export function listEarlierHosts({ peers }: ReleaseHosts, needed: string): PeerStatus[] {
   // An offline host cannot report its release, and must not hold the others back.
   const judged = peers.length === 1 ? peers : peers.filter(({ missed, release }) => !missed || release != null)
-  const earlier = judged.filter((peer) => !isAtLeast(peer, NEEDED_RELEASE))
+  return judged.filter((peer) => !isAtLeast(peer, needed))
+}
+
+/** @throws Refusal if a peer that would run the service is not known to be recent enough. The other peers only pass it on. */
+export function checkPeerReleases(hosts: ReleaseHosts): void {
+  const earlier = listEarlierHosts(hosts, NEEDED_RELEASE)
   if (earlier.length === 0) return
   // A peer that has just restarted knows the other peers before their reports arrive.
   if (earlier.every(({ release }) => release == null))

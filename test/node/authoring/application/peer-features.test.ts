@@ -20,6 +20,14 @@ describe('the features of the hosts of a release', () => {
     })
   })
 
+  it('S53: an offline host whose release is not known holds no new key back, and is not said to run 0.5.0', () => {
+    const withOffline = (release: string | null) =>
+      hosts(peer('new', '0.6.0'), peer('off', '', { release, missed: true }))
+    checkPeerFeatures(service('stopsWithin: 1m'), withOffline(null))
+    assert.deepEqual(describeLackingProtections(withOffline(null)), [])
+    assert.throws(() => checkPeerFeatures(service('stopsWithin: 1m'), withOffline('0.5.0')), { name: 'PeerTooOld' })
+  })
+
   it('U35: the notes name only the hosts that lack something', () => {
     assert.deepEqual(describeLackingProtections(hosts(peer('new', '0.6.0'))), [])
     const [earlier, unconfined] = describeLackingProtections(
