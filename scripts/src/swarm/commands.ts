@@ -121,6 +121,8 @@ export class Commands {
   deploySide(): void {
     this.#site.side!.ship()
     this.resend()
+    // The command exits only after its peer has unpacked the bundle and accepted the version.
+    this.#site.wait(POLL_MS)
   }
 
   /** Injects the versions that the contacted peer lacks, as an operator repeats a `deploy` that was interrupted. */
