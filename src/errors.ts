@@ -187,6 +187,7 @@ export type RefusalName =
   | 'NotJoined'
   | 'NotAdmitted'
   | 'WrongBundle'
+  | 'CodeUnavailable'
   | 'UnsafePath'
   | 'IncompleteCheckout'
   | 'UnknownClass'
@@ -287,6 +288,11 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
     meaning: 'The code does not match the hash in the signed upgrade.',
     retry: 'peers fetch it again automatically',
     fix: 'Copy or pack the upgrade file again.'
+  },
+  CodeUnavailable: {
+    meaning: 'The command needs the code of a version, and none of the peers that it has asked has all of that code.',
+    retry: 'after a peer that has the code has returned',
+    fix: 'Run `upstart deploy`, which sends the code again or supersedes the version.'
   },
   UnsafePath: {
     meaning:

@@ -19,3 +19,11 @@ export function listOtherHolders(status: Pick<Status, 'peers' | 'log'>, upgrade:
 /** Whether the queried peer itself reports that it has the whole bundle. */
 export const isStoredAt = ({ log }: Pick<Status, 'log'>, hash: string): boolean =>
   log.some((one) => one.hash === hash && one.stored === true)
+
+/** Whether a reachable peer is fetching code on its way to this version, or past it. */
+export const isAwaited = ({ peers }: Pick<Status, 'peers'>, { version, classes }: LoggedUpgrade): boolean =>
+  peers
+    .filter((one) => !one.missed && !isGone(one))
+    .some(({ objects }) =>
+      classes.some(({ object }) => objects[object]?.phase === 'fetching' && objects[object].version < version)
+    )

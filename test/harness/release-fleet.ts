@@ -33,6 +33,13 @@ export interface Host extends Daemon {
   port: number
 }
 
+interface HostOptions {
+  keep?: string
+  program?: string
+  /** Further options of the peer. */
+  flags?: readonly string[]
+}
+
 export class ReleaseFleet {
   readonly directory = mkdtempSync(join(tmpdir(), 'upstart-releases-'))
   readonly live = LiveFleet.in(this.directory)
@@ -60,7 +67,7 @@ export class ReleaseFleet {
   }
 
   /** Starts a peer, or starts it again, possibly with the program of another release. */
-  async startHost(name: string, { keep = '1s', program }: { keep?: string; program?: string } = {}): Promise<Host> {
+  async startHost(name: string, { keep = '1s', program, flags = [] }: HostOptions = {}): Promise<Host> {
     const { port, listen } = this.#ports.get(name) ?? { port: await freePort(), listen: await freePort() }
     this.#ports.set(name, { port, listen })
     const own = [
@@ -73,7 +80,7 @@ export class ReleaseFleet {
     ]
     const bootstrap = name === 'first' ? [] : this.first.addresses
     const daemon = await this.live.spawn(name, name, bootstrap, {
-      flags: own,
+      flags: [...own, ...flags],
       environment: this.#environment,
       ...(program && { program })
     })

@@ -55,6 +55,8 @@ export type ReleaseRecord = z.infer<typeof recordSchema>
 export interface RemoteUpgrade {
   envelope: Envelope<Manifest>
   piece(index: number): Promise<Uint8Array>
+  /** Whether no reachable peer has the bundle. @default false */
+  isLost?(): Promise<boolean>
 }
 
 async function* download({ envelope, piece }: RemoteUpgrade): AsyncGenerator<Uint8Array> {

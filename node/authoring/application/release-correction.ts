@@ -12,6 +12,7 @@ import { hostsService, isGone, nameOf } from '../../operator/peer-status.ts'
 import { findOpenAbort } from '../../operator/upgrade-end.ts'
 import { isFaulty, leaveVersion, needsReplacement, replaceVersion } from '../../operator/version-remedies.ts'
 import { findRestored } from '../pack/restored-class.ts'
+import { findFirstLost } from './lost-releases.ts'
 import type { ReleaseHistory, ServiceVersion } from './release-history.ts'
 
 export interface Correction {
@@ -42,7 +43,8 @@ function findStopped(history: ReleaseHistory): ServiceVersion | undefined {
 
 /** Returns the number of the first faulty version. A faulty correction or rollback leaves the versions before it faulty. */
 async function findFirst(history: ReleaseHistory): Promise<number | undefined> {
-  const stopped = findStopped(history)
+  const candidates = [findStopped(history), await findFirstLost(history)]
+  const stopped = history.versions.find((one) => candidates.includes(one))
   if (stopped === undefined) return history.fleet.firstFaulty
   const restored = findRestored(stopped, history.entries)
   if (restored !== undefined) return restored.entry.content.version + 1
@@ -129,7 +131,8 @@ export async function findCorrection(history: ReleaseHistory): Promise<Correctio
  * release hands the finding on to the next one, whose rollback may have to take back the same migration.
  */
 export async function findIrreversibleRelease(history: ReleaseHistory): Promise<number | undefined> {
-  const { fleet, newest, object } = history
+  const { fleet, object } = history
+  const newest = await history.findReadable()
   if (newest === undefined) return undefined
   const published = fleet.status.peers.flatMap(({ rehearsals }) => {
     const result = rehearsals?.[object]

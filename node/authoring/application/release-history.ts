@@ -37,6 +37,8 @@ export interface ServiceVersion {
 
 export const hasAdapter = ({ upgrade }: ServiceVersion): boolean => decodeVersion(upgrade).isTranslating
 
+export const isLost = async ({ remote }: ServiceVersion): Promise<boolean> => (await remote.isLost?.()) === true
+
 function listVersions(upgrades: readonly RemoteUpgrade[], name: string): ServiceVersion[] {
   return upgrades.flatMap((remote) => {
     const { content } = remote.envelope
@@ -114,9 +116,16 @@ export class ReleaseHistory {
     return restored === undefined ? one : this.originOf(this.versions.find(({ entry }) => entry === restored.entry)!)
   }
 
-  /** Returns undefined if the code of the version does not come from a service file. */
+  /** Returns undefined if the code of the version does not come from a service file, or if no reachable peer has that code. */
   async recordOf(one: ServiceVersion): Promise<ReleaseRecord | undefined> {
-    return await readRecord(this.originOf(one).remote)
+    const origin = this.originOf(one)
+    return (await isLost(origin)) ? undefined : await readRecord(origin.remote)
+  }
+
+  /** Returns the newest of these versions whose record a reachable peer has. */
+  async findReadable(versions = this.versions): Promise<ServiceVersion | undefined> {
+    for (const one of versions.toReversed()) if (!(await isLost(this.originOf(one)))) return one
+    return undefined
   }
 
   /** Whether some peer runs this version or a later one. */
@@ -147,7 +156,8 @@ export class ReleaseHistory {
     // The branches of a fork are the work of colleagues too, whether or not a peer has installed them.
     const isKept = (one: ServiceVersion): boolean => status.fork.length > 0 || !faulty.includes(one) || isRunning(one)
     const notes: string[] = []
-    for (const one of [...this.versions.filter(isKept).slice(-1), ...this.rivals])
+    const kept = await this.findReadable(this.versions.filter(isKept))
+    for (const one of [...(kept === undefined ? [] : [kept]), ...this.rivals])
       notes.push(...(await this.#checkDescent(contents, one, isForced)))
     return notes
   }
@@ -174,6 +184,7 @@ export class ReleaseHistory {
     const { checkout, commit } = contents
     const record = await this.recordOf(running)
     const unchecked = `it could not be checked whether this release contains the changes of version ${running.version}`
+    if (await isLost(this.originOf(running))) return [`${unchecked}, because no reachable peer has its code`]
     if (record?.commit == null) return commit === undefined ? [] : [`${unchecked}, because that version has no commit`]
     if (commit === undefined) return [`${unchecked}, because this directory has no commit`]
     const theirs = `${shortCommit(record.commit)}, from which version ${running.version} was deployed`

@@ -16,6 +16,7 @@ import {
 import { toCommandWords } from '../../os/shell-line.ts'
 import { isFile } from '../pack/file-trees.ts'
 import type { BuildOutput } from './build-command.ts'
+import { checkLost } from './lost-releases.ts'
 import { checkNativeCode } from './native-code.ts'
 import type { ReleaseRecord } from './packed-release.ts'
 import { checkPassedAborts } from './passed-aborts.ts'
@@ -23,7 +24,7 @@ import { checkPeerFeatures, describeLackingProtections } from './peer-features.t
 import { type AdapterOptions, type AdapterPlan, planAdapters, readAdapters } from './release-adapters.ts'
 import { buildContents, type ReleaseContents } from './release-contents.ts'
 import { type Correction, describeCorrection, findCorrection, findIrreversibleRelease } from './release-correction.ts'
-import { type FleetUpgrades, ReleaseHistory, type ServiceVersion } from './release-history.ts'
+import { type FleetUpgrades, isLost, ReleaseHistory, type ServiceVersion } from './release-history.ts'
 import { checkPeerReleases, chooseHosts, listArchitectures, scheduleRelease } from './release-hosts.ts'
 import type { ServiceFile } from './service-file.ts'
 
@@ -96,7 +97,7 @@ function describeProgram({ settings, directory }: ServiceFile, strict: boolean):
  */
 async function isRunning({ contents, adapter }: ReleaseRecord, history: ReleaseHistory): Promise<boolean> {
   const { newest, isBarred } = history
-  if (newest === undefined || isBarred) return false
+  if (newest === undefined || isBarred || (await isLost(newest))) return false
   const running = await history.recordOf(newest)
   const hasAdapterToo = adapter !== null && adapter === running?.adapter
   if (contents === running?.contents) return adapter === null || hasAdapterToo
@@ -133,7 +134,8 @@ export async function planRelease(
   checkPeerFeatures(service, hosts)
   const given = await readAdapters(service, options, history)
   const previous = history.newest
-  const contents = await buildContents(service, output, previous && { record: await history.recordOf(previous) })
+  const readable = await history.findReadable()
+  const contents = await buildContents(service, output, readable && { record: await history.recordOf(readable) })
   const record: ReleaseRecord = {
     contents: hash('sha256', JSON.stringify([contents.sha256, settings, hosts.labels ?? null])),
     commit: contents.commit?.hash ?? null,
@@ -158,11 +160,15 @@ export async function planRelease(
   const aborts = checkPassedAborts(fleet.status, history.object, hosts.peers)
   const correction = await findCorrection(history)
   const faulty = correction?.faulty ?? []
+  const lost = await checkLost(history, faulty)
+  const good = correction === undefined ? previous : correction.good
+  const restored = good === undefined || (await isLost(good)) ? undefined : good
   const ancestry = await history.checkAncestry(contents, faulty, options.force === true)
   checkNativeCode(contents.files, listArchitectures(hosts))
   const { own, texts, notes, ...modules } = await planAdapters(service, given, history, correction)
   const irreversible = await findIrreversibleRelease(history)
-  const corrected = correction === undefined ? [] : describeCorrection(history, correction, irreversible)
+  const corrected =
+    correction === undefined ? [] : describeCorrection(history, { ...correction, good: restored }, irreversible)
   return {
     ...release,
     isUnchanged: false,
@@ -175,9 +181,17 @@ export async function planRelease(
       irreversible,
       corrects: faulty[0]?.version
     },
-    restored: correction === undefined ? previous : correction.good,
+    restored,
     faulty,
     texts,
-    notes: [...corrected, ...aborts, ...contents.notes, ...ancestry, ...notes, ...describeLackingProtections(hosts)]
+    notes: [
+      ...lost,
+      ...corrected,
+      ...aborts,
+      ...contents.notes,
+      ...ancestry,
+      ...notes,
+      ...describeLackingProtections(hosts)
+    ]
   }
 }

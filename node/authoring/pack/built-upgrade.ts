@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import type { ClassDefinition, UpgradeDefinition } from '../../../src/upgrade/define.ts'
 import { encodeModule } from '../../../src/upgrade/module-names.ts'
 import { listOwnMethods } from '../../../src/versions/form-methods.ts'
+import { hasBundle } from '../../bundles/upgrade-file.ts'
 import { type BundledTypes, bundledTypes } from '../types/bundled-types.ts'
 import { typesFile } from '../types/client-plan.ts'
 import { type Declared, isModule, modulesOf, PACKAGE_JSON, readDeclarations } from './author-modules.ts'
@@ -19,7 +20,7 @@ import {
   withExactValues
 } from './derived.ts'
 import { checkOlderVersions, findRelatedVersions, inspectClass, readLineage } from './earlier-versions.ts'
-import { type BundledFiles, type ClassInForce, collectModuleFiles, formerCode } from './former-code.ts'
+import { type BundledFiles, type ClassInForce, changesOnlyCode, collectModuleFiles, formerCode } from './former-code.ts'
 import {
   type ClassChange,
   describeOldClients,
@@ -29,6 +30,7 @@ import {
   runsReplicatedClass,
   type ServedVersion
 } from './old-clients.ts'
+import { readParents } from './parent-files.ts'
 import { addFormKeys } from './replicated-forms.ts'
 import { isService, releasesOf, sharedServiceText, sharedSimulationText } from './same-release.ts'
 import { checkKeys } from './secrets.ts'
@@ -281,6 +283,17 @@ interface Derivation {
   obstacle?: string | undefined
 }
 
+/**
+ * Returns the versions of a class, beginning with the one whose code counts as the previous code. If the code of the previous version
+ * is lost, and that version has not converted the data, the version before it stands in (SPEC B12).
+ */
+async function skipLost(lineage: readonly ClassInForce[], paths: readonly string[]): Promise<readonly ClassInForce[]> {
+  const [{ upgrade, entry }, before] = lineage as [ClassInForce, ClassInForce?]
+  if (before?.upgrade.object !== upgrade.object || !changesOnlyCode(upgrade)) return lineage
+  const withoutCode = await readParents(paths.filter((path) => !hasBundle(path)))
+  return withoutCode.some(({ hash }) => hash === entry.hash) ? lineage.slice(1) : lineage
+}
+
 /** Derives the modules of a class that has a new form, and the forwarding adapter of a replicated class. */
 async function derivedFor(
   definition: ClassDefinition,
@@ -294,12 +307,13 @@ async function derivedFor(
   const adapter = declared.get(past ?? '')?.statics
   const isReplicated = found.statics.replicated !== undefined && adapter?.replicated !== undefined
   if (found.statics.form === undefined && !isReplicated) return {}
-  const files = await formerCode(replaced, paths)
+  const known = await skipLost(lineage, paths)
+  const files = await formerCode(known[0]!, paths)
   const statics = await inspectClass(replaced.upgrade.object, files)
   if (!isReplicated && !hasNewForm(found.statics.form, statics.form)) return {}
   const change: ClassChange = {
     definition,
-    old: { interface: replaced.upgrade.interface, statics, signatures: await readSignatures(replaced, lineage, paths) },
+    old: { interface: replaced.upgrade.interface, statics, signatures: await readSignatures(known[0]!, known, paths) },
     next: { ...found, signatures: parseSignatures(types.files.get(typesFile(to)), to) },
     untyped: types.untyped.get(to) ?? []
   }

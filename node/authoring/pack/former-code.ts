@@ -31,6 +31,10 @@ export function isInternal({ to, access }: ClassUpgrade, method: string): boolea
   return classes?.every((one) => one === to) === true && peers === undefined && operators === undefined
 }
 
+/** Whether a version has neither a migration nor an adapter for old clients, so that a peer can get past it without its code. */
+export const changesOnlyCode = ({ from, to, transform, past }: ClassUpgrade): boolean =>
+  from === to && transform === null && past === 'subtype'
+
 /** Returns the current version of each class after the given entries, by class name. */
 export function classesInForce(parents: readonly Envelope<Manifest>[]): Map<string, ClassInForce> {
   const classes = new Map<string, ClassInForce>()

@@ -11,7 +11,13 @@ import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { unpackBundle } from '../../bundles/archive.ts'
 import { corrects, isSameRollback } from '../../bundles/rollback.ts'
 import { type FoundRollback, readRollback } from '../../bundles/rollback-code.ts'
-import { openUpgradeFile, readEntry, type UpgradeFile, writeUpgradeFile } from '../../bundles/upgrade-file.ts'
+import {
+  hasBundle,
+  openUpgradeFile,
+  readEntry,
+  type UpgradeFile,
+  writeUpgradeFile
+} from '../../bundles/upgrade-file.ts'
 import { withScratchDirectory, withUnfinishedFile } from '../../files/temporary-directories.ts'
 
 /** An upgrade and its bundle. */
@@ -141,7 +147,8 @@ export async function hasRollback(path: string, parent: string | undefined): Pro
   await using own = await openUpgradeFile(path)
   const { replaces = [], parent: hash } = own.envelope.content
   // The bundle of any other parent may be gone.
-  await using before = parent !== undefined && replaces.includes(hash) ? await openUpgradeFile(parent) : undefined
+  const mayInherit = parent !== undefined && hasBundle(parent) && replaces.includes(hash)
+  await using before = mayInherit ? await openUpgradeFile(parent) : undefined
   const packed = ({ envelope, bundle }: UpgradeFile): PackedUpgrade => ({ upgrade: envelope, bundle: bundle() })
   return (await findRollback(packed(own), before && packed(before))) !== undefined
 }

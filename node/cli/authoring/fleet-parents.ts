@@ -62,6 +62,8 @@ export interface ParentRequest {
   changed?: readonly string[]
   /** The removed services. Their code is needed only to replace an earlier version of another service. @default none */
   removed?: readonly string[]
+  /** Whether the new version can do without the code of the last parent, because it replaces that version. @default false */
+  replacesLost?: boolean
   /** Provides an upgrade file, if possible at its usual path, and returns its path. */
   provide(hash: string, usual: string): Promise<string | Refusal>
   note(text: string): void
@@ -90,6 +92,7 @@ export function listNeededParents(
 export async function provideParents(request: ParentRequest): Promise<string[]> {
   const { chain, service, entryDirectory, provide, note } = request
   const needed = listNeededParents(request)
+  if (request.replacesLost === true) needed.delete(chain.at(-1)!.hash)
   const paths: string[] = []
   for (const { hash, bytes, content } of chain) {
     const usual = upgradePath(service, content.version)

@@ -3,10 +3,12 @@ import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { shortHash } from '../../../src/names.ts'
+import { option, type Remedy, step } from '../../../src/remedy.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { Head } from '../../../src/upgrade/log.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { moveDurably } from '../../files/directories.ts'
+import { adviseOnLostCode } from '../../operator/lost-code.ts'
 import type { Status } from '../../operator/status.ts'
 import type { Terminal } from '../command-output.ts'
 import { type Connection, dialAddresses } from '../connection.ts'
@@ -55,7 +57,7 @@ export async function readIntactEntry(path: string): Promise<Envelope<Manifest> 
  */
 export async function readFromAnyPeer<Result>(
   { peers }: Status,
-  { version, fix }: { version: number | string; fix: string },
+  { version, fix }: { version: number | string; fix: Remedy },
   read: (addresses: string[] | undefined) => Promise<Result>
 ): Promise<Result | Refusal> {
   const others = peers.filter(({ self, missed, gone, addresses }) => !self && !missed && !gone && addresses.length > 0)
@@ -65,7 +67,12 @@ export async function readFromAnyPeer<Result>(
     if (!(result instanceof Refusal)) return result
     first ??= result
   }
-  return new Refusal(first!.code, `version ${version} cannot be fetched from the fleet: ${first!.problem}`, { fix })
+  const problem = `version ${version} cannot be fetched from the fleet`
+  if (first!.code !== 'WrongBundle') return new Refusal(first!.code, `${problem}: ${first!.problem}`, { fix })
+  return new Refusal('CodeUnavailable', `${problem}: none of the peers that were asked has all of its code`, {
+    fix,
+    cause: first
+  })
 }
 
 export interface Downloads {
@@ -89,7 +96,11 @@ export async function provideUpgrade(hash: string, path: string, downloads: Down
   }
   onFetch?.()
   const version = status.log.find((one) => one.hash === hash)?.version ?? shortHash(hash)
-  const result = await readFromAnyPeer(status, { version, fix: `copy its upgrade file to ${path}` }, (addresses) =>
+  const fix = [
+    ...(typeof version === 'number' ? adviseOnLostCode(status, version) : []),
+    option('repair', 'if somebody else has its upgrade file', step(`copy that file to ${path}`))
+  ]
+  const result = await readFromAnyPeer(status, { version, fix }, (addresses) =>
     connected(addresses, (connection) => fetchUpgrade(connection, hash, path, terminal))
   )
   return result instanceof Refusal ? result : undefined

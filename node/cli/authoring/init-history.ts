@@ -3,6 +3,9 @@
 import { mkdir } from 'node:fs/promises'
 import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { formatOption } from '../../../src/remedy.ts'
+import type { Envelope } from '../../../src/trust/signed-metadata.ts'
+import type { Manifest } from '../../../src/upgrade/manifest.ts'
+import { changesOnlyCode } from '../../authoring/pack/former-code.ts'
 import { waitOf } from '../../operator/peer-status.ts'
 import { listHalting } from '../../operator/rehearsal-status.ts'
 import type { LoggedUpgrade, Status } from '../../operator/status.ts'
@@ -11,6 +14,7 @@ import { findNewestOf, isOfApplication, needsReplacement, replaceVersion } from 
 import { unwritable } from '../../os/system-errors.ts'
 import type { Terminal } from '../command-output.ts'
 import { type Connect, type ConnectionOptions, canConnect, fetchStatus, withConnection } from '../connection.ts'
+import { FleetCode } from './fleet-code.ts'
 import { fetchEntries, provideParents } from './fleet-parents.ts'
 import {
   type BranchEntry,
@@ -27,7 +31,7 @@ import {
 export interface Replacement {
   version: number
   /** `failed` means that the version does not work on any known peer. */
-  cause: 'aborted' | 'failed' | 'forked'
+  cause: 'aborted' | 'failed' | 'forked' | 'lost'
   /** Whether the version failed to install while peers were adopting a service's data. */
   isAdopted: boolean
 }
@@ -36,7 +40,8 @@ export interface Replacement {
 export const CAUSES: Readonly<Record<Replacement['cause'], string>> = {
   aborted: 'was aborted',
   failed: 'does not work on any peer',
-  forked: 'was signed more than once'
+  forked: 'was signed more than once',
+  lost: 'has code that no reachable peer has'
 }
 
 /** The options that say where the earlier versions come from. */
@@ -60,6 +65,8 @@ export interface History {
   rivals: readonly string[]
   /** What has happened to the versions, or undefined if no peer was asked. */
   status: Status | undefined
+  /** The hash of the newest version, if its code is neither at hand nor on a reachable peer. The new version has to replace it. */
+  lost?: string | undefined
   notes: string[]
 }
 
@@ -169,13 +176,21 @@ async function chooseTip(disputed: readonly BranchEntry[], service: string): Pro
   return tips.find(({ hash }) => hash === own?.hash) ?? tips[0]
 }
 
+/** Returns the hash of the newest version if a replacement is the only way past it, and can be generated without its code (SPEC B12). */
+async function findReplaceableLost(code: FleetCode, { hash, content }: Envelope<Manifest>, service: string) {
+  if (!content.classes.every(changesOnlyCode) || !(await code.isLost(hash))) return undefined
+  return (await readIntactEntry(upgradePath(service, content.version)))?.hash === hash ? undefined : hash
+}
+
 /**
  * Downloads the upgrade files that the next version needs into the service directory, and skips files that it already has.
  * @param directory the service directory, or a function that chooses it from the fleet's versions
+ * @param canReplace whether the caller can generate a version that replaces a lost one
  */
 export async function historyOfFleet(
   { connect, options, terminal }: InitRun,
-  directory: string | ((status: Status, disputed: readonly BranchEntry[]) => Promise<string>)
+  directory: string | ((status: Status, disputed: readonly BranchEntry[]) => Promise<string>),
+  canReplace = false
 ): Promise<History & { service: string }> {
   const { root, peer, again } = options
   if (root === undefined)
@@ -203,10 +218,14 @@ export async function historyOfFleet(
     const chain = await fetchEntries(connection, [...status.log, ...branch])
     // The new version may roll back the newest one.
     const firstRevised = Math.min(chain.length, replacementFor(status)?.version ?? chain.length, again ?? chain.length)
+    await using code = new FleetCode(connect, { root, peer }, status)
+    const lost =
+      canReplace && disputed.length === 0 ? await findReplaceableLost(code, chain.at(-1)!, service) : undefined
     const places = { service, entryDirectory: service }
     history.paths = await provideParents({
       chain,
       firstRevised,
+      replacesLost: lost !== undefined,
       removed: listRemoved(status),
       provide,
       note: downloads.note,
@@ -217,7 +236,7 @@ export async function historyOfFleet(
       if (path instanceof Refusal) throw path
       history.rivals.push(path)
     }
-    return history
+    return { ...history, lost }
   })
 }
 

@@ -225,7 +225,8 @@ function describeReplacement(
   version: number,
   { chain, rivals }: KnownUpgrades,
   replacement: Replacement,
-  status: Status
+  status: Status,
+  isLost: boolean
 ): string[] {
   const { version: first, cause, isAdopted } = replacement
   const notes = rivals.map(
@@ -234,6 +235,10 @@ function describeReplacement(
   )
   if (cause === 'forked') return notes
   const them = first === chain.length ? 'it' : 'it and all later versions'
+  if (isLost)
+    return [
+      `no reachable peer has the code of version ${chain.length}, so version ${version} replaces it, and starts with the code from before it. Add the changes of version ${chain.length} again. If you have its sources, delete the new directory and deploy those instead`
+    ]
   const advice = isAdopted
     ? "fix the fault without changing the data format, because peers that have not adopted the service's data yet will start at this version"
     : 'fix the fault, and check "ways" in upgrade.ts'
@@ -300,13 +305,15 @@ async function planMigration(
 }
 
 export async function planNextVersion(groundwork: Groundwork, options: NextOptions) {
-  const { service, directories, status } = groundwork
+  const { service, directories, status, lost } = groundwork
   const known = { chain: await readParents(groundwork.paths), rivals: await readParents(groundwork.rivals) }
   const version = known.chain.at(-1)!.content.version + 1
-  const classes = classesAfter(known.chain)
+  const classes = classesAfter(known.chain, lost)
   const named = options.class ?? (await listOwnClasses(groundwork, classes))
   const wanted = selectClasses(named, [...classes.keys()], 'to add a new class, omit --running and --parent')
-  const replacement = replacementFor(status, wanted)
+  const ofLost: Replacement | undefined =
+    lost === undefined ? undefined : { version: version - 1, cause: 'lost', isAdopted: false }
+  const replacement = replacementFor(status, wanted) ?? ofLost
   const replaced = replacement === undefined ? [] : listReplaced(known, status!, replacement)
   const notes = [...groundwork.notes, ...(status === undefined ? [] : failureNotes(status, wanted))]
   if (replaced.length > 0) {
@@ -318,7 +325,7 @@ export async function planNextVersion(groundwork: Groundwork, options: NextOptio
       replacement!,
       options
     )
-    notes.push(...describeReplacement(version, known, replacement!, status!))
+    notes.push(...describeReplacement(version, known, replacement!, status!, lost !== undefined))
   }
   const paths = findPaths(known, new Set(replaced.map(({ hash }) => hash)))
   const added = [...paths.keys()].filter((name) => !wanted.includes(name))

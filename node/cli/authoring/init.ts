@@ -466,7 +466,11 @@ export async function init(run: InitRun<InitOptions>, named: string | undefined)
   const write = options.again !== undefined ? writeAgain : options.undo === true ? writeUndo : writeNext
   if (options.running === true || (options.again !== undefined && options.parent === undefined)) {
     const directories = new ServiceDirectories(named, options.contextFile)
-    const history = await historyOfFleet(run, named ?? ((...fleet) => findService(directories, ...fleet, options)))
+    const history = await historyOfFleet(
+      run,
+      named ?? ((...fleet) => findService(directories, ...fleet, options)),
+      write === writeNext
+    )
     return await write({ ...history, directories }, options)
   }
   if (options.undo === true && options.parent === undefined)

@@ -53,8 +53,11 @@ export interface RunningClass extends PackedClass {
   versions: readonly PackedClass[]
 }
 
-/** Returns the classes that are current after these upgrades, keyed by name. */
-export function classesAfter(chain: readonly Parent[]): ReadonlyMap<string, RunningClass> {
+/**
+ * Returns the classes that are current after these upgrades, keyed by name.
+ * @param lost the hash of an upgrade whose code is lost, and for which the code before it stands in
+ */
+export function classesAfter(chain: readonly Parent[], lost?: string): ReadonlyMap<string, RunningClass> {
   const findOriginal = (one: PackedClass): PackedClass => {
     const restored = findRestored(one, chain)
     return restored === undefined ? one : findOriginal(restored)
@@ -64,7 +67,7 @@ export function classesAfter(chain: readonly Parent[]): ReadonlyMap<string, Runn
     const before = new Map(classes)
     for (const { from } of entry.content.classes) if (from !== null) classes.delete(from)
     for (const upgrade of entry.content.classes) {
-      const original = findOriginal({ upgrade, entry })
+      const original = entry.hash === lost ? before.get(upgrade.from!)! : findOriginal({ upgrade, entry })
       const versions = [...(before.get(upgrade.from ?? '')?.versions ?? []), { upgrade, entry }]
       classes.set(upgrade.to, {
         upgrade: { ...upgrade, object: original.upgrade.object },

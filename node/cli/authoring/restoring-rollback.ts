@@ -5,12 +5,14 @@ import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { decodeVersion } from '../../../src/upgrade/module-names.ts'
 import { findRestore, withRestore } from '../../../src/upgrade/restore.ts'
 import { readPackedRollback } from '../../authoring/pack/rollback-file.ts'
+import { adviseOnLostRollback } from '../../operator/lost-code.ts'
 import { findMembers } from '../../operator/server-rollback.ts'
 import type { LoggedUpgrade, PeerStatus, Status } from '../../operator/status.ts'
 import { findNewestOf, replaceVersion } from '../../operator/version-remedies.ts'
 import type { Terminal } from '../command-output.ts'
 import type { Connection } from '../connection.ts'
 import { type FetchedUpgrade, streamBundle } from '../rollout/inject.ts'
+import type { FleetCode } from './fleet-code.ts'
 import { checkAppended, findNewestVersion, type UndoOptions } from './undo.ts'
 
 export interface RestoringRollback {
@@ -42,6 +44,7 @@ function findAwaited(status: Status, object: string): LoggedUpgrade | undefined 
 
 export async function findRestoringRollback(
   connection: Connection,
+  code: FleetCode,
   status: Status,
   name: string | undefined,
   options: UndoOptions,
@@ -50,7 +53,7 @@ export async function findRestoringRollback(
   const newest = findNewestVersion(status, name)
   const { object } = newest.classes[0]!
   const logged = findAwaited(status, object) ?? newest
-  const upgrade = await connection.upgrade(logged.hash)
+  const upgrade = code.open((await connection.upgrade(logged.hash)).envelope, adviseOnLostRollback(status, logged))
   const trust = await connection.trust()
   trust.openEntry(upgrade.envelope.bytes)
   const { content } = upgrade.envelope

@@ -27,6 +27,7 @@ import { conflict, readRoot, readSigners } from '../options.ts'
 import { checkTakes } from '../rollout/command-effect.ts'
 import { findUpgradeObstacles, withObstacles } from '../rollout/obstacles.ts'
 import { sequenceAt } from '../rollout/statement.ts'
+import { FleetCode } from './fleet-code.ts'
 import { keptUpgradePath } from './kept-upgrades.ts'
 import { withNextSteps } from './next-steps.ts'
 import {
@@ -71,7 +72,8 @@ export async function restoreData(
   return await connected(connect, root, options.peer, async (connection) => {
     const status = withProblems(await connection.status())
     checkTakes('directive', status)
-    const rollback = await findRestoringRollback(connection, status, name, options, terminal)
+    await using code = new FleetCode(connect, options, status)
+    const rollback = await findRestoringRollback(connection, code, status, name, options, terminal)
     const survey = await surveyCoverage(ask, status, rollback)
     checkRoom(status, survey)
     for (const line of describeSurvey(survey)) printMessage(terminal, line)

@@ -18,6 +18,7 @@ import { readRecord } from '../../authoring/application/packed-release.ts'
 import { isRollback, writeRollback } from '../../authoring/pack/rollback-file.ts'
 import { openUpgradeFile } from '../../bundles/upgrade-file.ts'
 import { removeFile } from '../../files/removed-trees.ts'
+import { adviseOnLostRollback } from '../../operator/lost-code.ts'
 import type { Obstacle } from '../../operator/peer-obstacles.ts'
 import { nameOf } from '../../operator/peer-status.ts'
 import { withProblems } from '../../operator/problems/earlier-releases.ts'
@@ -41,6 +42,7 @@ import { conflict, readSigners, type SigningOptions } from '../options.ts'
 import { type FetchedUpgrade, streamBundle } from '../rollout/inject.ts'
 import { findUpgradeObstacles, withObstacles } from '../rollout/obstacles.ts'
 import { describeUncheckedReplacement } from '../rollout/server-summary.ts'
+import { FleetCode } from './fleet-code.ts'
 import { keptUpgradePath } from './kept-upgrades.ts'
 import { adviseSigning, withNextSteps } from './next-steps.ts'
 import { describeStayingHosts, objectToUnattended, predictUndo, type UndoOutlook } from './undo-outlook.ts'
@@ -208,7 +210,8 @@ export async function undo(
   return await withConnection(connect, options, async (connection) => {
     const status = withProblems(await connection.status())
     const undone = findVersionToUndo(status, name)
-    const upgrade = await connection.upgrade(undone.hash)
+    await using code = new FleetCode(connect, options, status)
+    const upgrade = code.open((await connection.upgrade(undone.hash)).envelope, adviseOnLostRollback(status, undone))
     const trust = await connection.trust()
     trust.openEntry(upgrade.envelope.bytes)
     // The status lacks these facts if its peer runs release 0.5.0, or does not have the bundle.

@@ -5,10 +5,11 @@ import { dirname } from 'node:path'
 import { canonicalHash } from '../../../src/canonical-json.ts'
 import { attempt, Refusal, toRefusal } from '../../../src/errors.ts'
 import { advise, type Remedy, step, upstart } from '../../../src/remedy.ts'
+import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { Trust } from '../../../src/trust/trust.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import type { ReleaseOptions } from '../../authoring/application/release-plan.ts'
-import { readEntry } from '../../bundles/upgrade-file.ts'
+import { openUpgradeFile, readEntry, writeUpgradeFile } from '../../bundles/upgrade-file.ts'
 import { unwritable } from '../../os/system-errors.ts'
 import { readIntactEntry } from '../authoring/fleet-upgrades.ts'
 import { adviseSigning, withNextSteps } from '../authoring/next-steps.ts'
@@ -55,6 +56,15 @@ export async function holdsUpgrade(path: string, manifest: Manifest, trust: Trus
   return !(attempt(() => trust.signatures('targets', entry)) instanceof Refusal)
 }
 
+/** Writes an upgrade file from an entry of the fleet, and from a draft that has the same bundle. */
+export async function attachEntry({ bytes }: Envelope<Manifest>, draft: string, path: string): Promise<void> {
+  await using file = await openUpgradeFile(draft)
+  await writeUpgradeFile(path, bytes, file.bundle(), file.bundleLength)
+}
+
+export const describeResending = (version: number, isDryRun: boolean): string =>
+  `no reachable peer has the code of version ${version}, so it ${isDryRun ? 'would be' : 'is'} sent again`
+
 export interface DeliveryInit {
   version: number
   /** The upgrade file. */
@@ -88,7 +98,11 @@ export class Delivery {
 
   async send(manifest: Manifest): Promise<Answer> {
     const incomplete = await this.#sign()
-    if (incomplete !== undefined) return incomplete
+    return incomplete ?? (await this.inject(manifest))
+  }
+
+  /** Injects the file, which has its signatures, and waits for the outcome. */
+  async inject(manifest: Manifest): Promise<Answer> {
     this.#steps.begin(`sending version ${this.#init.version}`)
     const { connect, options, terminal } = this.#steps
     const { sent, obstacles, injection } = await injectUpgrade(

@@ -7,6 +7,7 @@ import { Refusal } from '../../../src/errors.ts'
 import { advise, option, step, upstart } from '../../../src/remedy.ts'
 import { refuseRemovedName } from '../../../src/statements/statement.ts'
 import type { Trust } from '../../../src/trust/trust.ts'
+import type { BuildOutput } from '../../authoring/application/build-command.ts'
 import { packRelease } from '../../authoring/application/pack-release.ts'
 import type { FleetUpgrades } from '../../authoring/application/release-history.ts'
 import { planRelease, type Release } from '../../authoring/application/release-plan.ts'
@@ -22,10 +23,11 @@ import { keptUpgradePath } from '../authoring/kept-upgrades.ts'
 import type { CheckedUpgrade } from '../authoring/pack.ts'
 import type { Answer } from '../command-output.ts'
 import { expiry, readSigners, UPGRADE_LIFETIME } from '../options.ts'
-import { Delivery, type DeployOptions, holdsUpgrade } from './deploy-delivery.ts'
+import { Delivery, type DeployOptions, describeResending, holdsUpgrade } from './deploy-delivery.ts'
 import { DeployReport } from './deploy-report.ts'
 import { FleetReader } from './fleet-reader.ts'
 import { adviseOnNewClients, hostKindOf } from './missing-listeners.ts'
+import { type RebuiltRelease, rebuildLost } from './rebuilt-release.ts'
 import type { Steps } from './steps.ts'
 
 type Fleet = FleetUpgrades & { trust: Trust }
@@ -78,6 +80,14 @@ class ReleaseDeployment {
       this.#report.closeWith(adviseOnNewClients(content, this.#fleet.status, hostKindOf(this.#steps)))
     const answer = dryRun === true ? delivery.answerDryRun({ lines: [] }) : await delivery.awaitOutcome(content)
     return { ...answer, json: { ...answer.json, unchanged: true } }
+  }
+
+  async sendAgain({ lost, path }: RebuiltRelease): Promise<Answer> {
+    const isDryRun = this.#steps.options.dryRun === true
+    const line = describeResending(lost.version, isDryRun)
+    if (isDryRun) return this.#deliver(path).answerDryRun({ lines: [line] })
+    this.#steps.say(line)
+    return await this.#deliver(path).inject(lost.entry.content)
   }
 
   async deploy(scratch: string): Promise<Answer> {
@@ -155,19 +165,19 @@ export async function deployRelease(steps: Steps<DeployOptions>, service: Servic
   if (service.settings.build !== undefined) steps.begin(`building: ${service.settings.build}`)
   // The peers of a practice fleet are alike, so the user need not choose one.
   const defaultPeer = steps.context?.isPractice === true ? peerOfHost(steps.context.hosts[0]!) : undefined
-  const release = await planRelease(
-    service,
-    fleet,
-    { ...options, defaultPeer },
-    {
-      progress: (line) =>
-        options.verbose === true ? steps.detail(line) : steps.terminal.progress?.(`building: ${line}`),
-      failure: (lines) => {
-        if (options.verbose !== true) for (const line of lines) steps.say(`  ${line}`)
-      }
+  const output: BuildOutput = {
+    progress: (line) =>
+      options.verbose === true ? steps.detail(line) : steps.terminal.progress?.(`building: ${line}`),
+    failure: (lines) => {
+      if (options.verbose !== true) for (const line of lines) steps.say(`  ${line}`)
     }
-  )
-  const deployment = new ReleaseDeployment(steps, fleet, release)
-  if (release.isUnchanged) return await deployment.awaitUnchanged()
-  return await withScratchDirectory('release', (scratch) => deployment.deploy(scratch))
+  }
+  const plan = (upgrades: FleetUpgrades) => planRelease(service, upgrades, { ...options, defaultPeer }, output)
+  return await withScratchDirectory('release', async (scratch) => {
+    const rebuilt = await rebuildLost({ service, fleet, plan }, scratch)
+    if (rebuilt !== undefined) return await new ReleaseDeployment(steps, fleet, rebuilt.release).sendAgain(rebuilt)
+    const release = await plan(fleet)
+    const deployment = new ReleaseDeployment(steps, fleet, release)
+    return release.isUnchanged ? await deployment.awaitUnchanged() : await deployment.deploy(scratch)
+  })
 }

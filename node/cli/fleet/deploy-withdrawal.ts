@@ -11,6 +11,7 @@ import { writeRollback } from '../../authoring/pack/rollback-file.ts'
 import { readEntry } from '../../bundles/upgrade-file.ts'
 import type { Status } from '../../operator/status.ts'
 import { isWithdrawable } from '../../operator/version-remedies.ts'
+import { FleetCode } from '../authoring/fleet-code.ts'
 import { adviseSigning, withNextSteps } from '../authoring/next-steps.ts'
 import { expiresAt, undo } from '../authoring/undo.ts'
 import { type Answer, EXIT_CODES } from '../command-output.ts'
@@ -59,9 +60,10 @@ export class Withdrawal {
 
   /** Writes the rollback without signing it, so that the correction can be packed and checked before anything is sent. */
   async draft(): Promise<Envelope<Manifest>> {
-    const { options, terminal } = this.#steps
+    const { connect, options, terminal } = this.#steps
     await this.#steps.connected(options.peer, async (connection) => {
-      const faulty = await connection.upgrade(this.#faulty.hash)
+      await using code = new FleetCode(connect, options, await connection.status())
+      const faulty = code.open((await connection.upgrade(this.#faulty.hash)).envelope)
       const trust = await connection.trust()
       trust.openEntry(faulty.envelope.bytes)
       const packed = { upgrade: faulty.envelope, bundle: streamBundle(faulty, terminal) }

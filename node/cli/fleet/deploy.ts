@@ -8,7 +8,7 @@
 
 import { readdir } from 'node:fs/promises'
 import { basename, join } from 'node:path'
-import { Refusal } from '../../../src/errors.ts'
+import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { advise, formatCommand, formatRemedy, option, step, upstart } from '../../../src/remedy.ts'
 import { refuseRemovedName } from '../../../src/statements/statement.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
@@ -24,10 +24,12 @@ import { hasBundle } from '../../bundles/upgrade-file.ts'
 import { moveDurably } from '../../files/directories.ts'
 import { removeFile } from '../../files/removed-trees.ts'
 import { withScratchDirectory } from '../../files/temporary-directories.ts'
+import { isAwaited } from '../../operator/code-holders.ts'
 import type { LoggedUpgrade, Status } from '../../operator/status.ts'
-import { findRemovedName, listRemoved } from '../../operator/upgrade-end.ts'
-import { replaceVersion } from '../../operator/version-remedies.ts'
+import { findRemovedName, isRemoved, listRemoved } from '../../operator/upgrade-end.ts'
+import { findNewestOf, replaceVersion } from '../../operator/version-remedies.ts'
 import { unreadable } from '../../os/system-errors.ts'
+import { FleetCode } from '../authoring/fleet-code.ts'
 import { fetchEntries, provideParents } from '../authoring/fleet-parents.ts'
 import {
   type BranchEntry,
@@ -45,7 +47,15 @@ import { selectServiceFile } from '../authoring/service-files.ts'
 import type { Invocation } from '../command.ts'
 import type { Answer } from '../command-output.ts'
 import { conflict } from '../options.ts'
-import { Delivery, type DeployOptions, holdsUpgrade, isSameUpgrade } from './deploy-delivery.ts'
+import { injectUpgrade } from '../rollout/inject.ts'
+import {
+  attachEntry,
+  Delivery,
+  type DeployOptions,
+  describeResending,
+  holdsUpgrade,
+  isSameUpgrade
+} from './deploy-delivery.ts'
 import { DeployReport } from './deploy-report.ts'
 import { needsWithdrawal, Withdrawal } from './deploy-withdrawal.ts'
 import { Steps } from './steps.ts'
@@ -63,6 +73,8 @@ interface Fleet {
   /** The entries on the branches of an unresolved fork. */
   disputed: BranchEntry[]
   trust: Trust
+  /** The versions that peers need, and whose code no reachable peer has. */
+  lost: LoggedUpgrade[]
 }
 
 /**
@@ -179,6 +191,8 @@ function refusePlaceholders({ directory, definition: { classes, programs } }: So
 class Deployment {
   readonly #steps: Steps<DeployOptions>
   readonly #sources: Sources
+  readonly #fleet: Fleet
+  readonly #work: string
   readonly #status: Status
   readonly #trust: Trust
   readonly #file: string
@@ -190,12 +204,16 @@ class Deployment {
   readonly #draft: string
   /** The upgrade files of earlier versions that have been found or fetched. */
   readonly #fetched = new Set<string>()
+  /** The versions whose code is lost, and that this command could not send again. */
+  readonly #missing = new Set<string>()
   /** The rollback that this command sends before the version. */
   #unsent: Envelope<Manifest> | undefined
 
   constructor(steps: Steps<DeployOptions>, sources: Sources, fleet: Fleet, work: string) {
     this.#steps = steps
     this.#sources = sources
+    this.#fleet = fleet
+    this.#work = work
     this.#status = fleet.status
     this.#trust = fleet.trust
     this.#report = new DeployReport(steps, sources.definition, fleet.status)
@@ -224,17 +242,23 @@ class Deployment {
     const { version, directory, service } = this.#sources
     const { head, log } = this.#status
     this.#checkRemoved()
+    for (const lost of this.#fleet.lost) if (lost.version < version) await this.#sendAgain(lost)
     const withdrawal = await this.#draftWithdrawal()
     this.#checkOrder()
     const injected = log.find((one) => one.version === version)
     if (injected !== undefined) {
-      const manifest = await this.#compareWithFleet(injected)
+      const isLost = this.#fleet.lost.includes(injected)
+      const manifest = await this.#compareWithFleet(
+        injected,
+        isLost ? await this.#locate(injected.hash, this.#file) : undefined
+      )
+      if (isLost) this.#steps.say(describeResending(version, this.#scratch !== undefined))
       if (this.#scratch !== undefined)
-        return this.#delivery.answerDryRun({ lines: [`"deploy" would only wait for version ${version}`] })
+        return this.#delivery.answerDryRun({ lines: isLost ? [] : [`"deploy" would only wait for version ${version}`] })
       const start = formatCommand(upstart`init ${service} --running`)
       const note = `the fleet already has version ${head.version}; start the next version: ${start}`
       if (head.version > version) this.#report.closeWith({ notes: [note], next: [] })
-      return await this.#delivery.awaitOutcome(manifest)
+      return isLost ? await this.#delivery.inject(manifest) : await this.#delivery.awaitOutcome(manifest)
     }
     refusePlaceholders(this.#sources)
     const withdrawn = `no peer has installed version ${head.version}, so version ${version - 1} withdraws it first`
@@ -242,6 +266,26 @@ class Deployment {
     if (this.#scratch !== undefined) return await this.#plan(this.#scratch)
     const manifest = await this.#pack()
     return (await withdrawal?.send()) ?? (await this.#delivery.send(manifest))
+  }
+
+  /** Sends the code of an earlier version again, from its upgrade file or its sources. A note says if neither is at hand. */
+  async #sendAgain(lost: LoggedUpgrade): Promise<void> {
+    const { connect, options, terminal } = this.#steps
+    const path = await this.#locate(lost.hash, upgradePath(this.#sources.service, lost.version))
+    const isAtHand = (await readIntactEntry(path))?.hash === lost.hash
+    const failure = isAtHand ? undefined : await this.#rebuild(lost, path).catch(toRefusal)
+    if (failure instanceof Refusal) {
+      this.#missing.add(lost.hash)
+      const fact = `no reachable peer has the code of version ${lost.version}`
+      return this.#report.note(`${fact}, and it cannot be built here: ${failure.problem}`)
+    }
+    this.#steps.say(describeResending(lost.version, this.#scratch !== undefined))
+    if (this.#scratch === undefined) await injectUpgrade(connect, path, options, terminal)
+  }
+
+  async #rebuild(lost: LoggedUpgrade, path: string): Promise<void> {
+    const sources = await findSources(join(this.#sources.service, `v${lost.version}`))
+    await new Deployment(this.#steps, sources, this.#fleet, this.#work).#compareWithFleet(lost, path)
   }
 
   /** If the version needs a rollback that has not been sent yet, makes that rollback its parent. */
@@ -324,6 +368,18 @@ class Deployment {
     return basename(directory) === `v${next}` ? `write "version: ${next}" in the definition in ${directory}` : undefined
   }
 
+  #replaces({ version, hash }: Head): boolean {
+    return this.#sources.definition.replaces.some((name) =>
+      name.length < 8 ? String(version) === name : hash.startsWith(name)
+    )
+  }
+
+  /** Whether the version replaces its parent, and has to do without the code of that parent. */
+  get #replacesLost(): boolean {
+    const parent = this.#status.log[this.#sources.version - 2]
+    return parent !== undefined && this.#missing.has(parent.hash) && this.#replaces(parent)
+  }
+
   /** Fetches the upgrade files of earlier versions that are needed, and missing locally. */
   async #fetchParents(): Promise<Pick<PackOptions, 'parent' | 'rival' | 'retired'>> {
     const { service, version, definition } = this.#sources
@@ -333,16 +389,15 @@ class Deployment {
     const known = heads.filter(({ hash }) => hash !== this.#unsent?.hash)
     const chain = await this.#steps.connected(this.#steps.options.peer, (connection) => fetchEntries(connection, known))
     if (this.#unsent !== undefined) chain.push(this.#unsent)
-    const isReplaced = ({ version, hash }: Head): boolean =>
-      definition.replaces.some((name) => (name.length < 8 ? String(version) === name : hash.startsWith(name)))
     const parent = await provideParents({
       chain,
       service,
       // The remedy of a failed check names these files, so they have to outlast the command.
       entryDirectory: this.#scratch ?? service,
-      firstRevised: Math.min(heads.find(isReplaced)?.version ?? version, definition.again ?? version),
+      firstRevised: Math.min(heads.find((one) => this.#replaces(one))?.version ?? version, definition.again ?? version),
       changed: definition.classes.flatMap(({ from }) => from ?? []),
       removed: listRemoved(this.#status),
+      replacesLost: this.#replacesLost,
       provide: (hash, usual) => this.#fetch(hash, usual),
       note: (text) => this.#report.note(text)
     })
@@ -381,9 +436,10 @@ class Deployment {
   /**
    * Throws unless the injected version was built from the local sources. Otherwise the command could report success for code
    * that the fleet does not run.
+   * @param out where to write the upgrade file of that version
    * @returns The manifest of that version.
    */
-  async #compareWithFleet({ hash }: LoggedUpgrade): Promise<Manifest> {
+  async #compareWithFleet({ hash }: LoggedUpgrade, out?: string): Promise<Manifest> {
     const { service, directory, version } = this.#sources
     const [envelope, draft] = [await this.#readFromFleet(hash), this.#draft]
     const { root, undo } = this.#steps.options
@@ -393,7 +449,9 @@ class Deployment {
       for (const rehearse of [true, false]) {
         const { manifest } = await packAndCheck(directory, { ...options, rehearse }, this.#steps.terminal)
         if (!isSameUpgrade(manifest, envelope.content)) continue
-        this.#steps.say(`the fleet already has version ${version}, with the code of ${directory}`)
+        if (out === undefined)
+          this.#steps.say(`the fleet already has version ${version}, with the code of ${directory}`)
+        else await attachEntry(envelope, draft, out)
         return envelope.content
       }
     } finally {
@@ -411,13 +469,16 @@ class Deployment {
   async #packDraft(): Promise<CheckedUpgrade> {
     const { directory, definition } = this.#sources
     const { root, strict, undo, undoOnFailure, effort = 'normal' } = this.#steps.options
+    const isStopped = replacementFor(this.#status) !== undefined || this.#replacesLost
     // A replacement often cannot have a rollback, and nothing else gets past an aborted, failed or forked version.
-    const isOnlyWay =
-      definition.replaces.length > 0 && replacementFor(this.#status) !== undefined && undoOnFailure !== true
+    const isOnlyWay = definition.replaces.length > 0 && isStopped && undoOnFailure !== true
     // An author who has written `undo: 'never'` has already decided against a rollback.
     const requireUndo = undo && !isOnlyWay && !forbidsRollback(definition.classes)
     // --no-strict accepts a change that callers notice, but the peers still rehearse the upgrade.
-    const checks = { check: true, strict, effort, rehearse: true }
+    const check = !this.#replacesLost
+    const checks = { check, strict: strict && check, effort, rehearse: true }
+    if (!check)
+      this.#report.note(`${directory} is not checked, because the check runs the code of the previous version`)
     const options = { ...(await this.#fetchParents()), ...checks, root, undo, requireUndo, out: this.#draft }
     this.#steps.begin(`packing and checking ${directory}`)
     const packed = await packAndCheck(directory, options, this.#steps.terminal).catch((error: unknown) =>
@@ -445,6 +506,20 @@ class Deployment {
   }
 }
 
+/** A release from a service file is left to the next release of its own service, and no peer installs a removed service. */
+async function listLost({ connect, options }: Steps<DeployOptions>, status: Status): Promise<LoggedUpgrade[]> {
+  await using code = new FleetCode(connect, options, status)
+  const lost: LoggedUpgrade[] = []
+  for (const one of status.log) {
+    if (one.fromServiceFile === true || isRemoved(one)) continue
+    const isWanted = isAwaited(status, one) || one.classes.some(({ object }) => findNewestOf(status, object) === one)
+    // The command may be repeated for the version that has replaced a lost one.
+    const isJustReplaced = status.log.at(-1)!.replaces.includes(one.hash)
+    if ((isWanted || isJustReplaced) && (await code.isLost(one.hash))) lost.push(one)
+  }
+  return lost
+}
+
 export async function deploy(
   invocation: Invocation,
   path: string | undefined,
@@ -464,7 +539,8 @@ export async function deploy(
     throw conflict(`--undo-on-failure needs a rollback, but version ${sources.version} has undo: 'never'`)
   const fleet = await steps.connected(options.peer, async (connection) => {
     const status = await connection.status()
-    return { status, disputed: await listDisputed(connection, status), trust: await connection.trust() }
+    const [disputed, trust] = [await listDisputed(connection, status), await connection.trust()]
+    return { status, disputed, trust, lost: await listLost(steps, status) }
   })
   return await withScratchDirectory('deploy', (work) => new Deployment(steps, sources, fleet, work).run())
 }

@@ -8,7 +8,7 @@ import { attempt, Refusal, toRefusal } from '../../../src/errors.ts'
 import { openUpgradeFile } from '../../bundles/upgrade-file.ts'
 import { countdown, within } from '../../host-protocol/deadlines.ts'
 import { peerOfAddress } from '../../network/addresses.ts'
-import { isStoredAt, listOtherHolders, listOtherReachable } from '../../operator/code-holders.ts'
+import { isAwaited, isStoredAt, listOtherHolders, listOtherReachable } from '../../operator/code-holders.ts'
 import { isGone, nameIn } from '../../operator/peer-status.ts'
 import type { LoggedUpgrade, PeerStatus, Status } from '../../operator/status.ts'
 import { isRemoved } from '../../operator/upgrade-end.ts'
@@ -64,12 +64,7 @@ export const listFallbacks = (status: Status): string[] =>
 /** Every peer fetches the newest version. An older one is sent again only for the peers that are waiting for its code. */
 function isWanted(status: Status, upgrade: LoggedUpgrade): boolean {
   if (isRemoved(upgrade)) return false
-  if (upgrade === status.log.at(-1)) return true
-  return listOtherReachable(status).some(({ objects }) =>
-    upgrade.classes.some(
-      ({ object }) => objects[object]?.phase === 'fetching' && objects[object].version < upgrade.version
-    )
-  )
+  return upgrade === status.log.at(-1) || isAwaited({ peers: listOtherReachable(status) }, upgrade)
 }
 
 /** It keeps one invariant: `#holder` is the last peer that has acknowledged the whole upgrade. */

@@ -223,12 +223,21 @@ export const findPostponed = (core: Below['core']): OwnProblem[] =>
     ]
   })
 
+/** Returns for how long an object has been waiting in vain for a bundle. The survivor of two peers has nobody whom it could ask. */
+function measureSearch(core: Below['core'], object: string, bundle: string): number {
+  const [held, all] = core.pieces.pieceCounts(bundle)
+  const { since } = core.objectRecords[object] ?? {}
+  const isAlone = core.neighbours.size === 0
+  if (isAlone && held < all && since !== undefined) return core.timeAt(core.now) - 1000 * since
+  return core.now - (core.pieces.soughtSince(bundle) ?? core.now)
+}
+
 export const findLostBundles = (core: Below['core']): OwnProblem[] =>
   [...core.objects].flatMap(([object, view]) => {
     const version = view.state.phase.name === 'fetching' ? targetOf(view.state.phase) : 0
     const target = core.log.schema.at(object, version)
     const missing = target && findUnready(view, target, core)
-    const since = missing && core.pieces.soughtSince(missing.entry.manifest.bundle.sha256)
-    if (missing === undefined || since === undefined || core.now - since < shortened(LOST_AFTER_MS)) return []
+    if (missing === undefined) return []
+    if (measureSearch(core, object, missing.entry.manifest.bundle.sha256) < shortened(LOST_AFTER_MS)) return []
     return [{ kind: 'lost-bundle', subject: { object, version }, severity: 'bad', facts: { missing: missing.version } }]
   })

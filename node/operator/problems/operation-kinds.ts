@@ -4,6 +4,7 @@ import { z } from 'zod'
 import { shortPeer } from '../../../src/format.ts'
 import { nameSchema, peerIdSchema, versionSchema } from '../../../src/names.ts'
 import { advise, ITS_HOST, option, step, system, upstart } from '../../../src/remedy.ts'
+import { adviseOnLostCode } from '../lost-code.ts'
 import { hostOf, onItsHost, seeOutput } from '../peer-remedies.ts'
 import { CLOCK_FIX, isGone } from '../peer-status.ts'
 import { forceRestart } from '../repairs.ts'
@@ -67,12 +68,8 @@ export const OPERATION_KINDS = {
     title: 'the peer cannot find code that it needs',
     facts: z.object({ missing: versionSchema }),
     text: ({ subject, facts }) =>
-      `${subject.object} cannot upgrade without the bundle of version ${facts.missing}, which none of the peers that were asked has`,
-    remedy: ({ facts: { missing } }) => [
-      option('repair', null, step('send its upgrade file again', upstart`inject v${missing}.upgrade`)),
-      option('repair', 'if a peer that is down may have the bundle', step('start that peer')),
-      option('repair', 'if the file is lost', step('replace this host with a new one, which starts without its data'))
-    ],
+      `${subject.object} cannot upgrade without the bundle of version ${facts.missing}, which it cannot get from any peer that it reaches`,
+    remedy: ({ facts }, status) => adviseOnLostCode(status, facts.missing),
     example: { subject: { object: 'Cart', version: 2 }, severity: 'bad', facts: { missing: 2 } }
   }),
   'no-listener': reportedKind({

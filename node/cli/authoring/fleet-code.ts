@@ -1,0 +1,79 @@
+/** Reads the bundles of a fleet from whichever peer has them, and tells whether no reachable peer has one (SPEC B12). */
+import { getOrInsert } from '../../../src/caches.ts'
+import { Refusal, toRefusal } from '../../../src/errors.ts'
+import type { Remedy } from '../../../src/remedy.ts'
+import type { RemoteUpgrade } from '../../authoring/application/packed-release.ts'
+import { listOtherHolders, listOtherReachable } from '../../operator/code-holders.ts'
+import { adviseOnLostCode } from '../../operator/lost-code.ts'
+import type { Status } from '../../operator/status.ts'
+import { askEach, type Connect, type Connection, type ConnectionOptions } from '../connection.ts'
+import { readRoot } from '../options.ts'
+import { readFromAnyPeer } from './fleet-upgrades.ts'
+
+type Signed = RemoteUpgrade['envelope']
+
+/** Pieces are read over connections of their own, which are opened on demand, because a build may take long. */
+export class FleetCode implements AsyncDisposable {
+  readonly #connect: Connect
+  readonly #options: ConnectionOptions
+  readonly #status: Status
+  readonly #connections = new Map<string, Promise<Connection | Refusal>>()
+  /** The statuses of other peers, which are asked at most once. */
+  #others: Promise<Status[]> | undefined
+
+  constructor(connect: Connect, options: ConnectionOptions, status: Status) {
+    this.#connect = connect
+    this.#options = options
+    this.#status = status
+  }
+
+  /** @param fix what to do if no peer provides a piece */
+  open(envelope: Signed, fix?: Remedy): Required<RemoteUpgrade> {
+    const piece = async (index: number): Promise<Uint8Array> => {
+      const found = await this.#readPiece(envelope, index, fix)
+      if (found instanceof Refusal) throw found
+      return found
+    }
+    // The status says nothing about the bundles on the branches of a fork.
+    const isDisputed = this.#status.log.every(({ hash }) => hash !== envelope.hash)
+    const isLost = async (): Promise<boolean> =>
+      isDisputed ? (await this.#readPiece(envelope, 0)) instanceof Refusal : await this.isLost(envelope.hash)
+    return { envelope, piece, isLost }
+  }
+
+  /** Whether neither the records of the reachable peers nor the peers that were asked show the bundle of a version. */
+  async isLost(hash: string): Promise<boolean> {
+    const status = this.#status
+    const upgrade = status.log.find((one) => one.hash === hash)!
+    // Releases up to 0.4.0 publish no waits, and do not say which bundles are at hand.
+    const isObserved = status.peers.some(({ self, waits }) => self && waits !== undefined)
+    if (!isObserved || upgrade.available === true || listOtherHolders(status, upgrade).length > 0) return false
+    this.#others ??= this.#askOthers()
+    return !(await this.#others).some(({ log }) => log.some((one) => one.hash === hash && one.available === true))
+  }
+
+  async #askOthers(): Promise<Status[]> {
+    const root = await readRoot(this.#options.root)
+    return await askEach(this.#connect, root, listOtherReachable(this.#status), (one) => one.status())
+  }
+
+  #readPiece({ hash, content: { version } }: Signed, index: number, fix?: Remedy): Promise<Uint8Array | Refusal> {
+    const wanted = { version, fix: fix ?? adviseOnLostCode(this.#status, version) }
+    return readFromAnyPeer(this.#status, wanted, async (addresses) => {
+      const connection = await this.#connectTo(addresses ?? this.#options.peer ?? [])
+      if (connection instanceof Refusal) throw connection
+      return await (await connection.upgrade(hash)).piece(index)
+    })
+  }
+
+  #connectTo(addresses: readonly string[]): Promise<Connection | Refusal> {
+    const open = async () => await this.#connect(await readRoot(this.#options.root), addresses)
+    return getOrInsert(this.#connections, addresses.join(), () => open().catch(toRefusal))
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    for (const connection of await Promise.all(this.#connections.values()))
+      if (!(connection instanceof Refusal)) await connection.close()
+    this.#connections.clear()
+  }
+}
