@@ -38,10 +38,22 @@ export interface Maintenance {
   restartsUnit?: true
 }
 
+/** The number of pieces of a bundle whose receiver is killed, so that the kill can come between any two of them. */
+export const KILLED_PIECES = 8
+
+/** Kills the peer that receives a version. Once that peer has accepted the version, only a remedy makes the operator send it again. */
+export interface ReceiverKill {
+  /** The number of pieces that have been uploaded, or the time since the peer has accepted the version. */
+  after: { pieces: number } | { ms: number }
+  downMs: number | null
+  /** Whether the host never returns, provided that its group keeps a majority. */
+  isDestroyed: boolean
+}
+
 /** A command without a version applies to the newest version. With a `downMs` of null, only a remedy ends the downtime. */
 export type Deed =
   /** With `replaces`, the operator first aborts the newest version. An interruption kills the peer that receives the version. */
-  | { what: 'deploy'; code: Code; replaces: boolean; isInterrupted: boolean }
+  | { what: 'deploy'; code: Code; replaces: boolean; isInterrupted: boolean; kill?: ReceiverKill }
   | { what: 'undo' | 'abort' | 'retry' | 'hasten' | 'finish' | 'retire' | 'pause' | 'resume' }
   /** With `only`, the operator accepts the findings of these ranks by their ids. */
   | { what: 'accept'; only?: ('data' | 'values')[] }
@@ -215,6 +227,7 @@ export function drawEpisode(seed: number): Episode {
   const share = service === 'class' ? 0 : random.pick([1, 1, 1, 0.5, 0])
   const assessing = Array.from({ length: countHosts(setting) }, (_, node) => node).filter(() => random.chance(share))
   for (const step of steps) if (step.what === 'deploy' && random.chance(share / 2)) step.code.changesOnlyHooks = true
+  drawReceiverKills(new Generator(seed, 71), steps)
   const removal = drawRemoval(random, setting)
   const side = removal.removal === undefined ? drawSide(seed, countHosts(setting)) : {}
   return { seed, ...setting, assessing, ...side, first, steps, ...removal }
@@ -227,6 +240,16 @@ function drawSide(seed: number, hostCount: number): Pick<Episode, 'side'> {
   const nodes = Array.from({ length: hostCount }, (_, node) => node)
   const hosts = random.sample(nodes, random.between(1, 2)).sort()
   return { side: { hosts, kind: random.pick(['class', 'application', 'aborted application'] as const) } }
+}
+
+function drawReceiverKills(random: Generator, steps: readonly Step[]): void {
+  for (const step of steps) {
+    if (step.what !== 'deploy' || step.isInterrupted || !random.chance(0.15)) continue
+    const after = random.chance(0.3)
+      ? { pieces: random.below(KILLED_PIECES + 1) }
+      : { ms: random.below(random.pick([20, 200, 2000])) }
+    step.kill = { after, downMs: random.pick([5 * TICK_MS, 300 * TICK_MS, null]), isDestroyed: random.chance(0.4) }
+  }
 }
 
 function drawRemoval(random: Generator, setting: Setting): Pick<Episode, 'removal'> {

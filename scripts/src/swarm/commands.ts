@@ -13,7 +13,7 @@ import { findOpenAbort } from '../../../node/operator/upgrade-end.ts'
 import type { Said } from '../../../sim/fleet/operator.ts'
 import type { Machine } from '../../../sim/machine/machine.ts'
 import { groupName, indexOfPeer, peerName } from '../../../sim/names.ts'
-import type { Code } from '../../../sim/swarm/episode.ts'
+import { type Code, KILLED_PIECES } from '../../../sim/swarm/episode.ts'
 import { LINEAGE, OBJECT, UNIT } from '../../../sim/swarm/toy-runner.ts'
 import { attempt, Refusal } from '../../../src/errors.ts'
 import { defaultSchedule } from '../../../src/schedule/dsl.ts'
@@ -47,8 +47,13 @@ const OPTIONS = {
 const parse = (args: string[]) => parseArgs({ args, options: OPTIONS, allowPositionals: true })
 type Flags = ReturnType<typeof parse>['values']
 
+/** Runs before a version is sent, with its bundle. */
+type Interrupt = (bundle: string) => void
+
 export class Commands {
   readonly #site: Site
+  /** The versions whose command has exited before a second peer had the code. */
+  readonly #unwatched = new Set<number>()
   #sequence = 0
   #restart: { plan: RestartPlan; untilMs: number; isForced: boolean } | undefined
 
@@ -105,7 +110,7 @@ export class Commands {
   }
 
   /** Ships a version. Like `init --running`, it replaces an aborted version and everything after it. */
-  deploy(code: Code): void {
+  deploy(code: Code, interrupt?: Interrupt): void {
     const { log = [] } = this.status() ?? {}
     const { entries } = this.#site.fleet.world
     if (this.contacted === undefined || log.length < entries.length) return this.resend()
@@ -114,7 +119,7 @@ export class Commands {
       this.#site.newest === 0
         ? { when: { kind: 'immediately' }, constraints: [] }
         : defaultSchedule(aborted !== undefined)
-    this.#ship(code, schedule, aborted === undefined ? [] : entries.slice(aborted.version - 1))
+    this.#ship(code, schedule, aborted === undefined ? [] : entries.slice(aborted.version - 1), interrupt)
   }
 
   /** Ships the next version of the service that only some hosts run. */
@@ -125,16 +130,21 @@ export class Commands {
     this.#site.wait(POLL_MS)
   }
 
-  /** Injects the versions that the contacted peer lacks, as an operator repeats a `deploy` that was interrupted. */
+  /** Injects the versions whose entry or code the contacted peer lacks, as `deploy` does. */
   resend(): void {
+    this.#unwatched.clear()
+    this.repeatInterrupted()
+  }
+
+  /** Repeats a `deploy` that has failed. A command that has seen its version accepted gives the operator no reason for that. */
+  repeatInterrupted(): void {
     const { contacted } = this
+    if (contacted === undefined) return
     for (const { manifest, bytes, version } of this.#site.fleet.world.entries) {
-      if (
-        contacted === undefined ||
-        (contacted.knownVersion >= version && contacted.disk.isUnpacked(manifest.bundle.sha256))
-      )
-        continue
-      contacted.storePiece(manifest.bundle.sha256, 0)
+      const { sha256, pieces } = manifest.bundle
+      const isSettled = contacted.disk.isUnpacked(sha256) || this.#unwatched.has(version)
+      if (contacted.knownVersion >= version && isSettled) continue
+      for (const index of pieces.keys()) contacted.storePiece(sha256, index)
       contacted.step({ type: 'inject', request: -1, topic: 'entry', bytes })
     }
   }
@@ -190,7 +200,7 @@ export class Commands {
     this.#ship(rollback.code, rollbackSchedule(defaultSchedule(true), undefined), rollback.replaces)
   }
 
-  #ship(code: Code, { when, constraints }: Schedule, replaces: Entry[]): void {
+  #ship(code: Code, { when, constraints }: Schedule, replaces: Entry[], interrupt?: Interrupt): void {
     const { fleet, cluster, episode, rollbacks, journal } = this.#site
     const version = fleet.world.entries.length + 1
     const downgrades = rollbacks.has(version)
@@ -202,7 +212,7 @@ export class Commands {
     cluster.codes.set(version, { ...hooksAndFaults, ...(defect && { defect }), build })
     if (code.isBroken) fleet.world.broken.set(version, 1)
     fleet.world.makeEntry({
-      ...{ lineages: [LINEAGE], pieces: 1, future: isClass, past: isClass },
+      ...{ lineages: [LINEAGE], pieces: interrupt === undefined ? 1 : KILLED_PIECES, future: isClass, past: isClass },
       schedule: {
         when,
         constraints: episode.service === 'unit' ? [...constraints, { kind: 'unit', name: UNIT }] : constraints
@@ -211,7 +221,9 @@ export class Commands {
       ...(!isClass && { server: { ...hooks, downgrades, minReady: MIN_READY } })
     })
     journal.note(`version ${version} is ${JSON.stringify(code)}, and replaces [${replaces.map((one) => one.version)}]`)
+    interrupt?.(fleet.world.entries.at(-1)!.manifest.bundle.sha256)
     this.resend()
+    if (interrupt !== undefined) this.#unwatched.add(version)
   }
 
   #signRoster({ rosters }: Status, members: string[]): void {

@@ -6,7 +6,7 @@
 import { pino } from 'pino'
 import { OwnAnnex, RESTARTS } from '../../../node/daemon/reports/own-annex.ts'
 import { OwnProblems } from '../../../node/daemon/reports/own-problems.ts'
-import { findPostponed } from '../../../node/daemon/reports/own-reports.ts'
+import { findLostBundles, findPostponed } from '../../../node/daemon/reports/own-reports.ts'
 import { findUnreversed } from '../../../node/daemon/reports/server-report.ts'
 import { ServerTroubles } from '../../../node/daemon/reports/server-troubles.ts'
 import { groupProblems } from '../../../node/daemon/reports/setting-checks.ts'
@@ -71,6 +71,7 @@ export class SimulatedDaemon extends Peer {
     const listSettings = () => findSettings().map((one) => fromSetting({ ...one, since }))
     this.#problems = new OwnProblems(now, listSettings, (object) => this.removed.has(object))
     this.#problems.add(() => findPostponed(this))
+    this.#problems.add(() => findLostBundles(this))
     this.#problems.add(() => {
       const unit = { name: UNIT, troubles: { isStopped: host.isUnitStopped() } }
       return findUnitProblems(OBJECT, unit, this.turn?.held !== undefined, now())

@@ -51,7 +51,7 @@ function heal(site: Site, commands: Commands, follower: RemedyFollower): boolean
     // A command that reaches no peer advises starting one. The cluster itself reports a bootstrap that is the product's fault.
     if (commands.contacted === undefined) for (const { node } of cluster.listed) hosts.start(node)
     cluster.bootstrap()
-    commands.resend()
+    commands.repeatInterrupted()
     site.wait(LOOK_MS)
     forecasts.judge(commands.status(), follower.followed)
     const ailment = findAilment(site)

@@ -2,7 +2,7 @@
 
 import type { Machine } from '../../../sim/machine/machine.ts'
 import { peerName } from '../../../sim/names.ts'
-import type { Deed, Episode } from '../../../sim/swarm/episode.ts'
+import type { Deed, Episode, ReceiverKill } from '../../../sim/swarm/episode.ts'
 import type { Journal } from '../../../sim/swarm/journal.ts'
 import { Ambushes } from './ambushes.ts'
 import { Commands } from './commands.ts'
@@ -65,7 +65,9 @@ const FAULTS = new Set<Deed['what']>([
 
 /** Whether a step can give a replica a fault of its own, or hide the primary's planned stop from it. */
 const isDisturbance = (deed: Deed): boolean =>
-  FAULTS.has(deed.what) || (deed.what === 'maintain' && deed.isForced) || (deed.what === 'deploy' && deed.isInterrupted)
+  FAULTS.has(deed.what) ||
+  (deed.what === 'maintain' && deed.isForced) ||
+  (deed.what === 'deploy' && (deed.isInterrupted || deed.kill !== undefined))
 
 function perform(site: Site, commands: Commands, deed: Deed): void {
   const { hosts, cluster, runner, fleet, episode } = site
@@ -155,9 +157,27 @@ function loseMajority(site: Site, commands: Commands, deed: Extract<Deed, { what
 function deploy(site: Site, commands: Commands, deed: Extract<Deed, { what: 'deploy' }>): void {
   if (deed.replaces) commands.run('abort')
   site.wait(100)
-  commands.deploy(deed.code)
+  const { kill } = deed
+  commands.deploy(deed.code, kill && ((bundle) => killReceiver(site, commands.contacted!, bundle, kill)))
   const { contacted } = commands
   // Within these milliseconds, the peer stores the version and begins to pass it on.
   if (deed.isInterrupted && contacted !== undefined)
     site.hosts.after(site.now % 20, () => site.hosts.killPeer(contacted.index, JOINING_MS))
+}
+
+/** After a kill during the upload, the command sends the version to another peer. */
+function killReceiver(
+  site: Site,
+  receiver: Machine,
+  bundle: string,
+  { after, downMs, isDestroyed }: ReceiverKill
+): void {
+  const strike = (): void => {
+    site.journal.note(`${receiver.id} is killed while it receives or passes on a version`)
+    if (isDestroyed && keepsMajority(site)) site.hosts.destroy(receiver.index)
+    else site.hosts.killPeer(receiver.index, downMs)
+  }
+  if ('ms' in after) return site.hosts.after(after.ms, strike)
+  for (let index = 0; index < after.pieces; index++) receiver.storePiece(bundle, index)
+  strike()
 }

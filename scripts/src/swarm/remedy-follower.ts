@@ -78,6 +78,7 @@ export class RemedyFollower {
     if (command === null) for (const node of nodes) this.#workByHand(problem.kind, node)
     else if (program === 'systemctl' && name === 'start') for (const node of nodes) hosts.startUnit(node)
     else if (name === 'maintain' && rest.includes('--end')) for (const node of nodes) hosts.endCommand(node)
+    else if (problem.kind === 'lost-bundle' && !PASSIVE.has(name)) this.#commands.resend()
     else if (name === 'deploy' && rest.includes(SIDE_OBJECT)) this.#commands.deploySide()
     else if (name === 'deploy') this.#correct()
     else if (name === 'doctor')
