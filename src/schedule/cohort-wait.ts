@@ -5,7 +5,8 @@
  *
  * The wait does not end while more members have failed or are unhealthy than `success` allows. Once half of a cohort runs the
  * version, its remaining members are skipped after an hour. The exception is `domains` and `after({ class })`, which wait
- * indefinitely for members that know of the upgrade. A peer skips the soak if most of its own cohort already runs the version.
+ * indefinitely for members that know of the upgrade. A peer skips the soak if most of its own cohort already runs the version,
+ * unless the hosts are independent.
  */
 import { formatCount, peersInReason } from '../format.ts'
 import { shortened } from '../waiting-times.ts'
@@ -96,9 +97,7 @@ export function awaitCohorts(cohorts: readonly Cohort[], rules: CohortRules, eva
     const first = missing[0]
     if (first === undefined || (canSkip && (progress[patience] ?? 0) >= PATIENCE_MS)) continue
     const sentence = `waits for ${describe(cohort, rules)}; ${nameAndReason(first, NOT_UPGRADED)}`
-    // A host that replaces an offline canary has to soak for the whole time.
-    const stopped = rules.areIndependent === true ? [counting, path] : [counting]
-    if (!canSkip) return waits(without(progress, ...stopped), sentence, undefined, missing)
+    if (!canSkip) return waits(without(progress, counting), sentence, undefined, missing)
     progress = countTime({ progress, passedMs }, patience, counting, PATIENCE_MS, PATIENCE)
     const leftMs = PATIENCE_MS - progress[patience]!
     const deadline = now + leftMs
@@ -109,7 +108,9 @@ export function awaitCohorts(cohorts: readonly Cohort[], rules: CohortRules, eva
   }
 
   const own = rules.ownCohort?.()
-  if (own !== undefined && 2 * own.run > own.known) return { go: true, progress }
+  // Among independent hosts, that majority may consist of canaries that went offline during their soak.
+  const isOvertaken = own !== undefined && 2 * own.run > own.known && rules.areIndependent !== true
+  if (isOvertaken) return { go: true, progress }
   const last = cohorts.findLast((one) => one.judged.length > 0) ?? cohorts.at(-1)!
   const awaited = describe(last, rules)
   const creditMs = rules.areIndependent === true && (own?.run ?? 0) > 0 ? measureSoak(last, now) : 0
@@ -117,6 +118,7 @@ export function awaitCohorts(cohorts: readonly Cohort[], rules: CohortRules, eva
   if (!isSettled && !hasSoaked)
     return waits(without(progress, counting), `waits for ${awaited}; ${sayUnsettled(isCutOff)}`)
   if (last.judged.length === 0) return { go: true, progress }
+  if (rules.areIndependent === true) progress = restartForOthers(progress, last, path, counting)
   progress = countTime({ progress, passedMs }, path, counting, rules.soakMs, SOAK)
   const leftMs = rules.soakMs - Math.max(progress[path]!, creditMs)
   if (leftMs > 0) {
@@ -138,6 +140,13 @@ export function awaitCohorts(cohorts: readonly Cohort[], rules: CohortRules, eva
     undefined,
     running
   )
+}
+
+/** Restarts the soak if the cohort has other members than before, because a replacement has to soak for the whole time. */
+function restartForOthers(progress: Progress, { judged }: Cohort, path: string, counting: string): Progress {
+  const key = `${path}/members`
+  const fingerprint = judged.reduce((sum, { place }) => sum + Math.floor(place * MILLION), 0)
+  return progress[key] === fingerprint ? progress : { ...without(progress, path, counting), [key]: fingerprint }
 }
 
 /**

@@ -66,15 +66,16 @@ describe('independent hosts', () => {
     })
   }
 
-  it('S54: the replacement of a canary that goes offline during its soak soaks for the whole time', () => {
-    const tills = new Tills(6, undefined, { groupSize: 6 })
-    const [first] = tills.rank(2)
-    tills.untilCurrent(2, SOON, [first!])
-    tills.advance(tills.now + 20_000)
-    first!.crash()
-    tills.untilCurrent(2, SOON)
-    assertSoaked(tills, 1)
-  })
+  for (const size of [3, 6])
+    it(`S54: among ${size} hosts, the replacement of a canary that goes offline during its soak soaks for the whole time`, () => {
+      const tills = new Tills(size, undefined, { groupSize: size })
+      const [first] = tills.rank(2)
+      tills.untilCurrent(2, SOON, [first!])
+      tills.advance(tills.now + 20_000)
+      first!.crash()
+      tills.untilCurrent(2, SOON)
+      assertSoaked(tills, 1)
+    })
 
   it('S54: a host that returns during the soak waits for it, although it would have been the canary', () => {
     const tills = new Tills(6)

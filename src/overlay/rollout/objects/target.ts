@@ -10,7 +10,7 @@ import type { PauseSubject, Statement } from '../../../statements/statement.ts'
 import type { StatementSet } from '../../../statements/statement-set.ts'
 import type { UpgradeLog } from '../../../upgrade/log.ts'
 import type { Entry } from '../../../upgrade/manifest.ts'
-import { decodeVersion, findApplicationRole } from '../../../upgrade/module-names.ts'
+import { decodeVersion, findApplicationRole, isApplicationVersion } from '../../../upgrade/module-names.ts'
 import { type Accepted, type FindingLevel, isAccepted, isFindingAccepted } from '../../../upgrade/peer-rehearsal.ts'
 import { type AbortScope, doesAbortReach } from '../../../upgrade/replacement.ts'
 import { findRestore } from '../../../upgrade/restore.ts'
@@ -18,6 +18,7 @@ import { type HeldVersion, listStops } from '../../../upgrade/skipping.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import { isAllRemoved } from '../../bundles/needed-bundles.ts'
 import type { Failure, ObjectState } from '../../protocol/lifecycle.ts'
+import { findOtherPlace } from '../scheduling/placement.ts'
 import { type AdoptedClasses, adoptedVersion } from './adoptions.ts'
 
 /** `inMs` is the delay after which another version may become the right choice, even if nothing else changes. */
@@ -151,8 +152,15 @@ function firstTarget(state: ObjectState, knowledge: ScheduleContext, now: number
     // Only older versions need a timer here, because the object evaluates the newest version's schedule itself.
     if (newest !== undefined) inMs = Math.min(inMs, Math.max(LEAST_WAIT_MS, waitMs))
     newest ??= one
+    // An earlier release must not bring an application to a host that a later one leaves out.
+    if (isForOtherHosts(one, state.object, knowledge)) break
   }
   return newest === undefined ? { target: undefined, reason } : { target: newest, inMs }
+}
+
+function isForOtherHosts({ upgrade, entry }: LineageVersion, object: string, context: ScheduleContext): boolean {
+  if (!isApplicationVersion(upgrade)) return false
+  return findOtherPlace(upgrade.schedule, () => context.facts(entry, object)) !== undefined
 }
 
 /** Returns the pause that prevents this object from upgrading on this peer, if there is one. */

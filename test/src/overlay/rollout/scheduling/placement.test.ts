@@ -93,6 +93,15 @@ describe('a service that only some hosts run (SPEC P8)', () => {
     assert.deepEqual([state, remedy[0]!.steps[0]!.command!.argv.slice(1)], ['needs-operator', ['host', 'update']])
   })
 
+  it('S10: a host without an application does not install an earlier release that was for all hosts', () => {
+    const hosts = new ServiceHosts()
+    hosts.state({ what: 'pause', target: null })
+    hosts.ship('Shelf')
+    hosts.ship('Shelf', { when: ON_A })
+    hosts.state({ what: 'resume', lifts: hosts.network.world.statements.at(-1)!.hash })
+    assert.deepEqual(hosts.versions('Shelf'), [2, 0])
+  })
+
   it('U32: hasten starts no second instance of an application', () => {
     const hosts = new ServiceHosts()
     hosts.state({ what: 'hasten', target: hosts.ship('Shelf', { when: ON_A }).hash })
