@@ -14,7 +14,7 @@ export interface Summary {
   variant: Variant
   runs: number
   seeds: number[]
-  /** The number of runs with a violation, or with a schedule whose code fails. */
+  /** The number of runs that make the command fail. */
   failed: number
   measures: Record<string, Spread>
 }

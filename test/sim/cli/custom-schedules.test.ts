@@ -107,7 +107,7 @@ describe('custom schedules in upstart sim', function () {
     const whole = await play(source)
     assert.deepEqual([whole.outcome, Math.round(whole.upgraded.max / HOUR)], ['finished', 4])
     const cut = await play(source, undefined, '--duration', '30m')
-    assert.deepEqual([cut.code, cut.outcome, cut.waits?.mayEnd, cut.violations], [0, 'waiting', true, []])
+    assert.deepEqual([cut.code, cut.outcome, cut.waits?.mayEnd, cut.violations], [1, 'waiting', true, []])
     assert.match(formatSummary(cut), /the wait may still end; use --duration \w+ /)
   })
 
