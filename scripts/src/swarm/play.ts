@@ -77,7 +77,7 @@ function perform(site: Site, commands: Commands, deed: Deed): void {
     case 'reload':
       return commands.run('restart', '--reload')
     case 'retire':
-      return commands.run('retire', `${site.newest - 1}`)
+      return commands.run('retire', `${Math.max(0, site.newest - 1)}`)
     case 'accept':
       return commands.run('accept', ...(deed.only ?? []).flatMap((rank) => ['--only', FINDING_IDS[rank]]))
     case 'hold':
