@@ -77,6 +77,21 @@ describe('independent hosts', () => {
       assertSoaked(tills, 1)
     })
 
+  for (const size of [2, 5])
+    for (const [when, atMs] of [
+      ['before the release', RELEASED - 30_000],
+      ['after they have learned of it', RELEASED + 3_000]
+    ] as const)
+      it(`S54: the last of ${size} hosts goes on if the others are switched off ${when}`, () => {
+        const tills = new Tills(size, undefined, { groupSize: size })
+        const others = tills.rank(2).slice(0, -1)
+        tills.advance(atMs)
+        switchOff(others)
+        tills.untilCurrent(2, SOON)
+        for (const host of others) host.boot()
+        tills.untilCurrent(2, SOON + 2 * MINUTE_MS)
+      })
+
   it('S54: a host that returns during the soak waits for it, although it would have been the canary', () => {
     const tills = new Tills(6)
     const [first, second] = tills.rank(2)

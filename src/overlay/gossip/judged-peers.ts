@@ -192,7 +192,10 @@ export class JudgedPeers implements PanelListener {
   /** Returns the view of other peers that an upgrade's schedule evaluates. Settling time only passes while there is a neighbour (S8). */
   others(entry: Entry, object: string, now: number, reach: Reach): PeerSample {
     const { self, authority, log } = this.#context
-    const { isCutOff, isAlone } = reach
+    const { isAlone } = reach
+    const areIndependent = findIndependent(log, { entry, object }) !== undefined
+    // The last host that is switched on has no neighbour either, and must not wait for the others (S54).
+    const isCutOff = reach.isCutOff && !areIndependent
     // A host that is online learns of an upgrade within seconds, so its record shows that before the panel has settled.
     const isOffline = ({ peer, state }: Candidate): boolean => {
       if (peer === self || this.#context.isNeighbour(peer)) return false
@@ -205,7 +208,7 @@ export class JudgedPeers implements PanelListener {
       self,
       version: entry.version,
       place: placeOf(authority, entry.hash, self),
-      areIndependent: findIndependent(log, { entry, object }) !== undefined,
+      areIndependent,
       panel: (filter): Panel => {
         const panel = this.#panel({ entry, object }, filter)
         panel.settledSince = since(panel.settledSince)
