@@ -20,7 +20,7 @@ export interface ApplicationFields {
   scratch?: string[]
   /** Environment variables for all commands of the program. The host's secrets take precedence. */
   variables?: Record<string, string>
-  /** Converts the data in place. It runs in the new code before each version starts for the first time, and has no time limit. */
+  /** Converts the data in place, in the new code, before each version first starts. Only a rehearsal limits its time. */
   migrate?: string[]
   /**
    * Reverses `migrate` before a rollback, on the peers where `migrate` has changed the data. It runs in the newer code, and

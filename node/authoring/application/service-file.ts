@@ -200,7 +200,7 @@ export const serviceSchema = mapping({
   rehearse: z
     .union([rehearsing, mapping({ peers: rehearsing.optional(), limit: duration.optional() })])
     .optional()
-    .describe('Which peers rehearse a release: canaries (the default), all or none.'),
+    .describe('Which peers rehearse a release: canaries (the default), all or none. `limit` is 5m by default.'),
   strict: application.strict.describe('Whether every changed response halts the roll-out.')
 })
   .refine(({ migrate, revert }) => migrate !== undefined || revert === undefined, {

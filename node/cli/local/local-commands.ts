@@ -377,7 +377,7 @@ export const restoreCommand = defineCommand<RestoreOptions>({
         '--replace',
         'delete the current data of the peer; with --configuration, also overwrite configuration files that differ'
       )
-      .option('--service <name>', 'restore only this service, and keep all other data of the peer')
+      .option('--service <name>', 'with --replace: restore only this service, and keep all other data')
       .option('--configuration <dir>', 'also restore peer.yaml, root.json and peer.ticket to this directory')
       .option(
         '--owner <user>',
