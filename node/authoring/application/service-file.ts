@@ -1,5 +1,5 @@
 /**
- * Reads the service file, which describes an application in its own repository (SPEC U30). The file is the same for every release.
+ * Reads the service file, which describes an application in its own repository (SPEC U30).
  * The JSON Schema for editors is generated from the schema here.
  */
 import { existsSync } from 'node:fs'
