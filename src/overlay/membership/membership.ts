@@ -181,8 +181,11 @@ export class Membership {
   onShuffle(from: string, message: MessageOf<'shuffle'>, now: number): void {
     const isSought = ({ peer }: { peer: string }): boolean => this.isGroupMember(peer) && !this.neighbours.has(peer)
     if (this.neighbours.missingCount > 0 || message.contacts.some(isSought)) this.#context.report('shuffles')
+    const silent = message.contacts.filter(({ peer }) => this.isSilent(peer))
     if (this.neighbours.has(from)) this.#shuffles.onMessage(from, message, now)
     else this.neighbours.sendLeave(from)
+    // The sender may have heard from a peer that a schedule has given up on.
+    if (silent.some(({ peer }) => !this.isSilent(peer))) this.#context.report('contacts')
   }
 
   /** Sets the intervals of shuffles and probes to the values that they reach in a quiet fleet. */

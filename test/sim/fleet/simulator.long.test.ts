@@ -8,7 +8,7 @@ import { immediateSchedule, scenario } from '../../../sim/scenario.ts'
 describe('sim/fleet/simulator, in long runs', () => {
   it('M76: seeds that once revealed missed notifications pass', function () {
     this.timeout(300_000)
-    for (const seed of [20_261_656, 20_261_665, 20_261_688, 20_261_723, 20_261_859, 20_261_879])
+    for (const seed of [20_261_656, 20_261_665, 20_261_688, 20_261_723, 20_261_859, 20_261_879, 799_630_008])
       assert.deepEqual(run(drawScenario(seed).scenario, { rechecks: 3 }).violations, [], `seed ${seed}`)
   })
 
