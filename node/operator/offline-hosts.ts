@@ -30,8 +30,11 @@ export function listOfflineHosts(status: Status, { version, classes }: LoggedUpg
 export function describeOfflineHosts(status: Status, { following, upgraded }: OfflineHosts): string[] {
   const clauses: string[] = []
   if (upgraded.length > 0) clauses.push(`${namesIn(status, upgraded)} installed it, but cannot be reached now`)
-  const returns = following.length === 1 ? 'it returns' : 'they return'
+  const [returns, runs] = following.length === 1 ? ['it returns', 'it runs'] : ['they return', 'they run']
+  // Only a record says which services a host runs.
+  const isCertain = following.every((host) => status.peers.some(({ peer }) => peer === host))
+  const condition = isCertain ? '' : `, if ${runs} the service`
   if (following.length > 0)
-    clauses.push(`${namesIn(status, following)} cannot be reached, and will follow when ${returns}`)
+    clauses.push(`${namesIn(status, following)} cannot be reached, and will follow when ${returns}${condition}`)
   return clauses
 }

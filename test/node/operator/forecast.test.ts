@@ -135,6 +135,8 @@ describe('C51: the forecast', () => {
       const follows = /runs on 1 of 2 peers; web-2 \S+ cannot be reached, and will follow when it returns/
       assert.match(statusText(independent(DONE, OFF)), follows)
       assert.deepEqual(independent(DONE).forecast!.following, [MEMBERS[1]])
+      assert.match(independent(DONE).forecast!.text, /will follow when it returns, if it runs the service$/)
+      assert.match(independent(DONE, OFF).forecast!.text, /will follow when it returns$/)
     })
   })
 
