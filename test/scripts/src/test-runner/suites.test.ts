@@ -46,13 +46,13 @@ describe('the suites', () => {
     assert.deepEqual(ordered, [shortest, other, ...files.slice(0, -2)])
   })
 
-  it('the long suite finishes its simulations before it starts a real fleet', () => {
+  it('the long suite finishes its real fleets before it starts a simulation', () => {
     const phases = phasesOf('long', batchesOf('long')).map(({ batches }) => batches.flatMap(({ files }) => files))
     const phasesWith = (prefix: string) => phases.map((files) => files.some((file) => file.startsWith(prefix)))
-    assert.deepEqual(phasesWith('test/sim/default-schedule'), [true, false])
-    assert.deepEqual(phasesWith('test/node/daemon/'), [false, true])
+    assert.deepEqual(phasesWith('test/sim/default-schedule'), [false, true])
+    assert.deepEqual(phasesWith('test/node/daemon/'), [true, false])
     // This file starts its peers through other modules.
-    assert.deepEqual(phasesWith('test/node/operator/suffering-clients'), [false, true])
+    assert.deepEqual(phasesWith('test/node/operator/suffering-clients'), [true, false])
   })
 })
 
