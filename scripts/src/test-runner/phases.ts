@@ -12,8 +12,8 @@ export interface Phase extends Pick<PoolInit, 'lanes' | 'spare'> {
 /**
  * The quick suite has one phase, in which tests that only compute use the time that the other tests spend waiting. The other
  * suites run whole fleets with deadlines in real time, and a simulation next to such a fleet makes it miss them. These suites
- * therefore compute in a phase of their own. It comes last, because a change breaks a fleet's test far more often. The load of a
- * fleet varies widely, so they start another fleet only on idle CPUs.
+ * therefore run the fleets first and the simulations afterwards, so that a broken fleet test is reported early. The load of a
+ * fleet varies widely, so an additional fleet starts only on idle CPUs.
  */
 export function phasesOf(suite: Suite, batches: Batch[], cores = availableParallelism()): Phase[] {
   if (suite === 'quick') return [{ batches, lanes: WAITING_LANES + cores }]
