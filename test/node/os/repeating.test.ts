@@ -1,83 +1,77 @@
 import assert from 'node:assert/strict'
-import { setTimeout as delay } from 'node:timers/promises'
+import { mock } from 'node:test'
 import { repeat } from '../../../node/os/repeating.ts'
 
-/** Records the order in which tasks ran, with one list for each turn of the event loop. */
-class Turns {
-  readonly all: string[][] = []
-  #isOpen = false
-
-  note(name: string): void {
-    if (!this.#isOpen) {
-      this.all.push([])
-      this.#isOpen = true
-      setImmediate(() => {
-        this.#isOpen = false
-      })
-    }
-    this.all.at(-1)!.push(name)
-  }
-}
-
 describe('periodic tasks', () => {
-  it('run at the same moments, regardless of when they were started', async () => {
-    const turns = new Turns()
-    const ends = [repeat(200, () => turns.note('a'))]
-    await delay(130)
-    ends.push(repeat(200, () => turns.note('b')))
-    ends.push(repeat(400, () => turns.note('c')))
-    while (turns.all.flat().filter((name) => name === 'c').length < 3) await delay(50)
+  let now = 0
+  let ends: (() => void)[] = []
+
+  // A timer that fires late skips a run, so the moments are only predictable on a simulated clock.
+  beforeEach(() => {
+    now = 0
+    ends = []
+    mock.method(performance, 'now', () => now)
+    mock.timers.enable({ apis: ['setTimeout'] })
+  })
+  afterEach(() => {
     for (const end of ends) end()
-    const both = turns.all.filter((names) => names.includes('b'))
-    assert.ok(
-      both.every((names) => names.includes('a')),
-      JSON.stringify(turns.all)
-    )
-    assert.ok(
-      turns.all.filter((names) => names.includes('c')).every((names) => names.length === 3),
-      JSON.stringify(turns.all)
-    )
-    const done = turns.all.length
-    await delay(500)
-    assert.equal(turns.all.length, done, 'it goes on after its end')
+    mock.reset()
   })
 
-  it('do not run if another task of the same moment has cancelled them', async () => {
+  function advanceTo(time: number): void {
+    while (now < time) {
+      now += 10
+      mock.timers.tick(10)
+    }
+  }
+
+  it('run at the same moments, regardless of when they were started', () => {
+    const runs: Record<'a' | 'b' | 'c', number[]> = { a: [], b: [], c: [] }
+    ends.push(repeat(200, () => runs.a.push(now)))
+    advanceTo(130)
+    ends.push(repeat(200, () => runs.b.push(now)))
+    ends.push(repeat(400, () => runs.c.push(now)))
+    advanceTo(900)
+    for (const end of ends) end()
+    advanceTo(2000)
+    assert.deepEqual(runs, { a: [200, 400, 600, 800], b: [400, 600, 800], c: [400, 800] })
+  })
+
+  it('skip the runs that a busy process has missed, and return to the same moments', () => {
+    const runs: number[] = []
+    ends.push(repeat(200, () => runs.push(now)))
+    now = 710
+    mock.timers.tick(710)
+    advanceTo(1300)
+    assert.deepEqual(runs, [710, 1000, 1200])
+  })
+
+  it('do not run if another task of the same moment has cancelled them', () => {
     const done: string[] = []
-    const ends = ['a', 'b'].map((name) =>
+    ends = ['a', 'b'].map((name) =>
       repeat(100, () => {
         done.push(name)
         for (const end of ends) end()
       })
     )
-    while (done.length === 0) await delay(20)
-    await delay(250)
+    advanceTo(500)
     assert.deepEqual(done, ['a'])
   })
 
-  it('run even if another task of the same moment always throws, and that error is not swallowed', async () => {
-    const listeners = process.listeners('uncaughtException')
-    process.removeAllListeners('uncaughtException')
-    const thrown: Error[] = []
-    process.on('uncaughtException', (error) => thrown.push(error))
-    let done = 0
-    const ends = [
+  it('run even if another task of the same moment always throws, and that error is not swallowed', () => {
+    const deferred: (() => void)[] = []
+    mock.method(globalThis, 'queueMicrotask', (task: () => void) => deferred.push(task))
+    const runs: number[] = []
+    ends.push(
       repeat(100, () => {
         throw new Error('its own')
-      }),
-      repeat(100, () => {
-        done += 1
       })
-    ]
-    try {
-      await delay(500)
-      assert.ok(done >= 2, `done ${done} times`)
-      assert.ok(thrown.length >= 2)
-      assert.ok(thrown.every(({ message }) => message === 'its own'))
-    } finally {
-      for (const end of ends) end()
-      process.removeAllListeners('uncaughtException')
-      for (const listener of listeners) process.on('uncaughtException', listener)
-    }
+    )
+    ends.push(repeat(100, () => runs.push(now)))
+    advanceTo(250)
+    mock.restoreAll()
+    assert.deepEqual(runs, [100, 200])
+    assert.equal(deferred.length, 2)
+    for (const task of deferred) assert.throws(task, { message: 'its own' })
   })
 })
