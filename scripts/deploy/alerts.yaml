@@ -58,6 +58,14 @@ groups:
             These peers serve the old version. upstart status shows the reason. Fix the cause and run upstart retry VERSION, or run
             upstart abort VERSION to stop the upgrade on all peers.
 
+      - alert: UpstartLongMigration
+        expr: max by (job) (upstart_problems{kind="long-migration"}) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'A service is down during a long migration or first start'
+          description: 'upstart status shows the host, and the command that stops the migration if it hangs.'
+
       - alert: UpstartUpgradeStuck
         expr: upstart_object_phase{phase!~"idle|fetching|waiting"} == 1
         for: 1h

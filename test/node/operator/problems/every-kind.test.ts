@@ -154,7 +154,8 @@ const OWN_ALERTS: Readonly<Record<string, string>> = {
 }
 
 /** Returns the alerts that must fire for the one concern in a status. The list is never empty. */
-function alertsFor({ concerns }: Status): string[] {
+function alertsFor({ concerns, fleetProblems }: Status): string[] {
+  if (fleetProblems![0]!.kind === 'long-migration') return ['UpstartLongMigration']
   const { kind, grade } = concerns![0]!
   const own = OWN_ALERTS[kind]
   if (grade === 'bad') return [own ?? 'UpstartFault']
