@@ -4,51 +4,40 @@
  */
 
 import { existsSync } from 'node:fs'
-import { readdir } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
+import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
-import { CallError, Refusal } from '../../../src/errors.ts'
 import type { ForcedStop } from '../../../src/overlay/protocol/annex-reports.ts'
 import { type Event, type HookCommand, type HostCommand, isHook } from '../../../src/overlay/protocol/events.ts'
-import { advise, formatRemedy, ITS_HOST, upstart } from '../../../src/remedy.ts'
 import { exactDuration } from '../../../src/schedule/duration.ts'
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
 import { listNeeds, type Needs } from '../../../src/upgrade/permissions.ts'
 import { findServer } from '../../../src/upgrade/server.ts'
-import type { Schema } from '../../../src/upgrade/version-schema.ts'
-import { spaceOf } from '../../../src/versions/state-store.ts'
 import { removedError } from '../../calls/router.ts'
 import type { Encoded } from '../../encoding/encoded-value.ts'
-import { makeDirectories, moveDirectory } from '../../files/directories.ts'
-import { removeGradually } from '../../files/gradual-removal.ts'
+import { makeDirectories } from '../../files/directories.ts'
 import { removeTree } from '../../files/removed-trees.ts'
-import { INPUT } from '../../files/state-files.ts'
-import { type BundlePath, chainLinks, futureLink, transformPlan } from '../../host/chain-plan.ts'
+import { chainLinks, futureLink } from '../../host/chain-plan.ts'
 import { Interrupted } from '../../host/hosted-process.ts'
 import { HOST_DEFAULTS } from '../../host/options.ts'
 import {
   type CallerSidePlan,
-  type Host,
   type HostCall,
   NotStarted,
   type ObjectProcess,
-  type Outward,
   type Started,
-  type Stopped,
-  type TransformProcess
+  type Stopped
 } from '../../host-protocol/host.ts'
 import type { HeldPortsInit } from '../../server/held-ports.ts'
-import { filesOf, STATE_FILE } from '../../sqlite/object-state.ts'
 import { ObjectService, type ObjectServiceInit, type Running, type Unavailability } from '../calls/object-service.ts'
 import { PassedRequests } from '../calls/passed-requests.ts'
 import { sampleCall } from '../rehearsal/call-sampling.ts'
 import { RequestSample } from '../rehearsal/request-sample.ts'
 import type { StateGuard } from '../rescue/state-guard.ts'
+import { AttemptDirectories, type AttemptDirectoriesInit } from './attempt-directories.ts'
 import { CrashEvidence } from './crash-cause.ts'
 import { watchHealth } from './health-watch.ts'
 import type { HostedServer } from './hosted-server.ts'
-import type { KeptStates } from './kept-states.ts'
-import type { PreviousStates } from './previous-states.ts'
+import { ProcessPlans, type ProcessPlansInit } from './process-plans.ts'
 import { isStartHarmless, type RehearsedStart } from './rehearsed-start.ts'
 import { beginRestore } from './restore-attempt.ts'
 import {
@@ -56,7 +45,6 @@ import {
   type Attempt,
   asError,
   isTransient,
-  type OldState,
   UpgradeAttempt,
   type UpgradeAttemptInit,
   type Versions
@@ -103,35 +91,15 @@ type Outcome = Partial<
   Started & Assessment & { ok: boolean; declined: boolean; reason: string; killed: string; drainMs: number }
 >
 
-export interface ObjectSupervisorInit extends ObjectServiceInit {
-  host: Host
-  /** The root directory for object state, which is laid out as `<directory>/<object>/<attempt>`. */
-  directory: string
-  peer: string
-  group: string | null
-  /**
-   * Returns the schema that contains the given version, on any branch of the upgrade log. The object either runs this version
-   * or is upgrading to it.
-   */
-  schema(object: string, version: number): Schema
-  /** Returns the schema that contains the version of a started future simulation object. */
-  futureSchema(object: string, version: number): Schema
-  bundlePath: BundlePath
+export interface ObjectSupervisorInit extends ObjectServiceInit, ProcessPlansInit, AttemptDirectoriesInit {
   /** The interval between health checks of a serving object, in milliseconds. @default 10000 */
   healthMs?: number
   /** The free space that must remain when a transform function starts, in bytes. @default 64 MiB */
   reserveBytes?: number
-  outward(object: string): Outward
   /** Reports command results, process exits, lost copies and readiness changes to the core. */
   post(event: Extract<Event, { type: 'done' | 'died' | 'copy-lost' | 'readiness' }>): void
-  /** Preserves the states of failed attempts that clients may have seen. @default the states are deleted */
-  kept?: KeptStates
-  /** Keeps the old state after a migration. @default the state is deleted */
-  previous?: PreviousStates
   /** Returns the name of the kept state on which an object has to take a version. @default it uses its current state */
   orderedCopy?(object: string, version: number): string | undefined
-  /** Whether a rollback may start the old code without `revert`, because other hosts have seen no migration. @default never */
-  isRevertNeedless?(object: string, from: number, to: number): boolean
   /** Finds deleted files before a stop, and puts them back after it. @default they are lost */
   stateGuard?: Pick<StateGuard, 'look' | 'lookAtAll' | 'settle' | 'onEnded'>
   /** Whether code gets network access only if its upgrade declares that it needs the network. @default true */
@@ -190,10 +158,14 @@ interface Hosted {
 export class ObjectSupervisor {
   readonly #init: ObjectSupervisorInit
   readonly #objects = new Map<string, Hosted>()
+  readonly #directories: AttemptDirectories
+  readonly #plans: ProcessPlans
   #closing = false
 
   constructor(init: ObjectSupervisorInit) {
     this.#init = init
+    this.#directories = new AttemptDirectories(init)
+    this.#plans = new ProcessPlans(init, this.#directories)
   }
 
   run(command: HostCommand): void {
@@ -362,21 +334,12 @@ export class ObjectSupervisor {
   async warmTrial(object: string, version: number, directory: string, hasNetwork: boolean): Promise<ObjectProcess> {
     if (this.#isServer(object, version))
       return await (await this.#loadServer(this.#hosted(object))).warm(version, directory, false)
-    const { host, peer, group, schema, bundlePath, outward } = this.#init
-    const known = schema(object, version)
-    const versions = { past: [], current: version, future: [] }
-    const links = await chainLinks(known, () => known, object, versions, bundlePath)
-    const { network, ...needs } = this.#upgradeTo(object, version)?.needs ?? {}
-    const granted = { ...needs, ...(hasNetwork && network ? { network } : {}) }
-    const call = () =>
-      Promise.reject(new CallError('Unavailable', `${object} is in a trial run and cannot call other objects`, {}))
-    const plan = { object, peer, group, attemptDirectory: directory, links, needs: granted }
-    return await host.warm(plan, { ...outward(object), call, faulty: () => undefined })
+    return await this.#plans.warmTrial(object, version, directory, hasNetwork)
   }
 
   /** Returns the directory that holds the files of an attempt, including the data of an adopted service. */
   filesOf(object: string, attempt: number): string {
-    return filesOf(this.directoryOf(object, attempt), spaceOf('current', 0))
+    return this.#directories.filesOf(object, attempt)
   }
 
   /** Returns true if the object has unfinished commands. */
@@ -439,7 +402,7 @@ export class ObjectSupervisor {
   async #start(hosted: Hosted, { attempt, version, past, future }: CommandOf<'start'>): Promise<Started> {
     await hosted.service.running?.process.kill()
     await this.#init.stateGuard?.settle(hosted.name)
-    checkState(this.directoryOf(hosted.name, attempt))
+    this.#directories.checkState(hosted.name, attempt)
     const process = await this.#warmProcess(hosted, attempt, { past, current: version, future }, 'committed')
     const started = await startOrKill(process)
     this.#activate(hosted, { attempt, version, process, requests: new PassedRequests() })
@@ -467,7 +430,7 @@ export class ObjectSupervisor {
       reserveBytes,
       directoryOf: (one) => this.directoryOf(object, one),
       warmProcess: (versions, ahead) => this.#warmProcess(hosted, attempt, versions, ahead ? 'ahead' : 'proving'),
-      warmTransform: (from) => this.#warmTransform(object, attempt, version, from),
+      warmTransform: (from) => this.#plans.warmTransform(object, attempt, version, from),
       log: (message, fields) => outward(object).log(message, fields),
       progress: (fraction) => progress?.(object, fraction),
       copyLost: () => post({ type: 'copy-lost', object, attempt }),
@@ -545,7 +508,7 @@ export class ObjectSupervisor {
     if (await this.#init.stateGuard?.settle(hosted.name)) throw new NotStarted(FILES_DELETED)
     if (from !== null) return await this.#attempt(hosted, command).transform(from)
     makeDirectories(this.directoryOf(hosted.name, attempt))
-    if (adopted !== undefined) await this.#adopt(hosted.name, attempt)
+    if (adopted !== undefined) await this.#directories.adopt(hosted.name, attempt)
   }
 
   async #prove(hosted: Hosted, command: CommandOf<'prove'>): Promise<Outcome> {
@@ -579,20 +542,11 @@ export class ObjectSupervisor {
     if (hosted.service.running?.attempt === attempt)
       throw new Error(`attempt ${attempt} cannot be abandoned, because it is serving`)
     await this.#init.kept?.keepIfChanged(hosted.name, this.directoryOf(hosted.name, attempt), attempt, adopted)
-    // Move the adopted data back, so that the next attempt can use it.
     if (adopted !== undefined) {
       await hosted.server?.ports.close()
-      moveDirectory(this.filesOf(hosted.name, attempt), await this.#findAdopted(hosted.name))
+      await this.#directories.returnAdopted(hosted.name, attempt)
     }
     await removeTree(this.directoryOf(hosted.name, attempt))
-  }
-
-  /** Moves the data that was copied from a service into the object's directory (SPEC Z3). */
-  async #adopt(object: string, attempt: number): Promise<void> {
-    const copy = await this.#findAdopted(object)
-    if (moveDirectory(copy, this.filesOf(object, attempt))) return
-    const remedy = advise('repair', 'adopt the service again', upstart`adopt ${object}`, ITS_HOST)
-    throw new Error(`${copy} is missing; ${formatRemedy(remedy)}`)
   }
 
   async #simulate(hosted: Hosted, version: number): Promise<void> {
@@ -616,24 +570,10 @@ export class ObjectSupervisor {
   }
 
   async #clean(hosted: Hosted, keep: number): Promise<void> {
-    const directory = join(this.#init.directory, hosted.name)
-    makeDirectories(directory)
-    // Look for attempts that the peer could not abandon because it was killed. Committed attempts no longer have a marker, so
-    // they are skipped.
-    const attempts = (await readdir(directory)).map(Number).filter(Number.isInteger)
-    for (const attempt of attempts.sort((a, b) => a - b))
-      if (attempt !== keep && attempt !== hosted.next?.number)
-        await this.#init.kept?.keepIfChanged(hosted.name, this.directoryOf(hosted.name, attempt), attempt)
+    const isUsed = (attempt: number): boolean => attempt === hosted.next?.number
     // A queued command, such as the restart after a crash, must not wait for a slow removal.
     const isUrgent = (): boolean => this.#closing || hosted.commands > 1
-    // Free this copy first, because a state is kept only while the disk has room.
-    await removeGradually(join(directory, String(keep), INPUT), { isUrgent })
-    for (const attempt of attempts)
-      if (attempt < keep) await this.#init.previous?.keepIfMarked(hosted.name, this.directoryOf(hosted.name, attempt))
-    const names = await readdir(directory)
-    const old = names.filter((name) => name !== String(keep) && Number.parseInt(name, 10) !== hosted.next?.number)
-    for (const name of old) await removeGradually(join(directory, name), { isUrgent })
-    await this.#init.previous?.sweep()
+    await this.#directories.clean(hosted.name, { keep, isUsed, isUrgent })
   }
 
   async #end(hosted: Hosted, { keep, boundMs }: CommandOf<'end'>): Promise<void> {
@@ -691,42 +631,15 @@ export class ObjectSupervisor {
     versions: Versions,
     stage: 'ahead' | 'proving' | 'committed'
   ): Promise<ObjectProcess> {
-    const { host, peer, group, schema, futureSchema, bundlePath, outward } = this.#init
-    const attemptDirectory = this.directoryOf(object, attempt)
     if (this.#isServer(object, versions.current))
-      return await server!.warm(versions.current, attemptDirectory, stage === 'committed')
+      return await server!.warm(versions.current, this.directoryOf(object, attempt), stage === 'committed')
     const isExposed = stage !== 'committed' && this.#isExposed(object, versions.current)
-    const later = (version: number) => futureSchema(object, version)
-    const links = await chainLinks(schema(object, versions.current), later, object, versions, bundlePath)
-    const needs = this.#upgradeTo(object, versions.current)?.needs
-    const plan = { object, peer, group, attemptDirectory, links, ahead: stage === 'ahead', isExposed, needs }
-    return await host.warm(plan, outward(object))
-  }
-
-  async #warmTransform(object: string, attempt: number, version: number, from: OldState): Promise<TransformProcess> {
-    const { host, peer, group, outward, schema, bundlePath } = this.#init
-    const schemas = { old: schema(object, from.version), new: schema(object, version) }
-    const plan = {
-      object,
-      peer,
-      group,
-      ...(await transformPlan(schemas, object, { ...from, to: version }, bundlePath)),
-      isRevertNeedless: this.#init.isRevertNeedless?.(object, from.version, version) ?? false,
-      oldDirectory: this.directoryOf(object, from.attempt),
-      newDirectory: this.directoryOf(object, attempt)
-    }
-    return await host.warmTransform(plan, (message, fields) => outward(object).log(message, fields))
-  }
-
-  /** Returns the directory of the data that was copied from a service. Few peers adopt a service, so the module is loaded on demand. */
-  async #findAdopted(object: string): Promise<string> {
-    const { copyOf } = await import('../../relocation/adoption/adoption-directory.ts')
-    return copyOf(dirname(this.#init.directory), object)
+    return await this.#plans.warmObject(object, attempt, versions, { ahead: stage === 'ahead', isExposed })
   }
 
   /** Returns the directory that holds the state of an attempt. */
   directoryOf(object: string, attempt: number): string {
-    return join(this.#init.directory, object, String(attempt))
+    return this.#directories.pathOf(object, attempt)
   }
 
   #hosted(name: string): Hosted {
@@ -758,15 +671,6 @@ function isPrepared({ next }: Hosted, command: HostCommand): boolean {
 function running({ service }: Hosted): Running {
   if (service.running === undefined) throw new Error('the object is not running')
   return service.running
-}
-
-/** Throws if the state file is missing, because starting the object would silently create an empty state. */
-function checkState(directory: string): void {
-  const file = join(directory, STATE_FILE)
-  if (existsSync(file)) return
-  throw new Refusal('DamagedStore', `${file} is missing`, {
-    fix: 'restore the file from a backup. If other members of the group have the state, you can instead move the data directory aside and start a new peer'
-  })
 }
 
 async function startOrKill(process: ObjectProcess): Promise<Started> {

@@ -1,0 +1,79 @@
+/** Turns a version of an object into the plan for a hosted process, and asks the host to start that process and load its code. */
+
+import { CallError } from '../../../src/errors.ts'
+import type { Schema } from '../../../src/upgrade/version-schema.ts'
+import { type BundlePath, chainLinks, transformPlan } from '../../host/chain-plan.ts'
+import type { Host, ObjectPlan, ObjectProcess, Outward, TransformProcess } from '../../host-protocol/host.ts'
+import type { AttemptDirectories } from './attempt-directories.ts'
+import type { OldState, Versions } from './upgrade-attempt.ts'
+
+export interface ProcessPlansInit {
+  host: Host
+  peer: string
+  group: string | null
+  /**
+   * Returns the schema that contains the given version, on any branch of the upgrade log. The object either runs this version
+   * or is upgrading to it.
+   */
+  schema(object: string, version: number): Schema
+  /** Returns the schema that contains the version of a started future simulation object. */
+  futureSchema(object: string, version: number): Schema
+  bundlePath: BundlePath
+  outward(object: string): Outward
+  /** Whether a rollback may start the old code without `revert`, because other hosts have seen no migration. @default never */
+  isRevertNeedless?(object: string, from: number, to: number): boolean
+}
+
+export class ProcessPlans {
+  readonly #init: ProcessPlansInit
+  readonly #directories: Pick<AttemptDirectories, 'pathOf'>
+
+  constructor(init: ProcessPlansInit, directories: Pick<AttemptDirectories, 'pathOf'>) {
+    this.#init = init
+    this.#directories = directories
+  }
+
+  async warmObject(
+    object: string,
+    attempt: number,
+    versions: Versions,
+    flags: Pick<ObjectPlan, 'ahead' | 'isExposed'>
+  ): Promise<ObjectProcess> {
+    const { host, peer, group, schema, futureSchema, bundlePath, outward } = this.#init
+    const known = schema(object, versions.current)
+    const later = (version: number) => futureSchema(object, version)
+    const links = await chainLinks(known, later, object, versions, bundlePath)
+    const needs = known.at(object, versions.current)?.upgrade.needs
+    const attemptDirectory = this.#directories.pathOf(object, attempt)
+    return await host.warm({ object, peer, group, attemptDirectory, links, ...flags, needs }, outward(object))
+  }
+
+  async warmTransform(object: string, attempt: number, version: number, from: OldState): Promise<TransformProcess> {
+    const { host, peer, group, outward, schema, bundlePath } = this.#init
+    const schemas = { old: schema(object, from.version), new: schema(object, version) }
+    const plan = {
+      object,
+      peer,
+      group,
+      ...(await transformPlan(schemas, object, { ...from, to: version }, bundlePath)),
+      isRevertNeedless: this.#init.isRevertNeedless?.(object, from.version, version) ?? false,
+      oldDirectory: this.#directories.pathOf(object, from.attempt),
+      newDirectory: this.#directories.pathOf(object, attempt)
+    }
+    return await host.warmTransform(plan, (message, fields) => outward(object).log(message, fields))
+  }
+
+  /** Starts a version in a separate directory, independently of the live object. It cannot call other objects. */
+  async warmTrial(object: string, version: number, directory: string, hasNetwork: boolean): Promise<ObjectProcess> {
+    const { host, peer, group, schema, bundlePath, outward } = this.#init
+    const known = schema(object, version)
+    const versions = { past: [], current: version, future: [] }
+    const links = await chainLinks(known, () => known, object, versions, bundlePath)
+    const { network, ...needs } = known.at(object, version)?.upgrade.needs ?? {}
+    const granted = { ...needs, ...(hasNetwork && network ? { network } : {}) }
+    const call = () =>
+      Promise.reject(new CallError('Unavailable', `${object} is in a trial run and cannot call other objects`, {}))
+    const plan = { object, peer, group, attemptDirectory: directory, links, needs: granted }
+    return await host.warm(plan, { ...outward(object), call, faulty: () => undefined })
+  }
+}
