@@ -206,6 +206,7 @@ export type RefusalName =
   | 'PeerTooOld'
   | 'NoKeptData'
   | 'NotConfirmed'
+  | 'NotRunnable'
   | 'CheckFailed'
   | 'StillNeeded'
   | 'HostFailed'
@@ -388,6 +389,11 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
     meaning: 'The command would give up acknowledged writes, and nobody has confirmed that. Nothing was sent.',
     retry: 'no',
     fix: 'Confirm in a terminal, or pass `--yes`.'
+  },
+  NotRunnable: {
+    meaning: 'The command cannot be started in the environment of the service. Nothing was run.',
+    retry: 'no',
+    fix: 'Correct the name of the program. It must be among the shipped files, below `/usr`, or in `needs.files`.'
   },
   CheckFailed: {
     meaning: 'The code of the upgrade violates its specification.',

@@ -28,6 +28,19 @@ export interface CommandOutcome {
 
 export const NOT_RUN: CommandOutcome = { isDataChanged: false }
 
+/** Returns the variables of every command other than the web process. @throws Error if the host lacks a secret */
+export const commandEnvironment = (
+  commands: ApplicationCommands,
+  { peer, group, version, directory, variables }: Omit<CommandContext, 'log'>
+): Record<string, string> => ({
+  ...programVariables(commands),
+  ...variables,
+  UPSTART_STATE: directory,
+  UPSTART_PEER: peer,
+  UPSTART_GROUP: group ?? '',
+  UPSTART_VERSION: String(version)
+})
+
 /**
  * Runs the command, if the application has it, without a time limit. Whatever the command has written to the data is durable
  * afterwards.
@@ -36,8 +49,9 @@ export const NOT_RUN: CommandOutcome = { isDataChanged: false }
 export async function runDataCommand(
   name: 'migrate' | 'revert',
   commands: ApplicationCommands,
-  { peer, group, version, directory, log, variables, meanwhile }: CommandContext
+  context: CommandContext
 ): Promise<CommandOutcome> {
+  const { directory, log, meanwhile } = context
   const command = commands.application[name]
   if (command === undefined) {
     meanwhile?.()
@@ -45,14 +59,7 @@ export async function runDataCommand(
   }
   const began = Date.now()
   const watch = await ChangeWatch.begin(directory, commands.application, log)
-  const environment = {
-    ...programVariables(commands),
-    ...variables,
-    UPSTART_STATE: directory,
-    UPSTART_PEER: peer,
-    UPSTART_GROUP: group ?? '',
-    UPSTART_VERSION: String(version)
-  }
+  const environment = commandEnvironment(commands, context)
   const said = (line: string, stream: string): void => log(line, { stream })
   const running = await ProgramProcess.start({ command, files: [], bundle: '', service: directory, environment, said })
   try {

@@ -96,7 +96,7 @@ async function installIfMissing(code: ApplicationCode, context: InstallationCont
   }
 }
 
-const codeOf = (Class: object): ApplicationCode | undefined => (Class as { [CODE]?: ApplicationCode })[CODE]
+export const codeOf = (Class: object): ApplicationCode | undefined => (Class as { [CODE]?: ApplicationCode })[CODE]
 
 /**
  * Creates the transform function of a rollback.

@@ -16,6 +16,7 @@ import type { Count } from '../../src/versions/class-metrics.ts'
 import type { InPlaceContext, InPlaceOutcome } from '../../src/versions/in-place-transform.ts'
 import type { Call, CallSignal, Target } from '../encoding/call.ts'
 import type { Encoded } from '../encoding/encoded-value.ts'
+import type { AttachedCommand, Attachment, CommandPlan, HostedCommand } from './command.ts'
 
 /** The flag that makes a hosted process log the argument values of failed calls. */
 export const LOG_ARGUMENTS = '--log-arguments'
@@ -324,6 +325,14 @@ export interface Host {
     plan: TransformPlan,
     log?: (message: string, fields: Record<string, Value>) => void
   ): Promise<TransformProcess>
+  /**
+   * Starts a command of an application. It has no input, and its output goes to the object's log. Hosts without processes omit
+   * this method and the next one.
+   * @throws Error if the secrets or the program are missing, and NotStarted if the host is at fault
+   */
+  startCommand?(plan: CommandPlan, log: Outward['log']): Promise<HostedCommand>
+  /** Like `startCommand`, but the caller gets the standard streams. */
+  attachCommand?(plan: CommandPlan, log: Outward['log'], attachment: Attachment): Promise<AttachedCommand>
   /** Starts a process in which the plan's simulation objects are constructed and ready for calls. */
   warmCallerSide(plan: CallerSidePlan, outward: CallerSideOutward): Promise<CallerSideProcess>
   /** Runs a custom schedule in a separate process with a timeout. Rethrows any error from the schedule. */

@@ -8,6 +8,7 @@ import { decodeVersion } from '../../src/upgrade/module-names.ts'
 import { findServer } from '../../src/upgrade/server.ts'
 import { findWay, locateHeld } from '../../src/upgrade/skipping.ts'
 import type { Schema } from '../../src/upgrade/version-schema.ts'
+import type { CommandPlan } from '../host-protocol/command.ts'
 import type { LinkPlan, TransformPlan } from '../host-protocol/host.ts'
 
 /** Returns the directory of an unpacked bundle, which is verified before its code runs (SPEC D10). */
@@ -22,6 +23,17 @@ export async function currentLink(
   const { upgrade, className, entry } = known(schema, object, version)
   const module = join(await path(entry.manifest.bundle.sha256), upgrade.object)
   return { version, className, role: 'current', module, interface: upgrade.interface, intercepts: [] }
+}
+
+/** Returns the fields of a command's plan that follow from its version. */
+export async function commandVersion(
+  schema: Schema,
+  object: string,
+  version: number,
+  path: BundlePath
+): Promise<Pick<CommandPlan, 'object' | 'version' | 'module' | 'needs'>> {
+  const { module } = await currentLink(schema, object, version, path)
+  return { object, version, module: module!, needs: known(schema, object, version).upgrade.needs }
 }
 
 /** Plans the simulation object for an older version. Its code is in the bundle of the upgrade that replaced that version. */

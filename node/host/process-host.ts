@@ -15,6 +15,7 @@ import { MAX_HELP_LENGTH, MAX_SERIES } from '../../src/versions/class-metrics.ts
 import { readDescription } from '../bundles/description-file.ts'
 import { isWithin } from '../files/byte-paths.ts'
 import { makeDurableDirectory } from '../files/state-files.ts'
+import type { AttachedCommand, Attachment, CommandPlan, HostedCommand } from '../host-protocol/command.ts'
 import { within } from '../host-protocol/deadlines.ts'
 import type {
   ApplicationSetting,
@@ -302,6 +303,31 @@ export class ProcessHost implements ServerHost {
     // Files written by a transform function keep the permissions that the function gave them.
     const left = isCopy ? await copyForeignRights(from, to) : unkept
     if (left.length > 0) log('some file metadata could not be preserved when the state was copied', { unkept: left })
+  }
+
+  startCommand(plan: CommandPlan, log: Log): Promise<HostedCommand> {
+    return this.attachCommand(plan, log)
+  }
+
+  async attachCommand(plan: CommandPlan, log: Log, attachment?: Attachment): Promise<AttachedCommand> {
+    const { role, title, object, version, module, attemptDirectory, needs } = plan
+    const { ChildCommand, outputHandlers } = await import('./hosted-command.ts')
+    const setting = await this.#settingOf(module)
+    const said = this.#logOf(object, title, log)
+    const places = {
+      writable: [attemptDirectory],
+      attemptDirectory: setting.hasStablePaths ? attemptDirectory : undefined,
+      readable: [dirname(module)],
+      needs,
+      modules: [module]
+    }
+    const hosted = await this.#start([role, object, String(version)], places, said, {
+      ...outputHandlers(attachment),
+      log: ([message, fields]) => said(String(message), fields)
+    })
+    const streams = attachment && { terminal: attachment.terminal, isMerged: attachment.isMerged }
+    await this.#ready(hosted, 'start-command', { ...plan, ...setting, streams, mark: hosted.mark })
+    return new ChildCommand(hosted)
   }
 
   async startServer(launch: ServerLaunch): Promise<[HostedProcess, unknown]> {

@@ -1,6 +1,6 @@
 /**
- * The entry point of a hosted process (SPEC H4). The process runs one object, runs one transform function, inspects the states
- * of a rehearsal, or test-imports one module. It exits when its pipe to the daemon closes.
+ * The entry point of a hosted process (SPEC H4). The process runs one object, one transform function or one command, inspects the
+ * states of a rehearsal, or test-imports one module. It exits when its pipe to the daemon closes.
  */
 import { flushCompileCache } from 'node:module'
 import { Socket } from 'node:net'
@@ -25,6 +25,7 @@ import { encoded, IpcChannel } from '../host-protocol/ipc.ts'
 import { lacksSpace } from '../os/system-errors.ts'
 import { type StateChanges, watchBackups } from '../sqlite/object-state.ts'
 import type { CallerSideObjects } from './caller-side-objects.ts'
+import type { CommandRequest, RunningCommand } from './command-runner.ts'
 import {
   callHandlers,
   type FailedCall,
@@ -56,6 +57,7 @@ const showsValues = process.argv.includes(LOG_ARGUMENTS)
 let members: GroupMember[] = []
 let object: ObjectRuntime | null = null
 let transform: Transform | null = null
+let command: RunningCommand | null = null
 let callerSideLinks: CallerSideLinks | null = null
 /** The simulation objects that run in this process for this object's calls to other objects. */
 let callerSide: CallerSideObjects | null = null
@@ -63,7 +65,7 @@ const modules: Pick<LinkPlan, 'module'>[] = []
 let errors: ThrownErrors | undefined
 let isApplicationKilled = false
 
-const conversation = new IpcChannel(new Socket({ fd: PIPE, readable: true, writable: true }), {
+const conversation: IpcChannel = new IpcChannel(new Socket({ fd: PIPE, readable: true, writable: true }), {
   maxFrameBytes,
   maxQueuedBytes,
   // One event loop turn may execute many calls. With this limit, the first response does not have to wait until all of them
@@ -164,13 +166,20 @@ const conversation = new IpcChannel(new Socket({ fd: PIPE, readable: true, writa
       const unkept = await warmed().run(reserveBytes, hasStore)
       return { unkept, outcome: warmed().outcome }
     },
+    'start-command': async ([request]: [CommandRequest]) => {
+      const { startCommand } = await import('./command-runner.ts')
+      await offerRuntime(request)
+      command = await startCommand(request, conversation).catch(rethrowHostFailure)
+    },
+    command: ([method, ...args]: [keyof RunningCommand, ...unknown[]]) =>
+      Reflect.apply(command![method]!, command, args),
     ask: ([module, facts]: [string, ScheduleFacts]) => runSchedule(module, facts),
     inspect: async ([module, args]: [string, string[]]) => (await importDefault(module))(...args),
     compile: async () => {
       // A sandboxed process cannot write to the cache, so every upgrade would otherwise compile these modules again.
       await Promise.all([import('./transform.ts'), import('../sqlite/changed-keys.ts')])
       await Promise.all([import('../application/peer-runtime.ts'), import('../application/stale-files.ts')])
-      await import('../../src/schedule/custom-api.ts')
+      await Promise.all([import('../../src/schedule/custom-api.ts'), import('./command-runner.ts')])
       flushCompileCache()
     },
     probe: async ([module]: [string]) => {

@@ -1,0 +1,74 @@
+/** The hosted process's side of a command that runs in the environment of an application's version (SPEC Y37). */
+import { tmpdir } from 'node:os'
+import { Refusal } from '../../src/errors.ts'
+import { spaceOf } from '../../src/versions/state-store.ts'
+import { codeOf } from '../application/application.ts'
+import { commandEnvironment } from '../application/application-commands.ts'
+import type { CommandControls, CommandExit, CommandPlan, StreamSetting } from '../host-protocol/command.ts'
+import type { ApplicationSetting } from '../host-protocol/host.ts'
+import type { IpcChannel } from '../host-protocol/ipc.ts'
+import { enterStablePaths } from '../host-protocol/stable-paths.ts'
+import { basicEnvironment, nameLoopback, ProgramProcess } from '../library/program/process.ts'
+import { explainUnrunnable } from '../os/program-lookup.ts'
+import { filesOf } from '../sqlite/object-state.ts'
+import { AttachedProcess } from './attached-process.ts'
+import { importDefault } from './object-runtime.ts'
+import { findOrphans } from './server/server-orphans.ts'
+
+export interface CommandRequest extends CommandPlan, ApplicationSetting {
+  /** If this is undefined, the command has no input, and its output goes to the log. */
+  streams?: StreamSetting | undefined
+  /** The mark of this process and its descendants, if the host can set one (SPEC H5). */
+  mark?: string | undefined
+}
+
+/** The daemon calls these methods by name. */
+export interface RunningCommand extends Partial<CommandControls> {
+  wait(): Promise<CommandExit>
+  stop(graceMs: number, signal: NodeJS.Signals): Promise<{ isKilled: boolean }>
+}
+
+/** @throws Error if the secrets or the program are missing */
+export async function startCommand(request: CommandRequest, daemon: IpcChannel): Promise<RunningCommand> {
+  const { object, words, streams, mark } = request
+  const code = codeOf(await importDefault(request.module))
+  if (code === undefined) throw new Error(`version ${request.version} of ${object} is not from a service file`)
+  const directory = filesOf(enterStablePaths(request, request.attemptDirectory), spaceOf('current', 0))
+  const environment = commandEnvironment(code, { ...request, directory })
+  if (streams === undefined) return await startLogged(words, directory, environment, daemon)
+
+  const env = { ...basicEnvironment(directory, tmpdir()), ...environment }
+  const obstacle = explainUnrunnable(words[0]!, directory, env['PATH']!)
+  if (obstacle !== undefined) throw new Refusal('NotRunnable', `the command runs ${words[0]}, ${obstacle}`)
+  nameLoopback()
+  const running = await AttachedProcess.start({
+    words,
+    cwd: directory,
+    env,
+    attachment: { ...streams, output: (name, bytes) => daemon.request('output', name, bytes) },
+    findOrphans: () => (mark === undefined ? [] : findOrphans(mark))
+  })
+  return {
+    wait: () => running.ended,
+    stop: (graceMs, signal) => running.stop(graceMs, signal),
+    write: (bytes) => running.write(bytes),
+    endInput: () => running.endInput(),
+    resize: (size) => running.resize(size),
+    signal: (name) => running.signal(name)
+  }
+}
+
+async function startLogged(
+  command: readonly string[],
+  directory: string,
+  environment: Record<string, string>,
+  daemon: IpcChannel
+): Promise<RunningCommand> {
+  const said = (line: string, stream: string): void => daemon.log(line, { stream })
+  const running = await ProgramProcess.start({ command, files: [], bundle: '', service: directory, environment, said })
+  const wait = async (): Promise<CommandExit> => {
+    const { code, killer, reason } = await running.ended
+    return { code, signal: code === null ? killer : null, reason, isInterrupted: killer !== null }
+  }
+  return { wait, stop: (graceMs) => running.stop(graceMs) }
+}
