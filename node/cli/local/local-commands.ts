@@ -200,16 +200,20 @@ export const logsCommand = defineCommand<LogsOptions>({
     command
       .argument('<service>', 'name of the service, as "upstart status" shows it')
       .addOption(dataOption())
-      .option('--host <name>', 'read the log of this host from the context file, over ssh')
+      .option(
+        '--host <name>',
+        'read the log of this host from the context file, over ssh (default: the only host that runs the service)'
+      )
       .option('--last <n>', 'number of earlier lines', wholeNumber, 40)
       .option('--all', "include the lines that log the peer's own health checks, as --json does")
       .option('--follow', 'keep printing new lines (the default)')
       .option('--no-follow', 'exit after the last line'),
-  run: async (options, [object], { terminal }, command) => {
-    const { logs } = await import('../watching/logs.ts')
+  run: async (options, [object], { connect, terminal }, command) => {
+    const { logs, selectHost } = await import('../watching/logs.ts')
     // UPSTART_DATA names a directory on this machine, which means nothing on another host.
     const isForeign = options.host !== undefined && command.getOptionValueSource('data') !== 'cli'
-    return await logs(isForeign ? { ...options, data: undefined } : options, object!, terminal)
+    const given = isForeign ? { ...options, data: undefined } : options
+    return await logs(await selectHost(connect, given, object!), object!, terminal)
   }
 })
 

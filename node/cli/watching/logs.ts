@@ -16,6 +16,7 @@ import {
 import { escaped } from '../../os/control-characters.ts'
 import { unreadable } from '../../os/system-errors.ts'
 import { type Answer, jsonLine, printable, type Terminal } from '../command-output.ts'
+import type { Connect } from '../connection.ts'
 import { findContext } from '../fleet-selection.ts'
 
 export interface LogsOptions {
@@ -94,6 +95,15 @@ async function openLog(options: LogsOptions, name: string, closed?: AbortSignal)
 export async function readLastLines(options: LogsOptions, name: string): Promise<OutputLine[]> {
   for await (const { lines } of await openLog({ ...options, follow: false }, name)) return lines
   return []
+}
+
+/** Adds the only host that runs the service, unless the options say whose log to read. */
+export async function selectHost(connect: Connect, options: LogsOptions, name: string): Promise<LogsOptions> {
+  if (options.host !== undefined || options.data !== undefined) return options
+  const context = await findContext(options.context)
+  if (context === undefined || context.hosts.length === 0) return options
+  const { findOnlyHost } = await import('./service-hosts.ts')
+  return { ...options, host: (await findOnlyHost(connect, context, name)).name }
 }
 
 export async function logs(options: LogsOptions, name: string, terminal: Terminal): Promise<Answer> {

@@ -75,6 +75,13 @@ describe('upstart logs --host', () => {
     }
   })
 
+  it('needs no --host in a fleet of one host, even if its peer is down', async () => {
+    const hosts = [{ name: 'web-1', ssh: 'ops@single', address: ADDRESS, group: 'shop' }]
+    await FleetContext.create(join(directory, 'single.yaml'), { name: 'shop', root: 'root.json', hosts })
+    assert.equal((await logs('Cart', '--no-follow', '--context', 'single.yaml')).code, 0)
+    assert.equal(await read('destination'), 'ops@single\n')
+  })
+
   it('each mistake has its own error', async () => {
     for (const [object, host, name] of [
       ['Missing', 'web-1', 'Usage'],
