@@ -137,7 +137,7 @@ export interface DiskOptions {
 
 export interface HostOptions {
   /** The duration of each host command. */
-  durationsMs: Record<Exclude<HostCommandName, 'check' | 'reload' | 'probe' | 'end'>, Range>
+  durationsMs: Record<Exclude<HostCommandName, 'check' | 'reload' | 'probe' | 'end' | 'overlap'>, Range>
   /** The probability that each command fails. `abandon`, `clean` and `drain` never fail. */
   failures: Partial<Record<'start' | 'copy' | 'warm' | 'transform' | 'prove' | 'serve' | 'simulate', number>>
 }

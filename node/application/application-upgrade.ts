@@ -52,29 +52,34 @@ export class ApplicationUpgrade implements InPlaceTransform {
     const survey = this.#finder.survey()
     if (this.#code.application.migrate === undefined) this.#former.checkDropped(survey, false)
     await this.#fresh.fill(this.#finder.installed, survey, this.#paths)
-    const earlier = new Set(this.#listLost(survey))
-    if (earlier.size > 0) {
-      await delay(DRAFT_MS)
-      this.#refuseStrays(this.#listLost(this.#finder.survey()).filter((path) => earlier.has(path)))
-    }
+    await this.#refuseLastingStrays(survey)
     this.#checkedAt = performance.now()
+  }
+
+  async #refuseLastingStrays(survey: Survey): Promise<void> {
+    const earlier = new Set(this.#listLost(survey))
+    if (earlier.size === 0) return
+    await delay(DRAFT_MS)
+    this.#refuseStrays(this.#listLost(this.#finder.survey()).filter((path) => earlier.has(path)))
   }
 
   /** @throws Refusal StrayFiles */
   async run(): Promise<InPlaceOutcome> {
     if (this.#checkedAt === undefined) await this.prepare()
     this.#fresh.takeOver(this.#paths)
-    const { directory, original, from, reached = from, to, log } = this.#context
+    const { directory, original, from, reached = from, to, log, mayOverlap } = this.#context
     const { data, revert } = this.#code.application
     const columns = revert === undefined ? undefined : listColumns(directory, data, log)
     this.#former.lend(this.#fresh.leftover)
     let survey: Survey | undefined
     const meanwhile = (): void => {
       survey = this.#finder.survey()
-      this.#refuseStrays(this.#listLost(survey))
+      if (mayOverlap !== true) this.#refuseStrays(this.#listLost(survey))
     }
     const context = { ...this.#context, version: to, meanwhile }
     const { isDataChanged, period } = await runDataCommand('migrate', this.#code, context)
+    // The old version may still be writing drafts. The peer searches its directory again after it has exited.
+    if (mayOverlap === true) await this.#refuseLastingStrays(survey!)
     this.#former.checkDropped(survey!, isDataChanged)
     this.#former.drop(this.#paths)
     const facts = recordHop(readMigration(original), [reached, to], isDataChanged, columns)

@@ -108,6 +108,16 @@ export async function transformPlan(
   return { ...plan, release: locateHeld(schemas.new, object, version, to) }
 }
 
+/** Plans a copy of the state for a second process of the same version (SPEC Y38). */
+export function copyPlan(
+  schema: Schema,
+  object: string,
+  { version, future }: { version: number; future: readonly number[] }
+) {
+  const carried = [...schema.past(object, version), ...future]
+  return { module: null, from: version, to: version, skipped: [], carried, futures: [] }
+}
+
 /** A `subtype` link stores nothing itself, but a hand-written migration may have left data in its place. */
 function mayHaveState(next: ClassUpgrade): boolean {
   const isMigrated = next.transform !== null || next.ways !== undefined

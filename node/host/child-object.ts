@@ -126,6 +126,10 @@ export class ChildObject implements ObjectProcess {
     await this.#checks.watch(path, () => this.#ask(this.#settings.healthTimeoutMs, 'health'))
   }
 
+  async holdsData(): Promise<boolean> {
+    return z.boolean().parse(await this.#ask(this.#settings.healthTimeoutMs, 'holds-data'))
+  }
+
   onClientProbe(): void {
     this.#checks.onClientProbe()
   }

@@ -1,4 +1,4 @@
-/** Lists the states of failed versions that a peer has kept, until an operator deletes them (SPEC L22). It needs no running peer. */
+/** Lists the states of failed or replaced versions that a peer has kept, until an operator deletes them (SPEC L22, Y38). It needs no running peer. */
 
 import { lstatSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
@@ -8,20 +8,34 @@ import type { Problem } from '../config/setting-problems.ts'
 /** The `source` under which the released lists of settings show a kept state. */
 export const KEPT_STATE = 'kept state'
 
+/** The prefix in the name of a directory that was kept because of stray files. */
+export const REPLACED = 'replaced-'
+
 const namesIn = (path: string): string[] =>
   lstatSync(path, { throwIfNoEntry: false })?.isDirectory() === true ? readdirSync(path) : []
 
 /** @param directory holds the kept states, as `⟨object⟩/version-⟨number⟩-attempt-⟨number⟩` */
 export const listKeptStates = (directory: string): Problem[] =>
   namesIn(directory).flatMap((object) =>
-    namesIn(join(directory, object)).map((name) => ({
-      source: KEPT_STATE,
-      value: `of ${object}`,
-      grade: 'poor',
-      fault: { kind: 'kept', fields: { object } },
-      ...describeKept(object, join(directory, object, name))
-    }))
+    namesIn(join(directory, object)).map((name): Problem => {
+      const isReplaced = name.startsWith(REPLACED)
+      const describe = isReplaced ? describeReplaced : describeKept
+      return {
+        source: KEPT_STATE,
+        value: `of ${object}`,
+        grade: 'poor',
+        fault: { kind: isReplaced ? 'unsaved' : 'kept', fields: { object } },
+        ...describe(object, join(directory, object, name))
+      }
+    })
   )
+
+function describeReplaced(object: string, path: string): Pick<Problem, 'cause' | 'fix'> {
+  return {
+    cause: `${object} wrote files that are not in "scratch" while it was being replaced, so the running version lacks them. "upstart logs" names them, and they are kept in ${path}`,
+    fix: `copy what you need, and list the files in "scratch" or store them elsewhere. Then delete the directory with: rm -r ${quoted(path)}`
+  }
+}
 
 export function describeKept(object: string, path: string): Pick<Problem, 'cause' | 'fix'> {
   return {

@@ -95,6 +95,7 @@ const conversation: IpcChannel = new IpcChannel(new Socket({ fd: PIPE, readable:
     },
     health: () => reported('health failed', runtime().health()).catch(rethrowHostFailure),
     serve: () => runtime().serve(),
+    'holds-data': () => runtime().holdsData(),
     ...callHandlers(runtime, { threw, begun: (ids) => conversation.notify('begun', ids) }),
     simulate: ([link]: [LinkPlan]) => {
       modules.push(link)
@@ -180,6 +181,7 @@ const conversation: IpcChannel = new IpcChannel(new Socket({ fd: PIPE, readable:
       await Promise.all([import('./transform.ts'), import('../sqlite/changed-keys.ts')])
       await Promise.all([import('../application/peer-runtime.ts'), import('../application/stale-files.ts')])
       await Promise.all([import('../../src/schedule/custom-api.ts'), import('./command-runner.ts')])
+      await import('../application/unsaved-files.ts')
       flushCompileCache()
     },
     probe: async ([module]: [string]) => {

@@ -152,6 +152,12 @@ export class ObjectRuntime {
     await this.#application?.install()
   }
 
+  async holdsData(): Promise<boolean> {
+    if (this.#application === undefined) return true
+    const { holdsData } = await import('../application/held-data.ts')
+    return holdsData(this.#plan.attemptDirectory, this.state)
+  }
+
   async start(): Promise<Started> {
     const { attemptDirectory, links, peer, group } = this.#plan
     const state = new ObjectState(attemptDirectory, { isBackedUp: this.#outward.isBackedUp })

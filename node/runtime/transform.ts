@@ -457,6 +457,7 @@ function createInPlace(
     directory: filesOf(newDirectory, OBJECT),
     spare: join(newDirectory, SPARE),
     guardsStart: true,
+    mayOverlap: plan.application?.overlap !== undefined,
     log: (message, fields = {}) => outward.log(message, fields)
   })
 }

@@ -81,6 +81,7 @@ const WRITES_IN_WINDOW = 128
 /** The hooks of a turn and the end of a removed service have no durations of their own. */
 function timedAs(name: HostCommandName) {
   if (name === 'end') return 'drain'
+  if (name === 'overlap') return 'prove'
   return name === 'check' || name === 'reload' || name === 'probe' ? 'leader' : name
 }
 
@@ -557,6 +558,8 @@ export class SimulatedHost {
         return this.#remove(hosted, hosted.open, command)
       case 'renumber':
         return 'a simulated object has no code that could keep running'
+      case 'overlap':
+        return 'a simulated object has data, so its old version stops first'
       case 'copy':
       case 'warm':
       case 'leader':

@@ -13,6 +13,7 @@ export const DESCRIPTION_FILE = 'upstart-application.json'
 
 /** The features that a description can require, each with the first release of upstart-peer that has it, and the keys that need it. */
 export const FEATURES = {
+  overlap: { since: '0.6.0', keys: ['overlap'] },
   'time-limits': { since: '0.6.0', keys: ['startsWithin', 'stopsWithin'] }
 } as const satisfies Record<string, { since: string; keys: readonly (keyof Application)[] }>
 
@@ -27,6 +28,8 @@ const limitSchema = z
 
 const descriptionSchema = z.object({
   requires: z.array(z.string().max(64)).max(64),
+  /** It is present if the version starts next to the old one. `scratch` tells the peer which files the old one may leave behind. */
+  overlap: z.object({ scratch: z.array(z.string()) }).optional(),
   /** How long the application may take to become healthy, in milliseconds. */
   startMs: limitSchema.default(DEFAULT_START_MS),
   /** The time between SIGTERM and SIGKILL, in milliseconds. */
@@ -44,15 +47,16 @@ type DescribedKey = (typeof FEATURES)[Feature]['keys'][number]
 export type DescribedFields = Pick<Application, DescribedKey>
 
 export function listFeatures(fields: DescribedFields): Feature[] {
-  const isUsed = (feature: Feature): boolean => FEATURES[feature].keys.some((key) => fields[key] !== undefined)
+  const isUsed = (feature: Feature): boolean => FEATURES[feature].keys.some((key) => (fields[key] ?? false) !== false)
   return (Object.keys(FEATURES) as Feature[]).filter(isUsed)
 }
 
 /** Separates the description from the fields that are compiled into the bundle, which peers of release 0.5.0 read strictly. */
 export function describeApplication(application: Application): { compiled: Application; written: WrittenDescription } {
-  const { startsWithin, stopsWithin, ...compiled } = application
+  const { startsWithin, stopsWithin, overlap, ...compiled } = application
   const written = {
     requires: listFeatures(application),
+    ...(overlap === true && { overlap: { scratch: compiled.scratch } }),
     ...(startsWithin !== undefined && { startMs: parseDuration(startsWithin)! }),
     ...(stopsWithin !== undefined && { stopMs: parseDuration(stopsWithin)! })
   }
@@ -60,8 +64,12 @@ export function describeApplication(application: Application): { compiled: Appli
 }
 
 /** Reverses `describeApplication`. */
-export const withDescribedFields = (compiled: Application, { startMs, stopMs }: WrittenDescription): Application => ({
+export const withDescribedFields = (
+  compiled: Application,
+  { overlap, startMs, stopMs }: WrittenDescription
+): Application => ({
   ...compiled,
+  ...(overlap !== undefined && { overlap: true }),
   ...(startMs !== undefined && { startsWithin: exactDuration(startMs) }),
   ...(stopMs !== undefined && { stopsWithin: exactDuration(stopMs) })
 })

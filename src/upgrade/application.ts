@@ -33,6 +33,8 @@ export interface ApplicationFields {
   startsWithin?: string
   /** How long the program may take to exit after SIGTERM, before it is killed. It needs peers of release 0.6.0. @default '30s' */
   stopsWithin?: string
+  /** Whether a version starts while the old one serves, so that no request waits. It needs peers of release 0.6.0, and no `data`. */
+  overlap?: boolean
 }
 
 const dataPathSchema = z
@@ -71,9 +73,14 @@ export const applicationSchema = z
     migrate: commandSchema.optional(),
     revert: commandSchema.optional(),
     strict: z.boolean().default(false),
+    overlap: z.boolean().optional(),
     startsWithin: timeLimitSchema('1d').optional(),
     stopsWithin: timeLimitSchema('1h').optional()
   })
   .refine(({ migrate, revert }) => migrate !== undefined || revert === undefined, '"revert" needs "migrate"')
+  .refine(
+    ({ overlap, data, migrate }) => overlap !== true || (data.length === 0 && migrate === undefined),
+    '"overlap" excludes "data" and "migrate", because two versions cannot share the files of a host'
+  )
 
 export type Application = z.infer<typeof applicationSchema>

@@ -65,6 +65,10 @@ export const objectProgramSchema = transformProgramSchema
     '"application" needs a "directory"'
   )
   .refine(
+    ({ listen, application }) => application?.overlap !== true || typeof listen !== 'number',
+    '"overlap" excludes a fixed port, because two versions cannot listen on it'
+  )
+  .refine(
     ({ methods, http }) => http || Object.keys(methods).length > 0,
     'declare its "methods", or write "http: true"'
   )

@@ -27,6 +27,8 @@ export interface InPlaceContext {
   isSkipping?: boolean
   /** For a rollback, whether other hosts have shown that the undone releases have no migration. */
   isRevertNeedless?: boolean | undefined
+  /** Whether the old version may still be serving when `run` is called (SPEC Y38). */
+  mayOverlap?: boolean
   log(message: string, fields?: Record<string, Value>): void
 }
 

@@ -71,6 +71,8 @@ export function simulationSpace(version: number): string {
   return `so-${version}`
 }
 
+export const isSimulationSpace = (name: string): boolean => /^so-\d+$/.test(name)
+
 /** The chain's own part of the store, which records the simulation objects that have been started or quarantined. */
 export const CHAIN_SPACE = 'chain'
 const STARTED = 'started/'

@@ -83,6 +83,7 @@ function describeProgram({ settings, directory }: ServiceFile, strict: boolean):
       scratch,
       variables,
       strict,
+      ...(settings.overlap === true && { overlap: true }),
       ...(startsWithin !== undefined && { startsWithin }),
       ...(stopsWithin !== undefined && { stopsWithin }),
       ...(migrate !== undefined && { migrate: toWords(migrate) }),

@@ -186,6 +186,9 @@ export const serviceSchema = mapping({
     .optional()
     .describe('A shell line that exits with 0 if the service is healthy. It replaces `healthPath`.'),
   port: z.int().min(1).max(MAX_PORT).optional().describe('The fixed port of a service that ignores $PORT.'),
+  overlap: application.overlap.describe(
+    'Whether a release starts while the old version serves, so that no request waits. It excludes `data` and `port`.'
+  ),
   startsWithin: application.startsWithin.describe(
     'How long the service may take to become healthy. The default is 1m.'
   ),
@@ -210,6 +213,16 @@ export const serviceSchema = mapping({
   .refine(({ migrate, data }) => migrate === undefined || data.length > 0, {
     path: ['migrate'],
     error: `${EXTERNAL_DATABASE}; list the service's database in "data", or remove this key`
+  })
+  .refine(({ overlap, data }) => overlap !== true || data.length === 0, {
+    path: ['overlap'],
+    error:
+      'the new version would miss what the old one writes to "data" while both run; remove this key, or keep the data in a database server'
+  })
+  .refine(({ overlap, port }) => overlap !== true || port === undefined, {
+    path: ['overlap'],
+    error:
+      'two versions cannot listen on the same "port"; let the service listen on $PORT and remove "port", or remove this key'
   })
 
 export type ServiceSettings = z.infer<typeof serviceSchema>

@@ -148,7 +148,8 @@ export class HttpRoutes {
     const { current } = hosted.state
     if (this.#init.returning.has(object)) return { by: 'returning', object }
     const isChanging = current === null ? hosted.busy : BEGUN.has(hosted.state.phase.name)
-    if (isChanging) return waiting(`${object} is being upgraded`, Number.POSITIVE_INFINITY)
+    if (isChanging && !this.#servesThroughout(hosted))
+      return waiting(`${object} is being upgraded`, Number.POSITIVE_INFINITY)
     if (current === null)
       return unavailable(`${object} is not installed here yet: ${hosted.reason || 'the installation has not started'}`)
     if (core.adoptions.get(object)?.step === 'returned')
@@ -162,6 +163,11 @@ export class HttpRoutes {
     if (isReplaced) return { by: 'calls', peer: core.id }
     const isApplication = isOfApplication(core.log.schemaOf(current.entry), object, current.version)
     return { by: 'direct', object, isTranslated: this.#isTranslated(resolved, current), isApplication }
+  }
+
+  /** With `overlap`, requests wait neither for the switch nor for the removal of a failed attempt (SPEC Y38). */
+  #servesThroughout({ state: { object, phase }, isServing }: HostedObject): boolean {
+    return isServing && 'attempt' in phase && this.#init.objects.isOverlapping(object, phase.attempt)
   }
 
   /**

@@ -12,6 +12,7 @@ import type { Encoded } from '../../encoding/encoded-value.ts'
 import type { HostCall, ObjectProcess, Stopped } from '../../host-protocol/host.ts'
 import { type SlotHolder, SlotPool } from '../../network/slot-pool.ts'
 import type { PassedRequests } from './passed-requests.ts'
+import { Retirement } from './retirement.ts'
 import type { ServedCalls } from './served-calls.ts'
 import { withClientAddress } from './tunnelled-clients.ts'
 import { type OnEnded, TunnelledRequests } from './tunnelled-requests.ts'
@@ -172,7 +173,7 @@ export interface Unavailability {
 
 /**
  * Tracks which process serves an object, and passes calls to that process. At most one process accepts calls at a time. While
- * no process accepts calls, new calls wait in the queue.
+ * no process accepts calls, new calls wait in the queue. A process that has been replaced only finishes the requests that it has.
  */
 export class ObjectService {
   readonly #object: string
@@ -181,6 +182,7 @@ export class ObjectService {
   #state: ServiceState = { name: 'down' }
   /** The process that is serving the object, or that served it most recently. */
   #last: Running | undefined
+  readonly #retirements = new Map<Running, Retirement>()
   readonly #tunnelled = new TunnelledRequests()
   readonly #unavailableMs: number[] = []
   readonly #unavailableAt: number[] = []
@@ -207,9 +209,13 @@ export class ObjectService {
 
   /** How long a server or an application may take to stop, in milliseconds, or 0 for any other object. */
   get stopMs(): number {
-    if (!('running' in this.#state)) return 0
-    const { stopMs, application } = this.#state.running.process
-    return stopMs ?? (application === undefined ? 0 : BEFORE_SIGNAL_MS + application.stopMs)
+    const current = 'running' in this.#state ? [this.#state.running] : []
+    return Math.max(0, ...[...current, ...this.#retirements.keys()].map(stopMsOf))
+  }
+
+  /** Whether a process that has been replaced is still running. */
+  get isRetiring(): boolean {
+    return this.#retirements.size > 0
   }
 
   get unavailability(): Unavailability {
@@ -237,12 +243,34 @@ export class ObjectService {
     return true
   }
 
+  /** Gives the requests of a process that `serve` has replaced up to `drainMs` to finish, and then stops it (SPEC Y38). */
+  async retire(old: Running, drainMs: number, beforeStop: () => Promise<void>): Promise<Stopped> {
+    const hasTunnelled = (): boolean => this.#tunnelled.hasRequestsOf(old)
+    const retirement = new Retirement(old, { drainMs, hasTunnelled, beforeStop })
+    this.#retirements.set(old, retirement)
+    const stopped = await retirement.stopped.finally(() => this.#retirements.delete(old))
+    this.#cutCalls += stopped.cut
+    return stopped
+  }
+
+  /** Resolves when the replaced processes have exited. Their requests get at most `boundMs`. A failure is left to the caller of `retire`. */
+  async endRetirements(boundMs: number): Promise<void> {
+    const retirements = [...this.#retirements.values()]
+    for (const one of retirements) one.hasten(boundMs)
+    await Promise.allSettled(retirements.map(({ stopped }) => stopped))
+  }
+
   /**
    * Gives running calls and requests up to `boundMs` to finish, and then stops the process. A dead process counts as stopped.
    * @param stopped runs before the process exits
    * @returns the number of calls and requests that were aborted, and whether a server had to be killed
    */
   async stop(boundMs: number, stopped?: () => Promise<void>): Promise<Stopped> {
+    const retired = this.endRetirements(boundMs)
+    return await this.#stopCurrent(boundMs, stopped).finally(() => retired)
+  }
+
+  async #stopCurrent(boundMs: number, stopped?: () => Promise<void>): Promise<Stopped> {
     const [before, since] = [this.#state, performance.now()]
     this.#gate.close()
     if (before.name === 'stopping') return { cut: 0 }
@@ -295,6 +323,8 @@ export class ObjectService {
 
   /** @param by the calling object, if it runs on this node @param from the calling peer or client */
   call(call: HostCall, by: string | undefined, from: string | undefined): Promise<Encoded> {
+    const replaced = this.isRetiring ? this.#findReplaced(call) : undefined
+    if (replaced !== undefined) return this.#continue(call, replaced)
     const { running } = this
     if (running === undefined) return this.#callLate(call, by, from)
     const begun = performance.now()
@@ -358,16 +388,24 @@ export class ObjectService {
     return left
   }
 
-  /** Continues an HTTP request that is in progress while the object is stopping. */
-  async #continue(call: HostCall): Promise<Encoded> {
-    const ended = this.#last && this.#watch(this.#last, call, performance.now())
+  /** Returns the replaced process that has the HTTP request which a call continues. */
+  #findReplaced(call: HostCall): Running | undefined {
+    const owner = isContinued(call) ? this.#tunnelled.findOwner(call.args) : undefined
+    return [...this.#retirements.keys()].find((one) => one === owner)
+  }
+
+  /** Continues an HTTP request that is in progress while its process is stopping, or has been replaced. */
+  async #continue(call: HostCall, replaced?: Running): Promise<Encoded> {
+    const last = replaced ?? this.#last
+    const ended = last && this.#watch(last, call, performance.now())
     try {
-      if (this.#state.name !== 'stopping')
+      const running = replaced ?? (this.#state.name === 'stopping' ? this.#state.running : undefined)
+      if (running === undefined)
         throw new CallError(
           'OutcomeUnknown',
           `${this.#object} was stopped before this request finished; send the request again`
         )
-      const { process } = this.#state.running
+      const { process } = running
       const value = await process.call(withClientAddress({ ...call, continues: true }, process))
       ended?.(value)
       return value
@@ -381,7 +419,7 @@ export class ObjectService {
   #watch(running: Running, call: HostCall, begun: number): OnEnded | undefined {
     const counter = this.#init.served?.counterOf(this.#object, running, call.version)
     if (counter === undefined) return undefined
-    if (call.method === HTTP_METHOD) return this.#tunnelled.onCall(call.args, counter)
+    if (call.method === HTTP_METHOD) return this.#tunnelled.onCall(call.args, counter, running)
     return (_, error) => {
       const durationMs = performance.now() - begun
       const hangs = error !== POSTPONED && isCancellation(error) && durationMs >= ABANDONED_MS
@@ -402,6 +440,9 @@ export class ObjectService {
     if (last !== undefined) this.#init.served?.counterOf(this.#object, last, last.version).count(error)
   }
 }
+
+const stopMsOf = ({ process: { stopMs, application } }: Running): number =>
+  stopMs ?? (application === undefined ? 0 : BEFORE_SIGNAL_MS + application.stopMs)
 
 /** Marks a call that will be retried on the next process. The call is counted for the next process instead. */
 const POSTPONED = new CallError('Cancelled', 'the call will be retried on the next process')

@@ -9,6 +9,10 @@ export class PassedRequests {
   readonly #running = new Set<PassedRequest>()
   #drained: (() => void) | undefined
 
+  get isEmpty(): boolean {
+    return this.#running.size === 0
+  }
+
   add(request: PassedRequest): void {
     this.#running.add(request)
   }

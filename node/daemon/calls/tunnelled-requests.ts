@@ -29,6 +29,8 @@ interface Fields {
 }
 
 interface Followed {
+  /** The process that has the request. */
+  readonly owner: object
   readonly watch: RequestWatch
   /** Whether the client has sent the whole body. */
   isSent: boolean
@@ -45,17 +47,29 @@ export type OnEnded = (result: Encoded | undefined, error?: unknown) => void
 
 export class TunnelledRequests {
   readonly #requests = new Map<unknown, Followed>()
+  /** The requests with a large body, between their calls `begin` and `open`. */
+  readonly #begun = new Map<unknown, Pick<Followed, 'owner' | 'calledAt'>>()
   #timer: NodeJS.Timeout | undefined
 
+  /** Returns the process that has received the earlier calls of a request, or undefined if the request is new or over. */
+  findOwner(args: Encoded): object | undefined {
+    const { id } = fieldsOf((args.value as unknown[])[0])
+    return (this.#requests.get(id) ?? this.#begun.get(id))?.owner
+  }
+
+  hasRequestsOf(process: object): boolean {
+    return [...this.#requests.values(), ...this.#begun.values()].some(({ owner }) => owner === process)
+  }
+
   /** Called before each call to `http`. Returns a callback for its outcome, or undefined if no uncounted request matches the call. */
-  onCall(args: Encoded, counter: CallCounter): OnEnded | undefined {
+  onCall(args: Encoded, counter: CallCounter, owner: object): OnEnded | undefined {
     const { step, id, path, more } = fieldsOf((args.value as unknown[])[0])
     const now = performance.now()
+    if (step === 'begin') return this.#onBegin(id, counter, owner)
+    this.#begun.delete(id)
     if (step === 'open' && !this.#requests.has(id))
-      this.#add(id, new RequestWatch(counter, now, typeof path === 'string' ? path : ''), now)
+      this.#add(id, new RequestWatch(counter, now, typeof path === 'string' ? path : ''), owner, now)
     const request = this.#requests.get(id)
-    // A request with a large body starts with a separate `begin` call, which is counted only if it fails.
-    if (step === 'begin') return (result, error) => (result === undefined ? counter.count(error) : undefined)
     if (request === undefined) return undefined
     request.calledAt = now
     if (step === 'cancel') return void this.#end(id, request, new CallError('Cancelled', 'the client has disconnected'))
@@ -72,8 +86,23 @@ export class TunnelledRequests {
     }
   }
 
-  #add(id: unknown, watch: RequestWatch, now: number): void {
-    this.#requests.set(id, { watch, isSent: false, writes: 0, reads: 0, isSilent: false, calledAt: now })
+  /** A request with a large body starts with a separate `begin` call, which is counted only if it fails. */
+  #onBegin(id: unknown, counter: CallCounter, owner: object): OnEnded {
+    this.#begun.set(id, { owner, calledAt: performance.now() })
+    this.#startTimer()
+    return (result, error) => {
+      if (result !== undefined) return
+      this.#begun.delete(id)
+      counter.count(error)
+    }
+  }
+
+  #add(id: unknown, watch: RequestWatch, owner: object, now: number): void {
+    this.#requests.set(id, { owner, watch, isSent: false, writes: 0, reads: 0, isSilent: false, calledAt: now })
+    this.#startTimer()
+  }
+
+  #startTimer(): void {
     this.#timer ??= setInterval(() => this.#tick(), TICK_MS).unref()
   }
 
@@ -100,7 +129,8 @@ export class TunnelledRequests {
       if (waitsForService(request)) request.watch.onWaiting(now)
       else if (request.reads === 0 && now - request.calledAt > IDLE_MS) this.#end(id, request, undefined)
     }
-    if (this.#requests.size > 0) return
+    for (const [id, { calledAt }] of this.#begun) if (now - calledAt > IDLE_MS) this.#begun.delete(id)
+    if (this.#requests.size + this.#begun.size > 0) return
     clearInterval(this.#timer)
     this.#timer = undefined
   }

@@ -88,7 +88,7 @@ export class AttemptDirectories {
     // Free this copy first, because a state is kept only while the disk has room.
     await removeGradually(join(directory, String(keep), INPUT), { isUrgent })
     for (const attempt of attempts)
-      if (attempt < keep) await previous?.keepIfMarked(object, this.pathOf(object, attempt))
+      if (attempt < keep && !isUsed(attempt)) await previous?.keepIfMarked(object, this.pathOf(object, attempt))
     const names = await readdir(directory)
     const old = names.filter((name) => name !== String(keep) && !isUsed(Number.parseInt(name, 10)))
     for (const name of old) await removeGradually(join(directory, name), { isUrgent })

@@ -12,7 +12,7 @@ import type { Problem } from '../../config/setting-problems.ts'
 import { makeDirectories, move } from '../../files/directories.ts'
 import { syncOne } from '../../files/file-sync.ts'
 import { emptyDirectory, removeFile } from '../../files/removed-trees.ts'
-import { describeKept, listKeptStates } from '../../operator/kept-state-problems.ts'
+import { describeKept, listKeptStates, REPLACED } from '../../operator/kept-state-problems.ts'
 import { filesOf, STORE_CHANGED } from '../../sqlite/object-state.ts'
 
 const MARKER = '.exposed'
@@ -59,11 +59,21 @@ export class KeptStates {
         await mirror([{ from: attemptDirectory, to: join(parent, name) }], { owner: 'original' })
       } else move(attemptDirectory, join(parent, name))
       for (const directory of [parent, this.#directory, dirname(this.#directory)]) await syncOne(directory)
-      await emptyDirectory(parent, (other) => other === name)
+      await emptyDirectory(parent, (other) => other === name || other.startsWith(REPLACED))
       const { cause, fix } = describeKept(object, join(parent, name))
       this.#onKept(object, `${cause}; ${fix}`)
     }
     removeFile(marker)
+  }
+
+  /** Sets aside the directory of a version that has written stray files while it was being replaced (SPEC Y38). Returns its new path. */
+  async keepReplaced(object: string, attemptDirectory: string, version: number, attempt: number): Promise<string> {
+    const parent = join(this.#directory, object)
+    const path = join(parent, `${REPLACED}version-${version}-attempt-${attempt}`)
+    makeDirectories(parent)
+    move(attemptDirectory, path)
+    for (const directory of [parent, this.#directory, dirname(this.#directory)]) await syncOne(directory)
+    return path
   }
 
   /** Reports the kept states that an operator has not deleted yet. */

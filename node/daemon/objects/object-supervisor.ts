@@ -37,6 +37,8 @@ import { AttemptDirectories, type AttemptDirectoriesInit } from './attempt-direc
 import { CrashEvidence } from './crash-cause.ts'
 import { watchHealth } from './health-watch.ts'
 import type { HostedServer } from './hosted-server.ts'
+import { OverlappedDirectories } from './overlapped-directories.ts'
+import { Overlaps, type OverlapsInit } from './overlaps.ts'
 import { ProcessPlans, type ProcessPlansInit } from './process-plans.ts'
 import { isStartHarmless, type RehearsedStart } from './rehearsed-start.ts'
 import { beginRestore } from './restore-attempt.ts'
@@ -62,6 +64,7 @@ const STARTING: ReadonlySet<HostCommand['command']> = new Set([
   'start',
   'transform',
   'prove',
+  'overlap',
   'simulate',
   'check'
 ])
@@ -72,6 +75,7 @@ const RESTART_DUE_MS = 30_000
 /** Commands that may take minutes while the object serves. Later commands do not wait for them. */
 const CONCURRENT: ReadonlySet<HostCommand['command']> = new Set([
   'copy',
+  'overlap',
   'leader',
   'hand-over',
   'after-abort',
@@ -88,18 +92,21 @@ type CommandOf<N extends HostCommand['command']> = Extract<HostCommand, { comman
 
 /** The fields that a command adds to its `done` event if it does not throw. */
 type Outcome = Partial<
-  Started & Assessment & { ok: boolean; declined: boolean; reason: string; killed: string; drainMs: number }
+  Started &
+    Assessment & { ok: boolean; declined: boolean; reason: string; killed: string; drainMs: number; overlaps: true }
 >
 
-export interface ObjectSupervisorInit extends ObjectServiceInit, ProcessPlansInit, AttemptDirectoriesInit {
+export interface ObjectSupervisorInit
+  extends ObjectServiceInit,
+    ProcessPlansInit,
+    AttemptDirectoriesInit,
+    OverlapsInit {
   /** The interval between health checks of a serving object, in milliseconds. @default 10000 */
   healthMs?: number
   /** The free space that must remain when a transform function starts, in bytes. @default 64 MiB */
   reserveBytes?: number
   /** Reports command results, process exits, lost copies and readiness changes to the core. */
   post(event: Extract<Event, { type: 'done' | 'died' | 'copy-lost' | 'readiness' }>): void
-  /** Returns the name of the kept state on which an object has to take a version. @default it uses its current state */
-  orderedCopy?(object: string, version: number): string | undefined
   /** Finds deleted files before a stop, and puts them back after it. @default they are lost */
   stateGuard?: Pick<StateGuard, 'look' | 'lookAtAll' | 'settle' | 'onEnded'>
   /** Whether code gets network access only if its upgrade declares that it needs the network. @default true */
@@ -148,6 +155,8 @@ interface Hosted {
    */
   aloneAt?: number
   lastRehearsal?: RehearsedStart
+  /** Ends the health checks of the process that was activated last. */
+  endWatch?(): void
 }
 
 /**
@@ -160,12 +169,16 @@ export class ObjectSupervisor {
   readonly #objects = new Map<string, Hosted>()
   readonly #directories: AttemptDirectories
   readonly #plans: ProcessPlans
+  readonly #overlapped: OverlappedDirectories
+  readonly #overlaps: Overlaps
   #closing = false
 
   constructor(init: ObjectSupervisorInit) {
     this.#init = init
     this.#directories = new AttemptDirectories(init)
     this.#plans = new ProcessPlans(init, this.#directories)
+    this.#overlapped = new OverlappedDirectories(init, this.#directories)
+    this.#overlaps = new Overlaps(init, this.#overlapped)
   }
 
   run(command: HostCommand): void {
@@ -299,6 +312,11 @@ export class ObjectSupervisor {
     return this.#hosted(object).service.running
   }
 
+  /** Whether the service file asks that no request waits for an attempt, whether that attempt succeeds or fails. */
+  isOverlapping(object: string, attempt: number): boolean {
+    return this.#overlaps.isDeclared(object, attempt)
+  }
+
   /**
    * Moves the simulation objects that an object calls into the calling object's process, if they need the same permissions as
    * that object.
@@ -353,7 +371,7 @@ export class ObjectSupervisor {
     const objects = [...this.#objects.values()]
     // A server that its own unit runs outlives the peer, so the peer lets go of the unit before it stops its objects.
     for (const { server } of objects) server?.unit?.close()
-    const ended = objects.map(({ next }) => next?.end())
+    const ended = [this.#overlapped.close(), ...objects.map(({ next }) => next?.end())]
     const { stateGuard } = this.#init
     if (stateGuard !== undefined) await stateGuard.lookAtAll(false)
     await Promise.all(objects.map(({ service }) => service.close(boundMs)))
@@ -370,6 +388,8 @@ export class ObjectSupervisor {
     if (command.command === 'warm') return await this.#warm(hosted, command)
     if (command.command === 'drain') return await this.#drain(hosted, command)
     if (command.command === 'prove') return await this.#prove(hosted, command)
+    if (command.command === 'overlap') return await this.#overlap(hosted, command)
+    if (command.command === 'serve') return await this.#serve(hosted, command)
     if (isHook(command)) return await hosted.server!.runHook(command, hosted.service.running, hosted.next)
     await this.#change(hosted, command)
     return {}
@@ -377,13 +397,14 @@ export class ObjectSupervisor {
 
   async #change(
     hosted: Hosted,
-    command: Exclude<HostCommand, CommandOf<'start' | 'copy' | 'warm' | 'drain' | 'prove'> | HookCommand>
+    command: Exclude<
+      HostCommand,
+      CommandOf<'start' | 'copy' | 'warm' | 'drain' | 'prove' | 'overlap' | 'serve'> | HookCommand
+    >
   ): Promise<void> {
     switch (command.command) {
       case 'transform':
         return await this.#transform(hosted, command)
-      case 'serve':
-        return await this.#serve(hosted, command)
       case 'abandon':
         return await this.#abandon(hosted, command)
       case 'simulate':
@@ -399,18 +420,21 @@ export class ObjectSupervisor {
     }
   }
 
-  async #start(hosted: Hosted, { attempt, version, past, future }: CommandOf<'start'>): Promise<Started> {
+  async #start(hosted: Hosted, { attempt, version, past, future }: CommandOf<'start'>): Promise<Outcome> {
     await hosted.service.running?.process.kill()
     await this.#init.stateGuard?.settle(hosted.name)
     this.#directories.checkState(hosted.name, attempt)
     const process = await this.#warmProcess(hosted, attempt, { past, current: version, future }, 'committed')
     const started = await startOrKill(process)
     this.#activate(hosted, { attempt, version, process, requests: new PassedRequests() })
-    return started
+    return { ...started, ...describeRestart(process) }
   }
 
   /** Returns the attempt that a command refers to, creating it on first use. */
-  #attempt(hosted: Hosted, { attempt, version, inPlace }: CommandOf<'copy' | 'warm' | 'transform' | 'prove'>): Attempt {
+  #attempt(
+    hosted: Hosted,
+    { attempt, version, inPlace }: CommandOf<'copy' | 'warm' | 'transform' | 'prove' | 'overlap'>
+  ): Attempt {
     if (hosted.abandoned.has(attempt)) throw new Error('the attempt was abandoned')
     if (hosted.next?.number === attempt) return hosted.next
     hosted.next = this.#isServer(hosted.name, version)
@@ -442,7 +466,8 @@ export class ObjectSupervisor {
       beforeStart: () =>
         this.#isExposed(object, version) ? this.#init.kept?.mark(this.directoryOf(object, attempt), version) : undefined
     }
-    const copy = this.#init.orderedCopy?.(object, version)
+    // A restart of a version that has restored kept data must not restore that data again.
+    const copy = hosted.service.running?.version === version ? undefined : this.#init.orderedCopy?.(object, version)
     return copy === undefined ? new UpgradeAttempt(init) : beginRestore(this.#init, { object, version, copy }, init)
   }
 
@@ -463,16 +488,32 @@ export class ObjectSupervisor {
     const { version, past, future } = command
     const versions = { past, current: version, future: future.filter((one) => one > version) }
     const attempt = this.#attempt(hosted, command)
+    await this.#overlaps.consider(hosted.name, attempt.number, version, hosted.service.running)
     const leftMs = await attempt.warm(hosted.service.running, versions, future)
     const assessment = (await attempt.assess?.(hosted.service.running)) ?? {}
     // Check for replaced files again. Warming may have taken minutes, and the steps during the downtime skip this check.
     const refusal = this.#refuseStart(hosted, command)
     if (refusal !== undefined) throw refusal
+    if (await this.#overlaps.allowsUpgrade(hosted.name, attempt.number, hosted.service.running))
+      return { overlaps: true }
     if (leftMs < NOTABLE_MS) return assessment
     const left = exactDuration(1000 * Math.round(leftMs / 1000))
     const reason = `the state changes as fast as it can be copied, so the object will stop for about ${left}`
     this.#init.outward(hosted.name).log(reason, {})
     return { ...assessment, reason }
+  }
+
+  async #overlap(hosted: Hosted, command: CommandOf<'overlap'>): Promise<Outcome> {
+    const { name, service } = hosted
+    const attempt = this.#attempt(hosted, command)
+    const old = service.running
+    if (old === undefined) throw new NotStarted('the running version has exited')
+    if (!(attempt instanceof UpgradeAttempt)) throw new Error('a server cannot start next to its running version')
+    if (old.version === command.version && !(await this.#overlaps.allowsRestart(name, attempt.number, old)))
+      return { ok: false, declined: true, reason: 'it has to stop first' }
+    await this.#overlaps.prove(name, attempt, old, { ...command, current: command.version })
+    this.#init.stops?.(name, old.attempt)
+    return {}
   }
 
   async #drain({ name, service, next, server }: Hosted, { boundMs, restarts }: CommandOf<'drain'>): Promise<Outcome> {
@@ -496,16 +537,27 @@ export class ObjectSupervisor {
   async #stop(object: string, service: ObjectService, drainMs: number, ended?: () => Promise<void>): Promise<Stopped> {
     const version = service.running?.version
     const stopped = await service.stop(drainMs, ended)
-    const { cut, killedAfterMs } = stopped
-    const forced = { ...(cut > 0 && { cut }), ...(killedAfterMs !== undefined && { killedAfterMs }) }
-    if (version !== undefined && Object.keys(forced).length > 0)
-      this.#init.forced?.(object, { version, drainMs, ...forced })
+    if (version !== undefined) this.#reportForced(object, version, drainMs, stopped)
     return stopped
+  }
+
+  #reportForced(object: string, version: number, drainMs: number, { cut, killedAfterMs }: Stopped): void {
+    const forced = { ...(cut > 0 && { cut }), ...(killedAfterMs !== undefined && { killedAfterMs }) }
+    if (Object.keys(forced).length > 0) this.#init.forced?.(object, { version, drainMs, ...forced })
+  }
+
+  /** Stops a process that has been replaced, and then removes its directory. No command waits for that. */
+  #retire({ name, service }: Hosted, old: Running, drainMs: number): void {
+    const stopped = service.retire(old, drainMs, async () => undefined)
+    const reported = stopped.then((how) => this.#reportForced(name, old.version, drainMs, how))
+    this.#overlapped.remove(name, old.attempt, reported)
   }
 
   async #transform(hosted: Hosted, command: CommandOf<'transform'>): Promise<void> {
     const { attempt, from, adopted } = command
     if (await this.#init.stateGuard?.settle(hosted.name)) throw new NotStarted(FILES_DELETED)
+    // If the running process has died, no `drain` has waited for the processes that it had replaced.
+    if (hosted.service.isRetiring) await hosted.service.endRetirements(0)
     if (from !== null) return await this.#attempt(hosted, command).transform(from)
     makeDirectories(this.directoryOf(hosted.name, attempt))
     if (adopted !== undefined) await this.#directories.adopt(hosted.name, attempt)
@@ -516,10 +568,14 @@ export class ObjectSupervisor {
     return typeof killed === 'string' ? { killed } : {}
   }
 
-  async #serve(hosted: Hosted, { attempt, version, keepsProcess }: CommandOf<'serve'>): Promise<void> {
+  async #serve(hosted: Hosted, { attempt, version, keepsProcess, drainMs }: CommandOf<'serve'>): Promise<Outcome> {
+    const old = hosted.service.running
     const next = hosted.next?.number === attempt ? hosted.next : undefined
     if (next !== undefined) hosted.next = undefined
-    if (keepsProcess === true) return await next!.switchOver!(hosted.service.running)
+    if (keepsProcess === true) {
+      await next!.switchOver!(old)
+      return {}
+    }
     void next?.endHooks?.()
     if (next?.process === undefined)
       throw new Error("the new version's process disappeared after passing its health check")
@@ -529,7 +585,9 @@ export class ObjectSupervisor {
       process: next.process,
       requests: new PassedRequests()
     })
+    if (drainMs !== undefined && old !== undefined) this.#retire(hosted, old, drainMs)
     await hosted.service.catchUp()
+    return describeRestart(next.process)
   }
 
   async #abandon(hosted: Hosted, { attempt, adopted }: CommandOf<'abandon'>): Promise<void> {
@@ -538,6 +596,7 @@ export class ObjectSupervisor {
     if (next?.number === attempt) {
       hosted.next = undefined
       await next.end()
+      this.#overlaps.onAbandoned(hosted.name, attempt)
     }
     if (hosted.service.running?.attempt === attempt)
       throw new Error(`attempt ${attempt} cannot be abandoned, because it is serving`)
@@ -570,7 +629,9 @@ export class ObjectSupervisor {
   }
 
   async #clean(hosted: Hosted, keep: number): Promise<void> {
-    const isUsed = (attempt: number): boolean => attempt === hosted.next?.number
+    this.#overlapped.resume(hosted.name, keep)
+    const isUsed = (attempt: number): boolean =>
+      attempt < keep ? this.#overlapped.holds(hosted.name, attempt) : attempt === hosted.next?.number
     // A queued command, such as the restart after a crash, must not wait for a slow removal.
     const isUrgent = (): boolean => this.#closing || hosted.commands > 1
     await this.#directories.clean(hosted.name, { keep, isUsed, isUrgent })
@@ -590,18 +651,21 @@ export class ObjectSupervisor {
     await stateGuard?.onEnded(name)
     // `upstart discard` may have deleted the directory, and an earlier release may have run since.
     if (existsSync(join(this.#init.directory, name))) await this.#clean(hosted, keep)
+    await this.#overlapped.settle(name)
   }
 
   /** Makes a process the current process of its object, sends it the queued calls, and starts monitoring it. */
   #activate(hosted: Hosted, running: Running): void {
     if (running.process.stopMs === undefined) void hosted.server?.ports.close()
     hosted.service.serve(running)
+    hosted.endWatch?.()
     const evidence = new CrashEvidence()
     const endWatch = watchHealth(running.process, evidence, {
       intervalMs: this.#init.healthMs,
       onCheck: () => hosted.sample.expire(performance.now()),
       beforeRestart: async () => await this.#init.stateGuard?.look(hosted.name, false)
     })
+    hosted.endWatch = endWatch
     void running.process.ended.then((reason) => {
       endWatch()
       if (!hosted.service.onEnded(running)) return
@@ -667,6 +731,10 @@ function isPrepared({ next }: Hosted, command: HostCommand): boolean {
   if (next?.number !== command.attempt) return false
   return command.command === 'transform' ? next.hasTransform : next.process !== undefined
 }
+
+/** Tells the core whether a restart of the process may overlap. */
+const describeRestart = ({ application }: ObjectProcess): Outcome =>
+  application?.overlap === undefined ? {} : { overlaps: true }
 
 function running({ service }: Hosted): Running {
   if (service.running === undefined) throw new Error('the object is not running')

@@ -2,7 +2,7 @@
 
 import { CallError } from '../../../src/errors.ts'
 import type { Schema } from '../../../src/upgrade/version-schema.ts'
-import { type BundlePath, chainLinks, transformPlan } from '../../host/chain-plan.ts'
+import { type BundlePath, chainLinks, copyPlan, transformPlan } from '../../host/chain-plan.ts'
 import type { Host, ObjectPlan, ObjectProcess, Outward, TransformProcess } from '../../host-protocol/host.ts'
 import type { AttemptDirectories } from './attempt-directories.ts'
 import type { OldState, Versions } from './upgrade-attempt.ts'
@@ -51,11 +51,15 @@ export class ProcessPlans {
   async warmTransform(object: string, attempt: number, version: number, from: OldState): Promise<TransformProcess> {
     const { host, peer, group, outward, schema, bundlePath } = this.#init
     const schemas = { old: schema(object, from.version), new: schema(object, version) }
+    const steps =
+      from.version === version
+        ? copyPlan(schemas.old, object, from)
+        : await transformPlan(schemas, object, { ...from, to: version }, bundlePath)
     const plan = {
       object,
       peer,
       group,
-      ...(await transformPlan(schemas, object, { ...from, to: version }, bundlePath)),
+      ...steps,
       isRevertNeedless: this.#init.isRevertNeedless?.(object, from.version, version) ?? false,
       oldDirectory: this.#directories.pathOf(object, from.attempt),
       newDirectory: this.#directories.pathOf(object, attempt)

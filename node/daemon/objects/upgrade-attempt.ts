@@ -89,7 +89,7 @@ export interface UpgradeAttemptInit {
 export type Assessment = Pick<Done, 'keepsProcess' | 'isReadyUnproven' | 'hookFailure'>
 
 /** The interface through which the supervisor uses an attempt. `server-attempt.ts` contains the other implementation. */
-export type Attempt = Omit<UpgradeAttempt, 'prove'> & {
+export type Attempt = Omit<UpgradeAttempt, 'prove' | 'overlap'> & {
   /** For a server, it resolves with the reason if the previous version had to be killed in this step. */
   prove(versions: Versions): Promise<unknown>
   /** Stops the processes that the attempt needed only before its commit. */
@@ -112,7 +112,7 @@ export class UpgradeAttempt {
   readonly #directory: string
   #state: NewState = { name: 'empty' }
   readonly #driver = new AttemptDriver()
-  /** The most recent `copy`. It is tracked here because the object's command queue does not wait for it. */
+  /** The most recent `copy` or `overlap`. It is tracked here because the object's command queue does not wait for it. */
   #copying: Promise<unknown> = Promise.resolve()
 
   constructor(init: UpgradeAttemptInit) {
@@ -282,6 +282,23 @@ export class UpgradeAttempt {
   async prove(versions: Versions): Promise<void> {
     const starting = () => this.#init.beforeStart?.()
     await this.#driver.prove(() => this.#init.warmProcess(versions, false), { starting })
+  }
+
+  /**
+   * Completes the new directory, and proves the new version, while the old one keeps serving (SPEC Y38). The service has no data, so
+   * a failed start leaves nothing that would have to be kept.
+   * @param beforeCopy is called unless the attempt has been abandoned
+   */
+  async overlap(from: OldState, versions: Versions, beforeCopy: () => Promise<void>): Promise<void> {
+    this.#copying = (async () => {
+      const warm = () => this.#init.warmProcess(versions, true)
+      await this.copyLast()
+      this.#driver.checkWanted()
+      await beforeCopy()
+      await this.transform(from)
+      await this.#driver.prove(warm)
+    })()
+    await this.#copying
   }
 
   /** Kills the process of the transform function immediately, which unblocks any command that is waiting for it. */

@@ -40,6 +40,7 @@ const PARTS_OF_PEER: ReadonlySet<ConcernKind> = new Set(['setting', 'ticket', 'a
 /** The kinds of problems whose findings have a subject of their own. */
 const NAMED_KINDS: ReadonlyMap<string | undefined, string> = new Map([
   ['kept', KEPT_STATE],
+  ['unsaved', KEPT_STATE],
   ['bundles', 'bundles'],
   ['backup', 'backup']
 ])

@@ -111,6 +111,11 @@ export const HOST_KINDS = {
     remedy: () => advise('inspect', 'find the state, so that you can delete it', upstart`doctor`, ITS_HOST),
     example: { subject: { object: 'Cart' }, severity: 'poor', facts: {} }
   }),
+  unsaved: reportedKind({
+    title: 'a replaced version has written files that the running version lacks',
+    remedy: () => advise('inspect', 'find the files, so that you can recover them', upstart`doctor`, ITS_HOST),
+    example: { subject: { object: 'Cart' }, severity: 'poor', facts: {} }
+  }),
   volatile: reportedKind({
     title: 'files are written outside of the state directory',
     facts: z.object({ pid: z.int().min(1) }),

@@ -167,6 +167,11 @@ export type HostCommand =
    */
   | ({ command: 'prove'; past: readonly number[]; future: number[] } & OfUpgrade)
   /**
+   * Does the work of `transform` and `prove` while the current object keeps serving (Y38). If `version` is the one that serves, this
+   * is a restart on a copy of its directory, which the host may decline. Other commands do not wait for this command.
+   */
+  | ({ command: 'overlap'; past: readonly number[]; future: number[] } & OfUpgrade)
+  /**
    * Lets the new object serve once the commit is durable. The queued calls are served first. A server is installed and started
    * at this point.
    */
@@ -174,6 +179,8 @@ export type HostCommand =
       command: 'serve'
       /** The running server gets the hooks of the version instead, and the command completes after their first probe (X26). */
       keepsProcess?: true
+      /** After `overlap`, how long the calls of the previous process may take. The command does not wait for them. */
+      drainMs?: number
     } & OfAttempt)
   /** Stops the processes of `attempt` and deletes its directory. The current object is not affected. */
   | { command: 'abandon'; object: string; attempt: number; adopted?: true }
@@ -286,7 +293,7 @@ export type Event =
       again?: boolean
       /** The command failed because another program killed a process (L20). */
       interrupted?: boolean
-      /** The command failed because a hook responded with "not the leader" or "not yet". */
+      /** The command failed because a hook responded with "not the leader" or "not yet", or because a restart cannot overlap. */
       declined?: boolean
       /** After a hook, for how long its recipe lets it respond with "not yet". It is absent if the recipe does not say. */
       drainMs?: number
@@ -297,6 +304,8 @@ export type Event =
       killed?: string
       /** After `copy` or `warm`, present if the version changes nothing about the process of the running server. */
       keepsProcess?: true
+      /** After `warm`, present if `overlap` may follow. After `start` or `serve`, present if a restart may use that command. */
+      overlaps?: true
       /** The `ready` hook differs from the running one, and has had no trial or has passed it only when it was repeated. */
       isReadyUnproven?: true
       hookFailure?: HookFailure

@@ -27,7 +27,8 @@ export type Phase =
 
 /**
  * The phases that may follow each phase. After a crash, `transforming` follows itself with a new attempt (L3). An object that keeps
- * its process goes from `warming` straight to `activating` (X26, L27). Only the removal of a service leads from any phase to `idle` (L30).
+ * its process, or whose new version was proved while the old one served, goes from `warming` straight to `activating` (X26, L27, Y38).
+ * Only the removal of a service leads from any phase to `idle` (L30).
  */
 export const TRANSITIONS: Readonly<Record<PhaseName, readonly PhaseName[]>> = {
   idle: ['fetching', 'waiting'],
@@ -146,7 +147,7 @@ export const targetOf = (phase: Phase): number => ('target' in phase ? phase.tar
 
 /**
  * Commits the upgrade, which takes a single durable write (L2).
- * @param inPlace the earlier attempt whose directory the object keeps (X3, L27). By default, the directory of this attempt is used.
+ * @param inPlace the attempt whose directory already holds the state (X3, L27, Y38). By default, `transforming` has built that state.
  */
 export function commit(state: ObjectState, inPlace?: number): ObjectState {
   if (state.phase.name !== 'proving' && (state.phase.name !== 'warming' || inPlace === undefined))

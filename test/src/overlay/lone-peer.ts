@@ -159,6 +159,8 @@ export class LonePeer {
       reason: string
       stale?: number[]
       killed?: string
+      declined?: boolean
+      overlaps?: true
     } = {
       ok: true,
       reason: ''

@@ -31,6 +31,15 @@ describe('the description of an application', () => {
     assert.deepEqual(withDescribedFields(compiled, written), given)
   })
 
+  it('Y38: "overlap" requires its feature only if it is true, and excludes data', () => {
+    const given = application({ overlap: true, scratch: ['*.bak'] })
+    const { compiled, written } = describeApplication(given)
+    assert.deepEqual(written, { requires: ['overlap'], overlap: { scratch: ['*.bak'] } })
+    assert.deepEqual(withDescribedFields(compiled, written), given)
+    assert.deepEqual(describeApplication(application({ overlap: false })), describeApplication(application()))
+    assert.throws(() => application({ overlap: true, data: ['media/'] }), /excludes/)
+  })
+
   it('Y34: an unknown field is ignored and passed on, but an unknown feature is refused', () => {
     assert.deepEqual(read({ later: 1 }), { requires: [], later: 1 })
     checkFeatures(withDefaults(read({ later: 1, requires: ['time-limits'] })))

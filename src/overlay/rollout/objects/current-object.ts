@@ -1,6 +1,6 @@
 /**
- * Keeps the current version of an object running (SPEC L4, R6). It starts the process, restarts it with back-off, and
- * removes retired past simulation objects (SOs) from it.
+ * Keeps the current version of an object running (SPEC L4, R6, Y38). It starts the process, restarts it with back-off,
+ * replaces it without a stop, and removes retired past simulation objects (SOs) from it.
  */
 import type { StatementSet } from '../../../statements/statement-set.ts'
 import type { Schema } from '../../../upgrade/version-schema.ts'
@@ -17,6 +17,8 @@ type ServiceState =
   | { readonly name: 'none' | 'starting' | 'serving' | 'stopped' }
   /** The object keeps serving while past simulation objects are removed from it. */
   | { readonly name: 'retiring' }
+  /** The object keeps serving while a second process starts in the directory of `attempt`, for a restart. */
+  | { readonly name: 'replacing'; readonly attempt: number }
   | { readonly name: 'failing'; readonly restartAt: number }
 
 const NONE: ServiceState = { name: 'none' }
@@ -41,6 +43,10 @@ export class CurrentObject {
   #state = NONE
   /** The past versions that the object's process hosts. */
   #hostedPast = NO_VERSIONS
+  /** Whether the version lets a second process start next to its own. */
+  #overlaps = false
+  /** The attempt whose process has most recently been replaced while it served. */
+  #replaced: number | undefined
 
   constructor(owner: Owner, futures: FutureSos) {
     this.#owner = owner
@@ -51,10 +57,20 @@ export class CurrentObject {
 
   get service(): Service {
     const { name } = this.#state
-    return name === 'retiring' ? 'serving' : name
+    return name === 'retiring' || name === 'replacing' ? 'serving' : name
   }
   get isRetiring(): boolean {
     return this.#state.name === 'retiring'
+  }
+  get isReplacing(): boolean {
+    return this.#state.name === 'replacing'
+  }
+  /** Whether a command relies on the present simulation objects of the serving process. */
+  get isChanging(): boolean {
+    return this.isRetiring || this.isReplacing
+  }
+  get canOverlap(): boolean {
+    return this.#overlaps && this.#state.name === 'serving'
   }
   /** The simulation objects in the process, as a string that can be compared. Each of them owns a part of the state. */
   get hosted(): string {
@@ -95,7 +111,54 @@ export class CurrentObject {
 
   /** Marks the object as stopped until `start` or `onServing` is called. The owner must drain its process, if it has one. */
   stop(): void {
+    this.#abandonReplacement()
     this.#state = this.#owner.state.current === null ? NONE : STOPPED
+  }
+
+  /** Starts a second process in a new attempt. Two processes cannot share a directory, because each has its store open. */
+  replace(): void {
+    const { state } = this.#owner
+    const attempt = state.attempts + 1
+    this.#owner.persistState({ ...state, attempts: attempt })
+    this.#state = { name: 'replacing', attempt }
+    const versions = { version: state.current!.version, past: this.#hostedPast, future: this.#futures.loaded() }
+    this.#owner.run({ command: 'overlap', object: state.object, attempt, ...versions })
+  }
+
+  onDone({ command, attempt, ok, overlaps }: Done): void {
+    if (command === 'start' || command === 'serve') this.#overlaps = overlaps === true
+    if (command !== 'overlap' || this.#state.name !== 'replacing' || this.#state.attempt !== attempt) return
+    if (ok) this.#commitReplacement(attempt)
+    else this.#abandonReplacement()
+  }
+
+  #commitReplacement(attempt: number): void {
+    const { state } = this.#owner
+    const { drainMs } = this.handOver()
+    const current = { ...state.current!, attempt }
+    this.#owner.persistState({ ...state, current })
+    this.#state = SERVING
+    this.#owner.run({ command: 'serve', object: state.object, attempt, version: current.version, drainMs })
+  }
+
+  #abandonReplacement(): void {
+    if (this.#state.name !== 'replacing') return
+    this.#owner.run({ command: 'abandon', object: this.#owner.state.object, attempt: this.#state.attempt })
+    this.#state = SERVING
+  }
+
+  /** Called just before the commit of a process that has started next to the current one. */
+  handOver(): { drainMs: number } {
+    const { state, host } = this.#owner
+    // A process that has crashed in the meantime is not restarted.
+    if (this.service !== 'serving') this.stop()
+    this.#replaced = state.current!.attempt
+    return { drainMs: host.context.limits.drainMs }
+  }
+
+  /** The host may report the exit of the old process just after the commit, and that is no failure of the new one. */
+  wasReplaced(attempt: number): boolean {
+    return attempt === this.#replaced
   }
 
   /** Records that the next version is now current. @param hostedPast the past versions in its process, even if they are now retired */
@@ -117,6 +180,7 @@ export class CurrentObject {
    */
   onFailed(failure: Failure, now: number, isUnit: boolean): void {
     const { reason, interrupted, again } = failure
+    this.#abandonReplacement()
     const cause = again === true ? 'space' : interrupted === true ? 'kill' : 'own'
     this.#state = { name: 'failing', restartAt: now + this.#deaths.add(this.service === 'serving', cause, now) }
     this.#futures.onDied(cause !== 'own')

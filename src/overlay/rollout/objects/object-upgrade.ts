@@ -36,14 +36,14 @@ import { type ObjectTraffic, storedBaseline } from '../traffic/own-traffic.ts'
 import type { AdoptedObject } from './adoptions.ts'
 import { CurrentObject, type Failure, NO_VERSIONS, pastOf, type Service } from './current-object.ts'
 import { FutureSos, type FutureSosOwner } from './future-sos.ts'
+import { findWantedFuture, SHORT_WARMING_MS } from './future-yield.ts'
 import { beginTrial, commitInPlace, keepsProcess } from './kept-process.ts'
 import { recordOf } from './object-record.ts'
+import { afterOverlap, beginOverlap } from './overlap.ts'
 import { CHECKING, COPYING, type StateCopy, UNPREPARED } from './preparation.ts'
+import { findStopObstacle } from './stop-obstacle.ts'
 import { isStranded } from './stranded.ts'
 import { chooseTarget, forbidden } from './target.ts'
-
-/** How long a call that needs a future simulation object waits for `warming` to end. After that, the attempt is abandoned to serve the call. */
-const SHORT_WARMING_MS = 2_000
 
 /** One object on this peer. Every change of phase is persisted in the same step, before the host command that follows from it runs. */
 export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwner {
@@ -150,7 +150,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     if (name === 'transforming' || name === 'proving' || this.#isConverting) this.#considerAbort()
     if (this.#preparation.name === 'warming') next = Math.min(next, this.#considerYield(this.#preparation.since, now))
     if (this.#preparation.name === 'resuming') next = Math.min(next, this.#resume(now))
-    if (!this.#current.isRetiring) next = Math.min(next, this.futureSos.advance(now))
+    if (!this.#current.isChanging) next = Math.min(next, this.futureSos.advance(now))
     this.#current.considerRetirement()
     // The copy contains the state of the simulation objects that are being removed, so run again at once to abandon it.
     if (this.#current.isRetiring && this.#copy !== undefined && this.state.phase.name === 'waiting') next = now
@@ -176,6 +176,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
 
   onDied(event: EventOf<'died'>, now: number): void {
     const { phase, current } = this.state
+    if (this.#current.wasReplaced(event.attempt)) return
     // The host may report that a process has exited before it reports that the process was serving.
     const activating = phase.name === 'activating' && current?.attempt === event.attempt
     if (this.service === 'serving' || this.service === 'starting' || activating) this.#onFailed(event, now)
@@ -192,12 +193,14 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     // The next transition makes a kill durable.
     if (event.killed !== undefined && this.server !== undefined) this.state = withKill(this, event.killed)
     this.host.outage.onDone(this, event, now)
+    this.#current.onDone(event)
     switch (event.command) {
       case 'start':
         return this.#onStarted(event, now)
       case 'copy':
         return this.#onCopied(this.server?.assessment.review(event) ?? event, now)
       case 'warm':
+      case 'overlap':
         return this.#onWarm(this.server?.assessment.review(event) ?? event, now)
       case 'leader':
         this.server?.excuse.onLeaderHook(event, now)
@@ -396,42 +399,29 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
    * take. This happens only once per version, since the simulation object may fail to start. Returns the time of the next run.
    */
   #considerYield(since: number, now: number): number {
-    const never = Number.POSITIVE_INFINITY
-    const { current, object } = this.state
-    if (this.futureSos.wanted === 0 || current === null || !this.#isConverting) return never
-    const next = this.host.log.schema.next(object, this.futureSos.highest(current.version))
-    if (next === undefined || next.upgrade.future === null) return never
-    if (next.version > this.futureSos.wanted || next.version <= this.#yieldedTo) return never
-    if (!this.host.pieces.isReady(next.entry.manifest.bundle.sha256)) return never
+    const wanted = this.#isConverting ? findWantedFuture(this, this.futureSos) : undefined
+    if (wanted === undefined || wanted <= this.#yieldedTo) return Number.POSITIVE_INFINITY
     if (now < since + SHORT_WARMING_MS) return since + SHORT_WARMING_MS
-    this.#yieldedTo = next.version
-    const { target, entry, attempt } = this.#attempt()
-    this.persistState(enter(this.state, { name: 'waiting', target, entry }))
-    this.#abandon(attempt)
-    return never
+    this.#yieldedTo = wanted
+    this.#preparation = UNPREPARED
+    this.#waitAgain()
+    return Number.POSITIVE_INFINITY
   }
 
   /** Returns why the object must not stop now even if the schedule allows it, or undefined if it may stop. */
   obstacle(target: number): string | undefined {
-    if (this.service === 'starting') return 'the current object is starting'
-    if (this.state.current === null && this.host.directives?.isBehind === true)
-      return 'it first fetches the directives that other peers hold'
-    if (this.futureSos.obstacle !== undefined) return this.futureSos.obstacle
-    if (this.#current.isRetiring) return 'adapters for retired versions are being removed'
-    const stale = this.futureSos.stale(target)
-    if (stale > 0)
-      return `the adapter for version ${stale} missed calls; "upstart retry --discard-future" restarts the adapter without its state`
-    const isOtherBusy = this.host.context.hosted.some((one) => one !== this && one.busy)
-    return isOtherBusy ? 'another object on this node is upgrading' : undefined
+    return findStopObstacle(this, this.#current, target)
   }
 
   // ---- steps of an upgrade
 
   #onWarm(event: Done, now: number): void {
     if (this.state.phase.name !== 'warming' || event.attempt !== this.state.phase.attempt) return
+    if (event.command === 'overlap') this.state = afterOverlap(this.state)
     if (!event.ok) return this.#unsuccessful(event, now)
     const target = this.#confirmTarget(now)
     if (target === undefined) return this.#waitAgain()
+    if (event.overlaps === true && this.isServing && this.server === undefined) return this.#overlap(now)
     const [{ outage }, claim] = [this.host, this.decision.claim(target, now)]
     if (claim === undefined) return this.#stopCurrent()
     if (this.server?.assessment.skipsTurn(event.attempt, claim, now)) return this.#commit({ keepsProcess: true })
@@ -440,7 +430,17 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     // If the host expects a long pause, its reason says how long.
     if (event.reason !== '' && this.isServing) this.reason = event.reason
     this.#preparation = { name: 'handing over', copy: this.#copy }
-    outage.begin(this.#workOf(target, claim, now), claim, now)
+    const work = this.#workOf(target, claim, now)
+    if (event.command === 'overlap') work.start = () => this.#commit(this.#current.handOver(), event.attempt)
+    outage.begin(work, claim, now)
+  }
+
+  /** Proves the new version while the old one serves (Y38). That uses up the copy, so the attempt cannot go back to waiting. */
+  #overlap(now: number): void {
+    const { target: version, attempt } = this.#attempt()
+    this.#preparation = { name: 'warming', copy: undefined, since: now }
+    const failure = beginOverlap(this, { attempt, version, past: this.#warmPast, future: this.futureSos.loaded() })
+    if (failure !== undefined) this.#fail(failure)
   }
 
   /** If the trial of a rollback in the running process has failed, the ordinary upgrade finds out whether the version is at fault. */
@@ -494,14 +494,13 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   }
 
   #stopCurrent(): void {
-    const { target, entry, attempt } = this.#attempt()
     const { isServing } = this
     this.#preparation = UNPREPARED
     this.#current.stop()
     this.server?.onStopped('')
     if (this.server !== undefined) this.host.outage.onProcessEnded(this)
     if (isServing) {
-      this.persistState(enter(this.state, { name: 'draining', target, entry, attempt }))
+      this.persistState(enter(this.state, { name: 'draining', ...this.#attempt() }))
       this.#drain()
       return
     }
@@ -571,16 +570,13 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     this.run({ command: 'prove', object: this.state.object, attempt, version, past, future, ...this.server?.inPlace })
   }
 
-  #commit(kept?: { keepsProcess: true }): void {
+  #commit(kept?: { keepsProcess: true } | { drainMs: number }, directory = this.server?.inPlace?.inPlace): void {
     this.#preparation = UNPREPARED
     const { target, attempt } = this.#attempt()
     this.#current.onCommitted([...new Set([...this.#warmPast, ...this.pastOf(target)])])
     if (this.server !== undefined && this.state.current !== null && kept === undefined)
       this.host.outage.setTrial(this.state.object, { hasBeenReady: false, hasCrashed: false })
-    const committed = {
-      ...commit(this.state, this.server?.inPlace?.inPlace),
-      ...storedBaseline(this.traffic?.nextBaseline())
-    }
+    const committed = { ...commit(this.state, directory), ...storedBaseline(this.traffic?.nextBaseline()) }
     this.persistState(this.server?.withCommit(committed) ?? committed)
     this.traffic?.onVersion()
     this.#onVersion()
@@ -723,6 +719,13 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     const mustDrain = isServing || this.server?.isUnit === true
     if (mustDrain) this.#drain({ restarts: true })
     return mustDrain
+  }
+
+  overlapForRestart(): boolean {
+    if (!this.#current.canOverlap) return false
+    if (this.#copy !== undefined) this.#abandon(this.#copy.attempt)
+    this.#current.replace()
+    return true
   }
 
   #onStarted(event: Done, now: number): void {

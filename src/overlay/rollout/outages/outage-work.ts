@@ -35,6 +35,8 @@ export interface OutageObject {
   obstacle(target: number): string | undefined
   /** Begins to stop the object for a restart. Returns false if it has no process to stop. */
   stopForRestart(): boolean
+  /** Begins to start a second process next to the serving one. Returns false if the version does not allow that (Y38). */
+  overlapForRestart(): boolean
   start(): void
   runHook(hook: HookCommand): void
   persistState(state: ObjectState): void

@@ -107,7 +107,7 @@ export class Outage {
   readonly #host: OutageHost
   #memory: StageMemory | undefined
   /** The command whose completion the machine is waiting for. */
-  #running: HookCommand | { command: 'drain'; object: string } | undefined
+  #running: HookCommand | { command: 'drain' | 'overlap'; object: string } | undefined
   /** Whether an object has crashed, or has not become ready in time, since the work started. */
   #hasFault = false
   /** The last work to which `beforeStop` has not agreed. It lets the other members go first. */
@@ -282,6 +282,7 @@ export class Outage {
       else this.#onLapse(object, memory, { since: now + SETTLE_MS, probed: [] })
       return
     }
+    if (command === 'overlap' && event.declined === true && object.isUp) return this.restart(object)
     if (command === 'drain' && ok) this.#markDrained(object, undefined)
     if (command === 'drain' && this.isMeantToRun(object)) object.start()
     if (!ok || killed !== undefined) this.onFault(object, killed ?? reason)
@@ -449,6 +450,13 @@ export class Outage {
     if (object.stopForRestart()) this.#running = { command: 'drain', object: nameOf(object) }
     else object.start()
     if (this.#running === undefined) this.#markDrained(object, undefined)
+  }
+
+  /** Restarts an object without stopping it first, if its version allows that. */
+  replace(object: OutageObject): void {
+    assert(this.record?.stage === 'working', 'an object restarts only as the work of an outage')
+    if (object.overlapForRestart()) this.#running = { command: 'overlap', object: nameOf(object) }
+    else this.restart(object)
   }
 
   /** Runs a hook, and stays in the present stage until it has exited. Returns the time of the next run. */

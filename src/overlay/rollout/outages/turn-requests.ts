@@ -279,6 +279,7 @@ export class TurnRequests {
         this.#unordered = object === undefined || order !== undefined ? undefined : { object, cause }
         if (request.isRescue) this.#host.deletedFiles!.endRescue(object!, id)
         if (order?.isReload && running.length > 0) outage.run(objects[0]!, hookOf('reload', objects[0]!))
+        else if (order !== undefined) outage.replace(objects[0]!)
         else if (object !== undefined) outage.restart(objects[0]!)
       },
       cancel: (cause, reason, leader) => {

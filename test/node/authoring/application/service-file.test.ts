@@ -57,6 +57,13 @@ schedule: { canary: { count: 1, soak: 10m } }
   const mistakes: [what: string, text: string, problem: RegExp, fix: RegExp][] = [
     ['a misspelt key', 'name: Desk\ncomand: x\nhosts: one', /:2:1: comand: unknown key$/, /did you mean command\?/],
     ['the key of another tool', `${MINIMAL}env: { A: b }`, /:4:1: env: unknown key/, /did you mean variables\?/],
+    [
+      '"overlap" with "data"',
+      `${MINIMAL}overlap: true\ndata: [media]`,
+      /:4:\d+: overlap: .*would miss/,
+      /database server/
+    ],
+    ['"overlap" with "port"', `${MINIMAL}overlap: true\nport: 80`, /:4:\d+: overlap: .*the same "port"/, /\$PORT/],
     ['a misspelt inner key', `${MINIMAL}needs: { netwrok: true }`, /needs\.netwrok: unknown key/, /mean network/],
     ['a version number', `${MINIMAL}version: 3`, /version: unknown key/, /next number/],
     ['an adapter', `${MINIMAL}past: past.ts`, /past: unknown key/, /--past FILE/],

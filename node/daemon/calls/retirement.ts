@@ -1,0 +1,52 @@
+/** Lets a process that has been replaced finish its requests, and then stops it (SPEC Y38). */
+import { setTimeout as delay } from 'node:timers/promises'
+import type { Stopped } from '../../host-protocol/host.ts'
+import type { Running } from './object-service.ts'
+
+const POLL_MS = 50
+/** When the time to drain is over, an event stream gets this long to reach the end of a chunk, where it can be closed cleanly. */
+const LAST_MS = 250
+
+export interface RetirementInit {
+  /** How long the requests may take, in milliseconds. */
+  drainMs: number
+  /** Whether a request that has arrived as calls is still in progress. */
+  hasTunnelled(): boolean
+  /** Runs after the drain, and before the process is stopped. */
+  beforeStop(): Promise<void>
+}
+
+/** No request waits for this process, so its WebSockets and event streams stay open until the time to drain is over. */
+export class Retirement {
+  readonly stopped: Promise<Stopped>
+  readonly #running: Running
+  #deadline: number
+  #isWaiting = true
+
+  constructor(running: Running, init: RetirementInit) {
+    this.#running = running
+    this.#deadline = performance.now() + init.drainMs
+    void running.process.ended.then(() => this.hasten(0))
+    this.stopped = this.#stop(init)
+  }
+
+  /** Closes the streams now, and gives the other requests at most `boundMs`. */
+  hasten(boundMs: number): void {
+    this.#isWaiting = false
+    this.#deadline = Math.min(this.#deadline, performance.now() + boundMs)
+  }
+
+  get #leftMs(): number {
+    return this.#deadline - performance.now()
+  }
+
+  async #stop({ hasTunnelled, beforeStop }: RetirementInit): Promise<Stopped> {
+    const { requests, process } = this.#running
+    const isBusy = (): boolean => !requests.isEmpty || hasTunnelled()
+    while (this.#isWaiting && this.#leftMs > 0 && isBusy()) await delay(POLL_MS)
+    const cutRequests = await requests.drain(Math.max(LAST_MS, this.#leftMs))
+    await beforeStop()
+    const { cut, ...ending } = await process.stop(Math.max(LAST_MS, this.#leftMs))
+    return { ...ending, cut: cut + cutRequests }
+  }
+}

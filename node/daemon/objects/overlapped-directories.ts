@@ -1,0 +1,137 @@
+/**
+ * Removes the directory of a process that has served while its successor started (SPEC Y38). That process may have written stray
+ * files after they were last checked, so the directory is searched once the process has exited, and is kept if it has any.
+ *
+ * A marker next to the directory is durable before the commit. It makes the next daemon do the search after a crash.
+ */
+
+import { lstatSync, readdirSync, readFileSync } from 'node:fs'
+import { dirname, extname, join } from 'node:path'
+import { errorMessage, unlessMissing } from '../../../src/error-codes.ts'
+import { formatSome } from '../../../src/format.ts'
+import type { UnsavedSearch } from '../../application/unsaved-files.ts'
+import { syncOne } from '../../files/file-sync.ts'
+import { removeGradually } from '../../files/gradual-removal.ts'
+import { removeFile } from '../../files/removed-trees.ts'
+import { Draft } from '../../files/whole-file.ts'
+import { within } from '../../host-protocol/deadlines.ts'
+import type { Running } from '../calls/object-service.ts'
+import type { AttemptDirectories, AttemptDirectoriesInit } from './attempt-directories.ts'
+import type { ProcessPlansInit } from './process-plans.ts'
+
+const MODULE = join(import.meta.dirname, `../../application/unsaved-files${extname(import.meta.filename)}`)
+const MARKER = '.overlapped'
+const SEARCH_MS = 600_000
+
+interface Marker {
+  version: number
+  scratch: string[]
+}
+
+type OverlappedInit = Pick<ProcessPlansInit, 'host' | 'outward'> & Pick<AttemptDirectoriesInit, 'kept'>
+
+export class OverlappedDirectories {
+  readonly #init: OverlappedInit
+  readonly #directories: Pick<AttemptDirectories, 'pathOf'>
+  /** The directories that are still in use or are being removed, by path. */
+  readonly #pending = new Map<string, { object: string; removed: Promise<void> }>()
+  #isClosed = false
+
+  constructor(init: OverlappedInit, directories: Pick<AttemptDirectories, 'pathOf'>) {
+    this.#init = init
+    this.#directories = directories
+  }
+
+  /** Returns the stray files of a running application. @throws Error if the search fails */
+  listStrays(object: string, { attempt, process }: Running): Promise<string[]> {
+    const scratch = process.application?.overlap?.scratch ?? []
+    return this.#search({ attemptDirectory: this.#directories.pathOf(object, attempt), scratch })
+  }
+
+  /** Called before the last copy of a directory. @param scratch the patterns of the files that either version may drop */
+  async mark(object: string, { attempt, version }: Running, scratch: string[]): Promise<void> {
+    const marker = this.#markerOf(object, attempt)
+    using draft = new Draft(marker).write(JSON.stringify({ version, scratch } satisfies Marker))
+    await draft.sync()
+    draft.rename()
+    await syncOne(dirname(marker))
+  }
+
+  /** Called if the successor is abandoned. */
+  unmark(object: string, attempt: number): void {
+    removeFile(this.#markerOf(object, attempt))
+  }
+
+  /** Whether the directory of an attempt that is no longer current is left to this class. */
+  holds(object: string, attempt: number): boolean {
+    if (this.#pending.has(this.#directories.pathOf(object, attempt))) return true
+    return lstatSync(this.#markerOf(object, attempt), { throwIfNoEntry: false }) !== undefined
+  }
+
+  /** Removes a marked directory in the background, once `unused` has resolved. After a failure, `resume` tries again. */
+  remove(object: string, attempt: number, unused?: Promise<unknown>): void {
+    const path = this.#directories.pathOf(object, attempt)
+    if (this.#pending.has(path)) return
+    const { log } = this.#init.outward(object)
+    const removed = Promise.resolve(unused)
+      .then(() => this.#remove(object, attempt))
+      .catch((error) => {
+        if (!this.#isClosed)
+          log(`${path} stays, because it could not be checked and removed`, { reason: errorMessage(error) })
+      })
+      .finally(() => this.#pending.delete(path))
+    this.#pending.set(path, { object, removed })
+  }
+
+  /** Takes up the marked directories of the attempts before `current`. */
+  resume(object: string, current: number): void {
+    const names = unlessMissing(() => readdirSync(dirname(this.#directories.pathOf(object, current))), [])
+    for (const name of names.filter((one) => one.endsWith(MARKER))) {
+      const attempt = Number.parseInt(name, 10)
+      if (attempt < current) this.remove(object, attempt)
+    }
+  }
+
+  async settle(object: string): Promise<void> {
+    await Promise.all([...this.#pending.values()].map((one) => one.object === object && one.removed))
+  }
+
+  /** Leaves the remaining work to the next daemon. */
+  async close(): Promise<void> {
+    this.#isClosed = true
+    await Promise.all([...this.#pending.values()].map(({ removed }) => removed))
+  }
+
+  async #remove(object: string, attempt: number): Promise<void> {
+    if (this.#isClosed) return
+    const attemptDirectory = this.#directories.pathOf(object, attempt)
+    const marker = this.#markerOf(object, attempt)
+    const { version, scratch } = JSON.parse(readFileSync(marker, 'utf8')) as Marker
+    // A crash may have come between the move of a kept directory and the removal of its marker.
+    const isThere = lstatSync(attemptDirectory, { throwIfNoEntry: false }) !== undefined
+    const unsaved = isThere
+      ? await this.#search({ attemptDirectory, scratch, copiedAt: lstatSync(marker).mtimeMs })
+      : []
+    if (unsaved.length > 0) {
+      const path = await this.#init.kept?.keepReplaced(object, attemptDirectory, version, attempt)
+      const text = `version ${version} has written ${formatSome(unsaved)} while it was being replaced`
+      this.#init.outward(object).log(text, { 'kept in': path })
+    }
+    removeFile(marker)
+    await removeGradually(attemptDirectory, { isUrgent: () => this.#isClosed })
+  }
+
+  async #search(search: UnsavedSearch): Promise<string[]> {
+    const { host } = this.#init
+    if (host.warmInspection === undefined) throw new Error('this host cannot inspect directories')
+    const paths = [search.attemptDirectory]
+    const isRunning = search.copiedAt === undefined
+    const process = await host.warmInspection(MODULE, isRunning ? [] : paths, isRunning ? paths : [])
+    const late = () => new Error('the search for stray files has not finished')
+    return (await within(process.run(search), SEARCH_MS, late).finally(() => process.kill())) as string[]
+  }
+
+  #markerOf(object: string, attempt: number): string {
+    return `${this.#directories.pathOf(object, attempt)}${MARKER}`
+  }
+}

@@ -1,0 +1,271 @@
+/**
+ * The key `overlap` on real peers with the sandbox. The application shares the host's network, and reports its steps to the test,
+ * which can hold any of them. Peer b only has a listener. The tests follow one application, so each depends on those before it.
+ */
+
+import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import { globSync, readdirSync, rmSync } from 'node:fs'
+import { createServer, request, type Server, type ServerResponse } from 'node:http'
+import type { AddressInfo, Socket } from 'node:net'
+import { trySandbox } from '../../../node/host/sandbox.ts'
+import { type Daemon, until } from '../../harness/fleet.ts'
+import { freePort } from '../../harness/free-port.ts'
+import { Repository } from '../../harness/repository.ts'
+import { ask, BOUND_MS, Site, Traffic } from '../daemon/rehearsal/site.ts'
+
+const SETTINGS = `name: Desk
+command: node server.cjs
+hosts: { label: desk=here }
+needs: { network: true }
+rehearse: none
+startsWithin: 10m
+`
+const OVERLAP = 'overlap: true\n'
+
+/** A process calls itself by its release and a random suffix. Like Rails, it refuses to start next to a pid file. */
+const server = (release: string, control: number): string => `const fs = require('node:fs')
+const id = '${release}.' + Math.random().toString(36).slice(2)
+const tell = (step) => fetch('http://127.0.0.1:${control}/' + step + '/' + id).then((response) => response.text())
+fs.writeFileSync('server.pid', String(process.pid), { flag: 'wx' })
+process.on('SIGTERM', () => tell('stop').then(() => process.exit()))
+async function serve(request, response) {
+  if (request.url === '/events') {
+    response.writeHead(200, { 'content-type': 'text/event-stream' })
+    return setInterval(() => response.write('data: ' + id + '\\n\\n'), 50)
+  }
+  if (request.url === '/slow') await tell('slow')
+  if (request.url === '/write') fs.writeFileSync('upload.png', '')
+  if (request.url === '/crash') process.kill(process.pid, 'SIGKILL')
+  response.end(id)
+}
+tell('start').then((order) => {
+  if (order === 'fail') process.exit(1)
+  if (order === 'die') process.kill(process.pid, 'SIGKILL')
+  const listener = require('node:http').createServer(serve).listen(process.env.PORT, '127.0.0.1')
+  listener.on('upgrade', (_, socket) => {
+    socket.write('HTTP/1.1 101 Switching Protocols\\r\\nUpgrade: websocket\\r\\nConnection: Upgrade\\r\\n\\r\\n')
+    socket.on('data', () => socket.write(id)).on('end', () => socket.end()).on('error', () => undefined)
+  })
+})
+`
+
+const releaseOf = (id: string): string => id.split('.')[0]!
+
+describe('an application with "overlap"', function () {
+  this.timeout(600_000)
+  let site: Site
+  let app: Repository
+  let host: Daemon
+  let control: Server
+  let ports: { a: number; b: number }
+  /** The steps that the processes have reported, such as "stop b.x1". */
+  const steps: string[] = []
+  const holds = new Map<string, (response: ServerResponse) => void>()
+  const environment = { ...process.env }
+
+  before(async function () {
+    if ((await trySandbox()).bwrap === null) return this.skip() // lacks: bubblewrap
+    control = createServer(({ url }, response) => {
+      const [, step, id] = url!.split('/')
+      steps.push(`${step} ${id}`)
+      const hold = holds.get(step!) ?? (() => response.end())
+      holds.delete(step!)
+      hold(response)
+    }).listen(0, '127.0.0.1')
+    site = await Site.create()
+    Object.assign(process.env, { UPSTART_SETTLE: '100ms', XDG_CACHE_HOME: site.at('cache') })
+    ports = { a: await freePort(), b: await freePort() }
+    const flags = ['--proxy', `Desk=127.0.0.1:${ports.a}`, '--label', 'desk=here', '--allow', 'network']
+    host = await site.start('a', flags, undefined, { UPSTART_PEER_DRAIN: '10m' })
+    await site.start('b', ['--proxy', `Desk=127.0.0.1:${ports.b}`])
+    await site.until('both peers are known', ({ peers }) => peers.length === 2)
+    app = new Repository(site.at('desk'))
+    await deploy('a', 'data: [data]\n')
+    await until('peer b forwards requests', async () => (await fetch(`http://127.0.0.1:${ports.b}`)).ok, BOUND_MS)
+  })
+  after(async () => {
+    for (const name of ['UPSTART_SETTLE', 'XDG_CACHE_HOME'])
+      if (environment[name] === undefined) delete process.env[name]
+      else process.env[name] = environment[name]
+    await site?.close()
+    control?.close().closeAllConnections()
+  })
+
+  function commit(release: string, more = OVERLAP): void {
+    const { port } = control.address() as AddressInfo
+    app.commit(`Release ${release}`, { 'upstart-service.yaml': SETTINGS + more, 'server.cjs': server(release, port) })
+  }
+  function deploy(release: string, more = OVERLAP, code = 0): Promise<string> {
+    commit(release, more)
+    return site.upstart('deploy desk', code)
+  }
+  /** Resolves when a process next reaches the step. The process continues when the test ends the response. */
+  const hold = (step: string) => new Promise<ServerResponse>((resolve) => holds.set(step, resolve))
+  const serving = (port = ports.a) => ask(port, 'GET', '/')
+  const untilServes = (release: string) =>
+    until(`${release} serves`, async () => releaseOf(await serving().catch(() => '')) === release, BOUND_MS)
+  const untilStopped = (id: string) => until(`${id} stops`, () => steps.includes(`stop ${id}`), BOUND_MS)
+  const directories = () => readdirSync(site.at('a/objects/Desk'))
+  const untilTidy = () => until('one directory is left', () => directories().length === 1, BOUND_MS, directories)
+
+  /** Sends requests to both listeners in turn, over keep-alive connections. `ids` lists who has responded, without direct repeats. */
+  function startClient() {
+    const ids: string[] = []
+    const traffic = new Traffic(async (step) => {
+      const id = await ask(step % 2 === 0 ? ports.a : ports.b, step % 3 === 0 ? 'POST' : 'GET', '/')
+      if (ids.at(-1) !== id) ids.push(id)
+    })
+    return Object.assign(traffic, { ids })
+  }
+
+  /** Runs a command, and checks that the old process serves while the start of the new one is held. Returns who has responded. */
+  async function replace(command: () => Promise<unknown>, order = ''): Promise<string[]> {
+    await using client = startClient()
+    await client.more(2)
+    const starting = hold('start')
+    const running = command()
+    const start = await Promise.race([starting, running.then(() => starting)])
+    await client.more(10)
+    assert.equal(client.ids.length, 1)
+    start.end(order)
+    await running
+    await client.more(4)
+    return client.ids
+  }
+
+  async function expectStopFirst(command: () => Promise<unknown>): Promise<void> {
+    const old = await serving()
+    const count = steps.length
+    await command()
+    const id = await serving()
+    assert.deepEqual(steps.slice(count), [`stop ${old}`, `start ${id}`])
+  }
+
+  async function openEvents(port: number) {
+    const reader = (await fetch(`http://127.0.0.1:${port}/events`)).body!.getReader()
+    const stream = { chunks: 0, close: () => reader.cancel() }
+    const ended = (async () => {
+      while (!(await reader.read()).done) stream.chunks += 1
+    })()
+    return Object.assign(stream, { ended })
+  }
+  async function openWebSocket(): Promise<Socket> {
+    const headers = { connection: 'upgrade', upgrade: 'websocket' }
+    const [, socket] = await once(request({ host: '127.0.0.1', port: ports.a, headers }).end(), 'upgrade')
+    return socket
+  }
+
+  it('Y38: the release that turns the key on stops a version with data first', async () => {
+    await expectStopFirst(() => deploy('b'))
+    assert.match(host.stderr.join('\n'), /version 1 stops first despite/)
+  })
+
+  it('Y38: the old version serves until the new one is healthy, and finishes its own requests', async () => {
+    const old = await serving()
+    const slow = hold('slow')
+    const response = ask(ports.b, 'POST', '/slow')
+    const held = await slow
+    assert.deepEqual((await replace(() => deploy('c'))).map(releaseOf), ['b', 'c'])
+    assert.ok(!steps.includes(`stop ${old}`))
+    held.end()
+    assert.equal(await response, old)
+    await untilStopped(old)
+    await untilTidy()
+  })
+
+  it('Y38: clients notice nothing of a version that does not start', async () => {
+    const old = await serving()
+    assert.deepEqual(await replace(() => deploy('d', OVERLAP, 3), 'fail'), [old])
+    await untilTidy()
+    assert.deepEqual(globSync(site.at('a/kept/*/*')), [])
+  })
+
+  it('Y38: streams stay with the old version, even during a further release and its rollback', async () => {
+    const old = await serving()
+    const streams = [await openEvents(ports.a), await openEvents(ports.b)]
+    const socket = await openWebSocket()
+    assert.deepEqual((await replace(() => deploy('e'))).map(releaseOf), ['c', 'e'])
+    const undo = () => site.upstart('undo Desk').then(() => untilServes('c'))
+    assert.deepEqual((await replace(undo)).map(releaseOf), ['e', 'c'])
+    const counts = streams.map(({ chunks }) => chunks)
+    await until('more events arrive', () => streams.every(({ chunks }, at) => chunks > counts[at]!), BOUND_MS)
+    socket.write('who')
+    assert.equal(String(await once(socket, 'data')), old)
+    assert.ok(!steps.includes(`stop ${old}`))
+    socket.destroy()
+    await Promise.all(streams.map(({ close }) => close()))
+    await untilStopped(old)
+    await untilTidy()
+  })
+
+  it('Y38: a restart overlaps, and one that fails leaves the old process alone', async () => {
+    const old = await serving()
+    assert.deepEqual(await replace(() => site.upstart('restart Desk', 1), 'fail'), [old])
+    assert.deepEqual((await replace(() => site.upstart('restart Desk'))).map(releaseOf), ['c', 'c'])
+    await untilStopped(old)
+    await untilTidy()
+  })
+
+  it('Y38: a release survives a kill of the new process, and a crash of the old one', async () => {
+    const old = await serving()
+    const first = hold('start')
+    const deploying = deploy('f')
+    const killed = await first
+    const second = hold('start')
+    killed.end('die')
+    const start = await second
+    assert.equal(await serving(), old)
+    await assert.rejects(ask(ports.a, 'POST', '/crash'))
+    await untilServes('c')
+    start.end()
+    await deploying
+    await untilServes('f')
+    await untilTidy()
+  })
+
+  it('Y38: a peer that is killed before the commit serves the old version, and keeps late files after the commit', async () => {
+    const first = hold('start')
+    commit('g')
+    await site.upstart('deploy desk --no-wait')
+    await first
+    await site.fleet.processes.stop(host)
+    const restarted = hold('start')
+    await site.fleet.processes.restart(host, { UPSTART_PEER_DRAIN: '10m' })
+    const oldStart = await restarted
+    assert.match(steps.at(-1)!, /^start f\./)
+    const second = hold('start')
+    oldStart.end()
+    const start = await second
+    await ask(ports.a, 'POST', '/write')
+    const stopping = hold('stop')
+    start.end()
+    await stopping
+    await site.fleet.processes.stop(host)
+    await site.fleet.processes.restart(host, { UPSTART_PEER_DRAIN: '1s' })
+    await untilServes('g')
+    await untilTidy()
+    assert.equal(globSync(site.at('a/kept/Desk/replaced-*/files/object/upload.png')).length, 1)
+    await site.until('the files are reported', (status) => status.fleetProblems!.some(({ kind }) => kind === 'unsaved'))
+    rmSync(site.at('a/kept/Desk'), { recursive: true })
+  })
+
+  it('Y38: a stream is closed cleanly when the time to drain is over', async () => {
+    const old = await serving()
+    const [stream, socket] = [await openEvents(ports.a), await openWebSocket()]
+    await Promise.all([deploy('h'), stream.ended, once(socket.resume(), 'end')])
+    await untilStopped(old)
+  })
+
+  it('Y38: a stray file halts a release, and makes a restart stop first', async () => {
+    const old = await serving()
+    await ask(ports.a, 'POST', '/write')
+    assert.match(await deploy('i', OVERLAP, 3), /upload\.png/)
+    assert.equal(await serving(), old)
+    await expectStopFirst(() => site.upstart('restart Desk'))
+  })
+
+  it('Y38: the release that turns the key off stops first', async () => {
+    await expectStopFirst(() => deploy('j', 'data: [upload.png]\n'))
+  })
+})

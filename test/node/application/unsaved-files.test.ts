@@ -1,0 +1,55 @@
+import assert from 'node:assert/strict'
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { writeMigration } from '../../../node/application/application-record.ts'
+import { holdsData } from '../../../node/application/held-data.ts'
+import listUnsavedFiles from '../../../node/application/unsaved-files.ts'
+import { filesOf, ObjectState } from '../../../node/sqlite/object-state.ts'
+
+describe('what the peer holds for an application', () => {
+  let attemptDirectory: string
+  const at = (space: string, name = '') => join(filesOf(attemptDirectory, space), name)
+  const holds = (): boolean => {
+    using state = new ObjectState(attemptDirectory)
+    return holdsData(attemptDirectory, state)
+  }
+
+  beforeEach(() => {
+    attemptDirectory = mkdtempSync(join(tmpdir(), 'unsaved-'))
+    for (const space of ['object', 'so-1']) mkdirSync(at(space), { recursive: true })
+  })
+  afterEach(() => rmSync(attemptDirectory, { recursive: true }))
+
+  it('Y38: only a recorded version without "data" holds none', () => {
+    assert.equal(holds(), true)
+    writeMigration(at('object'), { archive: 'a', data: ['media/'] })
+    assert.equal(holds(), true)
+    writeMigration(at('object'), { archive: 'a', data: [] })
+    assert.equal(holds(), false)
+  })
+
+  const writes = {
+    'a file': () => writeFileSync(at('so-1', 'ids'), ''),
+    'an entry': () => {
+      using state = new ObjectState(attemptDirectory)
+      state.begin()
+      state.space('so-1').put('id', 1)
+      state.commit()
+    }
+  }
+  for (const [what, write] of Object.entries(writes))
+    it(`Y38: ${what} of an adapter is data, also if it is written during the overlap`, () => {
+      writeMigration(at('object'), { archive: 'a', data: [] })
+      write()
+      assert.equal(holds(), true)
+      assert.equal(listUnsavedFiles({ attemptDirectory, scratch: [], copiedAt: Date.now() }).length, 1)
+    })
+
+  it('Y38: a file is unsaved if it is not scratch, and was written after the last copy had begun', () => {
+    for (const name of ['upload.png', 'server.log', 'a.bak']) writeFileSync(at('object', name), '')
+    const list = (more = {}) => listUnsavedFiles({ attemptDirectory, scratch: ['*.bak'], ...more })
+    assert.deepEqual([list(), list({ copiedAt: 0 })], [['upload.png'], ['upload.png']])
+    assert.deepEqual(list({ copiedAt: Date.now() + 60_000 }), [])
+  })
+})
