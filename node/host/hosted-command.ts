@@ -34,7 +34,7 @@ export class ChildCommand implements AttachedCommand {
 
   async #watch(): Promise<CommandExit> {
     const hosted = this.#hosted
-    // The request fails only if the hosted process has exited, and `ended` has the reason.
+    // The request fails only if the hosted process has exited, which is reported by its `ended`.
     const reported = await this.#ask('wait').catch(() => undefined)
     const exit = exitSchema.safeParse(reported).data
     // The processes that a stopping command has left behind get the rest of its time.

@@ -12,8 +12,8 @@ import { basicEnvironment, nameLoopback, ProgramProcess } from '../library/progr
 import { explainUnrunnable } from '../os/program-lookup.ts'
 import { filesOf } from '../sqlite/object-state.ts'
 import { AttachedProcess } from './attached-process.ts'
+import { findOrphans } from './marked-orphans.ts'
 import { importDefault } from './object-runtime.ts'
-import { findOrphans } from './server/server-orphans.ts'
 
 export interface CommandRequest extends CommandPlan, ApplicationSetting {
   /** If this is undefined, the command has no input, and its output goes to the log. */

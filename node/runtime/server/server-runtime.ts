@@ -22,11 +22,11 @@ import { type PackedFiles, unpackDurably } from '../../library/program/installat
 import { basicEnvironment, nameLoopback } from '../../library/program/process.ts'
 import { classifyFailedStart, isHostFault } from '../../os/exit.ts'
 import { filesOf, ObjectState, STATE_FILE } from '../../sqlite/object-state.ts'
+import { findOrphans } from '../marked-orphans.ts'
 import { commandWords, type HookExit, type HookFacts, runHook } from './hook.ts'
 import { OutputTail } from './output-tail.ts'
 import { factsOf, PROBES, type ServerFacts } from './server-facts.ts'
 import { makeView, programsOf, ServerFiles, type StagedFiles } from './server-files.ts'
-import { findOrphans } from './server-orphans.ts'
 import { type CommandField, checkPrograms } from './server-programs.ts'
 
 /** The static `server` field of the module that `pack` generates. */

@@ -1,5 +1,5 @@
-/** Finds the processes of a server that no longer descend from its hosted process, such as daemons (SPEC X2). Linux only. */
-import { familyOf, lockLimitOf, processIds, statusOf } from '../../os/processes.ts'
+/** Finds the processes of a server or a command that no longer descend from its hosted process, such as daemons (SPEC X2, Y37). Linux only. */
+import { familyOf, lockLimitOf, processIds, statusOf } from '../os/processes.ts'
 
 /** @param mark the limit on file locks that only this hosted process and its descendants have (SPEC H5) */
 export function findOrphans(mark: string): number[] {
@@ -7,7 +7,7 @@ export function findOrphans(mark: string): number[] {
   const since = startOf(process.pid)
   // The sandbox's own processes have the mark too, but they are older than this process.
   const marked = processIds().filter((pid) => startOf(pid) > since && lockLimitOf(pid) === mark)
-  // The remaining descendants are hooks.
-  const hooks = new Set(familyOf(process.pid))
-  return marked.filter((pid) => !hooks.has(pid))
+  // The remaining descendants are the command itself, or hooks.
+  const descendants = new Set(familyOf(process.pid))
+  return marked.filter((pid) => !descendants.has(pid))
 }
