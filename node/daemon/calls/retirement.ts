@@ -1,11 +1,16 @@
 /** Lets a process that has been replaced finish its requests, and then stops it (SPEC Y38). */
 import { setTimeout as delay } from 'node:timers/promises'
-import type { Stopped } from '../../host-protocol/host.ts'
-import type { Running } from './object-service.ts'
+import type { ObjectProcess, Stopped } from '../../host-protocol/host.ts'
+import type { PassedRequests } from './passed-requests.ts'
 
 const POLL_MS = 50
 /** When the time to drain is over, an event stream gets this long to reach the end of a chunk, where it can be closed cleanly. */
 const LAST_MS = 250
+
+interface Replaced {
+  readonly process: ObjectProcess
+  readonly requests: PassedRequests
+}
 
 export interface RetirementInit {
   /** How long the requests may take, in milliseconds. */
@@ -19,11 +24,11 @@ export interface RetirementInit {
 /** No request waits for this process, so its WebSockets and event streams stay open until the time to drain is over. */
 export class Retirement {
   readonly stopped: Promise<Stopped>
-  readonly #running: Running
+  readonly #running: Replaced
   #deadline: number
   #isWaiting = true
 
-  constructor(running: Running, init: RetirementInit) {
+  constructor(running: Replaced, init: RetirementInit) {
     this.#running = running
     this.#deadline = performance.now() + init.drainMs
     void running.process.ended.then(() => this.hasten(0))
