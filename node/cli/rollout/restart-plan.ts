@@ -78,7 +78,7 @@ export interface RestartWish {
   /** Whether to start from the beginning even if an earlier procedure was interrupted. */
   isAgain: boolean
   isForced?: boolean
-  /** The id of the only member to force. @default all members that are not ready */
+  /** The id of the only member to restart. @default all members or, with `isForced`, all that are not ready */
   only?: string | undefined
 }
 
@@ -89,6 +89,7 @@ export class RestartPlan {
   readonly isContinued: boolean
   readonly #isReload: boolean
   readonly #isForced: boolean
+  readonly #isSingle: boolean
   readonly #watch: RestartWatch
   #members: Member[]
   #sequence: number
@@ -101,7 +102,8 @@ export class RestartPlan {
     this.object = status.log.flatMap(({ classes }) => classes).findLast((one) => one.name === name)?.object ?? name
     this.#isReload = isReload
     this.#watch = new RestartWatch(this.object)
-    const peers = findMembers(status, this.object)
+    this.#isSingle = only !== undefined && !isForced
+    const peers = findMembers(status, this.object).filter(({ peer }) => !this.#isSingle || peer === only)
     checkMembers(status, this.object, peers, isReload)
     const place = (peer: PeerStatus): string => `${peer.group ?? ''} ${nameOf(peer)}`
     this.#isForced = isForced
@@ -254,8 +256,10 @@ export class RestartPlan {
   #findFault(status: Status): PlanStep['end'] {
     const open = this.#members.filter(({ isDone }) => !isDone)
     if (open.length === 0) return undefined
+    // A single member that is down needs no permit, so the faults of the others are not in its way.
+    const isOnItsOwn = this.#isSingle && this.#isDown(open[0]!)
     const fault = this.#watch.findFault(
-      status,
+      isOnItsOwn ? { ...status, peers: [open[0]!.status] } : status,
       open.map((member) => member.status)
     )
     if (fault !== undefined) return endAt(fault)

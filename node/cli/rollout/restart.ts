@@ -12,6 +12,7 @@ import { formatDuration } from '../../../src/schedule/duration.ts'
 import { encodeRestartOrder } from '../../../src/statements/restart-order.ts'
 import { statementBodySchema } from '../../../src/statements/statement.ts'
 import { signForcedRestart } from '../../../src/trust/forced-restart.ts'
+import type { Signer } from '../../../src/trust/keys.ts'
 import { signStatement } from '../../../src/trust/signed-metadata.ts'
 import { describeForcedStops } from '../../operator/forced-stops.ts'
 import { nameIn, nameOf } from '../../operator/peer-status.ts'
@@ -40,6 +41,8 @@ export interface RestartOptions extends ConnectionOptions, SigningOptions {
   again?: boolean
   force?: boolean
   node?: string
+  /** For other commands: the id of the only member to restart, and the keys that they have already read. */
+  member?: { peer: string; signers: readonly Signer[] }
   note?: string
   for: number
   interval: number
@@ -65,12 +68,12 @@ export async function restart(
     throw new Refusal('Usage', `--note has more than ${MAX_NOTE} characters`, { fix: 'shorten it' })
   if (options.node !== undefined && options.force !== true)
     throw new Refusal('Usage', '--node limits only a forced restart', { fix: 'add --force, or omit --node' })
-  const signers = await readSigners(options)
+  const signers = options.member?.signers ?? (await readSigners(options))
   if (signers.length === 0)
     throw new Refusal('Unsigned', 'a restart needs the operator key', { fix: 'pass --sign KEYFILE' })
   return await withConnection(connect, options, async (connection) => {
     const [trust, status] = [await connection.trust(), await connection.status()]
-    const only = options.node === undefined ? undefined : await findPeer(options.node, async () => status)
+    const only = options.node === undefined ? options.member?.peer : await findPeer(options.node, async () => status)
     const plan = new RestartPlan(status, {
       name,
       isReload: options.reload === true,

@@ -172,6 +172,12 @@ export class ObjectHost {
     return this.context.group === null || this.isPermitNeedless ? null : 1
   }
 
+  /** Whether a member of this peer's group cannot be reached, so that a turn gets no permit. */
+  get missesMember(): boolean {
+    const { neighbours } = this.#observing().#membership
+    return this.permit.listOthers()?.some((peer) => neighbours.isUnreachable(peer)) === true
+  }
+
   /** Whether this peer knows other peers, but belongs to no group. */
   get lacksGroup(): boolean {
     return this.context.group === null && !this.#observing().#membership.isAlone

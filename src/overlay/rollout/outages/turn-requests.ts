@@ -5,6 +5,7 @@
  */
 
 import { decodeRestartOrder, isOrderFor } from '../../../statements/restart-order.ts'
+import { isApplicationVersion } from '../../../upgrade/module-names.ts'
 import { findUnit } from '../../../upgrade/server.ts'
 import { shortened } from '../../../waiting-times.ts'
 import type { Done, DoneMember, EventOf, HookCommand } from '../../protocol/events.ts'
@@ -237,7 +238,16 @@ export class TurnRequests {
       (request.hasManagedUnit === true && !objects.some(({ server }) => server?.isUnit)) ||
       [...this.#objects.values()].some(awaitsUnit)
     const isAlwaysCounted = hasUnseenUnit && isPeerOnly !== true && (kind === 'maintenance' || kind === 'reboot')
-    return { id, kind, objects, limit: this.#host.turnLimit, isRepair, isForced, isAlwaysCounted }
+    const limit = this.#passesOfflineMember(request) ? null : this.#host.turnLimit
+    return { id, kind, objects, limit, isRepair, isForced, isAlwaysCounted }
+  }
+
+  /** An offline host does not hold back the ordered restart of an application, unless it would hold back its release (S53). */
+  #passesOfflineMember({ order }: TurnRequest): boolean {
+    if (order === undefined) return false
+    const newest = this.#host.log.schema.versions(order.object).at(-1)?.upgrade
+    if (newest === undefined || !isApplicationVersion(newest)) return false
+    return !newest.schedule.constraints.some(({ kind }) => kind === 'rolling') && this.#host.missesMember
   }
 
   #workOf(request: TurnRequest, now: number): Work {

@@ -69,6 +69,12 @@ describe('the plan of a restart (SPEC X22)', () => {
     assert.deepEqual(group.play(new RestartPlan(group.status, WISH), () => true).sort(), ['a', 'b', 'c'])
   })
 
+  it('C68: the restart of a single member is not held back by a member that cannot be reached', () => {
+    const group = new Group()
+    Object.assign(group.peers[2]!, { missed: true, takesTurns: undefined })
+    assert.deepEqual(group.play(new RestartPlan(group.status, { ...WISH, only: 'peer-b' })), ['b'])
+  })
+
   it('X22: a second command continues an interrupted procedure, but not one that failed or is complete', () => {
     const group = new Group()
     const play = (wish = WISH, most = 20) => group.play(new RestartPlan(group.status, wish), undefined, most)
