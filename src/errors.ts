@@ -204,6 +204,8 @@ export type RefusalName =
   | 'StrayFiles'
   | 'UnknownRevert'
   | 'PeerTooOld'
+  | 'HostNotPrepared'
+  | 'WrongSecrets'
   | 'NoKeptData'
   | 'NotConfirmed'
   | 'NotRunnable'
@@ -297,9 +299,9 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
   },
   UnsafePath: {
     meaning:
-      'A path in the bundle is absolute, contains `..`, is a symlink or hard link, or collides with another path on some file systems.',
+      'A path in the bundle is absolute, contains `..`, is a symlink or hard link, or collides with another path on some file systems. `upstart secrets` refuses a symlink too, and any path but `/etc/upstart-peer/*.env`.',
     retry: 'no',
-    fix: 'Rename the file, and pack again.'
+    fix: 'Rename the file, and run the command again.'
   },
   IncompleteCheckout: {
     meaning: 'The clone lacks files of its commit, as in a sparse checkout or without the files of Git LFS.',
@@ -367,6 +369,17 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
     meaning: 'The service file uses a key that the release of upstart-peer on one of its hosts does not support.',
     retry: 'yes, once the peers have been updated',
     fix: 'Run `upstart host update`, or remove the key.'
+  },
+  HostNotPrepared: {
+    meaning: 'A host lacks a secret or a permission that the service file asks for. Nothing has been built or sent.',
+    retry: 'yes, once the hosts have them',
+    fix: 'Run the commands that the message gives.'
+  },
+  WrongSecrets: {
+    meaning:
+      'The file lacks a listed name, cannot be used on the hosts, or would replace the secrets of another service.',
+    retry: 'no',
+    fix: 'Correct the file, or the key `secrets` in the service file.'
   },
   StrayFiles: {
     meaning:

@@ -49,6 +49,7 @@ export const CHAPTERS: Readonly<Record<string, readonly CommandDefinition[]>> = 
   ],
   'Deploy and roll back': [
     fleet.deployCommand,
+    fleet.secretsCommand,
     undoCommand,
     injectCommand,
     upgrade.approveCommand,

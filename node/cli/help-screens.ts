@@ -9,7 +9,7 @@ import { CHAPTERS } from './command-list.ts'
  */
 const FIRST_SCREEN: Readonly<Record<string, readonly string[]>> = {
   'Set up a fleet': ['fleet new', 'host add'],
-  'Ship a version': ['init', 'deploy', 'wait', 'undo'],
+  'Ship a version': ['init', 'secrets', 'deploy', 'wait', 'undo'],
   'See what is happening': ['status', 'explain', 'logs', 'call'],
   'Maintain services and hosts': ['restart', 'host patch', 'ready']
 }

@@ -12,6 +12,7 @@ import type { Configuration } from '../config/settings.ts'
 import { SPEED_VARIABLE } from '../config/test-speed.ts'
 import { removeFile } from '../files/removed-trees.ts'
 import { writeWhole } from '../files/whole-file.ts'
+import { PRACTICE_SECRETS } from '../library/program/host-variables.ts'
 import { bootId, signal, startTimeOf } from '../os/processes.ts'
 import { PACKAGE_DIRECTORY } from '../startup/package.ts'
 
@@ -27,6 +28,8 @@ interface RecordedProcess {
   started: string | null
   /** The settings with which it started. Releases up to 0.4.0 gave their peers no configuration file. */
   settings?: Configuration
+  /** Whether it knows its directory for secrets. Releases up to 0.5.0 gave their peers none. */
+  hasSecrets?: true
 }
 
 async function identify(pid: number): Promise<string | null> {
@@ -40,6 +43,8 @@ export class LocalPeer {
   readonly ticket: string
   /** The peer's configuration file, which has the settings from `--set`. */
   readonly file: string
+  /** The directory that stands for /etc/upstart-peer, as far as secrets are concerned. */
+  readonly secrets: string
   /** The file that receives the peer's stdout. Its first line contains the peer's addresses. */
   readonly #output: string
   readonly #record: string
@@ -50,6 +55,7 @@ export class LocalPeer {
     this.log = `${data}.log`
     this.ticket = `${data}.ticket`
     this.file = `${data}.yaml`
+    this.secrets = `${data}.secrets`
     this.#output = `${data}.out`
     this.#record = `${data}.process`
   }
@@ -73,6 +79,11 @@ export class LocalPeer {
     return this.#readRecord()?.settings
   }
 
+  /** Whether the peer is running, but does not look for secrets in its own directory. */
+  async ignoresSecrets(): Promise<boolean> {
+    return (await this.isRunning()) && this.#readRecord()?.hasSecrets !== true
+  }
+
   /** Starts the peer on a free port of the loopback interface. */
   async start(root: string, flags: readonly string[]): Promise<void> {
     if (!existsSync(this.file)) await writeWhole(this.file, this.readFile())
@@ -84,12 +95,13 @@ export class LocalPeer {
     const env = Object.fromEntries(
       Object.entries(process.env).filter(([name]) => !name.startsWith('UPSTART_') || name === SPEED_VARIABLE)
     )
+    env[PRACTICE_SECRETS] = resolve(this.secrets)
     const outputs = [openSync(this.#output, 'w'), openSync(this.log, 'a')]
     const args = [program, ...files, '--listen', '/ip4/127.0.0.1/tcp/0', ...flags]
     const child = spawn(process.execPath, args, { env, detached: true, stdio: ['ignore', ...outputs] })
     child.unref()
     for (const descriptor of outputs) closeSync(descriptor)
-    const record: RecordedProcess = { pid: child.pid!, started: await identify(child.pid!), settings }
+    const record: RecordedProcess = { pid: child.pid!, started: await identify(child.pid!), settings, hasSecrets: true }
     await writeWhole(this.#record, Buffer.from(JSON.stringify(record)))
   }
 

@@ -83,13 +83,18 @@ export async function awaitProgram(
 
 export class Ssh {
   readonly destination: string
+  readonly #options: readonly string[]
 
-  /** @param destination `[user@]host` or `ssh://[user@]host[:port]`. A user other than root needs sudo without a password. */
-  constructor(destination: string) {
+  /**
+   * @param destination `[user@]host` or `ssh://[user@]host[:port]`. A user other than root needs sudo without a password.
+   * @param isBatch whether to fail instead of asking for a password or about an unknown host key
+   */
+  constructor(destination: string, isBatch = false) {
     // A destination that starts with a dash would be read as an ssh option, and some options run commands.
     if (!/^[\w[][\w@.:/%[\]-]*$/.test(destination))
       throw new Refusal('Usage', `${destination} is not a valid ssh destination`, { fix: 'write it like root@shop-1' })
     this.destination = destination
+    this.#options = isBatch ? [...OPTIONS, '-o', 'BatchMode=yes'] : OPTIONS
   }
 
   /** The host part of the destination, which may be an alias from the user's ssh configuration. */
@@ -147,7 +152,7 @@ export class Ssh {
 
   #start(step: string, script: string) {
     const marker = `@${randomUUID()}@`
-    const child = spawn('ssh', [...OPTIONS, '--', this.destination, quoteWords(LOADER)])
+    const child = spawn('ssh', [...this.#options, '--', this.destination, quoteWords(LOADER)])
     // A script that exits early breaks this pipe. The error is ignored, because the exit code is more informative.
     child.stdin.on('error', () => child.stdin.destroy())
     child.stdin.write(encodeScript(step, script, marker))

@@ -18,6 +18,7 @@ import { within } from '../host-protocol/deadlines.ts'
 import { LOG_ARGUMENTS, NotStarted } from '../host-protocol/host.ts'
 import { type Handlers, IpcChannel, MAX_ERROR_LENGTH } from '../host-protocol/ipc.ts'
 import { ASIDE, eachLine, type Log, type ThrottledLog } from '../host-protocol/log-throttle.ts'
+import { PRACTICE_SECRETS } from '../library/program/host-variables.ts'
 import { classifyExit } from '../os/exit.ts'
 import { killGroup, type TaskCounts, taskCounts } from '../os/processes.ts'
 import { repeat } from '../os/repeating.ts'
@@ -351,7 +352,7 @@ async function launch(
     // them.
     const child = spawn(line.command, line.args, {
       cwd: workDirectory,
-      env: { TMPDIR: workDirectory },
+      env: { TMPDIR: workDirectory, [PRACTICE_SECRETS]: bwrap === null ? process.env[PRACTICE_SECRETS] : undefined },
       stdio: ['ignore', 'pipe', 'pipe', 'pipe', sendsSockets ? 'ipc' : 'ignore', ...(isOutside ? NETWORK_PIPES : [])],
       detached: true
     })

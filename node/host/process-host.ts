@@ -36,6 +36,7 @@ import { type Handlers, MAX_ERROR_LENGTH } from '../host-protocol/ipc.ts'
 import { type Log, RateLimit, type ThrottledLog, throttled } from '../host-protocol/log-throttle.ts'
 import { readRootMark } from '../host-protocol/root-mark.ts'
 import { STABLE_ATTEMPT } from '../host-protocol/stable-paths.ts'
+import { locateSecrets } from '../library/program/host-variables.ts'
 import { obstacle } from '../os/system-errors.ts'
 import { PACKAGE_DIRECTORY, RELEASE } from '../startup/package.ts'
 import { ChildObject, encodedSchema } from './child-object.ts'
@@ -506,7 +507,9 @@ export class ProcessHost implements ServerHost {
     if (this.#closed) throw new Error('the host was closed')
     this.#etc.update()
     const readable = [settings.compiledDirectory, ...settings.codeDirectories, ...places.readable, ...files]
-    const [{ substitutes }, etcDirectory] = [settings, this.#etc.directory]
+    const relocated = files.map((path) => [path, locateSecrets(path)] as const).filter(([path, own]) => own !== path)
+    const substitutes = new Map([...(settings.substitutes ?? []), ...relocated])
+    const etcDirectory = this.#etc.directory
     const reach = {
       writable,
       attemptDirectory,

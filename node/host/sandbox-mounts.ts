@@ -11,7 +11,7 @@ import { ETC_FILES, type EtcGroup } from './etc-copies.ts'
 export interface Reach {
   readable: string[]
   writable: string[]
-  /** For some of the readable directories, the directory that is mounted in its place. @default none */
+  /** For some of the readable paths, the file or directory that is mounted in its place. @default none */
   substitutes?: ReadonlyMap<string, string> | undefined
   /** The writable directory that is also mounted at `STABLE_ATTEMPT`. @default none of the stable paths exists */
   attemptDirectory?: string | undefined

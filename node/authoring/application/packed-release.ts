@@ -10,6 +10,7 @@ import { tryParseJson } from '../../../src/text-decoding.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { cutAndRemember } from '../../../src/upgrade/piece-table.ts'
+import { variableNameSchema } from '../../../src/upgrade/program-fields.ts'
 import { findText, toEntries } from '../../bundles/archive-stages.ts'
 import { RECORD_FILE } from '../../bundles/release-record.ts'
 
@@ -38,6 +39,8 @@ const recordSchema = z.object({
       presumed: z.union([z.enum(['none', 'all']), commitSchema])
     })
     .optional(),
+  /** The variables that its secrets file must set. It is missing if upstart-peer 0.5.0 packed the release. */
+  secretNames: z.array(variableNameSchema).optional(),
   /** The hash of the source of the past adapter, or null if the release has none. */
   adapter: hashSchema.nullable(),
   /** The paths of the adapters in the application's directory. */

@@ -142,6 +142,7 @@ export async function planRelease(
     commit: contents.commit?.hash ?? null,
     hasUncommitted: contents.hasUncommitted,
     ...contents.forSuccessor,
+    secretNames: settings.secrets?.names,
     adapter: given?.sha256 ?? null
   }
   const define = (version: number, { past, future, again }: Modules, correction?: Correction): UpgradeDefinition => {

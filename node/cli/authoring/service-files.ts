@@ -100,7 +100,7 @@ export async function selectServiceFile(
 }
 
 /** Lists the directories of the service files that the current directory belongs to, or that its repository has below it. */
-function listOwn(): string[] {
+export function listOwn(): string[] {
   const enclosing = findEnclosing(resolve('.'))
   if (enclosing === '.') return [enclosing]
   if (isVersionDirectory('.') || findNewestVersion('.') > 0) return []

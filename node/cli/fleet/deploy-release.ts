@@ -16,18 +16,19 @@ import { unpackUpgrade } from '../../authoring/pack/parent-files.ts'
 import { openUpgradeFile, readEntry, writeUpgradeFile } from '../../bundles/upgrade-file.ts'
 import { removeFile } from '../../files/removed-trees.ts'
 import { withScratchDirectory } from '../../files/temporary-directories.ts'
-import { peerOfHost } from '../../fleet/context-file.ts'
 import { findRemovedName } from '../../operator/upgrade-end.ts'
 import { unwritable } from '../../os/system-errors.ts'
 import { keptUpgradePath } from '../authoring/kept-upgrades.ts'
 import type { CheckedUpgrade } from '../authoring/pack.ts'
-import type { Answer } from '../command-output.ts'
+import { type Answer, withNotes } from '../command-output.ts'
 import { expiry, readSigners, UPGRADE_LIFETIME } from '../options.ts'
 import { Delivery, type DeployOptions, describeResending, holdsUpgrade } from './deploy-delivery.ts'
+import { checkHostNeeds } from './deploy-needs.ts'
 import { DeployReport } from './deploy-report.ts'
 import { FleetReader } from './fleet-reader.ts'
 import { adviseOnNewClients, hostKindOf } from './missing-listeners.ts'
 import { type RebuiltRelease, rebuildLost } from './rebuilt-release.ts'
+import { findDefaultPeer } from './service-targets.ts'
 import type { Steps } from './steps.ts'
 
 type Fleet = FleetUpgrades & { trust: Trust }
@@ -162,9 +163,9 @@ export async function deployRelease(steps: Steps<DeployOptions>, service: Servic
   await using reader = new FleetReader(steps)
   const fleet = await reader.read(service.settings.name)
   if (findRemovedName(fleet.status, [service.settings.name])) throw refuseRemovedName(service.settings.name)
+  const unchecked = await checkHostNeeds(steps, service, fleet.status)
   if (service.settings.build !== undefined) steps.begin(`building: ${service.settings.build}`)
-  // The peers of a practice fleet are alike, so the user need not choose one.
-  const defaultPeer = steps.context?.isPractice === true ? peerOfHost(steps.context.hosts[0]!) : undefined
+  const defaultPeer = findDefaultPeer(steps.context)
   const output: BuildOutput = {
     progress: (line) =>
       options.verbose === true ? steps.detail(line) : steps.terminal.progress?.(`building: ${line}`),
@@ -173,11 +174,13 @@ export async function deployRelease(steps: Steps<DeployOptions>, service: Servic
     }
   }
   const plan = (upgrades: FleetUpgrades) => planRelease(service, upgrades, { ...options, defaultPeer }, output)
-  return await withScratchDirectory('release', async (scratch) => {
+  const answer = await withScratchDirectory('release', async (scratch) => {
     const rebuilt = await rebuildLost({ service, fleet, plan }, scratch)
     if (rebuilt !== undefined) return await new ReleaseDeployment(steps, fleet, rebuilt.release).sendAgain(rebuilt)
     const release = await plan(fleet)
     const deployment = new ReleaseDeployment(steps, fleet, release)
     return release.isUnchanged ? await deployment.awaitUnchanged() : await deployment.deploy(scratch)
   })
+  // The warning has been printed before the build.
+  return unchecked === undefined ? answer : { ...answer, json: withNotes(answer, [unchecked]).json }
 }

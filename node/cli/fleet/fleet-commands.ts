@@ -27,6 +27,7 @@ import type { RemoveOptions } from './host-remove.ts'
 import type { ReplaceOptions } from './host-replace.ts'
 import type { HostOptions } from './host-setup.ts'
 import type { RenewOptions } from './renew.ts'
+import type { SecretsOptions } from './secrets.ts'
 
 const LISTENERS = 'on a practice fleet, the `host`, `service` and `url` of each listener'
 
@@ -179,6 +180,35 @@ export const deployCommand = defineCommand<DeployOptions>({
       .addOption(waitOption('30m', 'maximum time to wait for the outcome'))
       .addOption(settleOption().hideHelp()),
   run: async (options, [directory], invocation) => (await import('./deploy.ts')).deploy(invocation, directory, options)
+})
+
+export const secretsCommand = defineCommand<SecretsOptions>({
+  name: 'secrets',
+  summary: "send a service's secrets to its hosts",
+  description:
+    'send an environment file over ssh to the hosts of a service file, and restart the service where the file has changed, one host at a time. Exit codes: 0 done, 1 failed, 5 a host was not updated, 6 time is over',
+  examples: {
+    'secrets production.env': 'send the file to all hosts that run the service, or will run it',
+    'secrets --previous --host web-1': 'return to the file that this host had before'
+  },
+  answer: {
+    outcome: '`done`, `failed`, `waits for you` or `time is over`',
+    service: 'name of the service',
+    file: 'the path on the hosts',
+    hosts:
+      '`name`, `reason`, and `outcome`: `unchanged`, `written`, `restarted`, `not updated`, `failed` or `not begun`',
+    remedy: ''
+  },
+  role: 'operator',
+  options: (command) =>
+    withSigning(withFleet(command))
+      .argument('[file]', 'file with lines like NAME=value, or - for stdin')
+      .allowExcessArguments()
+      .option('--service <path>', 'the service file, or its directory (default: the nearest one)')
+      .option('--host <name>', 'only this host, even if it does not run the service yet (repeatable)', collect)
+      .option('--previous', "return to each host's previous file instead")
+      .addOption(waitOption('30m', 'maximum time to wait for one host')),
+  run: async (options, paths, invocation) => (await import('./secrets.ts')).sendSecrets(invocation, paths, options)
 })
 
 const withHosts = (command: Command, usualWait?: string): Command =>

@@ -112,7 +112,9 @@ async function startMoved(setup: HostSetup, old: FleetHost, target: SshHost, isC
   checkSettings(setup, name, state.configuration!, isSameHost)
   const paths = state.configuration!.allow.filter((one) => one.startsWith('/'))
   if (paths.length > 0)
-    setup.notes.push(`a backup does not contain ${paths.join(', ')}; copy what your services need to ${name}`)
+    setup.notes.push(
+      `a backup does not contain ${paths.join(', ')}; copy what your services need to ${name}, and send an application's secrets with "upstart secrets"`
+    )
   if (address !== old.address) setup.formerAddresses.add(old.address)
   await setup.context.saveHosts({ ...old, removed: true }, host)
   await setup.configure(host, remote, state, !state.isEnabled)

@@ -155,14 +155,14 @@ export class PracticeFleet {
       // The comparison with the start completes a command that was interrupted after it had written the file.
       const started = peer.readStartSettings()
       if (started !== undefined && [before, started].every((one) => !needsRestart(after, one, undefined))) continue
-      await this.#restart(name, former)
+      await this.restart(name, former)
       restarted.push(name)
     }
     return restarted
   }
 
   /** @param former the configuration file to return to if the peer does not start */
-  async #restart(name: string, former: Buffer): Promise<void> {
+  async restart(name: string, former: Buffer): Promise<void> {
     const all = this.#context.hosts.map((one) => one.name)
     const peer = this.peerOf(name)
     await peer.stop()

@@ -20,6 +20,7 @@ import {
 import { join } from 'node:path'
 import { unlessCode } from '../../../src/error-codes.ts'
 import { grantedNeeds, type Needs } from '../../../src/upgrade/permissions.ts'
+import { locateSecrets } from '../../library/program/host-variables.ts'
 
 /** The maximum number of files that are mounted into one replica. Each mount slows down the start of a sandbox. */
 const MAX_MOUNTS = 256
@@ -92,10 +93,10 @@ export function prepareIsolation(
   }
 }
 
-const isFile = (path: string): boolean => unlessCode(() => statSync(path).isFile(), false, ...UNREADABLE)
+const isFile = (path: string): boolean => unlessCode(() => statSync(locateSecrets(path)).isFile(), false, ...UNREADABLE)
 
 function provide(path: string, replica: string): Provided {
-  const status = unlessCode(() => statSync(path), undefined, ...UNREADABLE)
+  const status = unlessCode(() => statSync(locateSecrets(path)), undefined, ...UNREADABLE)
   if (status === undefined) return { mounts: [], isWhole: true }
   if (!status.isDirectory()) return { mounts: status.isFile() ? [path] : [], isWhole: status.isFile() }
   // The replica of a directory that contains the rehearsal itself would lack the mount points of the sandboxes.

@@ -11,6 +11,7 @@ import { missingPermissions, NETWORK, OUTSIDE_NETWORK } from '../../../src/upgra
 import { pin, pinnedOf, selectsListener } from '../../config/http-address.ts'
 import type { Problem } from '../../config/setting-problems.ts'
 import type { Sandbox } from '../../host/sandbox.ts'
+import { locateSecrets } from '../../library/program/host-variables.ts'
 import { signRoster } from '../../operator/peer-remedies.ts'
 import { findProgram } from '../../os/processes.ts'
 import { isRemoved } from '../calls/service-directory.ts'
@@ -196,13 +197,13 @@ export function pathProblems(source: string, allowed: readonly string[]): Proble
 }
 
 function pathObstacle(path: string): Pick<Problem, 'cause' | 'fix'> | undefined {
-  if (!existsSync(path))
+  if (!existsSync(locateSecrets(path)))
     return {
       cause: 'there is no such file or directory',
       fix: 'create the file or directory, or correct the path. Objects will have access after they next start'
     }
   try {
-    accessSync(path, constants.R_OK)
+    accessSync(locateSecrets(path), constants.R_OK)
     return undefined
   } catch {
     return {

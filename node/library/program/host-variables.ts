@@ -4,7 +4,8 @@
  */
 
 import { isUtf8 } from 'node:buffer'
-import { readFileSync } from 'node:fs'
+import { existsSync, readFileSync } from 'node:fs'
+import { basename, join } from 'node:path'
 import { hasCode } from '../../../src/error-codes.ts'
 import type { ObjectProgram, TransformProgram } from '../../../src/upgrade/program.ts'
 
@@ -16,6 +17,19 @@ const ENTRY =
   /[#;][^\r\n]*|([^\s=][^=\r\n]*)(?:=((?:[ \t]*(?:'[^']*'?|"(?:\\[\s\S]|[^"\\])*"?))*)[ \t]*((?:\\[\s\S]|[^\\\r\n])*))?|=[^\r\n]*/g
 const QUOTED = /'([^']*)'?|"((?:\\[\s\S]|[^"\\])*)"?/g
 const NAME = /^[A-Za-z_]\w*$/
+
+/** The variable that names the directory in which a practice peer has the files that a host has in /etc/upstart-peer. */
+export const PRACTICE_SECRETS = 'UPSTART_PRACTICE_SECRETS'
+
+/** Whether `upstart secrets` may write a path (SPEC C68). */
+export const isManagedSecrets = (path: string): boolean => /^\/etc\/upstart-peer\/\w[\w.-]*\.env$/.test(path)
+
+/** Returns where this peer has a file that a version needs. That is the path itself, except for the secrets of a practice peer. */
+export function locateSecrets(path: string, directory = process.env[PRACTICE_SECRETS]): string {
+  if (directory === undefined || !isManagedSecrets(path)) return path
+  const own = join(directory, basename(path))
+  return existsSync(own) ? own : path
+}
 
 /**
  * Parses an environment file.
@@ -60,7 +74,7 @@ export const programVariables = ({ application, environment }: WithVariables): R
 
 /**
  * Reads the program's environment file. Node cannot pass a value that is not valid UTF-8 to a process unchanged, so such a
- * variable is left out.
+ * variable is left out. `scripts/deploy/secrets.sh` imports this function from a host's own release, so it must keep its place.
  * @throws Error if the file cannot be read, or does not set a required variable to a valid value
  */
 export function hostVariables(environment: TransformProgram['environment']): Record<string, string> {
@@ -68,7 +82,7 @@ export function hostVariables(environment: TransformProgram['environment']): Rec
   const { file, names } = environment
   let bytes: Buffer
   try {
-    bytes = readFileSync(file)
+    bytes = readFileSync(locateSecrets(file))
   } catch (cause) {
     const [why, fix] = hasCode(cause, 'ENOENT')
       ? ['is missing on this host', `create it and set ${names.join(', ') || "the program's variables"}`]

@@ -95,6 +95,12 @@ function remedyForHold(kind: string, group: string | undefined, { rosters, peers
   return [signRoster(group, null), ...(roster === undefined ? [regroup] : [])]
 }
 
+/** A new host lacks the permission for an application's secrets file until the file has been sent. */
+const adviseOnSecrets = ({ log }: Known, version: number): Remedy =>
+  log.some((one) => one.version === version && one.fromServiceFile === true)
+    ? [option('repair', 'if it is the secrets file', step('send the secrets', upstart`secrets FILE`))]
+    : []
+
 const listUnfinished = (status: Known): { object: string; version: number }[] =>
   status.log.flatMap((one) =>
     one.classes.flatMap(({ object }) => (needsFinish(status, one, object) ? { object, version: one.version } : []))
@@ -158,7 +164,9 @@ export const DECISION_KINDS = {
     remedy: ({ subject, facts: { wait, group } }, { status, peers }) => [
       ...placeOn(remedyForHold(wait, group, status), peers.length === 1 ? hostOf(status, peers[0]!) : ITS_HOST),
       // If a host withholds a permission, the schedule is not the problem.
-      ...(wait === 'allow' ? [] : [replaceVersion(status, subject.version!, 'if its schedule is wrong')])
+      ...(wait === 'allow'
+        ? adviseOnSecrets(status, subject.version!)
+        : [replaceVersion(status, subject.version!, 'if its schedule is wrong')])
     ],
     example: {
       subject: { peer: 'PEER', version: 2 },

@@ -37,6 +37,7 @@ const ELSEWHERE = [
   'rescue',
   'undo',
   'deploy',
+  'secrets',
   'renew',
   ...Object.keys(ENTRIES).filter((name) => /^(fleet|host) /.test(name))
 ]

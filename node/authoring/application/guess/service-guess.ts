@@ -78,10 +78,12 @@ function findSecrets(findings: readonly Findings[], service = 'service'): Findin
   const { source, names = [] } = findings.find(({ secrets }) => secrets !== undefined)?.secrets ?? {}
   if (names.length === 0) return {}
   const file = `/etc/upstart-peer/${service.replaceAll(/(?<=[a-z\d])(?=[A-Z])/g, '-').toLowerCase()}.env`
-  const allow = formatCommand(upstart`host add --set ${`allow+=${file}`}`)
+  const send = formatCommand(upstart`secrets production.env`)
   return {
     guesses: guessed(source!, { secrets: { file, names } }),
-    notes: [`set ${names.join(' and ')} in ${file} on each host, and run "${allow}"`]
+    notes: [
+      `set ${names.join(' and ')} in production.env, keep that file out of git, and send it to the hosts with "${send}"`
+    ]
   }
 }
 

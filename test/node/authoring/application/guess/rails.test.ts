@@ -50,7 +50,7 @@ describe('init --app in a Rails project', () => {
     const exported = Object.entries(shared).map((entry) => entry.join('='))
     assert.ok(build!.startsWith(`export ${exported.join(' ')} && bundle install && `), build!)
     assert.match(build!, /assets:precompile$/)
-    assert.match(notes, /upstart host add --set allow\+=\/etc\/upstart-peer\/help-desk.env/)
+    assert.match(notes, /set RAILS_MASTER_KEY .* "upstart secrets production.env"/)
     assert.doesNotMatch(notes, /force_ssl/)
   })
 
