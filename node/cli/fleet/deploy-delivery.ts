@@ -36,6 +36,7 @@ export interface DeployOptions extends FleetOptions, ReleaseOptions {
   undoOnFailure?: boolean
   acceptAbsent?: boolean
   dryRun?: boolean
+  hostCheck?: boolean
   verbose?: boolean
   settle?: number
 }

@@ -2,13 +2,14 @@
 import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { formatSome } from '../../../src/format.ts'
 import { option, type RemedyStep, step, upstart } from '../../../src/remedy.ts'
-import { missingPermissions } from '../../../src/upgrade/permissions.ts'
+import { listNeeds, missingPermissions } from '../../../src/upgrade/permissions.ts'
 import { needsWith } from '../../../src/upgrade/program.ts'
+import { type FleetUpgrades, ReleaseHistory } from '../../authoring/application/release-history.ts'
 import type { ServiceFile } from '../../authoring/application/service-file.ts'
 import type { FleetContext, FleetHost } from '../../fleet/context-file.ts'
 import { forEachConcurrently } from '../../fleet/ticket-survey.ts'
 import { isManagedSecrets } from '../../library/program/host-variables.ts'
-import type { Status } from '../../operator/status.ts'
+import type { PeerStatus } from '../../operator/status.ts'
 import { oneLine } from '../../os/text-layout.ts'
 import { listTargets, type Target } from './service-targets.ts'
 import type { Steps } from './steps.ts'
@@ -21,8 +22,16 @@ interface Lack {
   refused: string[]
 }
 
+/** Returns the permissions that a peer evidently has, because it serves a version that needs them. They may come from a flag. */
+function listEvident({ versions, object }: ReleaseHistory, peer: PeerStatus | undefined): string[] {
+  const record = peer?.objects[object]
+  if (record?.serving !== true || peer!.faults?.some(({ kind }) => kind === 'permission') === true) return []
+  return listNeeds(versions.find(({ version }) => version === record.version)?.upgrade.needs)
+}
+
 /** Returns what a host lacks, or why that is not known. */
-async function examine({ settings: { needs, secrets } }: ServiceFile, { host, peer }: Target): Promise<Lack | Refusal> {
+async function examine(service: ServiceFile, history: ReleaseHistory, { host, peer }: Target): Promise<Lack | Refusal> {
+  const { needs, secrets } = service.settings
   if (host instanceof Refusal) return host
   if (peer?.missed === true) return new Refusal('Unreachable', 'offline')
   const provisions = await host.readProvisions(secrets).catch(toRefusal)
@@ -31,7 +40,8 @@ async function examine({ settings: { needs, secrets } }: ServiceFile, { host, pe
   // Only a sandbox enforces permissions.
   const isConfined = peer?.isUnconfined !== true && settings.sandbox !== 'none'
   const all = needsWith(needs, [{ environment: secrets }])!
-  return { host: host.listed, fault, refused: isConfined ? missingPermissions(all, settings.allow) : [] }
+  const allowed = [...settings.allow, ...listEvident(history, peer)]
+  return { host: host.listed, fault, refused: isConfined ? missingPermissions(all, allowed) : [] }
 }
 
 const describeLack = ({ fault, refused }: Lack, file: string | undefined): string[] => {
@@ -75,13 +85,21 @@ const describeHosts = (texts: readonly { name: string; text: string }[]): string
  * @returns a warning about such hosts, if there are any
  * @throws Refusal HostNotPrepared, with the commands for what is missing
  */
-export async function checkHostNeeds(steps: Steps, service: ServiceFile, status: Status): Promise<string | undefined> {
+export async function checkHostNeeds(
+  steps: Steps,
+  service: ServiceFile,
+  fleet: FleetUpgrades
+): Promise<string | undefined> {
   const { name, needs = {}, secrets } = service.settings
   if (secrets === undefined && Object.keys(needs).length === 0) return undefined
   steps.begin('checking the secrets and permissions of the hosts')
-  const targets = listTargets(steps.context, status, service)
+  const history = new ReleaseHistory(fleet, name)
+  const targets = listTargets(steps.context, fleet.status, service)
   const results = new Map<Target, Lack | Refusal>()
-  await forEachConcurrently(targets, async (target) => void results.set(target, await examine(service, target)))
+  await forEachConcurrently(
+    targets,
+    async (target) => void results.set(target, await examine(service, history, target))
+  )
   const lacks: Lack[] = []
   const unasked: { name: string; text: string }[] = []
   for (const target of targets) {
@@ -95,7 +113,11 @@ export async function checkHostNeeds(steps: Steps, service: ServiceFile, status:
   if (lacks.length === 0) return warning
   const texts = lacks.map((one) => ({ name: one.host.name, text: describeLack(one, secrets?.file).join(', and ') }))
   const fixes = [...adviseOnSecrets(service, lacks), ...adviseOnPermissions(service, lacks, steps.context!)]
-  throw new Refusal('HostNotPrepared', `nothing was built, because ${name} cannot start on ${describeHosts(texts)}`, {
-    fix: [option('repair', null, ...fixes)]
-  })
+  throw new Refusal(
+    'HostNotPrepared',
+    `nothing was built, because ${name} lacks what it needs on ${describeHosts(texts)}`,
+    {
+      fix: [option('repair', null, ...fixes), option('force', 'to release anyway', step('pass --no-host-check'))]
+    }
+  )
 }

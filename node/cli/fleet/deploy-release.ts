@@ -163,7 +163,7 @@ export async function deployRelease(steps: Steps<DeployOptions>, service: Servic
   await using reader = new FleetReader(steps)
   const fleet = await reader.read(service.settings.name)
   if (findRemovedName(fleet.status, [service.settings.name])) throw refuseRemovedName(service.settings.name)
-  const unchecked = await checkHostNeeds(steps, service, fleet.status)
+  const unchecked = options.hostCheck === false ? undefined : await checkHostNeeds(steps, service, fleet)
   if (service.settings.build !== undefined) steps.begin(`building: ${service.settings.build}`)
   const defaultPeer = findDefaultPeer(steps.context)
   const output: BuildOutput = {

@@ -173,6 +173,10 @@ export const deployCommand = defineCommand<DeployOptions>({
         'with --past: ship this adapter, which serves the new API on hosts that run the old code'
       )
       .option('--force', 'with a service file: deploy a commit that lacks the changes of the running one')
+      .option(
+        '--no-host-check',
+        'with a service file: do not ask the hosts whether they have its secrets and permissions'
+      )
       .option('--accept-absent', 'with a service file: exit with 0 although offline hosts have yet to follow')
       .option('--no-undo', 'deploy the version without a rollback')
       .option('--undo-on-failure', 'roll the version back if it halts the roll-out, or fails its first requests')

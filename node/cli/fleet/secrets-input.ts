@@ -11,9 +11,11 @@ import { isEnvironmentFile } from '../../authoring/pack/secrets.ts'
 import { listUnset, type WantedSecrets } from '../../fleet/secrets-host.ts'
 import { isManagedSecrets, listInvalidVariables, parseVariables } from '../../library/program/host-variables.ts'
 import { findMembers } from '../../operator/server-rollback.ts'
+import type { Status } from '../../operator/status.ts'
 import { findRemovedName } from '../../operator/upgrade-end.ts'
 import { unreadable } from '../../os/system-errors.ts'
 import { listOwn } from '../authoring/service-files.ts'
+import { objectOfService } from './service-targets.ts'
 
 /** Linux starts no program that has a longer variable. */
 const MAX_BYTES = 128 * 1024
@@ -47,17 +49,23 @@ export function readWanted({ settings: { secrets, name }, path, placeOf }: Servi
   throw new Refusal('UnsafePath', problem, { fix: `write "file: ${usual}"` })
 }
 
-/** @throws Refusal if any version of another service needs the file. A rollback can bring back an earlier version. */
+/** Returns the first version of an object that may run again: the oldest one on any peer, or the one that a rollback restores. */
+function findOldestInUse(status: Status, object: string): number {
+  const versions = status.log.filter(({ classes }) => classes.some((one) => one.object === object))
+  const running = findMembers(status, object).map(({ objects }) => objects[object]!.version)
+  return Math.min(versions.at(-2)?.version ?? 0, ...running)
+}
+
+/** @throws Refusal if another service needs the file */
 export function refuseSharedFile({ fleet, object }: ReleaseHistory, { file }: WantedSecrets): void {
   const { status, chain, rivals } = fleet
-  const ownNames = status.log.flatMap(({ classes }) =>
-    classes.flatMap((one) => (one.object === object ? one.name : []))
-  )
-  const other = [...chain, ...rivals]
-    .flatMap(({ envelope }) => envelope.content.classes)
-    .filter(({ to }) => to !== object && !ownNames.includes(to) && findRemovedName(status, [to]) === undefined)
-    .findLast(({ needs }) => needs?.files?.includes(file) === true)
-  if (other !== undefined) throw wrong(`${file} belongs to the service ${other.to}`, CHOOSE_ANOTHER)
+  for (const { content } of [...chain, ...rivals].map(({ envelope }) => envelope))
+    for (const { to } of content.classes.filter(({ needs }) => needs?.files?.includes(file) === true)) {
+      const other = objectOfService(status, to)
+      if (other === object || findRemovedName(status, [to]) !== undefined) continue
+      if (content.version >= findOldestInUse(status, other))
+        throw wrong(`${file} belongs to the service ${to}`, CHOOSE_ANOTHER)
+    }
 }
 
 export const CHOOSE_ANOTHER = 'choose another "file" in the service file'

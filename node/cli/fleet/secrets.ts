@@ -13,7 +13,7 @@ import { type FleetContext, peerOfHost } from '../../fleet/context-file.ts'
 import type { SecretsHost, SecretsState, WantedSecrets } from '../../fleet/secrets-host.ts'
 import { forEachConcurrently } from '../../fleet/ticket-survey.ts'
 import { findFailure, isSwitching } from '../../operator/peer-status.ts'
-import type { PeerStatus } from '../../operator/status.ts'
+import type { PeerStatus, Status } from '../../operator/status.ts'
 import { findRemovedName } from '../../operator/upgrade-end.ts'
 import { oneLine } from '../../os/text-layout.ts'
 import type { Invocation } from '../command.ts'
@@ -45,6 +45,8 @@ export interface SecretsOptions extends FleetOptions {
 
 /** How often the status is read during a restart. */
 const POLL_MS = 500
+/** A peer that has not applied a permission after this long takes its permissions from a flag or a variable. */
+const RELOAD_MS = 30_000
 
 /** A host that has responded. */
 interface Examined extends Target {
@@ -150,7 +152,7 @@ class SecretsChange {
     if (owner === undefined || owner === service.settings.name) return
     if (findRemovedName(history.fleet.status, [owner]) !== undefined) return
     throw new Refusal('WrongSecrets', `nothing was sent, because ${wanted.file} on ${name} belongs to ${owner}`, {
-      fix: `${CHOOSE_ANOTHER}; if you have renamed the service, delete its .owner file on that host`
+      fix: `${CHOOSE_ANOTHER}; if ${owner} no longer uses it, delete ${wanted.file}.owner on that host`
     })
   }
 
@@ -204,7 +206,9 @@ class SecretsChange {
     await host.allow(file)
     await this.#renewPracticePeer(one)
     if (!isPending) return { outcome: 'unchanged' }
-    const result = await this.#restart(one)
+    // The file stays pending, so that it does not count as the last good one before the service has worked with it.
+    if (!one.isRunning) return { outcome: 'written', reason: 'its peer is not running' }
+    const result = await this.#restart(peerOfHost(host.listed))
     if (result.outcome === 'written' || result.outcome === 'restarted') await host.confirm(file)
     return result
   }
@@ -219,14 +223,14 @@ class SecretsChange {
     this.#steps.addFallbacks(this.#context.addresses)
   }
 
-  async #restart({ host, isRunning }: Examined): Promise<HostResult> {
-    if (!isRunning) return { outcome: 'written', reason: 'its peer is not running' }
-    const id = peerOfHost(host.listed)
-    const peer = await this.#awaitSettled(id)
-    if (typeof peer === 'string') return notUpdated(`it has the file, but was not restarted: ${peer}`)
+  async #restart(id: string): Promise<HostResult> {
+    const postpone = (why: string): HostResult => notUpdated(`it has the file, but was not restarted, because ${why}`)
+    const status = await this.#awaitSettled(id)
+    if (typeof status === 'string') return postpone(status)
+    const peer = status.peers.find((one) => one.peer === id && !one.missed)
+    if (peer === undefined) return postpone('its peer cannot be reached')
     if (!this.#readsFile(peer)) return { outcome: 'written' }
-    const held = this.#findHeldGroup(peer)
-    if (held !== undefined) return notUpdated(`it has the file, but was not restarted: ${held}`)
+    if (this.#isHeldBack(status, peer)) return postpone('a host is offline, and the schedule has "rolling"')
     const { connect, options, terminal } = this.#steps
     const member = { peer: id, signers: await this.#readSigners() }
     const order = { ...options, member, again: true, note: 'new secrets', interval: POLL_MS }
@@ -240,32 +244,39 @@ class SecretsChange {
   }
 
   /** A first version has no constraints in its schedule, so its peers do not know that they must wait for each other. */
-  #findHeldGroup({ group }: PeerStatus): string | undefined {
-    const { service, history } = this.#plan
-    if (service.settings.schedule?.constraints?.some(({ kind }) => kind === 'rolling') !== true) return undefined
-    const isOffline = history.fleet.status.peers.some((one) => one.missed && one.group === group)
-    return isOffline ? 'a host of its group is offline, and the schedule has "rolling"' : undefined
+  #isHeldBack({ peers }: Status, { group }: PeerStatus): boolean {
+    const { constraints = [] } = this.#plan.service.settings.schedule ?? {}
+    return constraints.some(({ kind }) => kind === 'rolling') && peers.some((one) => one.missed && one.group === group)
   }
 
   /**
-   * Waits while a version is being installed, because it may have read the earlier file, and until the peer has reloaded its
-   * permissions.
-   * @returns the status of the peer, or why it is not known
+   * Waits while a peer installs a version, which may have read the earlier file, and until it has reloaded its permissions.
+   * @returns the status, or the obstacle
    */
-  async #awaitSettled(id: string): Promise<PeerStatus | string> {
+  async #awaitSettled(id: string): Promise<Status | string> {
     const { history, wanted } = this.#plan
-    const { options } = this.#steps
-    let found: PeerStatus | string = 'its peer cannot be reached'
-    const obstacle = await this.#steps.waitUntilClear(options.for, async () => {
-      const status = await this.#steps.statusAt(options.peer ?? [])
+    const findInstallation = ({ objects: { [history.object]: record } }: PeerStatus): string | undefined =>
+      record !== undefined && isSwitching(record) ? `it is installing version ${record.target}` : undefined
+    const findRefusal = ({ faults = [] }: PeerStatus): string | undefined =>
+      faults.some(({ kind, fields }) => kind === 'permission' && fields?.['need'] === wanted.file)
+        ? `its peer does not allow ${wanted.file}`
+        : undefined
+    const allowed = await this.#awaitPeer(id, RELOAD_MS, findRefusal)
+    return typeof allowed === 'string' ? allowed : await this.#awaitPeer(id, this.#steps.options.for, findInstallation)
+  }
+
+  /** An unreachable peer is not waited for. */
+  async #awaitPeer(
+    id: string,
+    boundMs: number,
+    findObstacle: (peer: PeerStatus) => string | undefined
+  ): Promise<Status | string> {
+    let found: Status | string = ''
+    const obstacle = await this.#steps.waitUntilClear(boundMs, async () => {
+      const status = await this.#steps.statusAt(this.#steps.options.peer ?? [])
+      found = status instanceof Refusal ? 'no peer responds' : status
       const peer = status instanceof Refusal ? undefined : status.peers.find((one) => one.peer === id && !one.missed)
-      found = peer ?? 'its peer cannot be reached'
-      const record = peer?.objects[history.object]
-      if (record !== undefined && isSwitching(record)) return `it is installing version ${record.target}`
-      const isRefused = peer?.faults?.some(
-        ({ kind, fields }) => kind === 'permission' && fields?.['need'] === wanted.file
-      )
-      return isRefused === true ? `its peer does not allow ${wanted.file} yet` : undefined
+      return peer && findObstacle(peer)
     })
     return obstacle ?? found
   }

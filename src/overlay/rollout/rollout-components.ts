@@ -22,6 +22,7 @@ import type { ObjectState } from '../protocol/lifecycle.ts'
 import type { Outbox } from '../protocol/outbox.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { isWrittenOff, MAX_AWAITED, type PeerRecord } from '../protocol/record.ts'
+import { explainsAbsence, hasBegun } from '../protocol/turn.ts'
 import { Acceptances } from './documents/acceptances.ts'
 import { Directives } from './documents/directives.ts'
 import { AdoptedClasses } from './objects/adoptions.ts'
@@ -172,10 +173,16 @@ export class ObjectHost {
     return this.context.group === null || this.isPermitNeedless ? null : 1
   }
 
-  /** Whether a member of this peer's group cannot be reached, so that a turn gets no permit. */
-  get missesMember(): boolean {
-    const { neighbours } = this.#observing().#membership
-    return this.permit.listOthers()?.some((peer) => neighbours.isUnreachable(peer)) === true
+  /** Whether a turn gets no permit because a member is unreachable, while no other member is in a planned stop. */
+  isHeldByOfflineMember(object: string): boolean {
+    const others = this.otherMembers(object)
+    const isOffline = ({ peer }: OtherMember): boolean => this.#membership.neighbours.isUnreachable(peer)
+    const isInTurn = (other: OtherMember): boolean => {
+      const { annex, record } = other
+      if (isOffline(other)) return explainsAbsence(annex.turn, this.context.unixTime())
+      return record?.permit?.holding === true || hasBegun(annex.turn)
+    }
+    return others.some(isOffline) && !others.some(isInTurn)
   }
 
   /** Whether this peer knows other peers, but belongs to no group. */

@@ -247,7 +247,8 @@ export class TurnRequests {
     if (order === undefined) return false
     const newest = this.#host.log.schema.versions(order.object).at(-1)?.upgrade
     if (newest === undefined || !isApplicationVersion(newest)) return false
-    return !newest.schedule.constraints.some(({ kind }) => kind === 'rolling') && this.#host.missesMember
+    if (newest.schedule.constraints.some(({ kind }) => kind === 'rolling')) return false
+    return this.#host.isHeldByOfflineMember(order.object)
   }
 
   #workOf(request: TurnRequest, now: number): Work {

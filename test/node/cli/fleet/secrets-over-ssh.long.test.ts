@@ -61,7 +61,7 @@ describe('upstart secrets over ssh (SPEC C68)', function () {
     assert.match(said, /^warning: secrets and permissions were not checked on down \(.*No route to host\)$/m)
     assert.match(
       said,
-      /HostNotPrepared: .* on a, b \(\S+shop.env is missing\); send the secrets: upstart secrets FILE$/m
+      /HostNotPrepared: .* on a, b \(\S+shop.env is missing\); send the secrets: upstart secrets FILE\b/m
     )
     assert.ok(!hasBuilt())
   })
@@ -122,8 +122,13 @@ describe('upstart secrets over ssh (SPEC C68)', function () {
     describeService({ names: 'KEY, URL', more: 'needs: { network: true }' })
     const said = await upstart('deploy', 1)
     assert.match(said, /does not set URL, and "allow" lacks network/)
-    assert.match(said, /upstart secrets FILE; then grant the permissions: upstart host add a b --set allow\+=network$/m)
+    assert.match(
+      said,
+      /upstart secrets FILE; then grant the permissions: upstart host add a b --set allow\+=network\b/m
+    )
     assert.ok(!hasBuilt())
+    await inProcess(app.directory, ['deploy', '--no-host-check'], 'upstart')
+    rmSync(join(app.directory, 'built'))
     describeService()
     await inProcess(app.directory, ['deploy'], 'upstart')
     assert.ok(hasBuilt())

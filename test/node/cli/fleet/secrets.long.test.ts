@@ -118,6 +118,8 @@ describe('upstart secrets on a practice fleet (SPEC C68)', function () {
         ['hunter-4', 'hunter-4']
       ]
     )
+    await send('KEY=hunter-5\nURL=hunter-url\n', 0, '--host practice-3')
+    assert.equal(readFileSync(`${fileOf('practice-3')}.previous`, 'utf8'), 'KEY=hunter-2\n')
     const { notes } = JSON.parse(await upstart('deploy --accept-absent --json'))
     assert.ok(notes.includes('secrets and permissions were not checked on practice-3 (offline)'), notes)
   })

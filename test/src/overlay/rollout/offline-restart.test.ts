@@ -10,6 +10,10 @@ describe('an ordered restart while another host is offline (SPEC S53)', () => {
   function restartAlone(...versions: Version[]): string | undefined {
     const hosts = new ServiceHosts()
     for (const version of versions) hosts.ship('Shop', version)
+    return restartWithoutOther(hosts)
+  }
+
+  function restartWithoutOther(hosts: ServiceHosts): string | undefined {
     hosts.network.remove('peer-b')
     const { incarnation } = hosts.network.driver('peer-a').record!
     const flags = { isReload: false, unlessLeader: false, onlyIfDown: false, isLast: true }
@@ -24,6 +28,15 @@ describe('an ordered restart while another host is offline (SPEC S53)', () => {
 
   it('S53: an application restarts, at its first version and at a later one', () => {
     assert.deepEqual([restartAlone({}), restartAlone({}, {})], ['done', 'done'])
+  })
+
+  it('S53: an application waits for a host that is rebooting in its turn', () => {
+    const hosts = new ServiceHosts()
+    hosts.ship('Shop')
+    const request = { id: 'b', purpose: 'reboot' as const, note: '', unlessLeader: false, isForced: false }
+    hosts.network.step('peer-b', { type: 'turn', request })
+    hosts.settle()
+    assert.equal(restartWithoutOther(hosts), undefined)
   })
 
   it('S53: a class waits for the permit, and so does an application with "rolling"', () => {
