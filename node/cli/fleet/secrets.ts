@@ -236,7 +236,9 @@ class SecretsChange {
     const order = { ...options, member, again: true, note: 'new secrets', interval: POLL_MS }
     const answer = await restart(connect, this.#plan.history.object, order, terminal).catch(toRefusal)
     if (!(answer instanceof Refusal) && answer.json['outcome'] === 'done') return { outcome: 'restarted' }
-    this.#failure = answer instanceof Refusal ? 1 : answer.code
+    // A service that keeps crashing needs the operator too, but exit code 5 means that the other hosts have gone on.
+    const isLate = !(answer instanceof Refusal) && answer.json['outcome'] === 'time is over'
+    this.#failure = isLate ? EXIT_CODES['time is over'] : 1
     return {
       outcome: 'failed',
       reason: oneLine(answer instanceof Refusal ? answer.message : `${answer.json['reason']}`)

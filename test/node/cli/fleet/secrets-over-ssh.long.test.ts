@@ -70,6 +70,7 @@ describe('upstart secrets over ssh (SPEC C68)', function () {
     assert.match(await send('OTHER=hunter2\n', 1), /WrongSecrets: .*does not set KEY/)
     assert.match(await send(Buffer.from(SECRET, 'utf16le'), 1), /not UTF-8/)
     assert.match(await send(SECRET.padEnd(200_000), 1), /Oversize/)
+    writeFileSync(fleet.path('sent'), SECRET)
     for (const line of ['KEY=hunter2', '../sent KEY=hunter2', '', '../sent --previous', '../sent --host c'])
       await upstart(`secrets ${line}`.trim(), 2)
     writeFileSync(join(app.directory, 'production'), SECRET)
@@ -96,7 +97,8 @@ describe('upstart secrets over ssh (SPEC C68)', function () {
     const said = await send(SECRET, 5)
     assert.match(said, /^a: written, for the next start$/m)
     assert.match(said, /^down: NOT updated \(.*No route to host\)$/m)
-    assert.match(said, /^next: once down can be updated, run: upstart secrets ..\/sent$/m)
+    assert.match(said, /^b: NOT updated \(it has the file, .* its peer cannot be reached\)$/m)
+    assert.match(said, /^next: once down, b can be updated, run: upstart secrets ..\/sent$/m)
     for (const host of ['a', 'b']) {
       assert.equal(hosts.read(host, 'shop.env'), SECRET)
       assert.ok(hosts.read(host, 'peer.yaml').includes(`allow: [${FILE}]`))
@@ -121,11 +123,9 @@ describe('upstart secrets over ssh (SPEC C68)', function () {
   it('C68: "deploy" prints the commands for a new name and a new permission, and builds once nothing is missing', async () => {
     describeService({ names: 'KEY, URL', more: 'needs: { network: true }' })
     const said = await upstart('deploy', 1)
-    assert.match(said, /does not set URL, and "allow" lacks network/)
-    assert.match(
-      said,
-      /upstart secrets FILE; then grant the permissions: upstart host add a b --set allow\+=network\b/m
-    )
+    // The peer on a has no sandbox, so it needs no permission.
+    assert.match(said, /on a \(\S+ does not set URL\), b \(\S+ does not set URL, and "allow" lacks network\)/)
+    assert.match(said, /upstart secrets FILE; then grant the permissions: upstart host add b --set allow\+=network\b/m)
     assert.ok(!hasBuilt())
     await inProcess(app.directory, ['deploy', '--no-host-check'], 'upstart')
     rmSync(join(app.directory, 'built'))

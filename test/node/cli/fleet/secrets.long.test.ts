@@ -18,7 +18,7 @@ const started = Date.now()
 require('node:http').createServer((_, response) => response.end(JSON.stringify({ KEY, started }))).listen(PORT)`
 
 const serviceFile = (name: string, hosts: string, more: string): Record<string, string> => ({
-  'upstart-service.yaml': `name: ${name}\ncommand: node server.cjs\nhosts: ${hosts}\n${more}\n`,
+  'upstart-service.yaml': `name: ${name}\ncommand: node server.cjs\nhosts: ${hosts}\nschedule: { when: immediately, constraints: [] }\n${more}\n`,
   'server.cjs': SERVER
 })
 const secrets = (names: string): string => `secrets: { file: /etc/upstart-peer/shop.env, names: [${names}] }`
