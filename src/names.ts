@@ -38,6 +38,16 @@ export const groupSchema = z
   .string()
   .regex(/^[A-Za-z0-9_.-]{1,64}$/, 'a group name must be 1 to 64 letters, digits, _ . or -')
 
+export const MAX_WORKERS = 16
+
+/** The name of an application's worker, which appears in the names of systemd units too. */
+export const workerNameSchema = z
+  .string()
+  .regex(
+    /^[A-Za-z][\w-]{0,31}$/,
+    'this is not the name of a worker; write a letter, and up to 31 letters, digits, "-" or "_"'
+  )
+
 /**
  * The name by which operators refer to a peer. It appears in tables, on command lines and in other peers' logs, so it must not
  * need quoting or escaping.

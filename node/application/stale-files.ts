@@ -5,8 +5,9 @@
  */
 
 import { type Dirent, lstatSync, opendirSync, readFileSync } from 'node:fs'
+import { connect } from 'node:net'
 import { basename, dirname, join } from 'node:path'
-import { unlessCode } from '../../src/error-codes.ts'
+import { hasCode, unlessCode } from '../../src/error-codes.ts'
 import { ApplicationPaths } from '../../src/upgrade/application-paths.ts'
 import { makeDirectories, moveDurably } from '../files/directories.ts'
 import { removeFile } from '../files/removed-trees.ts'
@@ -26,21 +27,38 @@ const SAVED_PID_FILES = join(SAVED, 'pid-files')
 const unlessUnreachable = <Result>(work: () => Result, otherwise: Result): Result =>
   unlessCode(work, otherwise, 'ENOENT', 'EACCES')
 
-/** Must be called only while no process of the application runs in the directory. */
-export function removeStaleFiles(directory: string, log: (message: string) => void): void {
+/**
+ * Workers may be running. A socket on which one of them listens stays, but its pid file cannot be told from a stale one.
+ * @param since a Unix time in milliseconds. Older files belong to a process that is still running, and stay.
+ */
+export async function removeStaleFiles(directory: string, log: (message: string) => void, since = 0): Promise<void> {
   const paths = new ApplicationPaths({ data: readMigration(directory)?.data ?? [], scratch: [] })
   const clear = (path: string, entry: Dirent): void => {
     const file = join(directory, path)
-    if (entry.isSocket()) return removeFile(file)
-    if (!entry.isFile() || !isPidFile(file)) return
-    if (paths.isScratch(path)) return removeFile(file)
+    const isOfProcess = entry.isSocket() || (entry.isFile() && isPidFile(file))
+    if (!isOfProcess || (since > 0 && lstatSync(file).mtimeMs < since)) return
+    if (entry.isSocket() || paths.isScratch(path)) return removeFile(file)
     // Nothing has declared that this file may be dropped, so it is only moved out of the way.
     const saved = join(SAVED_PID_FILES, path)
     makeDirectories(dirname(join(directory, saved)))
     moveDurably(file, join(directory, saved))
     log(`${path} is the pid file of an earlier process, and has been moved to ${saved}`)
   }
-  for (const [path, entry] of listEntries(directory)) unlessUnreachable(() => clear(path, entry), undefined)
+  for (const [path, entry] of listEntries(directory)) {
+    if (entry.isSocket() && (await isBound(join(directory, path)))) continue
+    unlessUnreachable(() => clear(path, entry), undefined)
+  }
+}
+
+/** The two errors come from a listener that is busy, and from a datagram socket. */
+function isBound(path: string): Promise<boolean> {
+  return new Promise((resolve) => {
+    const socket = connect({ path }, () => {
+      socket.destroy()
+      resolve(true)
+    })
+    socket.on('error', (error) => resolve(hasCode(error, 'EAGAIN', 'EPROTOTYPE')))
+  })
 }
 
 /** A pid file may lie among the data, so its name alone does not decide. It must hold nothing but a process id. */

@@ -358,6 +358,8 @@ class Daemon implements StartedPeer {
     annex.close()
     adoptions.close()
     for (const stop of this.#stopTasks) stop()
+    // Clients are served while the workers finish their jobs.
+    await this.#parts.objects.closeWorkers()
     await listeners.drain()
     await this.#endpoints?.close()
     // Close these together, so that the listeners can still send responses while objects finish their running calls.

@@ -73,6 +73,7 @@ export function keepPeerHints({ core, post, options, store, listeners }: HintWri
       data: options.data,
       files,
       proxy: listeners.configured.proxy,
+      labels: core.labels,
       watchesFiles: true as const,
       ...(spare.bundles.length === 0 ? {} : { spare })
     }

@@ -41,6 +41,7 @@ import { RehearsalService } from './rehearsal/rehearsal-service.ts'
 import { isRevertNeedless } from './reports/migration-reports.ts'
 import { OldCalls } from './reports/old-calls.ts'
 import { findUnreversed } from './reports/server-report.ts'
+import { reportWorkers } from './reports/worker-reports.ts'
 import { StateGuard } from './rescue/state-guard.ts'
 import type { Resources } from './resources.ts'
 import type { RunningCore } from './running-core.ts'
@@ -184,7 +185,9 @@ function createSupervisor(
     isServedElsewhere: (object, { isFromGateway }) =>
       (isFromGateway !== true || locality.scopeOf(object) !== 'this peer') &&
       isServedElsewhere(core, object, (peer) => network.reachable(peer)),
-    forced: reportForcedStops(logs.objects, loop)
+    forced: reportForcedStops(logs.objects, loop),
+    labels: core.labels,
+    workerReports: reportWorkers(core, (event) => loop.post(event), logs.objects)
   })
 }
 

@@ -20,6 +20,8 @@ export interface CommandPlan {
   words: readonly string[]
   /** Additional environment variables. */
   variables?: Record<string, string>
+  /** The pid files and sockets from after this Unix time, in milliseconds, are those of a killed predecessor. @default none is removed */
+  staleSince?: number | undefined
 }
 
 export interface CommandExit {

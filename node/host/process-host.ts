@@ -306,8 +306,15 @@ export class ProcessHost implements ServerHost {
     if (left.length > 0) log('some file metadata could not be preserved when the state was copied', { unkept: left })
   }
 
-  startCommand(plan: CommandPlan, log: Log): Promise<HostedCommand> {
-    return this.attachCommand(plan, log)
+  async startCommand(plan: CommandPlan, log: Log): Promise<HostedCommand> {
+    const note = (text: string): void => this.#note(plan.object, `${plan.title} ${text}`)
+    note('starts')
+    const command = await this.attachCommand(plan, log).catch((error: Error) => {
+      note(`could not start: ${error.message}`)
+      throw error
+    })
+    void command.ended.then(({ reason }) => note(`has ended: ${reason}`))
+    return command
   }
 
   async attachCommand(plan: CommandPlan, log: Log, attachment?: Attachment): Promise<AttachedCommand> {

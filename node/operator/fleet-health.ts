@@ -14,12 +14,12 @@ import {
   isConclusive,
   isMuchSlower
 } from '../../src/schedule/traffic-comparison.ts'
-import { findFailure, isDown, isGone } from './peer-status.ts'
+import { findFailure, isDown, isGone, listWorkers } from './peer-status.ts'
 import type { ObjectTally } from './rollout-timeline.ts'
 import type { Case, LineageHealth, Origin, PeerStatus, Symptom, VersionHealth } from './status.ts'
 
 /** The symptoms that an object can have on one peer, most severe first. */
-const SYMPTOMS: readonly Symptom[] = ['down', 'crashing', 'worse', 'restarting', 'failing', 'slow']
+const SYMPTOMS: readonly Symptom[] = ['down', 'crashing', 'worse', 'worker', 'restarting', 'failing', 'slow']
 
 const MAX_CASES = 8
 /** An object is unhealthy if it restarts this many times in a day. One or two restarts could have any cause. */
@@ -32,7 +32,13 @@ const ENOUGH_CALLS = 100
 
 /** Returns the most severe symptom of an object on one peer, or undefined if the object is healthy. */
 export function findCase(
-  { peer, health, traffic, conditions }: Pick<PeerStatus, 'peer' | 'health' | 'traffic' | 'conditions'>,
+  {
+    peer,
+    health,
+    traffic,
+    conditions,
+    workers
+  }: Pick<PeerStatus, 'peer' | 'health' | 'traffic' | 'conditions' | 'workers'>,
   object: string,
   record: PeerStatus['objects'][string]
 ): Case | undefined {
@@ -44,7 +50,13 @@ export function findCase(
   // If the object is serving, the reason describes its failing calls, unless `why` shows that an upgrade is waiting.
   const failures = reason === '' || record.why !== undefined ? '' : `: ${reason}`
   if (isDown(record) && reason !== '') return { peer, symptom: 'down', reason: `does not serve${because}` }
-  if (crashes !== undefined) return { peer, symptom: 'crashing', reason: `crashed ${crashes} times in a row${because}` }
+  const worker = listWorkers({ workers, objects: { [object]: record } }, object).find(
+    ({ fault }) => fault !== undefined
+  )
+  // The record counts the crashes of a worker too, but the annex counts only those of the web process.
+  const isOfWorker = worker !== undefined && (known?.restarts === undefined || known.recovered === true)
+  if (crashes !== undefined && !isOfWorker)
+    return { peer, symptom: 'crashing', reason: `crashed ${crashes} times in a row${because}` }
   // The record of a paused server names the pause instead of its fault, which only the annex still shows.
   if (record.why?.kind === 'pause' && !record.serving && conditions?.[object] !== undefined) {
     const fault = conditions[object] === 'stopped' ? 'has no process' : 'is not ready'
@@ -60,6 +72,8 @@ export function findCase(
       reason: `${now} of its calls fail, compared with ${before} before the upgrade${failures}`
     }
   }
+  if (worker !== undefined)
+    return { peer, symptom: 'worker', reason: `has the worker ${worker.name}, which keeps crashing: ${worker.fault}` }
   const { restarts = 0, reason: last = '', failing = 0, recovered = false } = known ?? {}
   if (restarts >= MANY_RESTARTS && !recovered) {
     const why = last === '' ? '' : `, last: ${last}`

@@ -1,4 +1,4 @@
-/** Describes the stops that have killed an application or cut off requests, for the command that has caused them (SPEC Y36). */
+/** Describes the stops that have killed an application or its workers, or have cut off requests, for the command that has caused them (SPEC Y36). */
 import { formatCount, formatSome } from '../../src/format.ts'
 import type { ForcedStop } from '../../src/overlay/protocol/annex-reports.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
@@ -21,16 +21,31 @@ export function describeForcedStops(
   const kills = stops.filter(({ killedAfterMs }) => killedAfterMs !== undefined)
   const cuts = stops.filter(({ cut }) => cut !== undefined)
   return [
-    ...(kills.length > 0 ? [describeKills(object, kills)] : []),
-    ...(cuts.length > 0 ? [describeCuts(object, cuts)] : [])
+    ...(kills.length > 0 ? [describeKills(`version ${kills[0]!.version} of ${object}`, kills)] : []),
+    ...(cuts.length > 0 ? [describeCuts(object, cuts)] : []),
+    ...describeWorkerKills(before, after, object)
   ]
 }
 
-const hostsOf = (stops: readonly PeerStop[]): string => formatSome(stops.map(({ peer }) => nameOf(peer)).sort())
+function describeWorkerKills(before: Pick<Status, 'peers'>, after: Pick<Status, 'peers'>, object: string): string[] {
+  const known = new Map(before.peers.map(({ peer, workerKills }) => [peer, workerKills?.[object]?.at]))
+  const kills = after.peers.flatMap((peer) => {
+    const kill = peer.workerKills?.[object]
+    return kill === undefined || kill.at === known.get(peer.peer)
+      ? []
+      : kill.names.map((name) => ({ ...kill, name, peer }))
+  })
+  return [...Map.groupBy(kills, ({ name }) => name)].map(([name, some]) =>
+    describeKills(`the worker ${name} of ${object}`, some)
+  )
+}
 
-function describeKills(object: string, kills: readonly PeerStop[]): string {
-  const { version, killedAfterMs } = kills[0]!
-  const what = `version ${version} of ${object} was killed on ${hostsOf(kills)}`
+const hostsOf = (stops: readonly Pick<PeerStop, 'peer'>[]): string =>
+  formatSome(stops.map(({ peer }) => nameOf(peer)).sort())
+
+function describeKills(killed: string, kills: readonly Pick<PeerStop, 'peer' | 'killedAfterMs'>[]): string {
+  const { killedAfterMs } = kills[0]!
+  const what = `${killed} was killed on ${hostsOf(kills)}`
   const why = `because it was still running ${exactDuration(killedAfterMs!)} after SIGTERM`
   return `${what}, ${why}; let it exit sooner, or raise "stopsWithin" in upstart-service.yaml`
 }

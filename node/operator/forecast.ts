@@ -9,7 +9,7 @@ import { affectsClients, remedyOf } from './earlier-releases.ts'
 import { describeOfflineHosts, listOfflineHosts } from './offline-hosts.ts'
 import { describeProblem, type Obstacle } from './peer-obstacles.ts'
 import { seeExplanation } from './peer-remedies.ts'
-import { findFailure, findHiddenWait, isStayingReady, isSwitching, nameIn, waitOf } from './peer-status.ts'
+import { findFailure, findHiddenWait, hasWorker, isStayingReady, isSwitching, nameIn, waitOf } from './peer-status.ts'
 import type { Concern, Forecast, LoggedUpgrade, PeerStatus, Status } from './status.ts'
 import { findTurnDeadline, isAwayAsPlanned } from './turns.ts'
 import { isRemoved } from './upgrade-end.ts'
@@ -88,7 +88,8 @@ export function forecastFields(status: Status): Required<Pick<Status, 'forecast'
 function hasUpgraded({ peer, object }: Hosted, wanted: number): boolean {
   const record = peer.objects[object]
   if (record === undefined || !record.serving || record.crashes !== undefined) return false
-  return record.version > wanted || (record.version === wanted && !isStayingReady(record))
+  if (record.version !== wanted) return record.version > wanted
+  return !isStayingReady(record) && !hasWorker(peer, object, 'starting')
 }
 
 function judgeProgress(status: Status, upgrade: LoggedUpgrade): Verdict {

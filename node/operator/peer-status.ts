@@ -1,7 +1,7 @@
 /** Helpers that interpret a peer's status: how messages name the peer, and whether it is gone or its objects are down. */
 
-import { formatSome, shortPeer } from '../../src/format.ts'
-import type { AnnexFields, ReportedWait } from '../../src/overlay/protocol/annex.ts'
+import { formatCount, formatSome, shortPeer } from '../../src/format.ts'
+import type { AnnexFields, ReportedWait, WorkerReport } from '../../src/overlay/protocol/annex.ts'
 import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
 import { crashesOf, findKill } from '../../src/overlay/protocol/recorded-kill.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
@@ -190,6 +190,19 @@ export function readableObjects(
       ]
     })
   )
+}
+
+/** Returns the workers of the version that an object runs. The annex may still describe an earlier version. */
+export const listWorkers = (peer: Pick<PeerStatus, 'workers' | 'objects'>, object: string): WorkerReport[] =>
+  peer.workers?.[object]?.filter(({ version }) => version === peer.objects[object]?.version) ?? []
+
+export const hasWorker = (peer: PeerStatus, object: string, wanted: WorkerReport['state']): boolean =>
+  listWorkers(peer, object).some(({ state }) => state === wanted)
+
+/** Describes a worker in a few words, for `status` and the dashboard. */
+export function describeWorker({ state, restarts }: WorkerReport): string {
+  const text = state === 'crashing' ? 'keeps crashing' : state
+  return restarts === undefined ? text : `${text}, ${formatCount(restarts, 'restart')}`
 }
 
 type Named = Pick<PeerStatus, 'peer' | 'name'>

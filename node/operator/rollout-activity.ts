@@ -10,6 +10,7 @@ import { formatDuration } from '../../src/schedule/duration.ts'
 import type { WaitKind } from '../../src/wait-kinds.ts'
 import { findCase } from './fleet-health.ts'
 import {
+  hasWorker,
   isCatchingUp,
   isGone,
   isHalted,
@@ -35,6 +36,7 @@ const SYMPTOMS: Readonly<Record<Symptom, string>> = {
   down: 'not serving',
   crashing: 'keeps crashing',
   worse: 'more calls fail than before the upgrade',
+  worker: 'a worker keeps crashing',
   restarting: 'has crashed repeatedly',
   failing: 'calls are failing',
   slow: 'calls are slow'
@@ -123,6 +125,8 @@ export class Activities {
     if (record === undefined) return unaware
     const { version, phase, reason, serving } = record
     const share = peer.self ? this.#status.objects[object]?.progress : undefined
+    if (phase === 'warming' && hasWorker(peer, object, 'stopping'))
+      return { state: 'active', text: 'serving, while its workers finish their jobs' }
     if (isSwitching(record)) return { state: 'active', text: this.#describePhase(object, record), share }
     const fault = this.#findFault(peer, object, record)
     if (fault !== undefined) return { state: 'failed', text: fault }
@@ -131,6 +135,8 @@ export class Activities {
     if (isCatchingUp(record)) return { state: 'active', text: `waiting for ${object} to be ready` }
     if (isStayingReady(record)) return { state: 'active', text: 'serving, but has to stay ready', until }
     if (isPlacedElsewhere(record)) return { state: 'done', text: 'does not host this service' }
+    if (version >= wanted && serving && hasWorker(peer, object, 'starting'))
+      return { state: 'active', text: 'serving, while its workers start' }
     if (version >= wanted) return serving ? { state: 'done', text: 'serving' } : { state: 'active', text: 'starting' }
     if (phase === 'fetching' && record.why?.kind !== 'allow') return { state: 'active', text: PHASES.fetching }
     if (phase === 'idle' && peer.head.version < wanted) return unaware

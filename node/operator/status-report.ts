@@ -382,6 +382,8 @@ function peerStatus(
     ...(architecture === undefined ? {} : { architecture }),
     ...(rebootNeed === undefined ? {} : { rebootNeed }),
     ...(annex.forcedStops && { forcedStops: annex.forcedStops }),
+    ...(annex.workers && { workers: annex.workers }),
+    ...(annex.workerKills && { workerKills: annex.workerKills }),
     ...(annex.isUnconfined && { isUnconfined: true }),
     ...readRehearsals(annex),
     ...(annex.migrations && { migrations: annex.migrations }),

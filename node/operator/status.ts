@@ -14,7 +14,9 @@ import type {
   ReportedPort,
   ReportedTurn,
   ReportedWait,
-  VotingReport
+  VotingReport,
+  WorkerKill,
+  WorkerReport
 } from '../../src/overlay/protocol/annex-reports.ts'
 import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
 import type { RestartResult, Turn } from '../../src/overlay/protocol/turn.ts'
@@ -189,6 +191,10 @@ export interface PeerStatus {
   rehearsalNeedsMib?: Record<string, number>
   /** For each object, the last stop that has cut off requests or killed an application. Releases up to 0.5.0 omit this field. */
   forcedStops?: Record<string, ForcedStop>
+  /** For each application, the workers that run on this peer. Omitted if there are none. */
+  workers?: Record<string, WorkerReport[]>
+  /** For each application, the last stop that has killed workers. Omitted if there is none. */
+  workerKills?: Record<string, WorkerKill>
   /** Present if the peer runs code without a sandbox. Releases up to 0.5.0 omit this field. */
   isUnconfined?: true
   /** Why the peer's host needs a reboot. Only a peer that runs under systemd reports this. */
@@ -370,11 +376,12 @@ export interface RootStatus {
  * - `down`: it is not serving, and no upgrade is in progress.
  * - `crashing`: it has crashed several times in a row.
  * - `worse`: more of its calls fail than before the upgrade.
+ * - `worker`: one of its workers keeps crashing.
  * - `restarting`: its process has exited several times within a day.
  * - `failing`: many of its calls fail, or more than usual.
  * - `slow`: its latency is several times higher than before.
  */
-export type Symptom = 'down' | 'crashing' | 'worse' | 'restarting' | 'failing' | 'slow'
+export type Symptom = 'down' | 'crashing' | 'worse' | 'worker' | 'restarting' | 'failing' | 'slow'
 
 /** An object that has a fault on one peer. */
 export interface Case {

@@ -68,6 +68,13 @@ export function toCommandWords(line: string): string[] {
   return ['sh', '-c', `${line.slice(0, program.start)}exec ${line.slice(program.start)}`]
 }
 
+/** Whether the main process of a command from `toCommandWords` remains a shell. */
+export function leavesShell([program, flag, line = '']: readonly string[]): boolean {
+  if (program !== 'sh' || flag !== '-c') return false
+  const last = parseShellLine(line)?.at(-1)
+  return last === undefined || withoutAssignments(last)[0]?.text !== 'exec'
+}
+
 /** Returns the name of the last command, if that is certainly a program and the shell has nothing left to do after it. */
 function findLastProgram(line: string): Word | undefined {
   const commands = parseShellLine(line) ?? []

@@ -4,6 +4,7 @@ import { Refusal } from '../../src/errors.ts'
 import { spaceOf } from '../../src/versions/state-store.ts'
 import { codeOf } from '../application/application.ts'
 import { commandEnvironment } from '../application/application-commands.ts'
+import { removeStaleFiles } from '../application/stale-files.ts'
 import type { CommandControls, CommandExit, CommandPlan, StreamSetting } from '../host-protocol/command.ts'
 import type { ApplicationSetting } from '../host-protocol/host.ts'
 import type { IpcChannel } from '../host-protocol/ipc.ts'
@@ -35,6 +36,8 @@ export async function startCommand(request: CommandRequest, daemon: IpcChannel):
   if (code === undefined) throw new Error(`version ${request.version} of ${object} is not from a service file`)
   const directory = filesOf(enterStablePaths(request, request.attemptDirectory), spaceOf('current', 0))
   const environment = commandEnvironment(code, { ...request, directory })
+  if (request.staleSince !== undefined)
+    await removeStaleFiles(directory, (message) => daemon.log(message, {}), request.staleSince)
   if (streams === undefined) return await startLogged(words, directory, environment, daemon)
 
   const env = { ...basicEnvironment(directory, tmpdir()), ...environment }

@@ -134,7 +134,7 @@ export class ObjectRuntime {
       const { removeStaleFiles } = await import('../application/stale-files.ts')
       const install = async (): Promise<void> => {
         await ClassOfLink[FIRST_INSTALLATION](context)
-        removeStaleFiles(directory, context.log)
+        await removeStaleFiles(directory, context.log)
       }
       application = { directory, install }
     }

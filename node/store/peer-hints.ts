@@ -12,6 +12,8 @@ export interface PeerHints {
   files: Record<string, string>
   /** The peer's `--proxy` listeners, through which clients reach its programs. */
   proxy: readonly string[]
+  /** The peer's labels, which select its workers. Releases up to 0.5.0 omit this field. */
+  labels?: Readonly<Record<string, string>>
   /** Whether the peer remembers where the open files of its objects belong, so that it has to be asked before a copy (SPEC D44). */
   watchesFiles?: true
   /**

@@ -42,6 +42,7 @@ import { type ComponentName, Reconciler } from './reconcile.ts'
 import { type Resolved, resolveClass } from './rollout/hosted-objects.ts'
 import type { Adoption } from './rollout/objects/adoptions.ts'
 import type { HostedObject } from './rollout/objects/object-upgrade.ts'
+import { recordWorkerCrashes } from './rollout/objects/worker-crashes.ts'
 import { DeletedFiles } from './rollout/outages/deleted-files.ts'
 import type { OutageRecord } from './rollout/outages/outage-record.ts'
 import type { PermitState } from './rollout/permits/permits.ts'
@@ -50,7 +51,7 @@ import type { Lock } from './rollout/scheduling/upgrade-locks.ts'
 import { acceptSubmission, checkSubmittedEntry } from './submissions.ts'
 
 type ObjectEvent = EventOf<
-  'wanted' | 'done' | 'measured' | 'died' | 'copy-lost' | 'quarantined' | 'readiness' | 'rehearsal'
+  'wanted' | 'done' | 'measured' | 'died' | 'workers' | 'copy-lost' | 'quarantined' | 'readiness' | 'rehearsal'
 >
 
 export class Peer {
@@ -85,6 +86,9 @@ export class Peer {
 
   get id(): string {
     return this.#context.self
+  }
+  get labels(): Readonly<Record<string, string>> {
+    return this.#context.init.labels
   }
   get log(): UpgradeLog {
     return this.#context.log
@@ -330,6 +334,7 @@ export class Peer {
       case 'done':
       case 'measured':
       case 'died':
+      case 'workers':
       case 'copy-lost':
       case 'quarantined':
       case 'readiness':
@@ -378,6 +383,8 @@ export class Peer {
         return object?.onMeasured(event, this.now)
       case 'died':
         return object?.onDied(event, this.now)
+      case 'workers':
+        return object && recordWorkerCrashes(object, event)
       case 'copy-lost':
         return object?.onCopyLost(event)
       case 'quarantined':

@@ -7,19 +7,21 @@ import { z } from 'zod'
 import { Refusal } from '../errors.ts'
 import { exactDuration, parseDuration } from '../schedule/duration.ts'
 import { tryParseJson } from '../text-decoding.ts'
-import type { Application } from './application.ts'
+import { type Application, byWorkerSchema, workerFields } from './application.ts'
 
 export const DESCRIPTION_FILE = 'upstart-application.json'
 
 /** The features that a description can require, each with the first release of upstart-peer that has it, and the keys that need it. */
 export const FEATURES = {
   overlap: { since: '0.6.0', keys: ['overlap'] },
-  'time-limits': { since: '0.6.0', keys: ['startsWithin', 'stopsWithin'] }
+  'time-limits': { since: '0.6.0', keys: ['startsWithin', 'stopsWithin'] },
+  workers: { since: '0.6.0', keys: ['workers'] }
 } as const satisfies Record<string, { since: string; keys: readonly (keyof Application)[] }>
 
 export type Feature = keyof typeof FEATURES
 
-const [DEFAULT_START_MS, DEFAULT_STOP_MS] = [60_000, 30_000]
+const DEFAULT_START_MS = 60_000
+export const DEFAULT_STOP_MS = 30_000
 /** Timers overflow after 24 days. */
 const limitSchema = z
   .number()
@@ -33,7 +35,8 @@ const descriptionSchema = z.object({
   /** How long the application may take to become healthy, in milliseconds. */
   startMs: limitSchema.default(DEFAULT_START_MS),
   /** The time between SIGTERM and SIGKILL, in milliseconds. */
-  stopMs: limitSchema.default(DEFAULT_STOP_MS)
+  stopMs: limitSchema.default(DEFAULT_STOP_MS),
+  workers: byWorkerSchema(z.object(workerFields)).optional()
 })
 
 /** The descriptions by the path of the generated module that they belong to. A version's object and its migration both have one. */
@@ -44,7 +47,7 @@ export type ApplicationDescription = z.infer<typeof descriptionSchema>
 export type WrittenDescription = z.input<typeof descriptionSchema>
 
 type DescribedKey = (typeof FEATURES)[Feature]['keys'][number]
-export type DescribedFields = Pick<Application, DescribedKey>
+export type DescribedFields = { readonly [Key in DescribedKey]?: unknown }
 
 export function listFeatures(fields: DescribedFields): Feature[] {
   const isUsed = (feature: Feature): boolean => FEATURES[feature].keys.some((key) => (fields[key] ?? false) !== false)
@@ -53,12 +56,13 @@ export function listFeatures(fields: DescribedFields): Feature[] {
 
 /** Separates the description from the fields that are compiled into the bundle, which peers of release 0.5.0 read strictly. */
 export function describeApplication(application: Application): { compiled: Application; written: WrittenDescription } {
-  const { startsWithin, stopsWithin, overlap, ...compiled } = application
+  const { startsWithin, stopsWithin, overlap, workers, ...compiled } = application
   const written = {
     requires: listFeatures(application),
     ...(overlap === true && { overlap: { scratch: compiled.scratch } }),
     ...(startsWithin !== undefined && { startMs: parseDuration(startsWithin)! }),
-    ...(stopsWithin !== undefined && { stopMs: parseDuration(stopsWithin)! })
+    ...(stopsWithin !== undefined && { stopMs: parseDuration(stopsWithin)! }),
+    ...(workers !== undefined && { workers })
   }
   return { compiled, written }
 }
@@ -66,12 +70,13 @@ export function describeApplication(application: Application): { compiled: Appli
 /** Reverses `describeApplication`. */
 export const withDescribedFields = (
   compiled: Application,
-  { overlap, startMs, stopMs }: WrittenDescription
+  { overlap, startMs, stopMs, workers }: WrittenDescription
 ): Application => ({
   ...compiled,
   ...(overlap !== undefined && { overlap: true }),
   ...(startMs !== undefined && { startsWithin: exactDuration(startMs) }),
-  ...(stopMs !== undefined && { stopsWithin: exactDuration(stopMs) })
+  ...(stopMs !== undefined && { stopsWithin: exactDuration(stopMs) }),
+  ...(workers !== undefined && { workers })
 })
 
 export const encodeDescriptions = (modules: Record<string, WrittenDescription>): Uint8Array =>

@@ -30,6 +30,8 @@ export const DEFAULT_SCRATCH: readonly string[] = [
   '/tmp/local_secret.txt',
   '/tmp/development_secret.txt',
   '/tmp/puma.state',
+  // Celery's scheduler notes here when it last ran each task.
+  '/celerybeat-schedule*',
   // These tools keep their settings in the home directory, which is the application's directory.
   '/.bundle/cache',
   '/.config/nextjs-nodejs',

@@ -4,6 +4,7 @@
  */
 
 import { z } from 'zod'
+import { MAX_WORKERS, workerNameSchema } from '../names.ts'
 import { parseDuration } from '../schedule/duration.ts'
 import { commandSchema, MAX_VARIABLES, variableNameSchema } from './program-fields.ts'
 
@@ -35,6 +36,11 @@ export interface ApplicationFields {
   stopsWithin?: string
   /** Whether a version starts while the old one serves, so that no request waits. It needs peers of release 0.6.0, and no `data`. */
   overlap?: boolean
+  /**
+   * Background processes by name. They run only while the version is committed, on every peer of the program or on those with the
+   * `label`, like 'clock=here'. They need peers of release 0.6.0.
+   */
+  workers?: Record<string, { command: string[]; label?: string | undefined }>
 }
 
 const dataPathSchema = z
@@ -56,6 +62,25 @@ function timeLimitSchema(most: string): z.ZodString {
   return z.string(advice).refine((text) => isAllowed(parseDuration(text) ?? undefined), advice)
 }
 
+export const hostLabelSchema = z
+  .string()
+  .regex(/^[^=\s,]{1,64}=[^=\s,]{1,64}$/, 'this is not a label; write one name and one value, such as role=till')
+
+export const workerFields = { command: commandSchema, label: hostLabelSchema.optional() }
+
+export const byWorkerSchema = <Worker extends z.ZodType>(worker: Worker) =>
+  z
+    .record(workerNameSchema, worker, {
+      error: (issue) => (issue.code === 'invalid_key' ? issue.issues[0]?.message : undefined)
+    })
+    .refine((all) => Object.keys(all).length <= MAX_WORKERS, `there are too many workers; list at most ${MAX_WORKERS}`)
+
+/** Whether a worker runs on a host of its service that has these labels. */
+export const runsWorker = (
+  labels: Readonly<Record<string, string>>,
+  { label }: { label?: string | undefined }
+): boolean => label === undefined || Object.entries(labels).some((one) => one.join('=') === label)
+
 export const applicationSchema = z
   .strictObject({
     data: z.array(dataPathSchema).max(MAX_PATHS),
@@ -75,7 +100,8 @@ export const applicationSchema = z
     strict: z.boolean().default(false),
     overlap: z.boolean().optional(),
     startsWithin: timeLimitSchema('1d').optional(),
-    stopsWithin: timeLimitSchema('1h').optional()
+    stopsWithin: timeLimitSchema('1h').optional(),
+    workers: byWorkerSchema(z.strictObject(workerFields)).optional()
   })
   .refine(({ migrate, revert }) => migrate !== undefined || revert === undefined, '"revert" needs "migrate"')
   .refine(

@@ -14,7 +14,7 @@ import { describeRecentChanges } from './contained-changes.ts'
 import { Checkout, type Commit } from './git.ts'
 import { type Predecessor, packInitialFiles } from './initial-files.ts'
 import type { ReleaseRecord } from './packed-release.ts'
-import type { ServiceFile } from './service-file.ts'
+import { listWorkers, type ServiceFile } from './service-file.ts'
 import { collectFiles } from './shipped-files.ts'
 
 export interface ReleaseContents extends CollectedFiles {
@@ -53,8 +53,12 @@ function listNeededFiles(line: string): { path: string; isRun: boolean }[] {
 
 /** @throws Refusal if a command starts a file of the application that the hosts would not have, or could not run */
 function checkCommands({ settings, directory, placeOf }: ServiceFile, files: readonly FoundFile[]): void {
-  for (const key of ['command', 'migrate', 'revert', 'health'] as const)
-    for (const { path, isRun } of listNeededFiles(settings[key] ?? '')) {
+  const lines = [
+    ...(['command', 'migrate', 'revert', 'health'] as const).map((key) => [key, settings[key] ?? ''] as const),
+    ...listWorkers(settings).map(({ command }) => ['workers', command] as const)
+  ]
+  for (const [key, line] of lines)
+    for (const { path, isRun } of listNeededFiles(line)) {
       const found = files.find(
         (one) => one.path === path || (one.type === 'symlink' && path.startsWith(`${one.path}/`))
       )

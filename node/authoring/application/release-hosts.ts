@@ -1,16 +1,17 @@
 /** Decides which peers run a service from a service file, and by which schedule they take a release (SPEC U32). */
 import { Refusal } from '../../../src/errors.ts'
 import { formatSome } from '../../../src/format.ts'
-import { advise, option, step, upstart } from '../../../src/remedy.ts'
+import { advise, formatCommand, option, step, upstart } from '../../../src/remedy.ts'
 import { all, lock, where } from '../../../src/schedule/dsl.ts'
 import { PEER_LABEL } from '../../../src/schedule/peer-label.ts'
 import { placesOf, type Schedule } from '../../../src/schedule/schedule.ts'
 import { selectsPeer } from '../../../src/schedule/selected-peers.ts'
+import { runsWorker } from '../../../src/upgrade/application.ts'
 import { independentSchedule } from '../../../src/upgrade/independent-hosts.ts'
 import { isGone, nameOf } from '../../operator/peer-status.ts'
 import type { PeerStatus } from '../../operator/status.ts'
 import { fileNameOf } from '../scaffold/scaffold.ts'
-import type { ServiceFile, ServiceSettings } from './service-file.ts'
+import { listWorkers, type ServiceFile, type ServiceSettings } from './service-file.ts'
 
 export interface ReleaseHosts {
   peers: PeerStatus[]
@@ -117,6 +118,16 @@ export function chooseHosts(
   const [name, value] = hosts.label.split('=') as [string, string]
   return { peers: scheduled.filter(({ labels }) => labels[name] === value), labels: { [name]: value } }
 }
+
+/** A label may be meant for another fleet, such as production, so a worker without a host is no reason to refuse a release. */
+export const describeIdleWorkers = ({ settings }: ServiceFile, { peers }: ReleaseHosts): string[] =>
+  listWorkers(settings)
+    .filter((worker) => !peers.some(({ labels }) => runsWorker(labels, worker)))
+    .flatMap(({ name, label }) => {
+      if (label === undefined) return []
+      const command = formatCommand(upstart`host add HOST --set label+=${label}`)
+      return `the worker ${name} runs nowhere, because no host of ${settings.name} has its label. Run "${command}"`
+    })
 
 /** A peer whose report has not arrived is taken to have the CPU of this machine. */
 export const listArchitectures = ({ peers }: ReleaseHosts): string[] => [

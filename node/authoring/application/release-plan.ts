@@ -25,8 +25,14 @@ import { type AdapterOptions, type AdapterPlan, planAdapters, readAdapters } fro
 import { buildContents, type ReleaseContents } from './release-contents.ts'
 import { type Correction, describeCorrection, findCorrection, findIrreversibleRelease } from './release-correction.ts'
 import { type FleetUpgrades, isLost, ReleaseHistory, type ServiceVersion } from './release-history.ts'
-import { checkPeerReleases, chooseHosts, listArchitectures, scheduleRelease } from './release-hosts.ts'
-import type { ServiceFile } from './service-file.ts'
+import {
+  checkPeerReleases,
+  chooseHosts,
+  describeIdleWorkers,
+  listArchitectures,
+  scheduleRelease
+} from './release-hosts.ts'
+import { listWorkers, type ServiceFile } from './service-file.ts'
 
 /** What applies to one release only. */
 export interface ReleaseOptions extends AdapterOptions {
@@ -68,6 +74,7 @@ function markDirectory(directory: string, path: string): string {
 function describeProgram({ settings, directory }: ServiceFile, strict: boolean): ObjectCommand {
   const { command, health, healthPath, port, secrets, writesWithin, failureStatuses } = settings
   const { data, scratch, variables, migrate, revert, startsWithin, stopsWithin } = settings
+  const workers = listWorkers(settings).map(({ name, ...one }) => [name, { ...one, command: toWords(one.command) }])
   return {
     command: toWords(command),
     directory: './.',
@@ -86,6 +93,7 @@ function describeProgram({ settings, directory }: ServiceFile, strict: boolean):
       ...(settings.overlap === true && { overlap: true }),
       ...(startsWithin !== undefined && { startsWithin }),
       ...(stopsWithin !== undefined && { stopsWithin }),
+      ...(settings.workers !== undefined && { workers: Object.fromEntries(workers) }),
       ...(migrate !== undefined && { migrate: toWords(migrate) }),
       ...(revert !== undefined && { revert: toWords(revert) })
     }
@@ -193,6 +201,7 @@ export async function planRelease(
       ...contents.notes,
       ...ancestry,
       ...notes,
+      ...describeIdleWorkers(service, hosts),
       ...describeLackingProtections(hosts)
     ]
   }

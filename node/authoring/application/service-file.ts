@@ -13,7 +13,7 @@ import { deepest, describeIssue, show } from '../../../src/field-issues.ts'
 import { nameSchema } from '../../../src/names.ts'
 import { DURATION_FORM, parseDuration } from '../../../src/schedule/duration.ts'
 import { MAX_PORT } from '../../../src/schedule/schedule.ts'
-import { applicationSchema } from '../../../src/upgrade/application.ts'
+import { applicationSchema, byWorkerSchema, hostLabelSchema } from '../../../src/upgrade/application.ts'
 import { filePathSchema, needsSchema } from '../../../src/upgrade/permissions.ts'
 import { objectProgramSchema } from '../../../src/upgrade/program.ts'
 import { variableNameSchema } from '../../../src/upgrade/program-fields.ts'
@@ -47,7 +47,10 @@ const SYNONYMS: Readonly<Record<string, string>> = {
   startTimeout: 'startsWithin',
   stopTimeout: 'stopsWithin',
   stop_grace_period: 'stopsWithin',
-  permissions: 'needs'
+  permissions: 'needs',
+  processes: 'workers',
+  jobs: 'workers',
+  cmd: 'command'
 }
 /** Keys that would apply to one release only. */
 const PER_RELEASE: Readonly<Record<string, string>> = {
@@ -124,7 +127,12 @@ const innerPath = (fixIfOutside: string) =>
 
 const hostLabel = z
   .string({ error: orMissing('write a label of the hosts, such as "label: role=till"') })
-  .regex(/^[^=\s,]{1,64}=[^=\s,]{1,64}$/, 'this is not a label; write one name and one value, such as role=till')
+  .pipe(hostLabelSchema)
+
+const workerLine = line('celery -A shop worker')
+const worker = z.union([workerLine, mapping({ command: workerLine, label: hostLabel.optional() })], {
+  error: orMissing('write a shell line, or its "command" and a "label" in braces')
+})
 
 const rehearsing = z.enum(['canaries', 'all', 'none'])
 const duration = z
@@ -140,6 +148,11 @@ export const serviceSchema = mapping({
     .pipe(nameSchema)
     .describe('The name of the service.'),
   command: line('node server.js').describe('The shell line that starts the service. It must listen on $PORT.'),
+  workers: byWorkerSchema(worker)
+    // Without a worker, the release must not need a newer peer.
+    .transform((all) => (Object.keys(all).length === 0 ? undefined : all))
+    .optional()
+    .describe('Background processes by name. Each is a shell line, or a `command` with the `label` of its hosts.'),
   hosts: z
     .union([z.enum(['one', 'each']), mapping({ label: hostLabel })], {
       error: orMissing('write "hosts: one" for a single instance, or "hosts: each" to give every host its own data')
@@ -227,6 +240,12 @@ export const serviceSchema = mapping({
 
 export type ServiceSettings = z.infer<typeof serviceSchema>
 
+/** Returns the workers in their long form. */
+export const listWorkers = ({
+  workers = {}
+}: ServiceSettings): { name: string; command: string; label?: string | undefined }[] =>
+  Object.entries(workers).map(([name, one]) => ({ name, ...(typeof one === 'string' ? { command: one } : one) }))
+
 export interface ServiceFile {
   /** The path as the user would write it. */
   path: string
@@ -270,7 +289,9 @@ function checkScalars({ document, placeOfNode, sourceOf }: YamlFile): void {
 }
 
 /** The keys whose values stay as they are written, although YAML would read 3.10 or true as another type. */
-const TEXT_KEYS = new Set('name command build include exclude data scratch migrate revert variables health'.split(' '))
+const TEXT_KEYS = new Set(
+  'name command workers build include exclude data scratch migrate revert variables health'.split(' ')
+)
 
 const PATH_KEYS = ['include', 'exclude', 'data', 'scratch']
 

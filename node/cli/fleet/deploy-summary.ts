@@ -94,6 +94,8 @@ export function summarizeRollout(status: Status, { version, classes }: UpgradeDe
     else if (rehearse?.peers === 'none') skip(`its definition has rehearse: 'none'`)
     else if (own.length === 0) skip(ordered.includes('hasten') ? 'it was hastened' : 'no peer reports a rehearsal')
     else addRehearsals(evidence, status, own)
+    if (from !== null && status.peers.some(({ workers }) => workers?.[object ?? to] !== undefined))
+      evidence.unchecked.push(`the jobs of ${to}, because workers are not rehearsed`)
   }
   for (const { served, unreported, version: tested } of status.canaries ?? []) {
     if (tested !== version) continue

@@ -22,7 +22,12 @@ const ENOUGH_CALLS = 16
 /** The requests have stopped once this many are overdue, and none has been counted for this long. */
 const [OVERDUE_CALLS, LEAST_SILENCE_MS] = [4, 15_000]
 /** The symptoms that a guard would blame on the version. */
-const CAUSES: Partial<Record<Symptom, HaltCause>> = { down: 'unhealthy', crashing: 'unhealthy', worse: 'errors' }
+const CAUSES: Partial<Record<Symptom, HaltCause>> = {
+  down: 'unhealthy',
+  crashing: 'unhealthy',
+  worker: 'unhealthy',
+  worse: 'errors'
+}
 const NO_FAILURES = { calls: 1, failed: 0 }
 
 /** One service on one peer. */

@@ -287,10 +287,10 @@ interface Left {
 }
 
 function buildAnswer({ objects, notes }: Exported, { held, to, data, known, standing }: Left): Answer {
-  const lines = objects.map(({ className, version, unit, port, entries }) => {
+  const lines = objects.map(({ className, version, unit, workers = [], port, entries }) => {
     const what = `${className} ${version}`
     if (unit === null) return `${what}: ${entries} ${entries === 1 ? 'entry' : 'entries'} in ${join(to, className)}`
-    return `${what}: run it with "systemctl enable --now ${quoted(unit)}"${port === null ? '' : `; it listens on port ${port}`}`
+    return `${what}: run it with "systemctl enable --now ${[unit, ...workers].map((one) => quoted(one)).join(' ')}"${port === null ? '' : `; it listens on port ${port}`}`
   })
   const callers = held.objects.flatMap(({ object, className, isServer }) => {
     if (known === undefined || isServer) return []

@@ -9,7 +9,7 @@ import { formatDuration } from '../../../src/schedule/duration.ts'
 import { type KeyNames, NO_NAMES } from '../../keys/key-names.ts'
 import { remedyOf } from '../../operator/earlier-releases.ts'
 import { describeProgress, findUnlisted, verdictOf } from '../../operator/headline.ts'
-import { isGone, nameOf, namesIn } from '../../operator/peer-status.ts'
+import { describeWorker, isGone, listWorkers, nameOf, namesIn } from '../../operator/peer-status.ts'
 import { remedyForPause } from '../../operator/remedies.ts'
 import { Activities, compareNames, figureOf } from '../../operator/rollout-activity.ts'
 import { describePatches, lacksRollback } from '../../operator/service-summary.ts'
@@ -147,6 +147,27 @@ function peersText(status: Status, columns: number, { all = false, verbose = fal
   ].join('\n')
 }
 
+/** Peers on which a worker is in the same state share a row. The last report of an unreachable peer is not shown. */
+function workersText(status: Status, columns: number, { all = false }: StatusLayout): string {
+  const rows = status.peers
+    .filter((peer) => !isGone(peer))
+    .flatMap((peer) =>
+      Object.keys(peer.workers ?? {}).flatMap((object) =>
+        listWorkers(peer, object).map((worker) => ({
+          peer: nameOf(peer),
+          cells: [object, worker.name, peer.missed ? 'unknown' : describeWorker(worker)]
+        }))
+      )
+    )
+  const lines = [...Map.groupBy(rows, ({ cells }) => cells.join(' '))]
+    .sort(([a], [b]) => compareNames(a, b))
+    .map(([, some]) => {
+      const names = some.map(({ peer }) => peer).sort(compareNames)
+      return [...some[0]!.cells, all ? names.join(', ') : formatSome(names)]
+    })
+  return lines.length === 0 ? '' : wrappedTable([['SERVICE', 'WORKER', 'STATE', 'PEERS'], ...lines], columns)
+}
+
 export function statusText(told: Status, layout: StatusLayout = {}): string {
   const { columns = Number.POSITIVE_INFINITY, all = false, verbose = false } = layout
   const status = inOneLine(told)
@@ -155,7 +176,8 @@ export function statusText(told: Status, layout: StatusLayout = {}): string {
     problemLines(status, columns, layout).join('\n'),
     ...stepSections(status, columns, verbose),
     ...(verbose ? detailSections(status, columns, all) : []),
-    peersText(status, columns, layout)
+    peersText(status, columns, layout),
+    workersText(status, columns, layout)
   ]
   return sections.filter((text) => text !== '').join('\n\n')
 }

@@ -51,6 +51,7 @@ import {
   type UpgradeAttemptInit,
   type Versions
 } from './upgrade-attempt.ts'
+import { Workers } from './workers.ts'
 
 const FILES_DELETED = 'files of its state were deleted during the upgrade'
 
@@ -121,11 +122,6 @@ export interface ObjectSupervisorInit
   progress?(object: string, fraction: number): void
   /** Called when an attempt's process stops for an upgrade. */
   stops?(object: string, attempt: number): void
-  /**
-   * Returns the reason why a new process would run a different release of `upstart-peer`, or undefined if it would run the same
-   * release (SPEC J14).
-   */
-  replaced?(): string | undefined
   /** Called when an object has to start, but cannot do so until the daemon is restarted. */
   mustEnd?(reason: string): void
   /** Called when a stop has killed an application, or has aborted calls. Their callers receive OutcomeUnknown. */
@@ -135,6 +131,7 @@ export interface ObjectSupervisorInit
 interface Hosted {
   readonly name: string
   readonly service: ObjectService
+  readonly workers: Workers
   /** The recent requests that a rehearsal replays. */
   readonly sample: RequestSample
   /** The upgrade attempt in progress. It is cleared when the attempt starts serving or is abandoned. */
@@ -187,6 +184,7 @@ export class ObjectSupervisor {
       hosted.abandoned.add(command.attempt)
       // Interrupt now, because the queued command would wait for the transform function, which may never finish.
       if (hosted.next?.number === command.attempt) hosted.next.interrupt()
+      hosted.workers.endWait(command.attempt)
     }
     if (command.command === 'end') hosted.service.refuseCalls(removedError(hosted.name))
     hosted.commands += 1
@@ -340,9 +338,22 @@ export class ObjectSupervisor {
     return this.#hosted(object).service.unavailability
   }
 
-  /** How long the servers of this peer may take to stop, in milliseconds. */
+  workersOf(object: string): Pick<Workers, 'pids' | 'launches' | 'stop'> {
+    return this.#hosted(object).workers
+  }
+
+  /** How long the workers of this peer, and then its servers and applications, may take to stop, in milliseconds. */
   get stopMs(): number {
-    return Math.max(0, ...[...this.#objects.values()].map(({ service }) => service.stopMs))
+    const all = [...this.#objects.values()]
+    return (
+      Math.max(0, ...all.map(({ workers }) => workers.stopMs)) +
+      Math.max(0, ...all.map(({ service }) => service.stopMs))
+    )
+  }
+
+  /** Stops all workers for good. The objects keep serving. */
+  async closeWorkers(): Promise<void> {
+    await Promise.all([...this.#objects.values()].map(({ workers }) => workers.close()))
   }
 
   /**
@@ -374,6 +385,7 @@ export class ObjectSupervisor {
     const ended = [this.#overlapped.close(), ...objects.map(({ next }) => next?.end())]
     const { stateGuard } = this.#init
     if (stateGuard !== undefined) await stateGuard.lookAtAll(false)
+    await this.closeWorkers()
     await Promise.all(objects.map(({ service }) => service.close(boundMs)))
     await Promise.all(objects.map(({ server }) => server?.ports.close()))
     // Closing the host kills the processes of running commands, so that nothing writes to the data directory afterwards.
@@ -460,7 +472,9 @@ export class ObjectSupervisor {
       copyLost: () => post({ type: 'copy-lost', object, attempt }),
       beforeMigration: (from) =>
         this.#init.previous?.mark(this.directoryOf(object, from.attempt), from.version, version),
+      // No rehearsal has observed what a worker does to the data when it starts.
       isStartHarmless: (from) =>
+        hosted.next?.process?.application?.workers === undefined &&
         isStartHarmless(hosted.lastRehearsal, from, this.#init.schema(object, version).at(object, version)),
       afterHarmlessMigration: (from) => this.#init.previous?.unmark(this.directoryOf(object, from.attempt)),
       beforeStart: () =>
@@ -480,6 +494,7 @@ export class ObjectSupervisor {
 
   async #copy(hosted: Hosted, command: CommandOf<'copy'>): Promise<Outcome> {
     const attempt = this.#attempt(hosted, command)
+    hosted.workers.start(hosted.service.running)
     await attempt.copy(hosted.service.running, command.future)
     return (await attempt.assess?.(hosted.service.running)) ?? {}
   }
@@ -489,13 +504,18 @@ export class ObjectSupervisor {
     const versions = { past, current: version, future: future.filter((one) => one > version) }
     const attempt = this.#attempt(hosted, command)
     await this.#overlaps.consider(hosted.name, attempt.number, version, hosted.service.running)
-    const leftMs = await attempt.warm(hosted.service.running, versions, future)
+    const catchUp = () => attempt.warm(hosted.service.running, versions, future)
+    let leftMs = await catchUp()
+    const overlaps = await this.#overlaps.allowsUpgrade(hosted.name, attempt.number, hosted.service.running)
+    if (!overlaps && hosted.workers.isActive && !hosted.abandoned.has(attempt.number)) {
+      await hosted.workers.stopFor(attempt.number, hosted.service.running?.process.ended)
+      leftMs = await catchUp()
+    }
     const assessment = (await attempt.assess?.(hosted.service.running)) ?? {}
     // Check for replaced files again. Warming may have taken minutes, and the steps during the downtime skip this check.
     const refusal = this.#refuseStart(hosted, command)
     if (refusal !== undefined) throw refusal
-    if (await this.#overlaps.allowsUpgrade(hosted.name, attempt.number, hosted.service.running))
-      return { overlaps: true }
+    if (overlaps) return { overlaps }
     if (leftMs < NOTABLE_MS) return assessment
     const left = exactDuration(1000 * Math.round(leftMs / 1000))
     const reason = `the state changes as fast as it can be copied, so the object will stop for about ${left}`
@@ -516,9 +536,13 @@ export class ObjectSupervisor {
     return {}
   }
 
-  async #drain({ name, service, next, server }: Hosted, { boundMs, restarts }: CommandOf<'drain'>): Promise<Outcome> {
+  async #drain(hosted: Hosted, { boundMs, restarts }: CommandOf<'drain'>): Promise<Outcome> {
+    const { name, service, workers, next, server } = hosted
     const { stateGuard } = this.#init
     if (stateGuard !== undefined) await stateGuard.look(name)
+    // A restart copies nothing, so its requests need not wait for the jobs.
+    if (restarts === true) void workers.stop()
+    else if (workers.isActive) await workers.stop()
     const attempt = service.running?.attempt
     if (restarts === true && server?.unit !== undefined)
       server.unit.restartDueUntil = performance.now() + RESTART_DUE_MS
@@ -547,14 +571,15 @@ export class ObjectSupervisor {
   }
 
   /** Stops a process that has been replaced, and then removes its directory. No command waits for that. */
-  #retire({ name, service }: Hosted, old: Running, drainMs: number): void {
+  #retire({ name, service, workers }: Hosted, old: Running, drainMs: number): void {
     const stopped = service.retire(old, drainMs, async () => undefined)
     const reported = stopped.then((how) => this.#reportForced(name, old.version, drainMs, how))
-    this.#overlapped.remove(name, old.attempt, reported)
+    this.#overlapped.remove(name, old.attempt, Promise.all([reported, workers.untilStopped()]))
   }
 
   async #transform(hosted: Hosted, command: CommandOf<'transform'>): Promise<void> {
     const { attempt, from, adopted } = command
+    await hosted.workers.stop()
     if (await this.#init.stateGuard?.settle(hosted.name)) throw new NotStarted(FILES_DELETED)
     // If the running process has died, no `drain` has waited for the processes that it had replaced.
     if (hosted.service.isRetiring) await hosted.service.endRetirements(0)
@@ -598,6 +623,7 @@ export class ObjectSupervisor {
       await next.end()
       this.#overlaps.onAbandoned(hosted.name, attempt)
     }
+    hosted.workers.start(hosted.service.running)
     if (hosted.service.running?.attempt === attempt)
       throw new Error(`attempt ${attempt} cannot be abandoned, because it is serving`)
     await this.#init.kept?.keepIfChanged(hosted.name, this.directoryOf(hosted.name, attempt), attempt, adopted)
@@ -623,6 +649,7 @@ export class ObjectSupervisor {
     await current.process.renumber(await chainLinks(known, () => known, hosted.name, versions, bundlePath), isTrial)
     if (isTrial) return
     current.version = version
+    hosted.workers.start(hosted.service.running)
     outward(hosted.name).log('the service keeps running, because the rollback restores the code that it runs', {
       version
     })
@@ -643,6 +670,7 @@ export class ObjectSupervisor {
     // As at a shutdown, the peer lets go of a unit first, so that stopping the object does not stop the unit.
     server?.unit?.close()
     await stateGuard?.look(name, false)
+    await hosted.workers.close()
     try {
       await this.#stop(name, service, boundMs)
     } finally {
@@ -659,6 +687,7 @@ export class ObjectSupervisor {
     if (running.process.stopMs === undefined) void hosted.server?.ports.close()
     hosted.service.serve(running)
     hosted.endWatch?.()
+    hosted.workers.start(running)
     const evidence = new CrashEvidence()
     const endWatch = watchHealth(running.process, evidence, {
       intervalMs: this.#init.healthMs,
@@ -712,6 +741,7 @@ export class ObjectSupervisor {
       hosted = {
         name,
         service: new ObjectService(name, this.#init),
+        workers: new Workers(this.#plans.prepareWorkers(name)),
         sample: new RequestSample(),
         next: undefined,
         abandoned: new Set(),

@@ -2,10 +2,19 @@
 
 import { CallError } from '../../../src/errors.ts'
 import type { Schema } from '../../../src/upgrade/version-schema.ts'
-import { type BundlePath, chainLinks, copyPlan, transformPlan } from '../../host/chain-plan.ts'
-import type { Host, ObjectPlan, ObjectProcess, Outward, TransformProcess } from '../../host-protocol/host.ts'
+import { type BundlePath, chainLinks, commandVersion, copyPlan, transformPlan } from '../../host/chain-plan.ts'
+import type { HostedCommand } from '../../host-protocol/command.ts'
+import {
+  type Host,
+  NotStarted,
+  type ObjectPlan,
+  type ObjectProcess,
+  type Outward,
+  type TransformProcess
+} from '../../host-protocol/host.ts'
 import type { AttemptDirectories } from './attempt-directories.ts'
 import type { OldState, Versions } from './upgrade-attempt.ts'
+import type { WorkerLaunch, WorkerReports, WorkersInit } from './workers.ts'
 
 export interface ProcessPlansInit {
   host: Host
@@ -20,6 +29,14 @@ export interface ProcessPlansInit {
   futureSchema(object: string, version: number): Schema
   bundlePath: BundlePath
   outward(object: string): Outward
+  /**
+   * Returns the reason why a new process would run a different release of `upstart-peer`, or undefined if it would run the same
+   * release (SPEC J14).
+   */
+  replaced?(): string | undefined
+  /** The labels of this peer, which select its workers. @default none */
+  labels?: Readonly<Record<string, string>>
+  workerReports?(object: string): WorkerReports
   /** Whether a rollback may start the old code without `revert`, because other hosts have seen no migration. @default never */
   isRevertNeedless?(object: string, from: number, to: number): boolean
 }
@@ -65,6 +82,26 @@ export class ProcessPlans {
       newDirectory: this.#directories.pathOf(object, attempt)
     }
     return await host.warmTransform(plan, (message, fields) => outward(object).log(message, fields))
+  }
+
+  prepareWorkers(object: string): WorkersInit {
+    const { labels = {}, workerReports } = this.#init
+    return { labels, launch: (launch) => this.#startWorker(object, launch), reports: workerReports?.(object) }
+  }
+
+  async #startWorker(object: string, { name, attempt, version, ...command }: WorkerLaunch): Promise<HostedCommand> {
+    const { host, peer, group, schema, bundlePath, outward, replaced } = this.#init
+    if (host.startCommand === undefined) throw new Error('the host of this peer cannot run workers')
+    const replacement = replaced?.()
+    if (replacement !== undefined) throw new NotStarted(replacement)
+    const known = schema(object, version)
+    const title = `worker ${name} ${known.at(object, version)!.className}@${version}`
+    const plan = await commandVersion(known, object, version, bundlePath)
+    const attemptDirectory = this.#directories.pathOf(object, attempt)
+    return await host.startCommand(
+      { ...plan, ...command, role: 'worker', title, peer, group, attemptDirectory },
+      (message, fields) => outward(object).log(message, { ...fields, worker: name })
+    )
   }
 
   /** Starts a version in a separate directory, independently of the live object. It cannot call other objects. */

@@ -27,6 +27,8 @@ export interface SnapshotInit {
   object: string
   /** The process that is serving. */
   process: ObjectProcess
+  /** Finds the other processes that write to the state, and that are paused too. @default there are none */
+  findWriters?(): Promise<number[]>
   /** The directory of the serving attempt. */
   from: string
   /** A new directory, which gets the layout of an attempt. The caller removes it, also after a failure. */
@@ -86,6 +88,7 @@ async function trySnapshot(init: SnapshotInit): Promise<{ pauseMs: number }> {
 async function copyInstant(init: SnapshotInit, { copySnapshot }: TransformProcess): Promise<{ pauseMs: number }> {
   const { data, object, process, atMostMs, longestMs = atMostMs, onInstant } = init
   const findOwn = async (): Promise<number[]> => (await process.pids?.()) ?? []
+  const findAll = async (): Promise<number[]> => (await Promise.all([findOwn(), init.findWriters?.() ?? []])).flat()
   if (copySnapshot === undefined || (await findOwn()).length === 0)
     throw new Refusal('Usage', `${object} cannot be paused for a snapshot, because its processes cannot be found`)
   // A database that has to be compared in full would take as long in the next try, so only a longer pause can help.
@@ -106,7 +109,7 @@ async function copyInstant(init: SnapshotInit, { copySnapshot }: TransformProces
       if (ms > atMostMs) throw tooLong(reasons)
       break
     }
-    const pause = await pauseObjects(data, atMostMs, findOwn)
+    const pause = await pauseObjects(data, atMostMs, findAll)
     const begun = performance.now()
     try {
       onInstant?.()

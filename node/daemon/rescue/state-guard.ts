@@ -13,7 +13,7 @@ import type { Running } from '../calls/object-service.ts'
 import type { Monitors } from '../monitors.ts'
 import type { Resources } from '../resources.ts'
 import type { RunningCore } from '../running-core.ts'
-import { StateWatch } from './state-watch.ts'
+import { StateWatch, type WatchedWorkers } from './state-watch.ts'
 
 /** A store key. */
 const DISPLACED = 'displaced-files'
@@ -23,6 +23,7 @@ const [SLOWEST_BYTES_PER_MS, SYNC_MS] = [5_000, 30_000]
 
 interface Supervisor {
   serving(object: string): Running | undefined
+  workersOf(object: string): WatchedWorkers
   unitOf(object: string): unknown
   directoryOf(object: string, attempt: number): string
 }
@@ -86,6 +87,7 @@ export class StateGuard {
       ...{ object, data: options.data, log: options.log, sandbox: options.sandbox },
       directoryOf: (attempt) => objects().directoryOf(object, attempt),
       serving: () => (objects().unitOf(object) === undefined ? objects().serving(object) : undefined),
+      workers: objects().workersOf(object),
       isUp: () => objects().serving(object) !== undefined && core.objects.get(object)?.isUp === true,
       changed: () => this.#report(object),
       displaced: (paths) => {

@@ -8,6 +8,7 @@ import { RECORD } from '../../library/program/installation-record.ts'
 import { familyOf, statusOf, unlessUnreadable } from '../../os/processes.ts'
 import { RESCUE_FILES } from '../../store/data-directory.ts'
 import type { Running } from '../calls/object-service.ts'
+import type { Workers } from '../objects/workers.ts'
 import type { StateLoss, StateLossInit } from './state-loss.ts'
 
 /** While no directory changes, the time between two scans doubles up to this limit. */
@@ -22,6 +23,13 @@ const TICK_MS = 10
 const STARTING_MS = 10_000
 const MAX_RECORD_BYTES = 8 * 2 ** 20
 
+export type WatchedWorkers = Pick<Workers, 'pids' | 'launches' | 'stop'>
+
+interface StateWatchInit extends StateLossInit {
+  /** They use the same files as the object's process, but are not among its descendants. @default there are none */
+  workers?: WatchedWorkers
+}
+
 interface Watched {
   readonly running: Running
   readonly directory: string
@@ -32,6 +40,8 @@ interface Watched {
   roots: number[]
   startedAt: number
   scans: number
+  /** How many workers had been launched when the roots were last searched. */
+  launches?: number | undefined
   /** The open files that were seen under their names. A program deletes an anonymous file before anyone can see it. */
   known: Set<string>
   sightings: ReadonlyMap<number, Sighting>
@@ -56,11 +66,11 @@ function readInstalled(directory: string): string {
 export class StateWatch {
   /** This is loaded on demand, when a deleted file or the record of one is found. */
   loss: StateLoss | undefined
-  readonly #init: StateLossInit
+  readonly #init: StateWatchInit
   #watched: Watched | undefined
   #queue: Promise<unknown> = Promise.resolve()
 
-  constructor(init: StateLossInit) {
+  constructor(init: StateWatchInit) {
     this.#init = init
   }
 
@@ -86,6 +96,7 @@ export class StateWatch {
     return (
       now >= watched.dueAt ||
       this.loss?.isWary === true ||
+      watched.launches !== this.#init.workers?.launches ||
       watched.stamp !== stampOf(watched.directory, watched.parents)
     )
   }
@@ -109,6 +120,8 @@ export class StateWatch {
       if (serving() !== undefined) return false
       if (existsSync(join(data, RESCUE_FILES.losses, object))) await this.#load()
       if (this.loss?.holdsFiles === true) await this.#watched?.running.process.ended
+      // A worker outlives a crash of the web process, and would go on writing to the deleted files.
+      if (this.loss?.holdsFiles === true || this.loss?.record !== undefined) await this.#init.workers?.stop()
       return (await this.loss?.settle()) ?? false
     })
   }
@@ -134,7 +147,9 @@ export class StateWatch {
         ...{ parents: [], stamp: '', notBefore: 0, dueAt: 0 }
       }
     const watched = this.#watched
-    if (watched.scans % SCANS_PER_SEARCH === 0) await findRoots(watched)
+    const { workers } = this.#init
+    if (watched.scans % SCANS_PER_SEARCH === 0 || watched.launches !== workers?.launches)
+      await findRoots(watched, workers)
     const [{ known, startedAt }, begun] = [watched, performance.now()]
     // The stamp precedes the scan, so that a deletion during the scan causes another one.
     const stamp = stampOf(directory, watched.parents)
@@ -155,8 +170,9 @@ export class StateWatch {
   }
 }
 
-async function findRoots(watched: Watched): Promise<void> {
-  const pids = (await watched.running.process.pids?.()) ?? []
+async function findRoots(watched: Watched, workers: WatchedWorkers | undefined): Promise<void> {
+  watched.launches = workers?.launches
+  const pids = (await Promise.all([watched.running.process.pids?.() ?? [], workers?.pids() ?? []])).flat()
   watched.roots = pids.filter((pid) => !pids.includes(statusOf(pid)?.parent ?? pid))
   const ticks = watched.roots.map((pid) => Number(statusOf(pid)?.started ?? 0))
   if (ticks.length > 0) watched.startedAt ||= Date.now() - 1000 * uptime() + TICK_MS * Math.min(...ticks)

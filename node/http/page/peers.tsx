@@ -1,6 +1,6 @@
 /** The table of peers, with the reasons why they wait. Peers with problems come first. */
 import { useState } from 'preact/hooks'
-import { nameOf } from '../../operator/peer-status.ts'
+import { describeWorker, listWorkers, nameOf } from '../../operator/peer-status.ts'
 import { figureOf } from '../../operator/rollout-activity.ts'
 import { Ago, Card, Fix, Version } from './parts.tsx'
 import { type Row, shortHash } from './status-summary.ts'
@@ -86,6 +86,11 @@ function PeerRow({ row, now, several }: { row: Row; now: number; several: boolea
         <td class="why">
           <b>{activity.text}</b>
           {figure !== undefined && <span class="quiet"> · {figure}</span>}
+          {(peer.missed ? [] : listWorkers(peer, object)).map((worker) => (
+            <div key={worker.name} class="quiet">
+              worker {worker.name}: {describeWorker(worker)}
+            </div>
+          ))}
         </td>
         <td data-label="calls">{perSecond === undefined ? '' : `${perSecond.toLocaleString('en')}/s`}</td>
         <td data-label="since">{sinceMs === null ? '' : <Ago at={sinceMs} now={now} />}</td>

@@ -78,6 +78,7 @@ const SYMPTOMS: Readonly<Record<Symptom, string>> = {
   down: 'it is not serving',
   crashing: 'it keeps crashing',
   worse: 'more calls fail than before the upgrade',
+  worker: 'a worker keeps crashing',
   restarting: 'it has exited several times within a day',
   failing: 'many calls fail',
   slow: 'it is much slower than before'

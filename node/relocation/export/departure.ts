@@ -30,7 +30,10 @@ export function readStopMs({ bundle, module, isServer }: Pick<HeldObject, 'bundl
   const file = join(bundle, module)
   if (isServer) return parseDuration(serverIn(file).recipe.stop.within)!
   const written = readDescription(file)
-  return written === undefined ? 0 : withDefaults(written).stopMs
+  if (written === undefined) return 0
+  const { stopMs, workers } = withDefaults(written)
+  // The web process stops after the workers, and gets the same time.
+  return workers === undefined ? stopMs : 2 * stopMs
 }
 
 /** Resolves when no object process can write anymore. Processes left behind by a killed peer are killed. @throws Refusal */

@@ -30,6 +30,8 @@ const aboutSchema = z.looseObject({
       data: z.string(),
       /** The name of its unit file, or null if the object is neither a program nor a server. */
       unit: z.string().nullable(),
+      /** The names of the unit files of an application's workers. */
+      workers: z.array(z.string()).optional(),
       server: z.literal(true).optional(),
       /**
        * For a class, a digest of the code that its author wrote. Another fleet uses the digest to recognize the data format.

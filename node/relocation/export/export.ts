@@ -51,6 +51,8 @@ export interface ExportedObject {
   version: number
   /** The absolute path of the unit file, or null if the object is neither a program nor a server. */
   unit: string | null
+  /** The absolute paths of the units of an application's workers. Omitted if there are none. */
+  workers?: string[]
   /** The port that the service will listen on, or null if it uses a Unix socket or does not listen. */
   port: number | null
   /** For a class, the number of exported entries. */
@@ -212,7 +214,10 @@ export class Export {
   }
 
   /** Returns the unit of a program or server together with the path of its data in the export, or undefined for a class. */
-  #buildUnit({ held, program, server, owner }: Plan, { peer, group }: HeldData): [ServiceUnit, string] | undefined {
+  #buildUnit(
+    { held, program, server, owner }: Plan,
+    { peer, group, labels }: HeldData
+  ): [ServiceUnit, string] | undefined {
     const { className: name, version } = held
     const { to, ports } = this.#init
     const home = join(to, name)
@@ -221,7 +226,7 @@ export class Export {
     if (program === undefined) return undefined
     // After a rollback, clients still use the listener of the version that the rollback restored.
     const port = ports(name, version) ?? ports(name, decodeModule(held.module).repeats ?? version)
-    const own = { ...init, program: program.program, port }
+    const own = { ...init, program: program.program, port, labels }
     if (program.program.directory !== undefined) return [buildProgramUnit(own), name]
     return [
       buildProgramUnit({ ...own, directory: join(home, 'program'), state: join(home, 'state') }),
@@ -237,8 +242,10 @@ export class Export {
       if (isReplicated) convertValues(this.#codeOf(plan.held), [])
       return []
     }
-    const inDraft = unit.program.replace(`${this.#init.to}/`, () => `${this.draft.path}/`)
-    const missing = isAbsolute(inDraft) && isExecutable(inDraft) ? [] : [`there is no program ${unit.program}`]
+    const missing = [unit, ...(unit.workers ?? [])].flatMap(({ program }) => {
+      const inDraft = program.replace(`${this.#init.to}/`, () => `${this.draft.path}/`)
+      return isAbsolute(inDraft) && isExecutable(inDraft) ? [] : [`there is no program ${program}`]
+    })
     const unreadable = this.#listUnreadable(plan)
     return [...missing, ...unreadable, ...unit.obstacles].map(
       (cause) => `the exported unit of ${className} cannot start: ${cause}`
@@ -274,14 +281,23 @@ export class Export {
       return { className, version, unit: null, port: null, entries: written!.entries }
     }
     if (data === className) removeFile(join(directory, RECORD))
-    writeFileSync(join(this.draft.path, unit.file), unit.text)
-    if (unit.variables !== undefined)
-      writeFileSync(join(this.draft.path, unit.variables.file), unit.variables.text, { mode: 0o600 })
+    for (const { file, text, variables } of [unit, ...(unit.workers ?? [])]) {
+      writeFileSync(join(this.draft.path, file), text)
+      if (variables !== undefined) writeFileSync(join(this.draft.path, variables.file), variables.text, { mode: 0o600 })
+    }
+    const workers = unit.workers?.length ? unit.workers.map(({ file }) => file) : undefined
     // The peer has already left, so report problems as notes. Failing now would leave the operator without the exported data.
     notes.push(...this.#verify(plan, peer), ...unit.notes)
-    about.objects[object] = { ...of, data: data!, unit: unit.file, ...(server && { server: true }) }
+    about.objects[object] = {
+      ...of,
+      data: data!,
+      unit: unit.file,
+      ...(workers && { workers }),
+      ...(server && { server: true })
+    }
     const exported = { className, version, unit: join(this.#init.to, unit.file), port: unit.port, entries: 0 }
-    return server === undefined ? exported : { ...exported, ports: server.recipe.ports }
+    if (server !== undefined) return { ...exported, ports: server.recipe.ports }
+    return { ...exported, ...(workers && { workers: workers.map((file) => join(this.#init.to, file)) }) }
   }
 
   #writeEntries({ held, program, directory }: Plan) {

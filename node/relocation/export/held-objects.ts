@@ -32,6 +32,8 @@ export type HeldData = Pick<StoredPeer, 'peer' | 'fleet' | 'group' | 'isAway' | 
   objects: HeldObject[]
   /** The `--proxy` listeners that the peer had when it last ran. Earlier releases did not store them. */
   proxies: readonly string[]
+  /** The labels that it had then. */
+  labels: Readonly<Record<string, string>>
 }
 
 /** @throws Refusal if an export would lack files that were deleted */
@@ -47,7 +49,8 @@ export async function readHeld(data: string): Promise<HeldData> {
   // A server that its own unit runs has no data here, so there is nothing to export or to return.
   const held = stored.installed.filter((one) => findUnit(stored.findClass(one)?.upgrade) === undefined)
   const objects = held.map((one) => locate(data, stored, one))
-  return { peer, fleet, group, isAway, incarnation, isLeaving, objects, proxies: stored.hints?.proxy ?? [] }
+  const { proxy: proxies = [], labels = {} } = stored.hints ?? {}
+  return { peer, fleet, group, isAway, incarnation, isLeaving, objects, proxies, labels }
 }
 
 function locate(data: string, stored: StoredPeer, installed: InstalledObject): HeldObject {

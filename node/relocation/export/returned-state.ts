@@ -125,7 +125,8 @@ function checkStopped(about: ExportMetadata, from: string): void {
 }
 
 const servicesOf = ({ objects }: ExportMetadata) => Object.entries(objects).filter(([, { unit }]) => unit !== null)
-const listUnits = (about: ExportMetadata): string[] => servicesOf(about).map(([, { unit }]) => unit!)
+const listUnits = (about: ExportMetadata): string[] =>
+  servicesOf(about).flatMap(([, { unit, workers = [] }]) => [unit!, ...workers])
 
 function ownPairs(about: ExportMetadata, held: HeldData, { data, from, isReplaced }: ReturnInit): Pair[] {
   if (!held.isAway) throw new Refusal('Usage', `the peer of ${data} has not left its fleet`, { fix: 'omit --from' })

@@ -4,6 +4,8 @@ import { readFileSync } from 'node:fs'
 import { delimiter, dirname, join, resolve } from 'node:path'
 import { errorMessage } from '../../../src/error-codes.ts'
 import { parseDuration } from '../../../src/schedule/duration.ts'
+import { runsWorker } from '../../../src/upgrade/application.ts'
+import { DEFAULT_STOP_MS } from '../../../src/upgrade/application-description.ts'
 import type { ObjectProgram } from '../../../src/upgrade/program.ts'
 import type { ServerProgram } from '../../../src/upgrade/server-recipe.ts'
 import { STABLE_DIRECTORY } from '../../host-protocol/stable-paths.ts'
@@ -15,6 +17,7 @@ import {
 } from '../../library/program/host-variables.ts'
 import { PATH } from '../../library/program/process.ts'
 import { findProgram } from '../../os/processes.ts'
+import { leavesShell } from '../../os/shell-line.ts'
 import { commandWords } from '../../runtime/server/hook.ts'
 import { formatCondition } from './blocked-units.ts'
 
@@ -37,6 +40,8 @@ export interface UnitInit {
   user: string | undefined
   /** The port on which clients currently reach this version, or undefined if it is not known. */
   port: number | undefined
+  /** The labels of the peer, which select its workers. @default none */
+  labels?: Readonly<Record<string, string>>
 }
 
 export interface ServiceUnit {
@@ -52,6 +57,8 @@ export interface ServiceUnit {
   /** The port that the service listens on, or null if it uses a Unix socket. */
   port: number | null
   notes: string[]
+  /** The units of an application's workers. */
+  workers?: Omit<ServiceUnit, 'port' | 'notes'>[]
 }
 
 export function buildProgramUnit(init: UnitInit): ServiceUnit {
@@ -69,8 +76,35 @@ export function buildProgramUnit(init: UnitInit): ServiceUnit {
     ofUnit: [],
     ofService: [...(listens === null ? [`RuntimeDirectory=${unit}`] : []), 'Restart=on-failure', ...stopLimit]
   })
-  return { ...written, port: listens, notes: listProgramNotes(init, listens) }
+  return {
+    ...written,
+    port: listens,
+    notes: listProgramNotes(init, listens),
+    workers: buildWorkerUnits(init, written.file)
+  }
 }
+
+/** @param webUnit the name of the unit of the web process */
+function buildWorkerUnits(init: UnitInit, webUnit: string): NonNullable<ServiceUnit['workers']> {
+  const { program, labels = {} } = init
+  const { workers = {}, variables = {}, stopsWithin = `${DEFAULT_STOP_MS}ms` } = program.application ?? {}
+  return Object.entries(workers)
+    .filter(([, worker]) => runsWorker(labels, worker))
+    .map(([worker, { command }]) =>
+      formatUnit(init, {
+        worker,
+        command,
+        environment: program.environment,
+        defaults: variables,
+        variables: {},
+        ofUnit: [`After=${webUnit}`, `PartOf=${webUnit}`, 'StartLimitIntervalSec=0'],
+        ofService: [...killMode(command), stopTimeoutLine(stopsWithin), 'Restart=always', 'RestartSec=5s']
+      })
+    )
+}
+
+/** A worker stops its own children after their jobs. A shell would exit at once, and systemd would then kill them. */
+const killMode = (command: readonly string[]): string[] => (leavesShell(command) ? [] : ['KillMode=mixed'])
 
 /** Generates the unit of a server. The returned `port` is the server's own port for the first entry in the recipe's `ports`. */
 export function buildServerUnit(init: Omit<UnitInit, 'program' | 'port'>, recipe: ServerProgram): ServiceUnit {
@@ -113,6 +147,8 @@ const unitName = (name: string): string => name.replace(/([a-z\d])([A-Z])/g, '$1
 
 /** The parts of a unit that differ between programs and servers. */
 interface UnitParts {
+  /** The name of the worker. @default the unit runs the service itself */
+  worker?: string
   command: readonly string[]
   environment: ObjectProgram['environment']
   /** The variables that the environment file overrides. */
@@ -126,7 +162,7 @@ interface UnitParts {
 
 function formatUnit(
   { name, version, exported, directory, state, peer, group, user }: Omit<UnitInit, 'program' | 'port'>,
-  { command: [first, ...others], environment, ofUnit, ofService, ...parts }: UnitParts
+  { worker, command: [first, ...others], environment, ofUnit, ofService, ...parts }: UnitParts
 ): Omit<ServiceUnit, 'port' | 'notes'> {
   const fixed = {
     ...{ UPSTART_STATE: state, UPSTART_PEER: peer, UPSTART_GROUP: group, UPSTART_VERSION: String(version) },
@@ -135,15 +171,16 @@ function formatUnit(
   const variables = { PATH, HOME: directory, LANG: 'C.UTF-8', ...parts.defaults, ...fixed }
   const { corrected, obstacles, path = variables.PATH } = compareReadings(environment, fixed)
   // Add a suffix, because the plain name may belong to the unit of the adopted service, which is still disabled.
-  const base = `${unitName(name)}-exported`
+  const base = `${unitName(name)}-exported${worker === undefined ? '' : `-${worker}`}`
+  const title = `${worker === undefined ? name : `The worker ${worker} of ${name}`}, version ${version}`
   const own =
     corrected.length === 0 ? undefined : { file: `${base}.env`, text: CORRECTIONS + formatVariables(corrected) }
   const files = [environment?.file, own && join(exported, own.file)].filter((path) => path !== undefined)
   const program = resolveProgram(first!, directory, path)
   const lines = [
-    `# ${name}, version ${version}, as its peer ran it. Generated by "upstart leave --export".`,
+    `# ${title}, as its peer ran it. Generated by "upstart leave --export".`,
     '[Unit]',
-    `Description=${name}, version ${version}`,
+    `Description=${title}`,
     'Wants=network-online.target',
     'After=network-online.target',
     '# "upstart return" creates the file below to block this unit, because the exported data is then out of date.',
@@ -205,7 +242,10 @@ function nodeNotes(name: string, command: readonly string[]): string[] {
 }
 
 /** Returns notes on the things that the peer used to provide for the program. The operator now has to provide them. */
-function listProgramNotes({ name, program, directory, port: known }: UnitInit, port: number | null): string[] {
+function listProgramNotes(
+  { name, program, directory, port: known, labels = {} }: UnitInit,
+  port: number | null
+): string[] {
   const { command, listen, calls, early } = program
   const called = Object.keys(calls).join(', ')
   return [
@@ -218,6 +258,9 @@ function listProgramNotes({ name, program, directory, port: known }: UnitInit, p
     typeof listen === 'number' && port !== listen && `if ${name} ignores PORT, it will listen on ${listen}`,
     program.application !== undefined &&
       `in a sandbox, ${name} ran in ${STABLE_DIRECTORY}. If it has stored absolute paths, add "BindPaths=${directory}:${STABLE_DIRECTORY}" to its unit`,
+    ...Object.entries(program.application?.workers ?? {})
+      .filter(([, worker]) => !runsWorker(labels, worker))
+      .map(([worker, { label }]) => `the worker ${worker} has no unit, because this host lacks the label ${label}`),
     ...nodeNotes(name, command)
   ].filter((note) => note !== false)
 }

@@ -3,7 +3,14 @@
  * object. They get the space that the other fields leave, so any report may be omitted, and `reportsAll` then becomes false.
  */
 import { z } from 'zod'
-import { countSchema as count, nameSchema, peerIdSchema, versionSchema } from '../../names.ts'
+import {
+  countSchema as count,
+  MAX_WORKERS,
+  nameSchema,
+  peerIdSchema,
+  versionSchema,
+  workerNameSchema
+} from '../../names.ts'
 import { MAX_GAP_TEXT, rankedFindingSchema, rehearsalResultSchema } from '../../upgrade/peer-rehearsal.ts'
 import { byObjectSchema, lenient, MAX_AWAITED } from './record.ts'
 import { turnSchema } from './turn.ts'
@@ -122,6 +129,26 @@ const forcedStopSchema = z.object({
 })
 export type ForcedStop = Readonly<z.infer<typeof forcedStopSchema>>
 
+/** A worker of an application (SPEC Y40). */
+const workerSchema = z.object({
+  name: workerNameSchema,
+  /** It is `starting` until it has stayed up for the first time, and `restarting` while it waits after an exit. */
+  state: z.enum(['starting', 'running', 'restarting', 'crashing', 'stopping', 'stopped']),
+  /** The version whose code it runs. */
+  version: versionSchema,
+  /** How often it has exited by itself since that version or its peer started. The count is published in steps. */
+  restarts: count.optional(),
+  /** The reason for its last exit. It is present only if the worker keeps crashing. */
+  fault: z.string().max(MAX_FAULT_TEXT).optional()
+})
+export type WorkerReport = Readonly<z.infer<typeof workerSchema>>
+
+/** The last stop of an object's workers that had to kill some of them. */
+const workerKillSchema = forcedStopSchema
+  .pick({ at: true, version: true })
+  .extend({ names: z.array(workerNameSchema).max(MAX_WORKERS), killedAfterMs: count })
+export type WorkerKill = Readonly<z.infer<typeof workerKillSchema>>
+
 /**
  * The facts of an object's wait for which its record has no field (`ReasonFacts`). `kind` repeats the record's kind, so that an
  * annex that lags behind its record is recognized. The times are in Unix seconds.
@@ -234,7 +261,9 @@ export const reportFields = {
   /** For each object, the result of its last rehearsal. */
   rehearsals: lenient(byObjectSchema(rehearsalResultSchema)),
   health: lenient(byObjectSchema(objectHealthSchema)),
+  workers: lenient(byObjectSchema(z.array(workerSchema).max(MAX_WORKERS))),
   forcedStops: lenient(byObjectSchema(forcedStopSchema)),
+  workerKills: lenient(byObjectSchema(workerKillSchema)),
   migrations: lenient(byObjectSchema(migrationReportSchema)),
   /** When the last good backup was made, in seconds since 1970. */
   backupAt: lenient(count.max(Date.UTC(9999, 0) / 1000)),

@@ -28,6 +28,7 @@ import type {
 import type { AlarmName, AlarmSubject } from './alarms.ts'
 import type { Annex, DriverFields, SignedAnnex } from './annex.ts'
 import type { CrashCause } from './annex-reports.ts'
+import type { CrashingWorkers } from './lifecycle.ts'
 import type { Message } from './messages.ts'
 import type { PeerRecord, SignedRecord } from './record.ts'
 import type { LocalRequest, OrderMark, RescueWish } from './turn.ts'
@@ -323,6 +324,8 @@ export type Event =
     }
   /** A future SO of the running object broke a rule and no longer serves (V10). */
   | { type: 'quarantined'; object: string; version: number; reason: string }
+  /** The workers of a version that keep crashing have changed. `crashing` is undefined if there are none. */
+  | { type: 'workers'; object: string; version: number; crashing: CrashingWorkers | undefined }
   /** The object's process exited unexpectedly. `interrupted` means that it was killed, and `again` that its disk was full. */
   | {
       type: 'died'

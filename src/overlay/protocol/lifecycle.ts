@@ -56,6 +56,13 @@ export interface Failure {
   finding?: FindingLevel
 }
 
+export interface CrashingWorkers {
+  names: string[]
+  /** The highest number of consecutive exits among them, and a sentence about the last one. */
+  crashes: number
+  reason: string
+}
+
 /** The durable state of one object on one node. */
 export interface ObjectState {
   object: string
@@ -102,6 +109,8 @@ export interface ObjectState {
   progressOf?: string
   /** The hash of the current version's entry while its process keeps crashing. A restart of the peer does not make it stable (L4). */
   crashing?: string | undefined
+  /** The workers of the version with this entry that keep crashing (Y40). */
+  crashingWorkers?: (CrashingWorkers & { entry: string }) | undefined
   /** The last version of a server that has stayed ready for its minimum time without a crash. */
   stayedReady?: number
   /**

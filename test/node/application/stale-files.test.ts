@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
-import { existsSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from 'node:fs'
+import { existsSync, mkdtempSync, readFileSync, renameSync, rmSync, symlinkSync, utimesSync } from 'node:fs'
 import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -12,7 +12,7 @@ describe('the stale files of an application', () => {
   let directory: string
   let said: string[]
   const has = (path: string) => existsSync(join(directory, path))
-  const clear = () => removeStaleFiles(directory, (message) => said.push(message))
+  const clear = (since?: number) => removeStaleFiles(directory, (message) => said.push(message), since)
 
   beforeEach(() => {
     directory = mkdtempSync(join(tmpdir(), 'stale-'))
@@ -24,28 +24,40 @@ describe('the stale files of an application', () => {
   it('Y35: pid files and sockets are removed', async () => {
     const files = { 'tmp/pids/server.pid': '17', 'tmp/pids/worker': '18\n', 'gunicorn.pid': '' }
     writeFiles(directory, { ...files, 'data/': '' })
-    const server = createServer().listen(join(directory, 'data/control.sock'))
+    const server = createServer().listen(join(directory, 'data/first.sock'))
     await once(server, 'listening')
-    clear()
-    const left = [...Object.keys(files), 'data/control.sock'].filter(has)
-    server.close()
-    assert.deepEqual([left, said], [[], []])
+    // A server removes its socket when it closes, but only under the original name.
+    renameSync(join(directory, 'data/first.sock'), join(directory, 'data/control.sock'))
+    await once(server.close(), 'close')
+    await clear()
+    assert.deepEqual([[...Object.keys(files), 'data/control.sock'].filter(has), said], [[], []])
   })
 
-  it('Y35: a pid file among the data is moved, and not deleted', () => {
+  it('Y40: the socket of a running process stays, and so does a pid file from before the killed worker', async () => {
+    writeFiles(directory, { 'web.pid': '3', 'worker.pid': '3' })
+    utimesSync(join(directory, 'web.pid'), 1_000, 1_000)
+    const server = createServer().listen(join(directory, 'worker.sock'))
+    await once(server, 'listening')
+    await clear(2_000_000)
+    const left = ['web.pid', 'worker.pid', 'worker.sock'].filter(has)
+    server.close()
+    assert.deepEqual(left, ['web.pid', 'worker.sock'])
+  })
+
+  it('Y35: a pid file among the data is moved, and not deleted', async () => {
     writeFiles(directory, { 'data/run/app.pid': '17\n' })
-    clear()
-    clear()
+    await clear()
+    await clear()
     assert.equal(has('data/run/app.pid'), false)
     assert.equal(readFileSync(join(directory, '.upstart-saved/pid-files/data/run/app.pid'), 'utf8'), '17\n')
     assert.equal(said.length, 1)
   })
 
-  it('Y35: a file stays unless both its name and its contents are those of a pid file', () => {
+  it('Y35: a file stays unless both its name and its contents are those of a pid file', async () => {
     const files = { 'data/heater.pid': 'kp=2.5', 'data/count': '17', 'data/rapid': '17', 'tmp/pids/.keep': '' }
     writeFiles(directory, files)
     symlinkSync('count', join(directory, 'data/link.pid'))
-    clear()
+    await clear()
     assert.ok([...Object.keys(files), 'data/link.pid'].every(has))
   })
 })

@@ -20,6 +20,7 @@ type Told = Extract<Event, { type: 'done' | 'died' | 'copy-lost' | 'readiness' }
 class Process implements ObjectProcess {
   readonly #end = Promise.withResolvers<string>()
   readonly ended = this.#end.promise
+  application: ObjectProcess['application']
   healthy = true
   /** The error that its health check throws while it is unhealthy. */
   sickness = new Error('sick')
@@ -89,6 +90,8 @@ class Stage {
   /** Set if another release has replaced the files of this program. */
   replaced: string | undefined
   readonly ends: string[] = []
+  /** The starts and stops of workers, or undefined if the object has none. */
+  workers: string[] | undefined
 
   constructor(directory: string, limits: { healthMs?: number; reserveBytes?: number } = {}) {
     this.directory = directory
@@ -100,8 +103,17 @@ class Stage {
     const host: Host = {
       warm: async () => {
         const process = new Process()
+        if (this.workers) process.application = { startMs: 1, stopMs: 1, workers: { jobs: { command: ['work'] } } }
         this.processes.push(process)
         return process
+      },
+      startCommand: async ({ version }) => {
+        this.workers!.push(`start ${version}`)
+        const stop = async () => {
+          this.workers!.push(`stop ${version}`)
+          return { isKilled: false }
+        }
+        return { ended: new Promise(() => undefined), stop, kill: async () => undefined, pids: async () => [] }
       },
       warmTransform: async ({ newDirectory }) => {
         await this.transformStarts
@@ -208,6 +220,21 @@ describe('the object supervisor', () => {
     assert.equal(stage.copies, 0)
     await stage.run({ ...warm, attempt: 3 })
     assert.equal(stage.copies, 1)
+  })
+
+  it('Y40: workers stop while their object serves, and run only for a committed version that is not being left', async () => {
+    const seen: string[] = []
+    stage.workers = seen
+    const run = async (...commands: HostCommand[]): Promise<string[]> => {
+      await stage.run(...commands)
+      await new Promise(setImmediate)
+      return seen.splice(0)
+    }
+    assert.deepEqual(await run(start), ['start 1'])
+    assert.deepEqual([await run(warm), stage.hosting.serving(OBJECT)?.version, stage.copies], [['stop 1'], 1, 2])
+    assert.deepEqual(await run(copy), ['start 1'])
+    assert.deepEqual(await run(warm, drain, transform, prove), ['stop 1'])
+    assert.deepEqual(await run(serve), ['start 2'])
   })
 
   it('H15: an early copy is only updated, not repeated, when its upgrade begins', async () => {

@@ -1,8 +1,9 @@
 /** Tests the words that `wait` and the dashboard show for each peer, and the reasons of peers that a halt holds back. */
 import assert from 'node:assert/strict'
 import { Activities, figureOf, plainNamer } from '../../../node/operator/rollout-activity.ts'
-import type { Status } from '../../../node/operator/status.ts'
+import type { PeerStatus, Status } from '../../../node/operator/status.ts'
 import { withReadableReasons } from '../../../node/operator/status-report.ts'
+import type { WorkerReport } from '../../../src/overlay/protocol/annex-reports.ts'
 import type { ObjectRecord } from '../../../src/overlay/protocol/record.ts'
 import { FakeFleet, MEMBERS } from '../cli/fake-fleet.ts'
 
@@ -47,6 +48,21 @@ describe('what a peer is doing during a roll-out', () => {
       'done | serving',
       'waiting | waiting for the soak to end | 42s left'
     ])
+  })
+
+  it('Y40: a release is not done until its workers have started, and a worker is not mistaken for the web process', () => {
+    const describe = (record: Partial<ObjectRecord>, worker: Partial<WorkerReport>, more: Partial<PeerStatus> = {}) => {
+      const status = statusOf({ ...UPGRADED, ...record }, UPGRADED)
+      const workers = { IntSet: [{ name: 'jobs', version: 2, state: 'running', ...worker }] }
+      Object.assign(status.peers[0]!, { workers }, more)
+      return shown(status)[0]
+    }
+    const crashing = { state: 'crashing', fault: 'no queue' } as const
+    assert.equal(describe({}, { state: 'starting' }), 'active | serving, while its workers start')
+    assert.equal(describe({ crashes: 2 }, crashing), 'failed | a worker keeps crashing')
+    assert.equal(describe({}, { ...crashing, version: 1 }), 'done | serving')
+    const health = { IntSet: { version: 2, restarts: 2 } }
+    assert.equal(describe({ crashes: 2 }, crashing, { health }), 'failed | keeps crashing')
   })
 
   it('a server is not done until it has stayed ready', () => {

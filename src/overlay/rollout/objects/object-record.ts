@@ -6,6 +6,7 @@ import { type ObjectState, targetOf } from '../../protocol/lifecycle.ts'
 import { MAX_AWAITED, type ObjectRecord } from '../../protocol/record.ts'
 import { CRASHES_FOR_KILL } from '../../protocol/recorded-kill.ts'
 import type { ObjectTraffic } from '../traffic/own-traffic.ts'
+import { findCrashingWorkers } from './worker-crashes.ts'
 
 /** Most records share these arrays, so they must never be modified. */
 const NO_FAILURES: ObjectRecord['failed'] = []
@@ -38,6 +39,7 @@ export function recordOf(
     : owner.state.failures
   const version = current?.version ?? 0
   const reason = typeof said === 'string' ? said : said.sentence
+  const workers = findCrashingWorkers(owner.state)
   const record: ObjectRecord = {
     version,
     entry: current === null ? '' : shortHash(current.entry),
@@ -46,7 +48,10 @@ export function recordOf(
     phase: phase.name,
     target: targetOf(phase),
     serving,
-    reason: (reason === '' && owner.isServing ? (owner.traffic?.failures ?? '') : reason).slice(0, 300),
+    reason: (reason === '' && owner.isServing ? owner.traffic?.failures || (workers?.reason ?? '') : reason).slice(
+      0,
+      300
+    ),
     since: 0,
     failed:
       failures.length === 0
@@ -60,6 +65,7 @@ export function recordOf(
   }
   if (record.why?.kind === 'killed') record.crashes = CRASHES_FOR_KILL
   else if (crashes > 0) record.crashes = crashes
+  else if (workers !== undefined) record.crashes = workers.crashes
   const calls = owner.traffic?.compared
   if (calls !== undefined) record.calls = calls
   return record

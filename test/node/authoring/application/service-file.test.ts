@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { parseServiceFile } from '../../../../node/authoring/application/service-file.ts'
+import { listWorkers, parseServiceFile } from '../../../../node/authoring/application/service-file.ts'
 import { attempt, Refusal } from '../../../../src/errors.ts'
 
 const MINIMAL = 'name: Desk\ncommand: node server.js\nhosts: one\n'
@@ -27,6 +27,15 @@ schedule: { canary: { count: 1, soak: 10m } }
     assert.deepEqual(settings.data, ['db.sqlite3', 'media/'])
     assert.deepEqual(settings.schedule?.when, { kind: 'canary', share: { count: 1 }, soakMs: 600_000 })
     assert.deepEqual([settings.strict, settings.needs], [true, { network: true }])
+  })
+
+  it('U30: a worker is a shell line, or a command with a label', () => {
+    const { settings } = parse(`${MINIMAL}workers:\n  jobs: true\n  clock: { command: ./tick, label: clock=here }`)
+    assert.deepEqual(listWorkers(settings), [
+      { name: 'jobs', command: 'true' },
+      { name: 'clock', command: './tick', label: 'clock=here' }
+    ])
+    assert.equal(parse(`${MINIMAL}workers: {}`).settings.workers, undefined)
   })
 
   it('U30: it reads the same settings in the encodings and line endings of Windows', () => {
@@ -65,6 +74,38 @@ schedule: { canary: { count: 1, soak: 10m } }
     ],
     ['"overlap" with "port"', `${MINIMAL}overlap: true\nport: 80`, /:4:\d+: overlap: .*the same "port"/, /\$PORT/],
     ['a misspelt inner key', `${MINIMAL}needs: { netwrok: true }`, /needs\.netwrok: unknown key/, /mean network/],
+    ['workers as a list', `${MINIMAL}workers: [a]`, /:4:1: workers: .* not valid/, /a map/],
+    [
+      'a worker without a command',
+      `${MINIMAL}workers:\n  jobs: { label: a=b }`,
+      /workers\.jobs\.command: this key is missing/,
+      /shell line/
+    ],
+    ['an empty worker', `${MINIMAL}workers:\n  jobs:`, /:5:3: workers\.jobs: /, /shell line|at least/],
+    [
+      'a misspelt key of a worker',
+      `${MINIMAL}workers:\n  jobs: { command: x, lable: a=b }`,
+      /jobs\.lable: unknown key/,
+      /mean label/
+    ],
+    [
+      'the label of a worker',
+      `${MINIMAL}workers:\n  jobs: { command: x, label: here }`,
+      /jobs\.label: this is not a label/,
+      /role=till/
+    ],
+    [
+      'the name of a worker',
+      `${MINIMAL}workers:\n  my jobs: x`,
+      /:5:3: workers\.my jobs: this is not the name/,
+      /a letter/
+    ],
+    [
+      'too many workers',
+      `${MINIMAL}workers: { ${[...'abcdefghijklmnopq'].map((one) => `${one}: x`)} }`,
+      /too many workers/,
+      /at most 16/
+    ],
     ['a version number', `${MINIMAL}version: 3`, /version: unknown key/, /next number/],
     ['an adapter', `${MINIMAL}past: past.ts`, /past: unknown key/, /--past FILE/],
     ['a missing command', 'name: Desk\nhosts: one', /command: this key is missing/, /shell line/],

@@ -6,6 +6,7 @@ import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { writeModules } from '../../../../node/authoring/pack/author-modules.ts'
 import { buildModules } from '../../../../node/authoring/pack/build.ts'
+import { toCommandWords } from '../../../../node/os/shell-line.ts'
 import { blockUnits } from '../../../../node/relocation/export/blocked-units.ts'
 import { programIn } from '../../../../node/relocation/export/packed-program.ts'
 import { buildProgramUnit } from '../../../../node/relocation/export/service-unit.ts'
@@ -33,7 +34,8 @@ describe('the units of an export', () => {
       peer: '',
       group: '',
       user: undefined,
-      port: 3000
+      port: 3000,
+      labels: { clock: 'there' }
     })
     if (unit.variables !== undefined) write(unit.variables.file, unit.variables.text)
     return { ...unit, path: write(unit.file, unit.text) }
@@ -54,6 +56,23 @@ describe('the units of an export', () => {
     const more = { directory: './app', application, command: ['sh', '-c', 'echo "$TOKEN $PLAIN" > seen'] }
     await once(await startUnit(exportWith('TOKEN=secret\n', more).path), 'exit')
     assert.equal(readFileSync(join(directory, 'seen'), 'utf8'), 'secret a b\n')
+  })
+
+  it("each worker of the host gets a unit with the service's variables", async () => {
+    const workers = {
+      jobs: { command: toCommandWords('echo "$TOKEN $PLAIN" > seen') },
+      mail: { command: toCommandWords('A=b sleep $A') },
+      clock: { command: ['true'], label: 'clock=here' }
+    }
+    const application = { data: [], variables: { PLAIN: 'a b' }, workers }
+    const unit = exportWith('TOKEN=secret\n', { directory: './app', application })
+    const [jobs, mail, ...others] = unit.workers!
+    await once(await startUnit(write(jobs!.file, jobs!.text)), 'exit')
+    assert.equal(readFileSync(join(directory, 'seen'), 'utf8'), 'secret a b\n')
+    assert.deepEqual([mail!.file, others], ['unknown-exported-mail.service', []])
+    assert.match(mail!.text, /PartOf=unknown-exported\.service.*KillMode=mixed\nTimeoutStopSec=30s\nRestart=always/s)
+    assert.doesNotMatch(jobs!.text, /KillMode/)
+    assert.match(unit.notes.join(), /the worker clock has no unit, because this host lacks the label clock=here/)
   })
 
   it("an application's packages are exported from its own directory", async () => {
