@@ -3,6 +3,7 @@
 export interface Values {
   name?: string | undefined
   command?: string | undefined
+  workers?: Record<string, string> | undefined
   variables?: Record<string, string> | undefined
   secrets?: { file: string; names: string[] } | undefined
   build?: string | undefined
@@ -51,6 +52,7 @@ export interface Framework {
 export const KEYS: readonly Key[] = [
   'name',
   'command',
+  'workers',
   'variables',
   'secrets',
   'build',

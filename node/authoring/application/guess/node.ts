@@ -108,19 +108,20 @@ export class NodeProject implements Framework {
     }
   }
 
-  findBuild({ command = '', migrate = '' }: Values): Findings[] {
+  findBuild({ command = '', migrate = '', workers = {} }: Values): Findings[] {
     const node = this.#node
     const next = this.#next
     const isStandalone = next?.isStandalone(command) === true
     const ofServer = isStandalone ? [] : (next?.tools ?? [])
-    const needed = [...new Set([...listNeededTools(node, command), ...listNeededTools(node, migrate), ...ofServer])]
+    const others = [migrate, ...Object.values(workers)].filter((line) => line !== '')
+    const needed = [...new Set([...[command, ...others].flatMap((line) => listNeededTools(node, line)), ...ofServer])]
     const generate = node.has('prisma') ? this.#tool?.generate : undefined
     const compile = [
       ...(generate === undefined ? [] : [generate]),
       ...listCompileSteps(node),
       ...(next?.listCopySteps(command) ?? [])
     ]
-    const hasOwnCopy = isStandalone && migrate === ''
+    const hasOwnCopy = isStandalone && others.length === 0
     const isShipped = needed.length > 0 || (node.packages.length > 0 && !hasOwnCopy)
     // Removing packages may remove the generated client too.
     const keepsTools = needed.length > 0 || generate !== undefined || !isShipped
@@ -143,7 +144,7 @@ export class NodeProject implements Framework {
           ...noteIf(DEVELOPMENT_SERVER.test(command), '"command" starts a server for development. Replace it')
         ]
       },
-      next?.findOutput(command) ?? this.#findOutput(command)
+      next?.findOutput(command) ?? this.#findOutput([command, ...Object.values(workers)].join(' '))
     ]
   }
 }

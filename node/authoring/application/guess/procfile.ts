@@ -1,5 +1,6 @@
-/** Reads a Procfile: `web` is the command, and `release` is the migration. */
-import { type Findings, guessed } from './findings.ts'
+/** Reads a Procfile: `web` is the command, `release` is the migration, and the other processes are workers. */
+import { workerNameSchema } from '../../../../src/names.ts'
+import { type Findings, guessed, noteIf } from './findings.ts'
 import type { Project } from './project.ts'
 import { renamePrograms, withPortVariable } from './shell-edits.ts'
 
@@ -14,6 +15,21 @@ export function readProcesses(project: Project): Map<string, string> {
   return processes
 }
 
+/** Heroku runs a process only once it has been scaled up, so Procfiles also list commands that are meant to be run by hand. */
+const ONE_OFF_TYPES: ReadonlySet<string> = new Set(['console', 'shell', 'rake', 'migrate', 'postdeploy'])
+/** The usual names of schedulers, each copy of which would enqueue the same jobs. */
+const CLOCK_TYPE = /clock|beat|cron|schedul/i
+
+const isWorker = (type: string): boolean => !ONE_OFF_TYPES.has(type) && workerNameSchema.safeParse(type).success
+
+function noteProcess(type: string, line: string): string[] {
+  if (!isWorker(type)) return [`${type} of the Procfile was not taken as a worker: ${line}`]
+  return noteIf(
+    CLOCK_TYPE.test(type),
+    `the worker ${type} runs on every host of the service. To run it once, write "{ command: …, label: ${type}=here }"`
+  )
+}
+
 /** @param hasCommand whether the user has given the command, which replaces the web process */
 export function fromProcfile(project: Project, forHosts: (line: string) => string, hasCommand: boolean): Findings {
   const processes = readProcesses(project)
@@ -24,8 +40,10 @@ export function fromProcfile(project: Project, forHosts: (line: string) => strin
   }
   const web = hasCommand ? undefined : lineOf('web')
   const others = [...processes].filter(([type]) => type !== 'web' && type !== 'release')
+  const workers = Object.fromEntries(others.filter(([type]) => isWorker(type)).map(([type]) => [type, lineOf(type)!]))
+  const command = web && withPortVariable(project, web)
   return {
-    guesses: guessed('Procfile', { command: web && withPortVariable(project, web), migrate: lineOf('release') }),
-    notes: others.map(([type, line]) => `only the web process of the Procfile is run, and not ${type}: ${line}`)
+    guesses: guessed('Procfile', { command, workers, migrate: lineOf('release') }),
+    notes: others.flatMap(([type, line]) => noteProcess(type, line))
   }
 }

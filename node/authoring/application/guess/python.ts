@@ -23,9 +23,14 @@ const EXPORTS: ReadonlyMap<string, string> = new Map([
 ])
 /** The launchers of packages, with the modules that they run. A launcher names the Python of the machine that installed it. */
 const MODULES: ReadonlyMap<string, string> = new Map([
-  ...['gunicorn', 'uvicorn', 'daphne', 'hypercorn', 'flask', 'alembic'].map((name) => [name, name] as const),
+  ...['gunicorn', 'uvicorn', 'daphne', 'hypercorn', 'flask', 'alembic', 'celery', 'dramatiq', 'arq'].map(
+    (name) => [name, name] as const
+  ),
   ['waitress-serve', 'waitress'],
-  ['django-admin', 'django']
+  ['django-admin', 'django'],
+  ['rq', 'rq.cli'],
+  ['huey_consumer', 'huey.bin.huey_consumer'],
+  ['huey_consumer.py', 'huey.bin.huey_consumer']
 ])
 
 export const findRequirements = (project: Project): string | undefined =>

@@ -32,11 +32,11 @@ const ASSETS = 'public/assets'
 
 export const isRails = (project: Project): boolean => project.has('Gemfile') && project.has('config/application.rb')
 
-function findServer(project: Project): Findings {
+function findServer(project: Project, hasWorkers: boolean): Findings {
   const settings = project.readCode(PRODUCTION)
   // Before Rails 7.1, these switches are off by default, for a web server in front that serves the files.
   const switches = ['RAILS_LOG_TO_STDOUT', 'RAILS_SERVE_STATIC_FILES'].filter((name) => settings.includes(name))
-  const runner = JOB_RUNNERS.find((name) => hasGem(project, name))
+  const runner = hasWorkers ? undefined : JOB_RUNNERS.find((name) => hasGem(project, name))
   const runsJobs = runner === 'solid_queue' && project.readCode('config/puma.rb').includes('SOLID_QUEUE_IN_PUMA')
   const enabled = runsJobs ? [...switches, 'SOLID_QUEUE_IN_PUMA'] : switches
   const [, health] = /^\s*get\s+['"]\/?([\w/-]+)['"].*rails\/health#show/m.exec(project.read('config/routes.rb')) ?? []
@@ -53,7 +53,7 @@ function findServer(project: Project): Findings {
         /force_ssl\s*=\s*true/.test(settings),
         `${PRODUCTION} sets force_ssl, so clients need a proxy with TLS in front of the listener`
       ),
-      ...noteIf(runner !== undefined && !runsJobs, `only the web server is run, and not the workers of ${runner}`)
+      ...noteIf(runner !== undefined && !runsJobs, `nothing runs the jobs of ${runner}. Add its command to "workers"`)
     ]
   }
 }
@@ -101,8 +101,8 @@ export function readRails(project: Project): Framework {
   return {
     data: [databases, findRailsStorage(project), keepPaths('Gemfile', uploads)],
     forHosts: (line) => renamePrograms(line, (name) => PROGRAMS.get(name)),
-    findCommands: () => [
-      findServer(project),
+    findCommands: ({ workers }) => [
+      findServer(project, workers !== undefined),
       findMigration(project, databases.databases?.length ?? 0),
       findSecrets(project)
     ],

@@ -1,4 +1,4 @@
-/** Formats guesses as a service file, with one line for each key. */
+/** Formats guesses as a service file, with one line for each key and each worker. */
 import { Document, isCollection, isMap, visit } from 'yaml'
 import { type Guess, KEYS, type Key } from './findings.ts'
 
@@ -14,6 +14,8 @@ export const listMissing = (guesses: readonly Guess[]): Key[] =>
 
 function formatEntry(key: string, value: unknown): string {
   const document = new Document({ [key]: value })
+  // Several shell lines would be unreadable on one line.
+  if (key === 'workers') return document.toString({ lineWidth: 0 })
   visit(document, (_, node) => {
     if (isCollection(node) && node !== document.contents) node.flow = true
   })

@@ -103,7 +103,14 @@ describe('init --app in a Rails project', () => {
     assert.doesNotMatch(build!, /assets|FROZEN/)
     assert.deepEqual([command, secrets?.names], ['bundle exec puma -C config/puma.rb', ['SECRET_KEY_BASE']])
     assert.deepEqual(data, ['public/uploads'])
-    assert.match(notes, /not the workers of sidekiq/)
+    assert.match(notes, /nothing runs the jobs of sidekiq/)
+  })
+
+  it('a worker of the Procfile runs the jobs', () => {
+    const files = { Gemfile: 'gem "sidekiq"', 'config/application.rb': '', Procfile: 'worker: bundle exec sidekiq' }
+    const { workers, notes } = guess(files)
+    assert.deepEqual(workers, { worker: 'bundle exec sidekiq' })
+    assert.doesNotMatch(notes, /sidekiq/)
   })
 
   it('gems are shipped unless the distribution provides every locked one', () => {

@@ -91,7 +91,16 @@ describe('the Procfile', () => {
     const { notes, migrate } = guess({ Procfile: 'web: ./shop\nrelease: ./prepare all\nworker: ./work -q mail' })
     assert.equal(migrate, undefined)
     assert.match(notes, /add "migrate: .\/prepare all"/)
-    assert.match(notes, /not worker: .\/work -q mail/)
+  })
+
+  it('the other processes of a Procfile are workers, unless they are meant to be run by hand', () => {
+    const { workers, notes } = guess({
+      Procfile:
+        'web: ./shop\nworker: celery -A shop worker\nbeat: source ./env && ./tick\nconsole: ./shop shell\n2nd: ./x'
+    })
+    assert.deepEqual(workers, { worker: 'python3 -m celery -A shop worker', beat: '. ./env && ./tick' })
+    assert.match(notes, /console of the Procfile was not taken as a worker.*2nd of the Procfile/s)
+    assert.match(notes, /the worker beat runs on every host.*label: beat=here/)
   })
 
   it('the release process is the migration once the database is known', () => {
