@@ -54,7 +54,7 @@ export function findCase(
     ({ fault }) => fault !== undefined
   )
   // The record counts the crashes of a worker too, but the annex counts only those of the web process.
-  const isOfWorker = worker !== undefined && (known?.restarts === undefined || known.recovered === true)
+  const isOfWorker = worker !== undefined && ((known?.restarts ?? 0) < 2 || known?.recovered === true)
   if (crashes !== undefined && !isOfWorker)
     return { peer, symptom: 'crashing', reason: `crashed ${crashes} times in a row${because}` }
   // The record of a paused server names the pause instead of its fault, which only the annex still shows.

@@ -8,13 +8,15 @@
  */
 
 import { Refusal } from '../../../src/errors.ts'
+import type { WorkerReport } from '../../../src/overlay/protocol/annex-reports.ts'
 import { hasBegun, type OrderMark, type RestartResult } from '../../../src/overlay/protocol/turn.ts'
 import { advise, type Remedy, upstart } from '../../../src/remedy.ts'
 import type { RestartOrder } from '../../../src/statements/restart-order.ts'
 import { shortened } from '../../../src/waiting-times.ts'
+import { findCase } from '../../operator/fleet-health.ts'
 import { findRosterObstacles, findUnreachable, type Obstacle } from '../../operator/peer-obstacles.ts'
 import { hostOf, seeOutput } from '../../operator/peer-remedies.ts'
-import { isDown, isSwitching, nameIn, nameOf, namer, namesIn } from '../../operator/peer-status.ts'
+import { isDown, isSwitching, listWorkers, nameIn, nameOf, namer, namesIn } from '../../operator/peer-status.ts'
 import {
   findRepairObstacle,
   forceMember,
@@ -63,6 +65,8 @@ interface Member {
   /** The last order of this command that has no result yet. */
   sent?: PlannedOrder | undefined
   declines: number
+  /** The workers that kept crashing before the command. They do not keep the other members from restarting. */
+  readonly faultyWorkers: readonly string[]
   /** Set if a forced procedure found the member ready at this version, and waits until it is not ready again. */
   flapsAt?: number
   /** How many orders for a member that is down found it up again. */
@@ -109,7 +113,13 @@ export class RestartPlan {
     this.#isForced = isForced
     this.#members = (isForced ? selectForced(status, this.object, peers, isReload, only) : peers)
       .toSorted((a, b) => place(a).localeCompare(place(b), 'en', { numeric: true }))
-      .map((peer) => ({ status: peer, isDone: false, declines: 0, recoveries: 0 }))
+      .map((peer) => ({
+        status: peer,
+        isDone: false,
+        declines: 0,
+        recoveries: 0,
+        faultyWorkers: this.#listFaultyWorkers(peer)
+      }))
     for (const member of isForced ? this.#members : []) {
       const { serving, version } = member.status.objects[this.object]!
       const isStalled = member.status.conditions?.[this.object] === 'stalled'
@@ -124,7 +134,9 @@ export class RestartPlan {
       results.every((one) => one?.outcome === 'done')
     const isAlike = marks.some((one) => one.run === last && one.isReload === isReload)
     // The operator may want to repair a member that the interrupted procedure has already restarted.
-    const hasRelapsed = peers.some((peer, at) => results[at]?.outcome === 'done' && isDown(peer.objects[this.object]!))
+    const isFaulty = (peer: PeerStatus): boolean =>
+      isDown(peer.objects[this.object]!) || this.#listFaultyWorkers(peer).length > 0
+    const hasRelapsed = peers.some((peer, at) => results[at]?.outcome === 'done' && isFaulty(peer))
     this.isContinued = !isAgain && !isForced && !hasEnded && !hasRelapsed && isAlike && now - last < CONTINUED_MS
     this.run = this.isContinued ? last : Math.max(now, last + 1)
     this.#sequence = Math.max(0, ...marks.map(({ sequence }) => sequence))
@@ -151,6 +163,7 @@ export class RestartPlan {
     for (const member of this.#members) this.#update(member, present.get(member.status.peer) ?? member.status)
     const failure =
       this.#findFailure(status) ??
+      this.#findFailedWorker(status) ??
       (this.#isForced
         ? undefined
         : (this.#findEarlierRelease(status) ?? this.#findBlockedRepair(status) ?? this.#findFault(status)))
@@ -160,6 +173,29 @@ export class RestartPlan {
       .map((member) => this.#describe(member))
       .map((one) => ({ ...one, text: named(one.text) }))
     return { orders, lines, end: failure ?? this.#findEnd(status) }
+  }
+
+  #listFaultyWorkers(peer: PeerStatus): string[] {
+    return listWorkers(peer, this.object).flatMap(({ name, fault }) => (fault === undefined ? [] : name))
+  }
+
+  /** Returns a worker that does not run again yet, although the member's own process does. One that has failed comes first. */
+  #findUnsettledWorker({ status, faultyWorkers, isDone }: Member): WorkerReport | undefined {
+    if (isDone || this.#resultOf(status)?.outcome !== 'done') return undefined
+    const workers = listWorkers(status, this.object)
+    const failed = workers.find(({ name, state }) => state === 'crashing' && !faultyWorkers.includes(name))
+    return failed ?? workers.find(({ state }) => state !== 'running' && state !== 'crashing')
+  }
+
+  #findFailedWorker(status: Status): PlanStep['end'] {
+    for (const member of this.#members) {
+      const worker = this.#findUnsettledWorker(member)
+      if (worker?.state !== 'crashing') continue
+      const { peer } = member.status
+      const reason = `${nameOf(member.status)}: the worker ${worker.name} keeps crashing: ${worker.fault}`
+      return { outcome: 'failed', reason, peer, remedy: [seeOutput(status, this.object, peer)] }
+    }
+    return undefined
   }
 
   #marksOf({ turn, restarts = [] }: PeerStatus): OrderMark[] {
@@ -176,7 +212,9 @@ export class RestartPlan {
     return turn?.order?.run === this.run && turn.order.object === this.object
   }
 
-  #isActive({ isDone, sent, status }: Member): boolean {
+  #isActive(member: Member): boolean {
+    const { isDone, sent, status } = member
+    if (this.#findUnsettledWorker(member) !== undefined) return true
     return !isDone && (sent !== undefined || this.#isInTurn(status))
   }
 
@@ -187,7 +225,8 @@ export class RestartPlan {
     const { flapsAt } = member
     const { version, serving } = status.objects[this.object]!
     const hasRecovered = flapsAt === undefined ? result?.outcome === 'not down' : version !== flapsAt && serving
-    member.isDone ||= result?.outcome === 'done' || (this.#isForced && hasRecovered)
+    const hasRestarted = result?.outcome === 'done' && this.#findUnsettledWorker(member) === undefined
+    member.isDone ||= hasRestarted || (this.#isForced && hasRecovered)
     if (sent === undefined) return
     if (result !== undefined && result.sequence >= sent.sequence) {
       member.sent = undefined
@@ -378,8 +417,13 @@ export class RestartPlan {
     const [doing, done] = this.#isReload ? ['reloading', 'reloaded'] : ['restarting', 'restarted']
     if (result?.outcome === 'failed') return line('failed', result.reason)
     if (isDone && result?.outcome === 'not down') return line('done', 'has become ready without a restart')
+    const crashing = listWorkers(status, this.object).find(({ state }) => state === 'crashing')
+    if (crashing !== undefined && result?.outcome === 'done')
+      return line(isDone ? 'done' : 'failed', `${done}, but the worker ${crashing.name} keeps crashing`)
     if (isDone) return line('done', serving ? done : `${done}, but is not ready now: ${reason}`)
     if (status.missed) return line('waiting', 'cannot be reached')
+    const worker = this.#findUnsettledWorker(member)
+    if (worker !== undefined) return line('active', `serves, and the worker ${worker.name} is ${worker.state}`)
     if (member.flapsAt !== undefined && !this.#isActive(member))
       return line('waiting', 'is ready now, and is repaired when it loses its readiness')
     if (!this.#isActive(member))
@@ -409,8 +453,10 @@ function selectForced(
       fix: advise('inspect', 'see the members', upstart`status`)
     })
   const unready = reachable.filter((one) => {
-    const { serving, crashes } = one.objects[object]!
-    return !serving || (crashes !== undefined && !runsServer(status, one, object))
+    const record = one.objects[object]!
+    // The record also counts the crashes of a worker, which are no reason to stop a healthy web process.
+    const isCrashing = findCase(one, object, record)?.symptom === 'crashing'
+    return !record.serving || (isCrashing && !runsServer(status, one, object))
   })
   if (unready.length > 0) return unready
   // A ready server is never forced to stop together with another member.

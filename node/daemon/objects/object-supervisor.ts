@@ -432,7 +432,8 @@ export class ObjectSupervisor {
     }
   }
 
-  async #start(hosted: Hosted, { attempt, version, past, future }: CommandOf<'start'>): Promise<Outcome> {
+  async #start(hosted: Hosted, { attempt, version, past, future, restarts }: CommandOf<'start'>): Promise<Outcome> {
+    if (restarts === true) void hosted.workers.stop()
     await hosted.service.running?.process.kill()
     await this.#init.stateGuard?.settle(hosted.name)
     this.#directories.checkState(hosted.name, attempt)
@@ -474,7 +475,8 @@ export class ObjectSupervisor {
         this.#init.previous?.mark(this.directoryOf(object, from.attempt), from.version, version),
       // No rehearsal has observed what a worker does to the data when it starts.
       isStartHarmless: (from) =>
-        hosted.next?.process?.application?.workers === undefined &&
+        hosted.next?.process !== undefined &&
+        hosted.next.process.application?.workers === undefined &&
         isStartHarmless(hosted.lastRehearsal, from, this.#init.schema(object, version).at(object, version)),
       afterHarmlessMigration: (from) => this.#init.previous?.unmark(this.directoryOf(object, from.attempt)),
       beforeStart: () =>

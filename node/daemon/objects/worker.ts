@@ -50,7 +50,9 @@ export class Worker {
   #crashes = 0
   #lastReason = ''
   #lastStart: number | undefined
+  /** What has happened since the last planned start, which may have cured or caused a fault. */
   #hasStayedUp = false
+  #hasExited = false
   /** Whether a process is being launched or has not exited, and whether it has been told to stop. */
   #isAlive = false
   #isStopping = false
@@ -72,7 +74,7 @@ export class Worker {
   get state(): WorkerReport['state'] {
     if (this.#isStopping) return 'stopping'
     if (this.#run === undefined) return this.#isAlive ? 'stopping' : 'stopped'
-    if (this.fault !== undefined) return 'crashing'
+    if (this.fault !== undefined && this.#hasExited) return 'crashing'
     if (!this.#hasStayedUp) return 'starting'
     return this.process === undefined ? 'restarting' : 'running'
   }
@@ -80,6 +82,8 @@ export class Worker {
   /** Does nothing if the worker has been started. @param after resolves when all earlier processes have exited */
   start(after: Promise<unknown>): void {
     if (this.#run !== undefined) return
+    this.#hasStayedUp = false
+    this.#hasExited = false
     const stopping = new AbortController()
     this.#run = { stopping, stopped: after.then(() => this.#supervise(stopping.signal)) }
   }
@@ -156,6 +160,7 @@ export class Worker {
       return 0
     }
     this.#lastReason = reason
+    this.#hasExited = true
     this.exits += 1
     if (!isInterrupted) this.#crashes += 1
     return shortened(findRestartDelay(this.exits))

@@ -132,13 +132,13 @@ export type ForcedStop = Readonly<z.infer<typeof forcedStopSchema>>
 /** A worker of an application (SPEC Y40). */
 const workerSchema = z.object({
   name: workerNameSchema,
-  /** It is `starting` until it has stayed up for the first time, and `restarting` while it waits after an exit. */
+  /** It is `starting` until it has stayed up after a planned start, and `restarting` while it waits after an exit. */
   state: z.enum(['starting', 'running', 'restarting', 'crashing', 'stopping', 'stopped']),
   /** The version whose code it runs. */
   version: versionSchema,
   /** How often it has exited by itself since that version or its peer started. The count is published in steps. */
   restarts: count.optional(),
-  /** The reason for its last exit. It is present only if the worker keeps crashing. */
+  /** The reason for its last exit. It is present if the worker keeps crashing, until it has run for a minute. */
   fault: z.string().max(MAX_FAULT_TEXT).optional()
 })
 export type WorkerReport = Readonly<z.infer<typeof workerSchema>>

@@ -114,8 +114,11 @@ interface OfUpgrade extends OfAttempt {
  * stands for simulation object, and TF for transform function.
  */
 export type HostCommand =
-  /** Opens the state of `attempt` and serves it with the listed SOs. It is used at boot, after a rollback and after a crash. */
-  | ({ command: 'start'; past: readonly number[]; future: number[] } & OfAttempt)
+  /**
+   * Opens the state of `attempt` and serves it with the listed SOs. It is used at boot, after a rollback and after a crash. With
+   * `restarts`, it is a restart that needed no `drain`, and workers that are still running start again too.
+   */
+  | ({ command: 'start'; past: readonly number[]; future: number[]; restarts?: true } & OfAttempt)
   /**
    * Copies the state of the running object into `attempt`, and converts it if the TF works incrementally. The command completes
    * when the copy has nearly caught up. The copy then keeps following the object until a later command uses or abandons the

@@ -134,11 +134,15 @@ describe('the workers of an application', function () {
     assert.equal(findWorkers(b)[0], worker)
   })
 
-  it('Y40: a restart does not wait for a job, and the new worker does', async () => {
+  it('Y40: in a restart, the web process does not wait for a job, but the new worker and the command do', async () => {
     await post('/hold')
-    await site.upstart('restart Desk')
+    const restarted = site.upstart('restart Desk')
     await untilEvents('jobs 2 stopping')
+    await site.until('both web processes have restarted', ({ peers }) =>
+      peers.every(({ restarts }) => restarts?.[0]?.outcome === 'done')
+    )
     await post('/free')
+    assert.match(await restarted, /serves, and the worker jobs is/)
     await untilEvents('jobs 2 stopping', 'jobs 2 finished', 'jobs 2 started')
   })
 

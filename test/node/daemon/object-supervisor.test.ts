@@ -233,6 +233,7 @@ describe('the object supervisor', () => {
     assert.deepEqual(await run(start), ['start 1'])
     assert.deepEqual([await run(warm), stage.hosting.serving(OBJECT)?.version, stage.copies], [['stop 1'], 1, 2])
     assert.deepEqual(await run(copy), ['start 1'])
+    assert.deepEqual([await run(start), await run({ ...start, restarts: true })], [[], ['stop 1', 'start 1']])
     assert.deepEqual(await run(warm, drain, transform, prove), ['stop 1'])
     assert.deepEqual(await run(serve), ['start 2'])
   })

@@ -150,7 +150,7 @@ describe('the workers of one application', () => {
     await workers.close()
     workers = open({ names: ['jobs'], crashes: 3, reason: '' })
     workers.start(committed(1))
-    assert.deepEqual([crashing?.names, reports[0]!.state], [['jobs'], 'crashing'])
+    assert.deepEqual([crashing?.names, reports[0]!.state], [['jobs'], 'starting'])
     await untilLaunched(1)
   })
 })

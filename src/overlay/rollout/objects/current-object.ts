@@ -99,14 +99,14 @@ export class CurrentObject {
     return steadyAt
   }
 
-  start(): void {
+  start(more?: { restarts: true }): void {
     const { current, object } = this.#owner.state
     if (current === null) return this.stop()
     this.#state = STARTING
     const { version, attempt } = current
     const past = pastOf(this.#owner, version)
     this.#hostedPast = past
-    this.#owner.run({ command: 'start', object, attempt, version, past, future: this.#futures.loaded() })
+    this.#owner.run({ command: 'start', object, attempt, version, past, future: this.#futures.loaded(), ...more })
   }
 
   /** Marks the object as stopped until `start` or `onServing` is called. The owner must drain its process, if it has one. */

@@ -685,8 +685,8 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     this.#current.stop()
     this.reason = reason
   }
-  start(): void {
-    this.#current.start()
+  start(more?: { restarts: true }): void {
+    this.#current.start(more)
   }
   empty(): void {
     const { object, attempts, current } = this.state

@@ -37,7 +37,7 @@ export interface OutageObject {
   stopForRestart(): boolean
   /** Begins to start a second process next to the serving one. Returns false if the version does not allow that (Y38). */
   overlapForRestart(): boolean
-  start(): void
+  start(more?: { restarts: true }): void
   runHook(hook: HookCommand): void
   persistState(state: ObjectState): void
 }

@@ -448,7 +448,7 @@ export class Outage {
   restart(object: OutageObject): void {
     assert(this.record?.stage === 'working', 'an object restarts only as the work of an outage')
     if (object.stopForRestart()) this.#running = { command: 'drain', object: nameOf(object) }
-    else object.start()
+    else object.start(object.server === undefined ? { restarts: true } : undefined)
     if (this.#running === undefined) this.#markDrained(object, undefined)
   }
 

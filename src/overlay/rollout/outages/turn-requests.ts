@@ -172,7 +172,7 @@ export class TurnRequests {
     if (order.isReload && object.server?.recipe === undefined)
       return this.#refuse(request, 'failed', 'only a server can be reloaded')
     const isStuck = outage.affects(object) && (outage.stall ?? object.state.handedOver) !== undefined
-    const mayForce = isStuck || (object.server === undefined && object.record().crashes !== undefined)
+    const mayForce = isStuck || (object.server === undefined && object.isUnstable)
     if (onlyIfDown && object.isUp && !(isForced && mayForce)) return this.#refuse(request, 'not down', '')
     if (now >= request.lapsesAt) this.#refuse(request, 'lapsed', request.reason ?? '')
   }

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { type PlannedOrder, RestartPlan } from '../../../../node/cli/rollout/restart-plan.ts'
 import { findRepairObstacle } from '../../../../node/operator/repairs.ts'
 import type { PeerStatus, Status } from '../../../../node/operator/status.ts'
+import type { WorkerReport } from '../../../../src/overlay/protocol/annex-reports.ts'
 import type { RestartResult } from '../../../../src/overlay/protocol/turn.ts'
 import { decodeRestartOrder, encodeRestartOrder, isOrderFor } from '../../../../src/statements/restart-order.ts'
 
@@ -73,6 +74,24 @@ describe('the plan of a restart (SPEC X22)', () => {
     const group = new Group()
     Object.assign(group.peers[2]!, { missed: true, takesTurns: undefined })
     assert.deepEqual(group.play(new RestartPlan(group.status, { ...WISH, only: 'peer-b' })), ['b'])
+  })
+
+  it('Y40: the next member waits for the workers, and a worker that begins to crash ends the procedure', () => {
+    const group = new Group()
+    const report = (state: WorkerReport['state'], fault?: string): void => {
+      group.peers[0]!.workers = { Db: [{ name: 'jobs', version: 1, state, ...(fault && { fault }) }] }
+    }
+    const plan = new RestartPlan(group.status, WISH)
+    group.respond(group.step(plan).orders[0]!, 'done')
+    report('starting')
+    assert.partialDeepStrictEqual(group.step(plan), { end: undefined, lines: [{ state: 'active' }] })
+    assert.deepEqual([group.step(plan).orders, plan.done], [[], []])
+    report('crashing', 'no queue')
+    assert.match(group.step(plan).end!.reason, /the worker jobs keeps crashing: no queue/)
+    group.peers[0]!.objects['Db']!.crashes = 2
+    assert.throws(() => new RestartPlan(group.status, { ...WISH, isForced: true }), /Db is ready on all/)
+    // A fault that is older than the command does not keep the other members from their restart.
+    assert.deepEqual(group.play(new RestartPlan(group.status, WISH)), ['a', 'b', 'c'])
   })
 
   it('X22: a second command continues an interrupted procedure, but not one that failed or is complete', () => {
