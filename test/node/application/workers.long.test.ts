@@ -65,11 +65,12 @@ describe('the workers of an application', function () {
       ports[name] = await freePort()
       writeFileSync(site.at(`${name}.yaml`), JSON.stringify({ labels }))
       const flags = ['--proxy', `Desk=127.0.0.1:${ports[name]}`, '--config', site.at(`${name}.yaml`)]
-      return await site.start(name, flags, undefined, { UPSTART_TEST_SPEED: '4' })
+      return await site.start(name, flags, undefined, { UPSTART_TEST_SPEED: '10' })
     }
     await start('a', { clock: 'here' })
     b = await start('b', {})
     await site.until('the peers have met', ({ peers }) => peers.length === 2)
+    await site.upstart('roster --group g')
     app = new Repository(site.at('desk'))
     await deploy()
   })
