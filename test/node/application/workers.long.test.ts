@@ -113,16 +113,18 @@ describe('the workers of an application', function () {
 
   it('Y40: the web process serves while a worker finishes, and the release keeps what that job writes', async () => {
     await post('/hold')
-    const deployed = deploy({ rehearse: 'all' })
-    await untilEvents('jobs 1 stopping')
+    // The usual migration changes the events, and so would halt the rehearsal.
+    const deployed = deploy({ rehearse: 'all', migrate: '"true"' })
+    await Promise.race([deployed, untilEvents('jobs 1 stopping')])
     await site.until('the status shows the stop', (status) => listStates(status, 'b') === 'jobs stopping')
     assert.match(await site.upstart('status'), /serving, while its workers finish their jobs/)
     assert.equal(await get('/'), '1')
     await assert.rejects(post('/crash'))
-    await until('it serves again', async () => (await get('/')) === '1', BOUND_MS)
+    // A request fails if it arrives before the peer has noticed the exit.
+    await until('it serves again', async () => (await get('/').catch(String)) === '1', BOUND_MS)
     await post('/free')
     assert.match(await deployed, /^checked: a rehearsal/m)
-    await untilEvents('jobs 1 started', 'jobs 1 stopping', 'jobs 1 finished', 'migrated 2', 'jobs 2 started')
+    await untilEvents('jobs 1 started', 'jobs 1 stopping', 'jobs 1 finished', 'jobs 2 started')
   })
 
   it('Y40: a worker that is killed starts again despite its pid file, and outlives a crash of the web process', async () => {
@@ -131,7 +133,7 @@ describe('the workers of an application', function () {
     const [worker] = findWorkers(b)
     await assert.rejects(post('/crash'))
     await site.until('the crash is known', ({ peers }) => peers.some(({ health }) => health?.['Desk']?.version === 2))
-    await untilEvents('migrated 2', 'jobs 2 started', 'jobs 2 started')
+    await untilEvents('jobs 1 finished', 'jobs 2 started', 'jobs 2 started')
     assert.equal(findWorkers(b)[0], worker)
   })
 
