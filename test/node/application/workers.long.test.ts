@@ -217,7 +217,8 @@ describe('the workers of an application', function () {
   })
 
   it('Z12: an export has a unit for each worker of its host', async () => {
-    const said = await site.upstart('leave --data a --export out --root root.json --sign me')
+    await site.fleet.processes.stop(site.fleet.daemons[0]!, 'SIGTERM')
+    const said = await site.upstart('leave --data a --export out --root root.json')
     assert.match(said, /enable --now \S+desk-exported\.service \S+-jobs\.service \S+-clock\.service/)
     assert.equal(readdirSync(site.at('out')).filter((name) => name.endsWith('.service')).length, 3)
   })
