@@ -209,6 +209,7 @@ export type RefusalName =
   | 'NoKeptData'
   | 'NotConfirmed'
   | 'NotRunnable'
+  | 'TaskRefused'
   | 'CheckFailed'
   | 'StillNeeded'
   | 'HostFailed'
@@ -407,6 +408,11 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
     meaning: 'The command cannot be started in the environment of the service. Nothing was run.',
     retry: 'no',
     fix: 'Correct the name of the program. It must be among the shipped files, below `/usr`, or in `needs.files`.'
+  },
+  TaskRefused: {
+    meaning: 'The host cannot start a task of the service now. Nothing was run.',
+    retry: 'yes, after the cause is corrected',
+    fix: 'Correct the cause that the message gives, such as a missing secret, or wait until the service is installed.'
   },
   CheckFailed: {
     meaning: 'The code of the upgrade violates its specification.',

@@ -87,6 +87,10 @@ export const WAIT_KINDS = {
   label: { ...UNCERTAIN, endedBy: 'operator', awaitsRecords: true, namesSomePeers: true },
   /** The version needs a permission that the peer lacks. */
   allow: { ...HALTED, isFirm: true },
+  /** A command of `upstart run` is running. */
+  task: { ...PASSING, isFirm: true },
+  /** A process outside of the peer has one of the service's SQLite databases open. */
+  database: { ...PASSING, isFirm: true },
   /** The peer rehearses the upgrade on a copy of its data. */
   rehearsal: PASSING,
   /** Other peers rehearse a version that no peer runs yet. */

@@ -180,14 +180,17 @@ function withoutHelp(program: Command, args: readonly string[]): readonly string
   return findSubcommand(command, subname) === undefined ? [name, subname] : [name, subname, '--help']
 }
 
+/** The words after `--` belong to the command that `run` or `maintain` runs. */
+const ownWordsOf = (args: readonly string[]): readonly string[] =>
+  args.includes('--') ? args.slice(0, args.indexOf('--')) : args
+
 /**
  * Rejects `pack --version 2` and similar attempts to set the version of an upgrade. Otherwise Commander would just print
  * upstart's own release number.
  */
 function refuseVersion(program: Command, args: readonly string[]): void {
   const at = args.findIndex((one) => findSubcommand(program, one) !== undefined)
-  // The words after `--` belong to the command that `maintain` runs.
-  const own = args.slice(at, args.includes('--') ? args.indexOf('--') : undefined)
+  const own = ownWordsOf(args).slice(at)
   if (at === -1 || !own.some((one) => /^--version\b/.test(one))) return
   throw new Refusal('Usage', `${args[at]} takes no --version: the version of an upgrade is set in its upgrade.ts`, {
     fix: '"upstart --version" shows which release of upstart is installed'
@@ -200,7 +203,7 @@ function refuseVersion(program: Command, args: readonly string[]): void {
  */
 export async function run(args: readonly string[], init: ProgramInit): Promise<number> {
   const terminal = init.terminal ?? processTerminal
-  const json = args.includes('--json')
+  const json = ownWordsOf(args).includes('--json')
   const program = createProgram(init, terminal, args)
   try {
     applyTestSpeed()

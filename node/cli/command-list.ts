@@ -76,6 +76,7 @@ export const CHAPTERS: Readonly<Record<string, readonly CommandDefinition[]>> = 
     historyCommand,
     callCommand
   ],
+  'Run a task': [local.runCommand, local.tasksCommand],
   'Restart, patch and reboot': [
     restartCommand,
     fleet.hostPatchCommand,

@@ -11,7 +11,7 @@ const FIRST_SCREEN: Readonly<Record<string, readonly string[]>> = {
   'Set up a fleet': ['fleet new', 'host add'],
   'Ship a version': ['init', 'secrets', 'deploy', 'wait', 'undo'],
   'See what is happening': ['status', 'explain', 'logs', 'call'],
-  'Maintain services and hosts': ['restart', 'host patch', 'ready']
+  'Maintain services and hosts': ['run', 'restart', 'host patch', 'ready']
 }
 
 const HINT_LOCAL = '* Run this command on the host of a peer. "logs --host NAME" does so over ssh.'

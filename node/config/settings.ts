@@ -206,6 +206,16 @@ export const configurationSchema = z.strictObject({
         "what sandboxed code may use if its upgrade declares it: the network including this host's loopback, the network without loopback (needs slirp4netns), or read access to this absolute path",
       otherwise: 'nothing'
     }),
+  ignoreOpenBy: z
+    .array(z.string().regex(/^[^/\0]{1,64}$/, 'write the name of a program without its directory, or "all"'))
+    .max(64)
+    .default([])
+    .register(fieldHelp, {
+      value: 'PROGRAM|all',
+      about:
+        "program, as ps names it, for which a release does not wait although it has a SQLite database of the application open; the program's later writes are lost",
+      otherwise: 'a release waits for every process'
+    }),
   memoryLimitMib: z
     .int('must be a whole number of MiB, at least 32')
     .min(32)
@@ -461,7 +471,7 @@ export const TASKS: Readonly<Record<string, readonly FieldName[]>> = {
   'Join a fleet': ['data', 'root', 'ticket', 'bootstrap', 'mdns', 'joinTimeoutMs'],
   'Name and label the peer': ['name', 'group', 'labels'],
   'Be reached by other peers': ['listen', 'announce', 'relay', 'relayLimitKib'],
-  'Host services': ['classes', 'adopt', 'sandbox', 'allow', 'memoryLimitMib', 'cpuLimit', 'drainMs'],
+  'Host services': ['classes', 'adopt', 'sandbox', 'allow', 'ignoreOpenBy', 'memoryLimitMib', 'cpuLimit', 'drainMs'],
   'Host servers': ['portsAddresses', 'serverMemoryLimitMib'],
   'Store and send bundles': ['bundleQuotaMib', 'keepMs', 'uploadLimitKib', 'uploadHours'],
   'Serve programs and clients over HTTP': [

@@ -12,7 +12,7 @@ import { addSamples } from '../../src/overlay/protocol/call-sample.ts'
 import type { Event } from '../../src/overlay/protocol/events.ts'
 
 const DROPPED: ReadonlySet<Event['type']> = new Set(['message', 'published', 'found', 'head-seen', 'unreached', 'wake'])
-const REPLACED: ReadonlySet<Event['type']> = new Set(['called', 'wanted', 'readiness', 'addresses'])
+const REPLACED: ReadonlySet<Event['type']> = new Set(['called', 'wanted', 'readiness', 'addresses', 'data-use'])
 
 export class HeldBatch {
   readonly batch: Batch

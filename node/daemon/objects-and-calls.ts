@@ -45,6 +45,8 @@ import { reportWorkers } from './reports/worker-reports.ts'
 import { StateGuard } from './rescue/state-guard.ts'
 import type { Resources } from './resources.ts'
 import type { RunningCore } from './running-core.ts'
+import { StateUsers } from './tasks/state-users.ts'
+import { TaskServer } from './tasks/task-server.ts'
 
 /** The time limit for stopping an object when the daemon shuts down. */
 export const STOP_MS = 2_500
@@ -85,8 +87,11 @@ export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
   const counters = new LazyClassCounters(logs.objects)
   const locality = createLocality(below, (object) => objects.hasDied(object))
   const stateGuard = new StateGuard({ ...below, objects: () => objects })
+  const stateUsers = new StateUsers({ ...below, objects: () => objects })
+  const taskServer = new TaskServer(below, stateUsers)
   const objects: ObjectSupervisor = createSupervisor(below, locality, {
     stateGuard,
+    stateUsers,
     post: (event) => {
       post(event)
       if (event.type === 'died') annex.onDied(event)
@@ -136,7 +141,8 @@ export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
     serveCalls: () => calls.serve(serve, (peer, ticket) => authorization.refusal(peer, ticket)),
     stopObjects: () => {
       operatorCalls.close()
-      stopped ??= Promise.all([rehearsals.close(), objects.close(STOP_MS), callerSideCalls.close()])
+      const closeObjects = () => objects.close(STOP_MS).finally(() => taskServer.close())
+      stopped ??= Promise.all([rehearsals.close(), closeObjects(), callerSideCalls.close()])
       return stopped
     }
   }
@@ -152,7 +158,10 @@ function createLocality(
 function createSupervisor(
   { options, host, sandbox, release, network, core, loop, upcalls, logs, settings, annex }: Below,
   locality: Locality,
-  handlers: Pick<ObjectSupervisorInit, 'post' | 'progress' | 'served' | 'stops' | 'outward' | 'stateGuard'>
+  handlers: Pick<
+    ObjectSupervisorInit,
+    'post' | 'progress' | 'served' | 'stops' | 'outward' | 'stateGuard' | 'stateUsers'
+  >
 ): ObjectSupervisor {
   const kept = new KeptStates(join(options.data, 'kept'), (object, text) => {
     loop.alarm('StateKept', `${object}: ${text}`)

@@ -150,7 +150,10 @@ export class OperatorEndpoints {
         if (peer !== ownHost) authorization.check(peer, ticket)
       },
       status: () => this.status(),
-      history: () => ({ ...historyOf(core), events: this.#history.events }),
+      history: () => {
+        this.#history.catchUp(this.status())
+        return { ...historyOf(core), events: this.#history.events }
+      },
       findings: (proof, { peer: client }) => {
         checkFindingsAccess(core.roots.trust.root.bytes, { peer: core.id, client }, proof)
         options.log.info({ client }, "an operator has read the examples of this peer's rehearsals")

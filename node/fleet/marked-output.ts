@@ -4,12 +4,15 @@ import { Transform, type TransformCallback } from 'node:stream'
 /** Passes on only the bytes between the first two occurrences of a marker. A marker may be split across chunks. */
 export class MarkedOutput extends Transform {
   readonly #marker: Buffer
+  readonly #hasEnd: boolean
   #markersSeen = 0
   /** The end of the previous chunk, if it could be the start of a marker. */
   #undecided: Buffer = Buffer.alloc(0)
 
-  constructor(marker: string) {
+  /** @param hasEnd false passes on everything after the first marker, so that no byte has to wait for the next one */
+  constructor(marker: string, hasEnd = true) {
     super()
+    this.#hasEnd = hasEnd
     this.#marker = Buffer.from(marker)
   }
 
@@ -19,11 +22,13 @@ export class MarkedOutput extends Transform {
   }
 
   override _transform(chunk: Buffer, _: BufferEncoding, done: TransformCallback): void {
+    if (this.hasBegun && !this.#hasEnd) return done(null, chunk)
     let rest = this.#undecided.length === 0 ? chunk : Buffer.concat([this.#undecided, chunk])
     for (let at = rest.indexOf(this.#marker); at >= 0; at = rest.indexOf(this.#marker)) {
       this.#pass(rest.subarray(0, at))
       this.#markersSeen += 1
       rest = rest.subarray(at + this.#marker.length)
+      if (!this.#hasEnd) return done(null, rest)
     }
     // Nothing else is held back, because a reader may be following a log.
     let held = Math.min(rest.length, this.#marker.length - 1)
@@ -34,7 +39,7 @@ export class MarkedOutput extends Transform {
   }
 
   override _flush(done: TransformCallback): void {
-    this.#pass(this.#undecided)
+    if (this.#hasEnd) this.#pass(this.#undecided)
     done()
   }
 

@@ -10,7 +10,7 @@
 import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
-import type { Readable } from 'node:stream'
+import { Duplex, type Readable } from 'node:stream'
 import { finished } from 'node:stream/promises'
 import { Refusal } from '../../src/errors.ts'
 import { type RemedyCommand, system } from '../../src/remedy.ts'
@@ -43,6 +43,14 @@ export interface Source {
   ended: Promise<unknown>
   stop(): void
 }
+
+/** A script that reads and writes while it runs. */
+export interface Dialogue extends Omit<Source, 'output'> {
+  stream: Duplex
+}
+
+/** A terminal sends these signals to ssh too. It leaves a signal alone that it finds ignored, so the caller can pass it on. */
+const IGNORING_SIGNALS = ['-c', 'trap "" INT QUIT TERM HUP; exec ssh "$@"', 'ssh']
 
 export type Input = Readable | Uint8Array | string
 
@@ -150,13 +158,34 @@ export class Ssh {
     return toSource(child, ended, output)
   }
 
-  #start(step: string, script: string) {
+  /** Starts a script whose stdin and stdout carry a protocol with its own flow control. Other output may follow its last message. */
+  connect(step: string, script: string): Dialogue {
+    const { child, output, ended } = this.#start(step, script, true)
+    const stream = new Duplex({
+      allowHalfOpen: false,
+      read: () => undefined,
+      write: (chunk, _, done) => void child.stdin.write(chunk, () => done()),
+      destroy: (error, done) => {
+        child.stdin.end()
+        done(error)
+      }
+    })
+    output.on('data', (chunk) => stream.push(chunk)).on('end', () => stream.push(null))
+    const stop = (): void => {
+      child.kill('SIGKILL')
+      for (const one of [stream, child.stdout, child.stderr]) one.destroy()
+    }
+    return { stream, ended, stop }
+  }
+
+  #start(step: string, script: string, isDialogue = false) {
     const marker = `@${randomUUID()}@`
-    const child = spawn('ssh', [...this.#options, '--', this.destination, quoteWords(LOADER)])
+    const args = [...this.#options, '--', this.destination, quoteWords(LOADER)]
+    const child = isDialogue ? spawn('/bin/sh', [...IGNORING_SIGNALS, ...args]) : spawn('ssh', args)
     // A script that exits early breaks this pipe. The error is ignored, because the exit code is more informative.
     child.stdin.on('error', () => child.stdin.destroy())
     child.stdin.write(encodeScript(step, script, marker))
-    const output = child.stdout.pipe(new MarkedOutput(marker))
+    const output = child.stdout.pipe(new MarkedOutput(marker, !isDialogue))
     const failed = (message: string): Refusal =>
       new Refusal('HostFailed', `${this.destination}: ${step} failed: ${message}`, {
         fix: output.hasBegun

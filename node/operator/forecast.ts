@@ -34,6 +34,8 @@ const HOST_FAULTS = new Set([
   'unreachable',
   'postponed',
   'lost-bundle',
+  'task',
+  'open-database',
   'disk',
   'unit-stopped',
   'overdue-turn',

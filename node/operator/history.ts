@@ -40,7 +40,7 @@ export interface FleetEvent {
   at: string
   /**
    * A problem `began`, `worsened` or `ended`. A process `crashed`. A roll-out was `completed`, `aborted` or `replaced`. A peer
-   * took a `turn`, or was `restarted`, `rebooted` or `updated`.
+   * took a `turn`, ran a `task`, or was `restarted`, `rebooted` or `updated`.
    */
   event:
     | 'began'
@@ -51,12 +51,13 @@ export interface FleetEvent {
     | 'aborted'
     | 'replaced'
     | 'turn'
+    | 'task'
     | 'restarted'
     | 'rebooted'
     | 'updated'
   /** Identifies the problem or the roll-out. It is the same at every peer. */
   id: string
-  /** The kind of the problem, the purpose of the turn, or `crash`, `rollout` or `peer`. */
+  /** The kind of the problem, the purpose of the turn, or `crash`, `rollout`, `task` or `peer`. */
   kind: string
   /** The worst severity that the problem has had so far, or null if the event is not about a problem. */
   severity: 'bad' | 'poor' | 'asks' | null
@@ -65,8 +66,10 @@ export interface FleetEvent {
   version?: number
   /** The whole event as one line. */
   text: string
-  /** How long a problem that has ended has lasted. */
+  /** How long a problem or a task that has ended has lasted. */
   lastedMs?: number
+  /** The exit code of a task. It is omitted if the task's peer died first. */
+  exitCode?: number
 }
 
 /** The findings that an operator has accepted with `upstart accept --only`. */

@@ -402,6 +402,7 @@ function peerStatus(
     ...(record.permit?.holding === true && { holdsPermit: true }),
     ...(voting && { voting }),
     ...(recentTurns && { recentTurns }),
+    ...(annex.recentTasks && { recentTasks: annex.recentTasks }),
     ...(boot && { boot }),
     ...(annex.patch && { patch: annex.patch }),
     ...(turn === undefined ? {} : { turn }),

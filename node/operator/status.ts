@@ -12,6 +12,7 @@ import type {
   MigrationReport,
   PatchReport,
   ReportedPort,
+  ReportedTask,
   ReportedTurn,
   ReportedWait,
   VotingReport,
@@ -172,6 +173,8 @@ export interface PeerStatus {
   turn?: Turn
   /** The last turns that the peer has begun, oldest first. Releases up to 0.3.0 omit this field. */
   recentTurns?: readonly ReportedTurn[]
+  /** The last commands of `upstart run` that have ended on the peer, oldest first. */
+  recentTasks?: readonly ReportedTask[]
   /** A string that changes whenever the peer's host boots. Releases up to 0.3.0 omit this field. */
   boot?: string
   /** The CPU architecture of the peer's host, such as `x64`. Releases up to 0.4.0 omit this field. */

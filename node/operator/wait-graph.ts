@@ -40,6 +40,8 @@ const BLOCKING: ReadonlySet<string> = new Set<ProblemKind>([
   'excluded',
   'postponed',
   'lost-bundle',
+  'task',
+  'open-database',
   'unreversed',
   'overdue-turn',
   'repair-blocked',

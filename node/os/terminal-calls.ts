@@ -1,7 +1,6 @@
-/** Creates pseudo-terminals and pipes. Node has a binding for neither, so this module calls the C library through the optional package koffi. */
+/** Creates pseudo-terminals and pipes. Node has a binding for neither. */
 import { closeSync, constants, openSync } from 'node:fs'
-import { createRequire } from 'node:module'
-import { getSystemErrorName } from 'node:util'
+import { loadCLibrary } from './c-library.ts'
 
 export interface PseudoTerminal {
   /** The descriptor of the side that a terminal emulator holds. Its reads and writes block. */
@@ -17,11 +16,6 @@ export interface TerminalCalls {
   openPipe(): { reader: number; writer: number } | undefined
 }
 
-interface Koffi {
-  load(library: null): { func(definition: string): (...args: unknown[]) => unknown }
-  errno(): number
-}
-
 const isLinux = process.platform === 'linux'
 /** The `ioctl` request that sets the size of a terminal. */
 const TIOCSWINSZ = isLinux ? 0x5414 : 0x80087467
@@ -29,19 +23,8 @@ const O_CLOEXEC = 0o2000000
 
 /** Returns undefined if koffi is not installed, or has no build for this system. */
 export function loadTerminalCalls(): TerminalCalls | undefined {
-  let koffi: Koffi
-  try {
-    koffi = createRequire(import.meta.url)('koffi') as Koffi
-  } catch {
-    return undefined
-  }
-  const system = koffi.load(null)
-  const call = (definition: string, ...args: unknown[]): unknown => {
-    const result = system.func(definition)(...args)
-    if (result !== null && result !== -1) return result
-    const code = getSystemErrorName(-koffi.errno())
-    throw Object.assign(new Error(`${code}: ${definition}`), { code })
-  }
+  const call = loadCLibrary()
+  if (call === undefined) return undefined
   return {
     openTerminal() {
       const master = openSync('/dev/ptmx', constants.O_RDWR | constants.O_NOCTTY)

@@ -1,6 +1,6 @@
 /** Opens the terminal or the pipes of a command whose caller gets its standard streams (SPEC Y37). */
 import type { ChildProcess } from 'node:child_process'
-import { closeSync, constants, createReadStream, createWriteStream, openSync } from 'node:fs'
+import { closeSync, constants, createReadStream, createWriteStream, openSync, read, write } from 'node:fs'
 import { Socket } from 'node:net'
 import type { Readable, Writable } from 'node:stream'
 import { Refusal } from '../../src/errors.ts'
@@ -51,6 +51,9 @@ function openPipes(calls: TerminalCalls | undefined, isMerged: boolean): Command
 
 const readPipe = (fd: number): Readable => new Socket({ fd, readable: true, writable: false })
 
+/** Two streams share the descriptor of a terminal, so it stays open until this process exits. */
+const WITHOUT_CLOSE = { read, write, close: (_: number, done: () => void) => done() }
+
 function openTerminal(calls: TerminalCalls, size: WindowSize, isMerged: boolean): CommandStreams {
   const terminal = calls.openTerminal()
   const slave = openSync(terminal.path, constants.O_RDWR | constants.O_NOCTTY)
@@ -62,7 +65,7 @@ function openTerminal(calls: TerminalCalls, size: WindowSize, isMerged: boolean)
     closeSync(slave)
     if (errors !== undefined) closeSync(errors.writer)
     // Node's streams for terminals would block the event loop in a write, and lose the last output after a hangup.
-    const master = { fd: terminal.master, autoClose: false }
+    const master = { fd: terminal.master, fs: WITHOUT_CLOSE }
     const stderr = errors === undefined ? (child.stderr ?? undefined) : readPipe(errors.reader)
     return { stdin: createWriteStream('', master), stdout: createReadStream('', master), stderr, resize }
   }
@@ -74,7 +77,7 @@ export function openStreams({ terminal, isMerged }: StreamSetting): CommandStrea
   const calls = loadTerminalCalls()
   if (terminal === undefined) return openPipes(calls, isMerged)
   if (calls !== undefined) return openTerminal(calls, terminal, isMerged)
-  throw new Refusal('NotRunnable', 'a terminal needs the optional package koffi, which this peer lacks', {
+  throw new Refusal('TaskRefused', 'a terminal needs the optional package koffi, which this peer lacks', {
     fix: 'install upstart-peer with its optional dependencies, or append "| cat" to run the command without a terminal'
   })
 }

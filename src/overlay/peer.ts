@@ -51,7 +51,16 @@ import type { Lock } from './rollout/scheduling/upgrade-locks.ts'
 import { acceptSubmission, checkSubmittedEntry } from './submissions.ts'
 
 type ObjectEvent = EventOf<
-  'wanted' | 'done' | 'measured' | 'died' | 'workers' | 'copy-lost' | 'quarantined' | 'readiness' | 'rehearsal'
+  | 'wanted'
+  | 'done'
+  | 'measured'
+  | 'died'
+  | 'workers'
+  | 'copy-lost'
+  | 'quarantined'
+  | 'readiness'
+  | 'rehearsal'
+  | 'data-use'
 >
 
 export class Peer {
@@ -339,6 +348,7 @@ export class Peer {
       case 'quarantined':
       case 'readiness':
       case 'rehearsal':
+      case 'data-use':
         return this.#onObjectEvent(event)
       case 'schedule-answer':
         this.#context.report('objectEvent')
@@ -387,6 +397,8 @@ export class Peer {
         return object && recordWorkerCrashes(object, event)
       case 'copy-lost':
         return object?.onCopyLost(event)
+      case 'data-use':
+        return object?.decision.onDataUse(event.reason)
       case 'quarantined':
         return object?.futureSos.onQuarantined(event.version, event.reason)
       case 'readiness':

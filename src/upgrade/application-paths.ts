@@ -35,7 +35,13 @@ export const DEFAULT_SCRATCH: readonly string[] = [
   // These tools keep their settings in the home directory, which is the application's directory.
   '/.bundle/cache',
   '/.config/nextjs-nodejs',
-  '/.gunicorn'
+  '/.gunicorn',
+  // Consoles, shells and pagers that are started with `upstart run`.
+  '/.*_history',
+  '/.*_history-*',
+  '/.ipython',
+  '/.lesshst',
+  '/.viminfo'
 ]
 
 /**

@@ -111,7 +111,7 @@ export class EventTracker {
   observe(status: Status): Changes {
     this.#polls += 1
     this.#ends.onStatus(status)
-    const changes: Changes = { recorded: this.#findHostEvents(status), announced: [] }
+    const changes: Changes = { recorded: this.findHostEvents(status), announced: [] }
     const current = new Map((status.fleetProblems ?? []).map((one) => [idOf(status, one.key), one]))
     for (const open of this.#open.values()) if (!current.has(open.id)) this.#onMissing(open, status, changes)
     for (const [id, problem] of current) this.#onPresent(id, problem, status, changes)
@@ -194,7 +194,8 @@ export class EventTracker {
     return crashes
   }
 
-  #findHostEvents(status: Status): FleetEvent[] {
+  /** Returns each event only once, so it may also be called between two observations. */
+  findHostEvents(status: Status): FleetEvent[] {
     // A peer that was down when this peer started has no record until it is back.
     const absent = Object.entries(this.#hosts).filter(([id]) => !status.peers.some(({ peer }) => peer === id))
     for (const [peer] of absent.slice(0, -MAX_ABSENT)) delete this.#hosts[peer]

@@ -115,6 +115,12 @@ export class FleetHistory {
     this.#write()
   }
 
+  /** Records the turns and tasks that the next observation would find, so that an operator sees the task that they have just run. */
+  catchUp(status: Status): void {
+    for (const event of this.#tracker.findHostEvents(status)) this.#add(event)
+    this.#write()
+  }
+
   /** Reports notifications that cannot be delivered, since an operator would otherwise take silence for good news. */
   problems(): OwnProblem[] {
     const detail = this.#notifier?.failure

@@ -33,6 +33,7 @@ import { PassedRequests } from '../calls/passed-requests.ts'
 import { sampleCall } from '../rehearsal/call-sampling.ts'
 import { RequestSample } from '../rehearsal/request-sample.ts'
 import type { StateGuard } from '../rescue/state-guard.ts'
+import type { StateUsers } from '../tasks/state-users.ts'
 import { AttemptDirectories, type AttemptDirectoriesInit } from './attempt-directories.ts'
 import { CrashEvidence } from './crash-cause.ts'
 import { watchHealth } from './health-watch.ts'
@@ -110,6 +111,8 @@ export interface ObjectSupervisorInit
   post(event: Extract<Event, { type: 'done' | 'died' | 'copy-lost' | 'readiness' }>): void
   /** Finds deleted files before a stop, and puts them back after it. @default they are lost */
   stateGuard?: Pick<StateGuard, 'look' | 'lookAtAll' | 'settle' | 'onEnded'>
+  /** Knows the tasks and the other processes that use an application's data. @default nothing waits for them */
+  stateUsers?: StateUsers
   /** Whether code gets network access only if its upgrade declares that it needs the network. @default true */
   isConfined?: boolean
   /**
@@ -338,8 +341,9 @@ export class ObjectSupervisor {
     return this.#hosted(object).service.unavailability
   }
 
-  workersOf(object: string): Pick<Workers, 'pids' | 'launches' | 'stop'> {
-    return this.#hosted(object).workers
+  writersOf(object: string): Pick<Workers, 'pids' | 'launches' | 'stop'> {
+    const { workers } = this.#hosted(object)
+    return this.#init.stateUsers?.withTasks(object, workers) ?? workers
   }
 
   /** How long the workers of this peer, and then its servers and applications, may take to stop, in milliseconds. */
@@ -383,11 +387,12 @@ export class ObjectSupervisor {
     // A server that its own unit runs outlives the peer, so the peer lets go of the unit before it stops its objects.
     for (const { server } of objects) server?.unit?.close()
     const ended = [this.#overlapped.close(), ...objects.map(({ next }) => next?.end())]
-    const { stateGuard } = this.#init
+    const { stateGuard, stateUsers } = this.#init
+    const tasksEnded = stateUsers?.close()
     if (stateGuard !== undefined) await stateGuard.lookAtAll(false)
     await this.closeWorkers()
     await Promise.all(objects.map(({ service }) => service.close(boundMs)))
-    await Promise.all(objects.map(({ server }) => server?.ports.close()))
+    await Promise.all([tasksEnded, ...objects.map(({ server }) => server?.ports.close())])
     // Closing the host kills the processes of running commands, so that nothing writes to the data directory afterwards.
     await this.#init.host.close()
     await Promise.all(objects.map(({ name }) => stateGuard?.onEnded(name)))
@@ -509,9 +514,13 @@ export class ObjectSupervisor {
     const catchUp = () => attempt.warm(hosted.service.running, versions, future)
     let leftMs = await catchUp()
     const overlaps = await this.#overlaps.allowsUpgrade(hosted.name, attempt.number, hosted.service.running)
-    if (!overlaps && hosted.workers.isActive && !hosted.abandoned.has(attempt.number)) {
+    // If the data is in use, the core goes back to waiting when this command is done, and the workers keep running.
+    const isInUse = await this.#init.stateUsers?.isInUse(hosted.name)
+    const mustStop = !overlaps && !isInUse && !hosted.abandoned.has(attempt.number)
+    if (mustStop && hosted.workers.isActive) {
       await hosted.workers.stopFor(attempt.number, hosted.service.running?.process.ended)
       leftMs = await catchUp()
+      await this.#init.stateUsers?.isInUse(hosted.name)
     }
     const assessment = (await attempt.assess?.(hosted.service.running)) ?? {}
     // Check for replaced files again. Warming may have taken minutes, and the steps during the downtime skip this check.
@@ -555,7 +564,10 @@ export class ObjectSupervisor {
     if ((await stateGuard?.settle(name)) && next !== undefined) throw new NotStarted(FILES_DELETED)
     // If the stop is neither for an upgrade nor for a restart, the object is stopping permanently, and the service that takes
     // its data back needs the ports.
-    if (next === undefined && restarts !== true) await server?.ports.close()
+    if (next === undefined && restarts !== true) {
+      await server?.ports.close()
+      await this.#init.stateUsers?.endTasks(name, 'the data of its service is being given back')
+    }
     return killed === undefined ? {} : { killed }
   }
 
@@ -585,6 +597,7 @@ export class ObjectSupervisor {
     if (await this.#init.stateGuard?.settle(hosted.name)) throw new NotStarted(FILES_DELETED)
     // If the running process has died, no `drain` has waited for the processes that it had replaced.
     if (hosted.service.isRetiring) await hosted.service.endRetirements(0)
+    await this.#init.stateUsers?.checkStopped(hosted.name)
     if (from !== null) return await this.#attempt(hosted, command).transform(from)
     makeDirectories(this.directoryOf(hosted.name, attempt))
     if (adopted !== undefined) await this.#directories.adopt(hosted.name, attempt)
@@ -592,6 +605,7 @@ export class ObjectSupervisor {
 
   async #prove(hosted: Hosted, command: CommandOf<'prove'>): Promise<Outcome> {
     const killed = await this.#attempt(hosted, command).prove({ ...command, current: command.version })
+    await this.#init.stateUsers?.checkUnchanged(hosted.name)
     return typeof killed === 'string' ? { killed } : {}
   }
 
@@ -672,7 +686,7 @@ export class ObjectSupervisor {
     // As at a shutdown, the peer lets go of a unit first, so that stopping the object does not stop the unit.
     server?.unit?.close()
     await stateGuard?.look(name, false)
-    await hosted.workers.close()
+    await Promise.all([hosted.workers.close(), this.#init.stateUsers?.endTasks(name, 'its service has been removed')])
     try {
       await this.#stop(name, service, boundMs)
     } finally {

@@ -16,6 +16,7 @@ import { removeFile } from '../../files/removed-trees.ts'
 import { Draft } from '../../files/whole-file.ts'
 import { within } from '../../host-protocol/deadlines.ts'
 import type { Running } from '../calls/object-service.ts'
+import type { StateUsers } from '../tasks/state-users.ts'
 import type { AttemptDirectories, AttemptDirectoriesInit } from './attempt-directories.ts'
 import type { ProcessPlansInit } from './process-plans.ts'
 
@@ -28,7 +29,8 @@ interface Marker {
   scratch: string[]
 }
 
-type OverlappedInit = Pick<ProcessPlansInit, 'host' | 'outward'> & Pick<AttemptDirectoriesInit, 'kept'>
+type OverlappedInit = Pick<ProcessPlansInit, 'host' | 'outward'> &
+  Pick<AttemptDirectoriesInit, 'kept'> & { stateUsers?: Pick<StateUsers, 'untilUnused'> }
 
 export class OverlappedDirectories {
   readonly #init: OverlappedInit
@@ -74,6 +76,8 @@ export class OverlappedDirectories {
     if (this.#pending.has(path)) return
     const { log } = this.#init.outward(object)
     const removed = Promise.resolve(unused)
+      // A restart does not wait for tasks, and they need their code.
+      .then(() => this.#init.stateUsers?.untilUnused(object, attempt))
       .then(() => this.#remove(object, attempt))
       .catch((error) => {
         if (!this.#isClosed)

@@ -77,7 +77,7 @@ export async function rehearseHosted(
       takeSnapshot({
         ...{ host, data, object, from, to, signal, onInstant },
         process: running.process,
-        findWriters: () => objects.workersOf(object).pids(),
+        findWriters: () => objects.writersOf(object).pids(),
         atMostMs: SHORT_PAUSE_MS,
         longestMs: LONGEST_PAUSE_MS,
         log: (message, fields) => logs.objects.info({ object, fields }, message)

@@ -9,20 +9,24 @@ import {
   type MigrationReport,
   migrationReportSchema
 } from '../../../src/overlay/protocol/annex-reports.ts'
-import { hasNoMigration, type MigrationHistory } from '../../../src/upgrade/migration-history.ts'
+import { hasNoMigration } from '../../../src/upgrade/migration-history.ts'
 import { decodeVersion } from '../../../src/upgrade/module-names.ts'
-import { MIGRATION_RECORD } from '../../application/application-record.ts'
+import { MIGRATION_RECORD, type MigrationRecord } from '../../application/application-record.ts'
 import { openReadable } from '../../files/held-directory.ts'
 
 /** The application can write to its record, so the record is read like any other input. */
 const MAX_RECORD_BYTES = 16 * 1024 * 1024
 
-function readReport(directory: string, version: number): MigrationReport | undefined {
+export function readMigrationRecord(directory: string): Partial<MigrationRecord> | undefined {
   using file = unlessCode(() => openReadable(join(directory, MIGRATION_RECORD)), undefined, 'ENOENT')
   if (file === undefined) return undefined
   const status = fstatSync(file.descriptor)
   if (!status.isFile() || status.size > MAX_RECORD_BYTES) throw new Error(`${MIGRATION_RECORD} is not a small file`)
-  const { history }: { history?: MigrationHistory } = JSON.parse(readFileSync(file.descriptor, 'utf8'))
+  return JSON.parse(readFileSync(file.descriptor, 'utf8'))
+}
+
+function readReport(directory: string, version: number): MigrationReport | undefined {
+  const { history } = readMigrationRecord(directory) ?? {}
   if (history === undefined) return undefined
   const [changed, unchanged] = [history.changed.slice(-MAX_REPORTED_HOPS), history.unchanged.slice(-MAX_REPORTED_HOPS)]
   return migrationReportSchema.parse({ version, changed, unchanged })

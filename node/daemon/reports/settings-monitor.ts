@@ -52,6 +52,8 @@ export function sourceOf(sources: Sources | undefined, field: FieldName): string
   return sources.get(field) ?? `--${FIELDS.find(({ name }) => name === field)!.flag}`
 }
 
+type FollowedSettings = Pick<Configuration, 'gateway' | 'proxy' | 'allow' | 'ignoreOpenBy'>
+
 export class SettingsMonitor {
   readonly #init: SettingsMonitorInit
   readonly #problems: SettingProblems
@@ -59,7 +61,7 @@ export class SettingsMonitor {
   #endTicks: (() => void) | undefined
   #file: ConfigurationWatch | undefined
   /** The current values of the settings that can be reloaded from the configuration file. */
-  #followed: Pick<Configuration, 'gateway' | 'proxy' | 'allow'>
+  #followed: FollowedSettings
 
   constructor(init: SettingsMonitorInit) {
     this.#init = init
@@ -73,6 +75,10 @@ export class SettingsMonitor {
         : new TicketFile(options.ticket, own, renewed)
     this.#problems = new SettingProblems({ directory: options.data, log: options.log, now })
     this.#addChecks()
+  }
+
+  get followed(): FollowedSettings {
+    return this.#followed
   }
 
   /** Called when the peer starts to take part in its fleet. */

@@ -23,7 +23,7 @@ const [SLOWEST_BYTES_PER_MS, SYNC_MS] = [5_000, 30_000]
 
 interface Supervisor {
   serving(object: string): Running | undefined
-  workersOf(object: string): WatchedWorkers
+  writersOf(object: string): WatchedWorkers
   unitOf(object: string): unknown
   directoryOf(object: string, attempt: number): string
 }
@@ -87,7 +87,7 @@ export class StateGuard {
       ...{ object, data: options.data, log: options.log, sandbox: options.sandbox },
       directoryOf: (attempt) => objects().directoryOf(object, attempt),
       serving: () => (objects().unitOf(object) === undefined ? objects().serving(object) : undefined),
-      workers: objects().workersOf(object),
+      workers: objects().writersOf(object),
       isUp: () => objects().serving(object) !== undefined && core.objects.get(object)?.isUp === true,
       changed: () => this.#report(object),
       displaced: (paths) => {

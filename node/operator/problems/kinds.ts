@@ -14,6 +14,7 @@ import { PATCH_KINDS } from './patch-kinds.ts'
 import type { Observation } from './problem.ts'
 import { REHEARSAL_KINDS } from './rehearsal-kinds.ts'
 import { STATE_KINDS } from './state-kinds.ts'
+import { TASK_KINDS } from './task-kinds.ts'
 import { TURN_KINDS } from './turn-kinds.ts'
 import { UNIT_KINDS } from './unit-kinds.ts'
 import { VERSION_KINDS } from './version-kinds.ts'
@@ -27,6 +28,7 @@ const KINDS = {
   ...TURN_KINDS,
   ...OPERATION_KINDS,
   ...STATE_KINDS,
+  ...TASK_KINDS,
   ...UNIT_KINDS,
   ...PATCH_KINDS,
   ...CLIENT_KINDS,

@@ -24,6 +24,7 @@ export const MAX_PREVIOUS_STATES = 8
 export const MAX_OLD_CALLS = 8
 export const MAX_OPERATOR_TICKETS = 8
 export const MAX_RECENT_TURNS = 4
+export const MAX_RECENT_TASKS = 12
 export const MAX_TURN_NOTE = 60
 export const MAX_REPORTED_HOPS = 4
 export const MAX_GAPS = 3
@@ -41,6 +42,16 @@ const recentTurnSchema = turnSchema.pick({ purpose: true, since: true }).extend(
   cause: lenient(z.enum(['hang', 'rescue']))
 })
 export type ReportedTurn = Readonly<z.infer<typeof recentTurnSchema>>
+
+/** A command of `upstart run` that has ended. `since` is in Unix seconds, and `exit` is missing if its peer died first. */
+const recentTaskSchema = z.object({
+  number: count,
+  object: nameSchema,
+  version: versionSchema,
+  since: count.max(Date.UTC(9999, 0) / 1000),
+  exit: z.object({ code: count.max(255), seconds: count.max(2 ** 32) }).optional()
+})
+export type ReportedTask = Readonly<z.infer<typeof recentTaskSchema>>
 
 /** Health details of an object that its record lacks. Counts are published in steps, because every change is sent to all peers. */
 const objectHealthSchema = z.object({
@@ -286,5 +297,6 @@ export const reportFields = {
   recentTurns: lenient(z.array(recentTurnSchema).max(MAX_RECENT_TURNS)),
   /** The lists behind `rehearsals`. They are reports of their own, so that a long list never displaces a result. */
   findings: lenient(z.array(rankedFindingSchema.extend({ object: nameSchema }))),
-  notCompared: lenient(z.array(z.object({ object: nameSchema, text: z.string().max(MAX_GAP_TEXT) })))
+  notCompared: lenient(z.array(z.object({ object: nameSchema, text: z.string().max(MAX_GAP_TEXT) }))),
+  recentTasks: lenient(z.array(recentTaskSchema).max(MAX_RECENT_TASKS))
 }

@@ -13,6 +13,7 @@
 
 import type { RefusalName } from '../../errors.ts'
 import type { ScheduleFacts } from '../../schedule/custom-api.ts'
+import type { Reason } from '../../schedule/verdict.ts'
 import type { Directive, Statement } from '../../statements/statement.ts'
 import type { StatementIndex } from '../../statements/statement-index.ts'
 import type { Ticket } from '../../trust/ticket.ts'
@@ -372,6 +373,8 @@ export type Event =
    * copy could not keep up.
    */
   | { type: 'copy-lost'; object: string; attempt: number }
+  /** Why an object must not leave its current directory, because other processes use the data there, or undefined if it may (Y44). */
+  | { type: 'data-use'; object: string; reason: Reason | undefined }
   /** Whether files of an object's state are deleted and, if so, whether they are still open. */
   | { type: 'deleted-files'; object: string; files: 'intact' | 'open' | 'closed'; rescue?: RescueWish | undefined }
   /**

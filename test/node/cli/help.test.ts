@@ -31,6 +31,8 @@ const ELSEWHERE = [
   'ready',
   'adopt',
   'logs',
+  'run',
+  'tasks',
   'dev',
   'backup',
   'restore',

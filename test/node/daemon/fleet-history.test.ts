@@ -180,6 +180,22 @@ describe('the history of problems, and notifications (SPEC C81)', () => {
     assert.match(history.events[0]!.text, /takes its turn for maintenance \(host update\)$/)
   })
 
+  it('Y44: each task is recorded once, with its exit code, also between two polls and across a restart', () => {
+    const task = { number: 1, object: 'IntSet', version: 1, since: Date.parse(status.at) / 1000 - 5 }
+    Object.assign(other(), { incarnation: 1, release: '0.6.0', reportsAll: true })
+    poll()
+    other().recentTasks = [{ ...task, exit: { code: 3, seconds: 2 } }]
+    history.catchUp(status)
+    assert.match(history.events[0]!.text, /^IntSet 1 on .+: task 1 exited with code 3 after 2/)
+    start()
+    other().recentTasks = [...other().recentTasks!, { ...task, number: 2, since: task.since + 3 }]
+    poll(2)
+    assert.deepEqual(
+      history.events.map(({ event, exitCode }) => `${event} ${exitCode}`),
+      ['task 3', 'task undefined']
+    )
+  })
+
   it('a roll-out ends when the last peer serves the version, or when it is aborted', () => {
     const inject = (version: number): void => {
       status.log.push({ ...status.log[0]!, version, hash: `${version}`.repeat(64) })

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
+import { once } from 'node:events'
 import { existsSync } from 'node:fs'
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -64,6 +65,14 @@ describe('scripts over ssh', () => {
       const chunks = [stream.slice(0, at), stream.slice(at)].map((part) => Buffer.from(part))
       assert.equal(await text(Readable.from(chunks).pipe(new MarkedOutput('@m@'))), 'a@m @@')
     }
+  })
+
+  it('Y44: a dialogue holds no byte back that looks like the start of a marker', async () => {
+    const { stream, ended } = new Ssh('noisy').connect('echoing', 'cat')
+    stream.write('a@')
+    assert.equal(String((await once(stream, 'data'))[0]), 'a@')
+    stream.destroy()
+    await ended
   })
 
   it('C64: a login that succeeds without running the script is a failure', async () => {

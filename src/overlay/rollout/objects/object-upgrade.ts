@@ -481,7 +481,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   /** Returns the version of this attempt, or undefined if the object may no longer stop for it. */
   #confirmTarget(now: number): LineageVersion | undefined {
     const { target } = chooseTarget(this.state, this.host, now)
-    return target?.entry.hash === this.#attempt().entry && this.decision.judge(target, now).go ? target : undefined
+    return target?.entry.hash === this.#attempt().entry && this.decision.confirms(target, now) ? target : undefined
   }
 
   #waitAgain(): void {

@@ -46,6 +46,8 @@ export class Decision {
   awaitsOutage = false
   /** This is undefined until the object has to take turns with independent hosts. */
   pace: Pace | undefined
+  /** Why the object must not leave its current directory now (Y44, Y45). */
+  #dataUse: Reason | undefined
 
   constructor(owner: DecisionOwner) {
     this.#owner = owner
@@ -59,12 +61,23 @@ export class Decision {
 
   /** Delays the next attempt after a failure that was not the version's fault. */
   postpone(obstacle: string, now: number): void {
+    // The driver decides how long a process that it has found after the stop holds the next attempt back (Y45).
+    if (this.#dataUse?.kind === 'database') return
     this.#notBefore = now + shortened(TRY_AGAIN_MS)
     this.#obstacle = obstacle
   }
 
   endPostponement(): void {
     this.#notBefore = 0
+  }
+
+  onDataUse(reason: Reason | undefined): void {
+    this.#dataUse = reason
+  }
+
+  /** Whether an attempt that has been prepared may still take the place of the current version. */
+  confirms(target: LineageVersion, now: number): boolean {
+    return this.judge(target, now).go && this.#dataUse === undefined
   }
 
   /** Returns why the last attempt was postponed, until the next attempt has had its chance. */
@@ -136,13 +149,18 @@ export class Decision {
     const verdict = this.judge(target, now)
     this.isWaitTimed = !verdict.go && verdict.inMs !== undefined
     if (!verdict.go) return { ...verdict, inMs: this.#timer.nextEvaluation(verdict, now) }
-    if (keepsProcess) return verdict
     const { host, state } = this.#owner
-    const awaited = host.rehearsals?.awaited(state, target, host.facts(target.entry, state.object), now)
+    const awaited = keepsProcess
+      ? undefined
+      : host.rehearsals?.awaited(state, target, host.facts(target.entry, state.object), now)
     if (awaited !== undefined) {
       const inMs = earlier(awaited.inMs, verdict.forMs)
       return { go: false, progress: verdict.progress, reason: awaited.reason, inMs }
     }
+    // This comes after the rehearsal, which need not wait, and before the permit, which must not be held while the object waits.
+    if (this.#dataUse !== undefined)
+      return { go: false, progress: verdict.progress, reason: this.#dataUse, inMs: verdict.forMs }
+    if (keepsProcess) return verdict
     const claim = this.claim(target, now)
     if (claim === undefined || this.#owner.server?.assessment.skipsTurn(attempt, claim, now)) return verdict
     const obstacle = host.outage.findObstacle(claim, now)

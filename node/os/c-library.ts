@@ -1,0 +1,41 @@
+/** Calls functions of the C library for which Node has no binding, through the optional package koffi. */
+import { createRequire } from 'node:module'
+import { getSystemErrorName } from 'node:util'
+
+/**
+ * @param definition the function's declaration in C
+ * @throws an error with the system's error code if the function returns -1 or NULL
+ */
+export type CallC = (definition: string, ...args: unknown[]) => unknown
+
+interface Koffi {
+  load(library: null): { func(definition: string): (...args: unknown[]) => unknown }
+  errno(): number
+}
+
+let loaded: CallC | null | undefined
+
+function load(): CallC | null {
+  let koffi: Koffi
+  try {
+    koffi = createRequire(import.meta.url)('koffi') as Koffi
+  } catch {
+    // The optional package is not installed, or has no build for this system.
+    return null
+  }
+  const system = koffi.load(null)
+  const functions = new Map<string, (...args: unknown[]) => unknown>()
+  return (definition, ...args) => {
+    if (!functions.has(definition)) functions.set(definition, system.func(definition))
+    const result = functions.get(definition)!(...args)
+    if (result !== null && result !== -1) return result
+    const code = getSystemErrorName(-koffi.errno())
+    throw Object.assign(new Error(`${code}: ${definition}`), { code })
+  }
+}
+
+/** Returns undefined if koffi cannot be loaded. */
+export function loadCLibrary(): CallC | undefined {
+  if (loaded === undefined) loaded = load()
+  return loaded ?? undefined
+}
