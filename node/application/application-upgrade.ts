@@ -10,13 +10,11 @@ import { readMigration, recordHop } from './application-record.ts'
 import { type ApplicationCode, FreshDirectory } from './fresh-directory.ts'
 import { isKept } from './kept-files.ts'
 import { listColumns } from './sqlite-columns.ts'
-import { StrayFinder, type Survey } from './stray-files.ts'
+import { DRAFT_MS, StrayFinder, type Survey } from './stray-files.ts'
 import { FormerData } from './unlisted-paths.ts'
 
 /** While the old version is serving, the search for stray files is repeated at most this often. */
 const RECHECK_MS = 5_000
-/** A stray file halts the upgrade only if it still exists after this time, because it may be a draft that is about to be renamed. */
-const DRAFT_MS = 1_000
 
 /** Installs a version on the data of any earlier version, and runs `migrate`. Only the data is copied. */
 export class ApplicationUpgrade implements InPlaceTransform {

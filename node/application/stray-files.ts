@@ -40,6 +40,9 @@ const SHORTENED_PATH = 24
 const MAX_NAMED = 2
 const MAX_SUGGESTED = 4
 
+/** A stray file of a running service counts only if it still exists after this time, because it may be a draft that is about to be renamed. */
+export const DRAFT_MS = 1_000
+
 /** The timestamps of files lag behind the clock by up to this time. */
 const TICK_MS = 10
 

@@ -2,33 +2,41 @@
  * Finds what an application without `data` has stored all the same (SPEC Y38). A version that serves while its successor starts can
  * write after the last check for stray files. The peer runs this module in a sandboxed process, because it reads every shipped file.
  */
+
 import { lstatSync } from 'node:fs'
+import { setTimeout as delay } from 'node:timers/promises'
 import { ApplicationPaths } from '../../src/upgrade/application-paths.ts'
 import { bytePath, shownPath, systemPath } from '../files/byte-paths.ts'
 import { filesOf, ObjectState } from '../sqlite/object-state.ts'
 import { listAdapterData } from './held-data.ts'
-import { StrayFinder } from './stray-files.ts'
+import { DRAFT_MS, StrayFinder } from './stray-files.ts'
 
 export interface UnsavedSearch {
   attemptDirectory: string
   scratch: string[]
-  /**
-   * When the directory began to be copied for the last time, as a file timestamp in milliseconds. It is absent while the
-   * application is running, since its store cannot be opened then.
-   */
-  copiedAt?: number
+  /** The file timestamp at which the last copy of the directory began, in milliseconds. That copy has dealt with older files. */
+  copiedAt: number
+  /** Whether the application is still running, in which case its store cannot be opened. */
+  isRunning: boolean
 }
 
 const MAX_LISTED = 100
 
 /** Returns the first paths, relative to the directory of the application. */
-export default function listUnsavedFiles({ attemptDirectory, scratch, copiedAt }: UnsavedSearch): string[] {
+export default async function listUnsavedFiles(search: UnsavedSearch): Promise<string[]> {
+  const { attemptDirectory, scratch, copiedAt, isRunning } = search
   const directory = filesOf(attemptDirectory, 'object')
-  const { strays } = new StrayFinder(directory, new ApplicationPaths({ data: [], scratch })).survey()
-  if (copiedAt === undefined) return strays.slice(0, MAX_LISTED).map(shownPath)
-  // A rollback has saved the stray files that it found.
-  const isLate = (path: string): boolean => lstatSync(systemPath(`${bytePath(directory)}/${path}`)).ctimeMs >= copiedAt
+  const finder = new StrayFinder(directory, new ApplicationPaths({ data: [], scratch }))
+  const isLate = (path: string): boolean => {
+    const status = lstatSync(systemPath(`${bytePath(directory)}/${path}`), { throwIfNoEntry: false })
+    return status !== undefined && status.ctimeMs >= copiedAt
+  }
+  const strays = finder.survey().strays.filter(isLate)
+  if (isRunning) {
+    if (strays.length > 0) await delay(DRAFT_MS)
+    return strays.filter(isLate).slice(0, MAX_LISTED).map(shownPath)
+  }
   using state = new ObjectState(attemptDirectory)
   const ofAdapters = listAdapterData(attemptDirectory, state).map((space) => `the state of the adapter ${space}`)
-  return [...ofAdapters, ...strays.filter(isLate).map(shownPath)].slice(0, MAX_LISTED)
+  return [...ofAdapters, ...strays.map(shownPath)].slice(0, MAX_LISTED)
 }

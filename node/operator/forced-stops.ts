@@ -20,7 +20,9 @@ export function describeForcedStops(
   })
   const kills = stops.filter(({ killedAfterMs }) => killedAfterMs !== undefined)
   const cuts = stops.filter(({ cut }) => cut !== undefined)
+  const waits = stops.filter(({ cameFirst }) => cameFirst)
   return [
+    ...(waits.length > 0 ? [describeWaits(object, waits)] : []),
     ...(kills.length > 0 ? [describeKills(`version ${kills[0]!.version} of ${object}`, kills)] : []),
     ...(cuts.length > 0 ? [describeCuts(object, cuts)] : []),
     ...describeWorkerKills(before, after, object)
@@ -49,6 +51,9 @@ function describeKills(killed: string, kills: readonly Pick<PeerStop, 'peer' | '
   const why = `because it was still running ${exactDuration(killedAfterMs!)} after SIGTERM`
   return `${what}, ${why}; let it exit sooner, or raise "stopsWithin" in upstart-service.yaml`
 }
+
+const describeWaits = (object: string, waits: readonly PeerStop[]): string =>
+  `version ${waits[0]!.version} of ${object} stopped first on ${hostsOf(waits)} despite "overlap", so requests waited; "upstart logs ${object}" says why`
 
 function describeCuts(object: string, cuts: readonly PeerStop[]): string {
   const count = cuts.reduce((sum, { cut = 0 }) => sum + cut, 0)

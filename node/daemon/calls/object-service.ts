@@ -244,9 +244,9 @@ export class ObjectService {
   }
 
   /** Gives the requests of a process that `serve` has replaced up to `drainMs` to finish, and then stops it (SPEC Y38). */
-  async retire(old: Running, drainMs: number, beforeStop: () => Promise<void>): Promise<Stopped> {
+  async retire(old: Running, drainMs: number): Promise<Stopped> {
     const hasTunnelled = (): boolean => this.#tunnelled.hasRequestsOf(old)
-    const retirement = new Retirement(old, { drainMs, hasTunnelled, beforeStop })
+    const retirement = new Retirement(old, { drainMs, hasTunnelled })
     this.#retirements.set(old, retirement)
     const stopped = await retirement.stopped.finally(() => this.#retirements.delete(old))
     this.#cutCalls += stopped.cut

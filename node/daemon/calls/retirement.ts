@@ -17,8 +17,6 @@ export interface RetirementInit {
   drainMs: number
   /** Whether a request that has arrived as calls is still in progress. */
   hasTunnelled(): boolean
-  /** Runs after the drain, and before the process is stopped. */
-  beforeStop(): Promise<void>
 }
 
 /** No request waits for this process, so its WebSockets and event streams stay open until the time to drain is over. */
@@ -45,12 +43,11 @@ export class Retirement {
     return this.#deadline - performance.now()
   }
 
-  async #stop({ hasTunnelled, beforeStop }: RetirementInit): Promise<Stopped> {
+  async #stop({ hasTunnelled }: RetirementInit): Promise<Stopped> {
     const { requests, process } = this.#running
     const isBusy = (): boolean => !requests.isEmpty || hasTunnelled()
     while (this.#isWaiting && this.#leftMs > 0 && isBusy()) await delay(POLL_MS)
     const cutRequests = await requests.drain(Math.max(LAST_MS, this.#leftMs))
-    await beforeStop()
     const { cut, ...ending } = await process.stop(Math.max(LAST_MS, this.#leftMs))
     return { ...ending, cut: cut + cutRequests }
   }

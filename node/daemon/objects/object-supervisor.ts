@@ -35,6 +35,7 @@ import { RequestSample } from '../rehearsal/request-sample.ts'
 import type { StateGuard } from '../rescue/state-guard.ts'
 import type { StateUsers } from '../tasks/state-users.ts'
 import { AttemptDirectories, type AttemptDirectoriesInit } from './attempt-directories.ts'
+import { CONCURRENT, type CommandOf, type Outcome, STARTING } from './command-kinds.ts'
 import { CrashEvidence } from './crash-cause.ts'
 import { watchHealth } from './health-watch.ts'
 import type { HostedServer } from './hosted-server.ts'
@@ -44,7 +45,6 @@ import { ProcessPlans, type ProcessPlansInit } from './process-plans.ts'
 import { isStartHarmless, type RehearsedStart } from './rehearsed-start.ts'
 import { beginRestore } from './restore-attempt.ts'
 import {
-  type Assessment,
   type Attempt,
   asError,
   isTransient,
@@ -59,44 +59,11 @@ const FILES_DELETED = 'files of its state were deleted during the upgrade'
 /** `status` announces the expected downtime if it is at least this many milliseconds. */
 const NOTABLE_MS = 1_000
 
-/** Commands that start processes or make them load code. */
-const STARTING: ReadonlySet<HostCommand['command']> = new Set([
-  'copy',
-  'warm',
-  'start',
-  'transform',
-  'prove',
-  'overlap',
-  'simulate',
-  'check'
-])
-
 /** If a restart has not stopped its unit within this time, the unit may be serving again, and a stop would need a permit. */
 const RESTART_DUE_MS = 30_000
 
-/** Commands that may take minutes while the object serves. Later commands do not wait for them. */
-const CONCURRENT: ReadonlySet<HostCommand['command']> = new Set([
-  'copy',
-  'overlap',
-  'leader',
-  'hand-over',
-  'after-abort',
-  'finish',
-  'check',
-  'reload',
-  'probe'
-])
-
 /** How long a connection to the `ports` of a server waits by default, in milliseconds. */
 const PORT_WAIT_MS = 300_000
-
-type CommandOf<N extends HostCommand['command']> = Extract<HostCommand, { command: N }>
-
-/** The fields that a command adds to its `done` event if it does not throw. */
-type Outcome = Partial<
-  Started &
-    Assessment & { ok: boolean; declined: boolean; reason: string; killed: string; drainMs: number; overlaps: true }
->
 
 export interface ObjectSupervisorInit
   extends ObjectServiceInit,
@@ -537,14 +504,10 @@ export class ObjectSupervisor {
   async #overlap(hosted: Hosted, command: CommandOf<'overlap'>): Promise<Outcome> {
     const { name, service } = hosted
     const attempt = this.#attempt(hosted, command)
-    const old = service.running
-    if (old === undefined) throw new NotStarted('the running version has exited')
-    if (!(attempt instanceof UpgradeAttempt)) throw new Error('a server cannot start next to its running version')
-    if (old.version === command.version && !(await this.#overlaps.allowsRestart(name, attempt.number, old)))
-      return { ok: false, declined: true, reason: 'it has to stop first' }
-    await this.#overlaps.prove(name, attempt, old, { ...command, current: command.version })
-    this.#init.stops?.(name, old.attempt)
-    return {}
+    const versions = { ...command, current: command.version }
+    const declined = await this.#overlaps.prove(name, attempt, versions, () => service.running)
+    if (declined === undefined && service.running !== undefined) this.#init.stops?.(name, service.running.attempt)
+    return declined ?? {}
   }
 
   async #drain(hosted: Hosted, { boundMs, restarts }: CommandOf<'drain'>): Promise<Outcome> {
@@ -575,18 +538,29 @@ export class ObjectSupervisor {
   async #stop(object: string, service: ObjectService, drainMs: number, ended?: () => Promise<void>): Promise<Stopped> {
     const version = service.running?.version
     const stopped = await service.stop(drainMs, ended)
-    if (version !== undefined) this.#reportForced(object, version, drainMs, stopped)
+    if (version !== undefined)
+      this.#reportForced(object, version, drainMs, stopped, this.#overlaps.takeObstacle(object))
     return stopped
   }
 
-  #reportForced(object: string, version: number, drainMs: number, { cut, killedAfterMs }: Stopped): void {
-    const forced = { ...(cut > 0 && { cut }), ...(killedAfterMs !== undefined && { killedAfterMs }) }
+  #reportForced(
+    object: string,
+    version: number,
+    drainMs: number,
+    { cut, killedAfterMs }: Stopped,
+    cameFirst = false
+  ): void {
+    const forced = {
+      ...(cut > 0 && { cut }),
+      ...(killedAfterMs !== undefined && { killedAfterMs }),
+      ...(cameFirst && { cameFirst })
+    }
     if (Object.keys(forced).length > 0) this.#init.forced?.(object, { version, drainMs, ...forced })
   }
 
   /** Stops a process that has been replaced, and then removes its directory. No command waits for that. */
   #retire({ name, service, workers }: Hosted, old: Running, drainMs: number): void {
-    const stopped = service.retire(old, drainMs, async () => undefined)
+    const stopped = service.retire(old, drainMs)
     const reported = stopped.then((how) => this.#reportForced(name, old.version, drainMs, how))
     this.#overlapped.remove(name, old.attempt, Promise.all([reported, workers.untilStopped()]))
   }

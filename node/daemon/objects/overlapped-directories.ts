@@ -44,10 +44,12 @@ export class OverlappedDirectories {
     this.#directories = directories
   }
 
-  /** Returns the stray files of a running application. @throws Error if the search fails */
-  listStrays(object: string, { attempt, process }: Running): Promise<string[]> {
-    const scratch = process.application?.overlap?.scratch ?? []
-    return this.#search({ attemptDirectory: this.#directories.pathOf(object, attempt), scratch })
+  /** Returns the stray files of a running application. If it is marked, only the newer ones count. @throws Error if the search fails */
+  async listStrays(object: string, { attempt, process }: Running): Promise<string[]> {
+    const unmarked = { scratch: process.application?.overlap?.scratch ?? [], copiedAt: 0 }
+    const { scratch, copiedAt } = unlessMissing(() => this.#readMarker(object, attempt), unmarked)
+    const attemptDirectory = this.#directories.pathOf(object, attempt)
+    return await this.#search({ attemptDirectory, scratch, copiedAt, isRunning: true })
   }
 
   /** Called before the last copy of a directory. @param scratch the patterns of the files that either version may drop */
@@ -59,7 +61,6 @@ export class OverlappedDirectories {
     await syncOne(dirname(marker))
   }
 
-  /** Called if the successor is abandoned. */
   unmark(object: string, attempt: number): void {
     removeFile(this.#markerOf(object, attempt))
   }
@@ -109,30 +110,32 @@ export class OverlappedDirectories {
   async #remove(object: string, attempt: number): Promise<void> {
     if (this.#isClosed) return
     const attemptDirectory = this.#directories.pathOf(object, attempt)
-    const marker = this.#markerOf(object, attempt)
-    const { version, scratch } = JSON.parse(readFileSync(marker, 'utf8')) as Marker
+    const { version, scratch, copiedAt } = this.#readMarker(object, attempt)
     // A crash may have come between the move of a kept directory and the removal of its marker.
     const isThere = lstatSync(attemptDirectory, { throwIfNoEntry: false }) !== undefined
-    const unsaved = isThere
-      ? await this.#search({ attemptDirectory, scratch, copiedAt: lstatSync(marker).mtimeMs })
-      : []
+    const unsaved = isThere ? await this.#search({ attemptDirectory, scratch, copiedAt, isRunning: false }) : []
     if (unsaved.length > 0) {
       const path = await this.#init.kept?.keepReplaced(object, attemptDirectory, version, attempt)
       const text = `version ${version} has written ${formatSome(unsaved)} while it was being replaced`
       this.#init.outward(object).log(text, { 'kept in': path })
     }
-    removeFile(marker)
+    this.unmark(object, attempt)
     await removeGradually(attemptDirectory, { isUrgent: () => this.#isClosed })
   }
 
   async #search(search: UnsavedSearch): Promise<string[]> {
     const { host } = this.#init
     if (host.warmInspection === undefined) throw new Error('this host cannot inspect directories')
-    const paths = [search.attemptDirectory]
-    const isRunning = search.copiedAt === undefined
+    const { attemptDirectory, isRunning } = search
+    const paths = [attemptDirectory]
     const process = await host.warmInspection(MODULE, isRunning ? [] : paths, isRunning ? paths : [])
     const late = () => new Error('the search for stray files has not finished')
     return (await within(process.run(search), SEARCH_MS, late).finally(() => process.kill())) as string[]
+  }
+
+  #readMarker(object: string, attempt: number): Marker & { copiedAt: number } {
+    const marker = this.#markerOf(object, attempt)
+    return { ...(JSON.parse(readFileSync(marker, 'utf8')) as Marker), copiedAt: lstatSync(marker).mtimeMs }
   }
 
   #markerOf(object: string, attempt: number): string {

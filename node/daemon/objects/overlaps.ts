@@ -9,18 +9,40 @@ import { currentLink } from '../../host/chain-plan.ts'
 import type { Running } from '../calls/object-service.ts'
 import type { OverlappedDirectories } from './overlapped-directories.ts'
 import type { ProcessPlansInit } from './process-plans.ts'
-import { asError, type UpgradeAttempt, type Versions } from './upgrade-attempt.ts'
+import { type Attempt, asError, UpgradeAttempt, type Versions } from './upgrade-attempt.ts'
+
+const EXITED = 'the running version has exited'
 
 export interface OverlapsInit extends Pick<ProcessPlansInit, 'schema' | 'bundlePath' | 'outward'> {
   /** Returns the name of the kept state on which an object has to take a version. @default it uses its current state */
   orderedCopy?(object: string, version: number): string | undefined
 }
 
+/** An attempt for which the service file asks for an overlap. */
+interface Declared {
+  attempt: number
+  version: number
+  /** The attempt that it would replace. */
+  from: number
+  /** Set if the running process has to stop first. `isLate` means that this was found only after the new one had started. */
+  obstacle?: { isLate: boolean }
+}
+
+/** The failure of an overlap that is not the version's fault. The core then restarts the object, or repeats its upgrade. */
+interface Declined {
+  ok: false
+  declined: true
+  interrupted: true
+  reason: string
+}
+
+const decline = (reason: string): Declined => ({ ok: false, declined: true, interrupted: true, reason })
+
 export class Overlaps {
   readonly #init: OverlapsInit
   readonly #directories: OverlappedDirectories
-  /** For each object, its latest attempt for which an overlap is declared, and the attempt that it would replace. */
-  readonly #declared = new Map<string, { attempt: number; from: number }>()
+  /** The latest such attempt of each object. */
+  readonly #declared = new Map<string, Declared>()
 
   constructor(init: OverlapsInit, directories: OverlappedDirectories) {
     this.#init = init
@@ -29,8 +51,12 @@ export class Overlaps {
 
   /** Finds out whether the service file asks for an overlap. That has to be known before the attempt can fail. */
   async consider(object: string, attempt: number, version: number, old: Running | undefined): Promise<void> {
-    if (old !== undefined && (await this.#asksFor(object, version, old)))
-      this.#declared.set(object, { attempt, from: old.attempt })
+    const earlier = this.#declared.get(object)
+    this.#declared.delete(object)
+    if (old === undefined || !(await this.#asksFor(object, version, old))) return
+    // A service that writes during every start would otherwise never get the version.
+    const wasLate = earlier?.version === version && earlier.obstacle?.isLate === true
+    this.#declared.set(object, { attempt, version, from: old.attempt, ...(wasLate && { obstacle: { isLate: false } }) })
   }
 
   /** The newer code decides, for its release and for the rollback of that release, because only its author knows both versions. */
@@ -50,41 +76,64 @@ export class Overlaps {
     return this.#declared.get(object)?.attempt === attempt
   }
 
-  /** Whether an attempt may overlap with the running process. If the overlap is only declared, the service's log says why. */
+  /** Whether an attempt may overlap with the running process. Its migration has already looked for stray files. */
   async allowsUpgrade(object: string, attempt: number, old: Running | undefined): Promise<boolean> {
-    if (old === undefined || !this.isDeclared(object, attempt)) return false
-    return this.#isClear(object, old, await findHeldData(old))
+    const declared = this.#declared.get(object)
+    if (old === undefined || declared?.attempt !== attempt || declared.obstacle !== undefined) return false
+    const held = await findHeldData(old)
+    if (held !== undefined) this.#refuse(object, old, held, false)
+    return held === undefined
   }
 
-  /** An ordinary restart keeps stray files in place, so they count as data here. A release would have halted for them. */
-  async allowsRestart(object: string, attempt: number, old: Running): Promise<boolean> {
-    this.#declared.set(object, { attempt, from: old.attempt })
-    return this.#isClear(object, old, (await findHeldData(old)) ?? (await this.#findStrays(object, old)))
+  /** Whether the stop that has just happened came first despite `overlap`. Each such stop is reported once. */
+  takeObstacle(object: string): boolean {
+    return this.#declared.get(object)?.obstacle !== undefined && this.#declared.delete(object)
   }
 
-  async #findStrays(object: string, old: Running): Promise<string | undefined> {
-    const strays = await this.#directories.listStrays(object, old).catch(asError)
-    if (strays instanceof Error) return `its files could not be checked: ${strays.message}`
-    return strays.length === 0 ? undefined : `it has written ${formatSome(strays)}`
-  }
-
-  #isClear(object: string, { version }: Running, obstacle: string | undefined): boolean {
-    if (obstacle === undefined) return true
-    this.#init.outward(object).log(`version ${version} stops first despite "overlap", because ${obstacle}`, {})
-    return false
-  }
-
-  /** Starts the new process, and resolves when it is healthy. */
+  /**
+   * Starts the new process, and resolves when it is healthy and the old one still has no data.
+   * @param serving returns the process that serves, which changes if the old version crashes
+   */
   async prove(
     object: string,
-    attempt: UpgradeAttempt,
-    old: Running,
-    { past, current, future }: Versions
-  ): Promise<void> {
+    attempt: Attempt,
+    { past, current, future }: Versions,
+    serving: () => Running | undefined
+  ): Promise<Declined | undefined> {
+    if (!(attempt instanceof UpgradeAttempt)) throw new Error('a server cannot start next to its running version')
+    const old = serving()
+    if (old === undefined) return decline(EXITED)
+    if (old.version === current) {
+      this.#declared.set(object, { attempt: attempt.number, version: current, from: old.attempt })
+      // An ordinary restart keeps stray files in place, so they count as data.
+      const found = await this.#findData(object, old)
+      if (found !== undefined) return this.#refuse(object, old, found, false)
+    }
     const scratch = [old.process, attempt.process].flatMap((one) => one?.application?.overlap?.scratch ?? [])
     const from = { attempt: old.attempt, version: old.version, future }
     const versions = { past, current, future: future.filter((one) => one > current) }
     await attempt.overlap(from, versions, () => this.#directories.mark(object, old, scratch))
+    const still = serving()
+    if (still === undefined) return decline(EXITED)
+    const late = await this.#findData(object, still)
+    if (late !== undefined) return this.#refuse(object, still, late, true)
+    // The search takes time, and a process that has died since must not displace one that serves.
+    await attempt.process!.health()
+    return undefined
+  }
+
+  async #findData(object: string, old: Running): Promise<string | undefined> {
+    const strays = await this.#directories.listStrays(object, old).catch(asError)
+    if (strays instanceof Error) return `its files could not be checked: ${strays.message}`
+    return strays.length > 0 ? `it has written ${formatSome(strays)}` : await findHeldData(old)
+  }
+
+  #refuse(object: string, { version }: Running, why: string, isLate: boolean): Declined {
+    const reason = `version ${version} has to stop first despite "overlap", because ${why}`
+    const declared = this.#declared.get(object)
+    if (declared !== undefined) declared.obstacle = { isLate }
+    this.#init.outward(object).log(reason, {})
+    return decline(reason)
   }
 
   /** Called when the processes of an abandoned attempt have exited. */

@@ -286,7 +286,7 @@ export class UpgradeAttempt {
 
   /**
    * Completes the new directory, and proves the new version, while the old one keeps serving (SPEC Y38). The service has no data, so
-   * a failed start leaves nothing that would have to be kept.
+   * neither its old state nor that of a failed start has to be kept.
    * @param beforeCopy is called unless the attempt has been abandoned
    */
   async overlap(from: OldState, versions: Versions, beforeCopy: () => Promise<void>): Promise<void> {
@@ -295,7 +295,8 @@ export class UpgradeAttempt {
       await this.copyLast()
       this.#driver.checkWanted()
       await beforeCopy()
-      await this.transform(from)
+      const hasStore = this.#state.name === 'caught up'
+      await this.#driver.migrate(() => this.#init.warmTransform(from), this.#init.progress, hasStore)
       await this.#driver.prove(warm)
     })()
     await this.#copying

@@ -136,7 +136,9 @@ const forcedStopSchema = z.object({
   drainMs: count,
   cut: count.optional(),
   /** The time that the application had after SIGTERM. It is present only if the application was killed. */
-  killedAfterMs: count.optional()
+  killedAfterMs: count.optional(),
+  /** It is present if the stop has made requests wait although the application has `overlap`. */
+  cameFirst: z.literal(true).optional()
 })
 export type ForcedStop = Readonly<z.infer<typeof forcedStopSchema>>
 

@@ -22,11 +22,20 @@ rehearse: none
 startsWithin: 10m
 `
 const OVERLAP = 'overlap: true\n'
+const WITH_WORKER = `${OVERLAP}workers: { jobs: node worker.cjs }\n`
 
-/** A process calls itself by its release and a random suffix. Like Rails, it refuses to start next to a pid file. */
-const server = (release: string, control: number): string => `const fs = require('node:fs')
+/** A process calls itself by its release and a random suffix. */
+const prelude = (release: string, control: number): string => `
 const id = '${release}.' + Math.random().toString(36).slice(2)
 const tell = (step) => fetch('http://127.0.0.1:${control}/' + step + '/' + id).then((response) => response.text())
+`
+
+const WORKER = `process.on('SIGTERM', () => tell('finish').then(() => process.exit()))
+tell('work').then(() => setInterval(() => undefined, 1000))
+`
+
+/** Like Rails, the server refuses to start next to a pid file. */
+const SERVER = `const fs = require('node:fs')
 fs.writeFileSync('server.pid', String(process.pid), { flag: 'wx' })
 process.on('SIGTERM', () => tell('stop').then(() => process.exit()))
 async function serve(request, response) {
@@ -34,8 +43,8 @@ async function serve(request, response) {
     response.writeHead(200, { 'content-type': 'text/event-stream' })
     return setInterval(() => response.write('data: ' + id + '\\n\\n'), 50)
   }
-  if (request.url === '/slow') await tell('slow')
-  if (request.url === '/write') fs.writeFileSync('upload.png', '')
+  if (request.url.endsWith('slow')) await tell('slow')
+  if (request.url.startsWith('/write')) fs.writeFileSync('upload.png', '')
   if (request.url === '/crash') process.kill(process.pid, 'SIGKILL')
   response.end(id)
 }
@@ -69,8 +78,9 @@ describe('an application with "overlap"', function () {
     control = createServer(({ url }, response) => {
       const [, step, id] = url!.split('/')
       steps.push(`${step} ${id}`)
-      const hold = holds.get(step!) ?? (() => response.end())
-      holds.delete(step!)
+      const key = holds.has(step!) ? step! : `${step} ${releaseOf(id!)}`
+      const hold = holds.get(key) ?? (() => response.end())
+      holds.delete(key)
       hold(response)
     }).listen(0, '127.0.0.1')
     site = await Site.create()
@@ -94,18 +104,20 @@ describe('an application with "overlap"', function () {
 
   function commit(release: string, more = OVERLAP): void {
     const { port } = control.address() as AddressInfo
-    app.commit(`Release ${release}`, { 'upstart-service.yaml': SETTINGS + more, 'server.cjs': server(release, port) })
+    const code = { 'server.cjs': prelude(release, port) + SERVER, 'worker.cjs': prelude(release, port) + WORKER }
+    app.commit(`Release ${release}`, { 'upstart-service.yaml': SETTINGS + more, ...code })
   }
   function deploy(release: string, more = OVERLAP, code = 0): Promise<string> {
     commit(release, more)
     return site.upstart('deploy desk', code)
   }
-  /** Resolves when a process next reaches the step. The process continues when the test ends the response. */
+  /** Resolves when a process next reaches a step, such as "start" or "start b". The process continues when the test ends the response. */
   const hold = (step: string) => new Promise<ServerResponse>((resolve) => holds.set(step, resolve))
   const serving = (port = ports.a) => ask(port, 'GET', '/')
   const untilServes = (release: string) =>
     until(`${release} serves`, async () => releaseOf(await serving().catch(() => '')) === release, BOUND_MS)
   const untilStopped = (id: string) => until(`${id} stops`, () => steps.includes(`stop ${id}`), BOUND_MS)
+  const workerSteps = () => steps.filter((step) => /^(work|finish) /.test(step)).map(releaseOf)
   const directories = () => readdirSync(site.at('a/objects/Desk'))
   const untilTidy = () => until('one directory is left', () => directories().length === 1, BOUND_MS, directories)
 
@@ -134,12 +146,14 @@ describe('an application with "overlap"', function () {
     return client.ids
   }
 
-  async function expectStopFirst(command: () => Promise<unknown>): Promise<void> {
+  async function expectStopFirst(command: () => Promise<string>): Promise<string> {
     const old = await serving()
     const count = steps.length
-    await command()
+    const said = await command()
     const id = await serving()
-    assert.deepEqual(steps.slice(count), [`stop ${old}`, `start ${id}`])
+    const ofServer = steps.slice(count).filter((step) => /^(start|stop) /.test(step))
+    assert.deepEqual(ofServer, [`stop ${old}`, `start ${id}`])
+    return said
   }
 
   async function openEvents(port: number) {
@@ -157,26 +171,37 @@ describe('an application with "overlap"', function () {
   }
 
   it('Y38: the release that turns the key on stops a version with data first', async () => {
-    await expectStopFirst(() => deploy('b'))
-    assert.match(host.stderr.join('\n'), /version 1 stops first despite/)
+    const said = await expectStopFirst(() => deploy('b', WITH_WORKER))
+    assert.match(said, /warning: version 1 of Desk stopped first on a\b.*despite "overlap"/)
+    await until('the worker runs', () => workerSteps().length === 1, BOUND_MS)
   })
 
-  it('Y38: the old version serves until the new one is healthy, and finishes its own requests', async () => {
+  it('Y38: the old version serves until the new one is healthy, and finishes its own requests and jobs', async () => {
     const old = await serving()
     const slow = hold('slow')
     const response = ask(ports.b, 'POST', '/slow')
     const held = await slow
-    assert.deepEqual((await replace(() => deploy('c'))).map(releaseOf), ['b', 'c'])
+    const finishing = hold('finish')
+    const release = async () => {
+      commit('c', WITH_WORKER)
+      await site.upstart('deploy desk --no-wait')
+      await finishing
+    }
+    assert.deepEqual((await replace(release)).map(releaseOf), ['b', 'c'])
     assert.ok(!steps.includes(`stop ${old}`))
     held.end()
     assert.equal(await response, old)
     await untilStopped(old)
+    assert.deepEqual(workerSteps(), ['work b', 'finish b'])
+    ;(await finishing).end()
+    await until('the new worker runs', () => workerSteps().includes('work c'), BOUND_MS)
     await untilTidy()
   })
 
   it('Y38: clients notice nothing of a version that does not start', async () => {
     const old = await serving()
-    assert.deepEqual(await replace(() => deploy('d', OVERLAP, 3), 'fail'), [old])
+    assert.deepEqual(await replace(() => deploy('d', WITH_WORKER, 3), 'fail'), [old])
+    assert.deepEqual(workerSteps(), ['work b', 'finish b', 'work c'])
     await untilTidy()
     assert.deepEqual(globSync(site.at('a/kept/*/*')), [])
   })
@@ -230,17 +255,18 @@ describe('an application with "overlap"', function () {
     await site.upstart('deploy desk --no-wait')
     await first
     await site.fleet.processes.stop(host)
-    const restarted = hold('start')
+    const second = hold('start g')
     await site.fleet.processes.restart(host, { UPSTART_PEER_DRAIN: '10m' })
-    const oldStart = await restarted
-    assert.match(steps.at(-1)!, /^start f\./)
-    const second = hold('start')
-    oldStart.end()
     const start = await second
-    await ask(ports.a, 'POST', '/write')
+    assert.equal(releaseOf(await serving()), 'f')
+    const slow = hold('slow')
+    const response = ask(ports.a, 'POST', '/write/slow')
+    const writing = await slow
     const stopping = hold('stop')
     start.end()
-    await stopping
+    await untilServes('g')
+    writing.end()
+    await Promise.all([response, stopping])
     await site.fleet.processes.stop(host)
     await site.fleet.processes.restart(host, { UPSTART_PEER_DRAIN: '1s' })
     await untilServes('g')
@@ -257,12 +283,16 @@ describe('an application with "overlap"', function () {
     await untilStopped(old)
   })
 
-  it('Y38: a stray file halts a release, and makes a restart stop first', async () => {
+  it('Y38: a stray file from during the start halts a release, and makes a restart stop first', async () => {
     const old = await serving()
+    const starting = hold('start')
+    const deploying = deploy('i', OVERLAP, 3)
+    const start = await starting
     await ask(ports.a, 'POST', '/write')
-    assert.match(await deploy('i', OVERLAP, 3), /upload\.png/)
+    start.end()
+    assert.match(await deploying, /upload\.png, which would be lost/)
     assert.equal(await serving(), old)
-    await expectStopFirst(() => site.upstart('restart Desk'))
+    assert.match(await expectStopFirst(() => site.upstart('restart Desk')), /warning: .* stopped first/)
   })
 
   it('Y38: the release that turns the key off stops first', async () => {

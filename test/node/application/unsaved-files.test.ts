@@ -14,6 +14,8 @@ describe('what the peer holds for an application', () => {
     using state = new ObjectState(attemptDirectory)
     return holdsData(attemptDirectory, state)
   }
+  const list = (copiedAt: number, isRunning = false) =>
+    listUnsavedFiles({ attemptDirectory, scratch: ['*.bak'], copiedAt, isRunning })
 
   beforeEach(() => {
     attemptDirectory = mkdtempSync(join(tmpdir(), 'unsaved-'))
@@ -39,17 +41,22 @@ describe('what the peer holds for an application', () => {
     }
   }
   for (const [what, write] of Object.entries(writes))
-    it(`Y38: ${what} of an adapter is data, also if it is written during the overlap`, () => {
+    it(`Y38: ${what} of an adapter is data, also if it is written during the overlap`, async () => {
       writeMigration(at('object'), { archive: 'a', data: [] })
       write()
       assert.equal(holds(), true)
-      assert.equal(listUnsavedFiles({ attemptDirectory, scratch: [], copiedAt: Date.now() }).length, 1)
+      assert.equal((await list(Date.now())).length, 1)
     })
 
-  it('Y38: a file is unsaved if it is not scratch, and was written after the last copy had begun', () => {
+  it('Y38: a file is unsaved if it is not scratch, and was written after the last copy had begun', async () => {
     for (const name of ['upload.png', 'server.log', 'a.bak']) writeFileSync(at('object', name), '')
-    const list = (more = {}) => listUnsavedFiles({ attemptDirectory, scratch: ['*.bak'], ...more })
-    assert.deepEqual([list(), list({ copiedAt: 0 })], [['upload.png'], ['upload.png']])
-    assert.deepEqual(list({ copiedAt: Date.now() + 60_000 }), [])
+    assert.deepEqual([await list(0), await list(Date.now() + 60_000)], [['upload.png'], []])
+  })
+
+  it('Y38: a draft of a running application does not count', async () => {
+    for (const name of ['upload.png', 'draft']) writeFileSync(at('object', name), '')
+    const listing = list(0, true)
+    rmSync(at('object', 'draft'))
+    assert.deepEqual(await listing, ['upload.png'])
   })
 })

@@ -59,7 +59,7 @@ describe('a replaced process', () => {
 
   function replace(drainMs: number) {
     service.serve(runningOf(2))
-    return service.retire(old, drainMs, async () => undefined)
+    return service.retire(old, drainMs)
   }
 
   beforeEach(() => {

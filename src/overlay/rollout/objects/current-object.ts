@@ -125,7 +125,12 @@ export class CurrentObject {
     this.#owner.run({ command: 'overlap', object: state.object, attempt, ...versions })
   }
 
-  onDone({ command, attempt, ok, overlaps }: Done): void {
+  onDone(event: Done, now: number): void {
+    const { command, attempt, ok, overlaps } = event
+    // The owner handles the result of `serve` only for an upgrade.
+    const isOfRestart = command === 'serve' && this.#owner.state.phase.name !== 'activating'
+    if (isOfRestart && !ok && this.#replaced !== undefined && this.service === 'serving')
+      this.onFailed(event, now, false)
     if (command === 'start' || command === 'serve') this.#overlaps = overlaps === true
     if (command !== 'overlap' || this.#state.name !== 'replacing' || this.#state.attempt !== attempt) return
     if (ok) this.#commitReplacement(attempt)
@@ -139,6 +144,7 @@ export class CurrentObject {
     this.#owner.persistState({ ...state, current })
     this.#state = SERVING
     this.#owner.run({ command: 'serve', object: state.object, attempt, version: current.version, drainMs })
+    this.#owner.run({ command: 'clean', object: state.object, keep: attempt })
   }
 
   #abandonReplacement(): void {

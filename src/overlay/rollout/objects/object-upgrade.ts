@@ -193,7 +193,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     // The next transition makes a kill durable.
     if (event.killed !== undefined && this.server !== undefined) this.state = withKill(this, event.killed)
     this.host.outage.onDone(this, event, now)
-    this.#current.onDone(event)
+    this.#current.onDone(event, now)
     switch (event.command) {
       case 'start':
         return this.#onStarted(event, now)

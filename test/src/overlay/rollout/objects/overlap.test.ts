@@ -127,8 +127,15 @@ describe('an overlap of two processes', () => {
       assert.partialDeepStrictEqual(stored(), { version: 1, attempt: 2 })
       dies(1)
       peer.answer('serve', OVERLAPS)
+      peer.answer('clean')
       peer.passes(STAY_MS)
       assert.deepEqual([names(), outcomeOf(peer), serving.includes(false)], [[], 'done', false])
+    })
+
+    it('Y38: the committed attempt is started if the switch to it fails', () => {
+      peer.answer('overlap')
+      peer.answer('serve', EXITED)
+      assert.partialDeepStrictEqual(peer.commands.at(-1), { command: 'start', attempt: 2 })
     })
 
     it('Y38: a failed start fails the order, and the next order works', () => {
@@ -155,7 +162,7 @@ describe('an overlap of two processes', () => {
     it('Y38: a release waits until the restart is over', () => {
       peer.inject()
       assert.deepEqual(names(), ['overlap'])
-      peer.answerAll('overlap', 'serve')
+      peer.answerAll('overlap', 'serve', 'clean')
       peer.passes(STAY_MS)
       assert.partialDeepStrictEqual(peer.commands, [{ command: 'warm', attempt: 3 }])
     })
