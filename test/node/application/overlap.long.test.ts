@@ -19,8 +19,11 @@ command: node server.cjs
 hosts: { label: desk=here }
 needs: { network: true }
 rehearse: none
+schedule: { when: immediately, constraints: [] }
 startsWithin: 10m
 `
+/** No request is cut off unless the test asks for that. */
+const PATIENT = { UPSTART_PEER_DRAIN: '10m', UPSTART_TEST_SPEED: '4' }
 const OVERLAP = 'overlap: true\n'
 const WITH_WORKER = `${OVERLAP}workers: { jobs: node worker.cjs }\n`
 
@@ -87,9 +90,10 @@ describe('an application with "overlap"', function () {
     Object.assign(process.env, { UPSTART_SETTLE: '100ms', XDG_CACHE_HOME: site.at('cache') })
     ports = { a: await freePort(), b: await freePort() }
     const flags = ['--proxy', `Desk=127.0.0.1:${ports.a}`, '--label', 'desk=here', '--allow', 'network']
-    host = await site.start('a', flags, undefined, { UPSTART_PEER_DRAIN: '10m' })
+    host = await site.start('a', flags, undefined, PATIENT)
     await site.start('b', ['--proxy', `Desk=127.0.0.1:${ports.b}`])
     await site.until('both peers are known', ({ peers }) => peers.length === 2)
+    await site.upstart('roster --group g')
     app = new Repository(site.at('desk'))
     await deploy('a', 'data: [data]\n')
     await until('peer b forwards requests', async () => (await fetch(`http://127.0.0.1:${ports.b}`)).ok, BOUND_MS)
@@ -182,10 +186,10 @@ describe('an application with "overlap"', function () {
     const response = ask(ports.b, 'POST', '/slow')
     const held = await slow
     const finishing = hold('finish')
-    const release = async () => {
-      commit('c', WITH_WORKER)
-      await site.upstart('deploy desk --no-wait')
-      await finishing
+    let deploying: Promise<string> | undefined
+    const release = () => {
+      deploying = deploy('c', WITH_WORKER)
+      return Promise.race([finishing, deploying])
     }
     assert.deepEqual((await replace(release)).map(releaseOf), ['b', 'c'])
     assert.ok(!steps.includes(`stop ${old}`))
@@ -194,6 +198,7 @@ describe('an application with "overlap"', function () {
     await untilStopped(old)
     assert.deepEqual(workerSteps(), ['work b', 'finish b'])
     ;(await finishing).end()
+    await deploying
     await until('the new worker runs', () => workerSteps().includes('work c'), BOUND_MS)
     await untilTidy()
   })
@@ -252,11 +257,11 @@ describe('an application with "overlap"', function () {
   it('Y38: a peer that is killed before the commit serves the old version, and keeps late files after the commit', async () => {
     const first = hold('start')
     commit('g')
-    await site.upstart('deploy desk --no-wait')
+    await site.upstart('deploy desk --for 1s', 6)
     await first
     await site.fleet.processes.stop(host)
     const second = hold('start g')
-    await site.fleet.processes.restart(host, { UPSTART_PEER_DRAIN: '10m' })
+    await site.fleet.processes.restart(host, PATIENT)
     const start = await second
     assert.equal(releaseOf(await serving()), 'f')
     const slow = hold('slow')
@@ -268,7 +273,7 @@ describe('an application with "overlap"', function () {
     writing.end()
     await Promise.all([response, stopping])
     await site.fleet.processes.stop(host)
-    await site.fleet.processes.restart(host, { UPSTART_PEER_DRAIN: '1s' })
+    await site.fleet.processes.restart(host, { ...PATIENT, UPSTART_PEER_DRAIN: '1s' })
     await untilServes('g')
     await untilTidy()
     assert.equal(globSync(site.at('a/kept/Desk/replaced-*/files/object/upload.png')).length, 1)
