@@ -8,7 +8,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { ApplicationPaths } from '../../src/upgrade/application-paths.ts'
 import { bytePath, shownPath, systemPath } from '../files/byte-paths.ts'
 import { filesOf, ObjectState } from '../sqlite/object-state.ts'
-import { listAdapterData } from './held-data.ts'
+import { listAdapterData } from './statefulness.ts'
 import { DRAFT_MS, StrayFinder } from './stray-files.ts'
 
 export interface UnsavedSearch {

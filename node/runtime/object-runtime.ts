@@ -154,7 +154,7 @@ export class ObjectRuntime {
 
   async holdsData(): Promise<boolean> {
     if (this.#application === undefined) return true
-    const { holdsData } = await import('../application/held-data.ts')
+    const { holdsData } = await import('../application/statefulness.ts')
     return holdsData(this.#plan.attemptDirectory, this.state)
   }
 

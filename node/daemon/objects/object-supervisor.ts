@@ -648,7 +648,7 @@ export class ObjectSupervisor {
   async #clean(hosted: Hosted, keep: number): Promise<void> {
     this.#overlapped.resume(hosted.name, keep)
     const isUsed = (attempt: number): boolean =>
-      attempt < keep ? this.#overlapped.holds(hosted.name, attempt) : attempt === hosted.next?.number
+      attempt === hosted.next?.number || (attempt < keep && this.#overlapped.holds(hosted.name, attempt))
     // A queued command, such as the restart after a crash, must not wait for a slow removal.
     const isUrgent = (): boolean => this.#closing || hosted.commands > 1
     await this.#directories.clean(hosted.name, { keep, isUsed, isUrgent })

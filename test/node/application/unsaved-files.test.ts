@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { writeMigration } from '../../../node/application/application-record.ts'
-import { holdsData } from '../../../node/application/held-data.ts'
+import { holdsData } from '../../../node/application/statefulness.ts'
 import listUnsavedFiles from '../../../node/application/unsaved-files.ts'
 import { filesOf, ObjectState } from '../../../node/sqlite/object-state.ts'
 
