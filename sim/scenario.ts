@@ -76,6 +76,15 @@ export interface ServerVersion {
   crashesAfterMs?: Range
 }
 
+/** How the `migrateOnce` of a release behaves. */
+export interface MigrationPlan {
+  durationMs: number
+  /** What the first run does, unless it is interrupted. Any further run succeeds. */
+  ending: 'succeeds' | 'fails' | 'hangs'
+  /** The peer that the operator chooses, if it is reachable. @default the host of the previous run */
+  node?: number
+}
+
 /** The functions of custom schedules, keyed by module name. They must be pure, so that a run is reproducible from its seed. */
 export type ScheduleCode = Readonly<Record<string, (context: ScheduleContext) => unknown>>
 
@@ -125,6 +134,10 @@ export type Action = { atMs: number } & (
       effort?: Effort
       /** Makes the version a release from a service file, whose hosts are independent unless its schedule has `rolling`. */
       isRelease?: boolean
+      /** Gives the release a `migrateOnce`. */
+      migrateOnce?: MigrationPlan
+      /** The earlier version whose code this version restores, as the rollback of an application does. */
+      repeats?: number
       /** Makes the version a server, which requires `servers` in the scenario. @default its classes are ordinary objects */
       server?: ServerVersion
     }

@@ -207,6 +207,8 @@ export type RefusalName =
   | 'HostNotPrepared'
   | 'WrongSecrets'
   | 'NoKeptData'
+  | 'NoMigratingHost'
+  | 'OldCodeFails'
   | 'NotConfirmed'
   | 'NotRunnable'
   | 'TaskRefused'
@@ -398,6 +400,16 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
     meaning: '`upstart undo --restore-data` has found no host that can return to the data from before the release.',
     retry: 'yes, if a host with such data was offline',
     fix: 'Deploy a correction, or restore a backup.'
+  },
+  NoMigratingHost: {
+    meaning: 'No reachable host of the service can run `migrateOnce`, or the chosen one cannot. Nothing was signed.',
+    retry: 'yes, once a host is reachable',
+    fix: 'Bring a host back, or choose another one.'
+  },
+  OldCodeFails: {
+    meaning: 'The rollback would restore code whose requests have failed on the migrated database. Nothing was sent.',
+    retry: 'no',
+    fix: 'Deploy code that works on the new schema, or restore the old schema and pass `--force`.'
   },
   NotConfirmed: {
     meaning: 'The command would give up acknowledged writes, and nobody has confirmed that. Nothing was sent.',

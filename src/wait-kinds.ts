@@ -73,6 +73,8 @@ export const WAIT_KINDS = {
   recipe: PASSING,
   downgrade: { ...HELD, isFirm: true },
   restore: { ...HELD, isFirm: true },
+  /** Only the run of the release's `migrateOnce` is missing. The peer that runs it takes this wait as its signal to begin. */
+  migrateOnce: { ...PASSING, isFirm: true, awaitsRecords: true },
 
   // The peer.
   clock: PASSING,

@@ -56,6 +56,13 @@ export function applicationOf(
   } as ObjectClass & { upgrade: () => never }
 }
 
+/** Installs the code in an empty directory, without any data. */
+export async function installCode({ application, bundle, packed }: ApplicationCode, directory: string): Promise<void> {
+  makeDirectories(directory)
+  await installWithoutCache(bundle, packed, directory, directory + PACKAGES)
+  createDataDirectories(directory, application.data)
+}
+
 /**
  * Installs the code and runs `migrate`, unless a transform function or an earlier start has done so. The record of the migration
  * is written last, so an interrupted installation is repeated.

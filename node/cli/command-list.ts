@@ -63,6 +63,8 @@ export const CHAPTERS: Readonly<Record<string, readonly CommandDefinition[]>> = 
     upgrade.acceptCommand,
     upgrade.abortCommand,
     upgrade.retryCommand,
+    upgrade.migrateAgainCommand,
+    upgrade.stopMigrationCommand,
     upgrade.retireCommand,
     upgrade.removeCommand,
     upgrade.forgetCommand

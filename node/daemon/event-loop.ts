@@ -50,6 +50,8 @@ export interface Upcalls {
   run: [command: HostCommand]
   /** The core has a request about the rehearsal of an upgrade. */
   rehearsal: [effect: Extract<Effect, { type: 'rehearsal' }>]
+  /** The core starts or stops a run of `migrateOnce`. */
+  migrateOnce: [effect: Extract<Effect, { type: 'migrate-once' }>]
   /** The core wants an event whenever the load crosses one of these thresholds, in calls per second. */
   watchLoad: [thresholds: readonly number[]]
   /** A dial requested by the core has finished. `error` is set if it failed. */
@@ -333,6 +335,8 @@ export class EventLoop {
         return void upcalls.emit('run', effect.command)
       case 'rehearsal':
         return void upcalls.emit('rehearsal', effect)
+      case 'migrate-once':
+        return void upcalls.emit('migrateOnce', effect)
       case 'ask-schedule':
         return void this.#askSchedule(effect)
       case 'answer':

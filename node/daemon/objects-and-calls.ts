@@ -34,6 +34,7 @@ import {
 import { readHttpStatus } from './calls/tunnelled-requests.ts'
 import type { Monitors } from './monitors.ts'
 import { KeptStates } from './objects/kept-states.ts'
+import { MigrationRunner } from './objects/migration-runner.ts'
 import { ObjectSupervisor, type ObjectSupervisorInit } from './objects/object-supervisor.ts'
 import { PreviousStates } from './objects/previous-states.ts'
 import { findOrderedCopy, isOrdered } from './objects/restore-orders.ts'
@@ -114,6 +115,8 @@ export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
   const rehearsals = new RehearsalService({ ...below, objects })
   upcalls.on('rehearsal', (effect) => rehearsals.perform(effect))
   annex.addFields(() => rehearsals.space.poll())
+  const migrations = new MigrationRunner(below)
+  upcalls.on('migrateOnce', (effect) => migrations.perform(effect))
 
   const authorization = new CallerAuthorization(core)
   const called = reportCalls(below)
@@ -142,7 +145,9 @@ export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
     stopObjects: () => {
       operatorCalls.close()
       const closeObjects = () => objects.close(STOP_MS).finally(() => taskServer.close())
-      stopped ??= Promise.all([rehearsals.close(), closeObjects(), callerSideCalls.close()])
+      const stop = () => Promise.all([rehearsals.close(), closeObjects(), callerSideCalls.close()])
+      // Closing the objects kills all commands.
+      stopped ??= migrations.close(STOP_MS)?.then(stop) ?? stop()
       return stopped
     }
   }

@@ -72,7 +72,8 @@ function peerInit({ options, snapshot, network, key, entitlement, sandbox }: Res
       publishesWaits: true,
       takesAcceptances: true,
       dropsOldCode: true,
-      obeys: Object.keys(DIRECTIVE_KINDS)
+      obeys: Object.keys(DIRECTIVE_KINDS),
+      startId: randomBytes(6).toString('base64url')
     },
     addresses: network.addresses(),
     ...entitlement,

@@ -15,6 +15,8 @@ export interface CommandPlan {
   module: string
   /** The directory of an attempt in which the version's files are installed. */
   attemptDirectory: string
+  /** Whether that directory is empty, so that the files have to be installed first. A failure to start is then reported as an exit. */
+  installs?: boolean
   needs?: Needs | undefined
   /** The program and its arguments. */
   words: readonly string[]

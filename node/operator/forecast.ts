@@ -20,12 +20,15 @@ import { type Blocker, WaitGraph } from './wait-graph.ts'
 /** The faults of a version, which decide the outcome even while other peers still go on. */
 const FAULTS: ReadonlyMap<string, Forecast['outcome']> = new Map([
   ['killed', 'waits for you'],
+  ['migration-failed', 'waits for you'],
+  ['migration-unknown', 'waits for you'],
   ['rolled-back', 'rolled back'],
   ['rehearsal-finding', 'rolled back'],
   ['rehearsal-incomplete', 'waits for you'],
   ['halted', 'waits for you'],
   ['unhealthy', 'waits for you'],
-  ['flapping', 'waits for you']
+  ['flapping', 'waits for you'],
+  ['old-code-fails', 'waits for you']
 ])
 /** The faults that show only once a peer has installed the version. */
 const FAULTS_IN_SERVICE = new Set(['killed', 'unhealthy', 'flapping'])
@@ -43,7 +46,17 @@ const HOST_FAULTS = new Set([
   'stuck'
 ])
 /** The kinds of waits during which a peer is at work, or is about to be. */
-const WORKING = new Set(['rehearsal', 'check', 'turn', 'permit', 'pace', 'beforeStop', 'ready', 'minReady'])
+const WORKING = new Set([
+  'rehearsal',
+  'check',
+  'turn',
+  'permit',
+  'pace',
+  'beforeStop',
+  'ready',
+  'minReady',
+  'migrateOnce'
+])
 /** The kinds under which the status lists those obstacles that have another name there. */
 const PROBLEM_KINDS: Readonly<Record<string, string>> = { hold: 'pause', label: 'held', roster: 'held', group: 'held' }
 const URGENCY: readonly Forecast['state'][] = ['needs-operator', 'moving', 'waiting', 'done', 'replaced', 'removed']
@@ -194,7 +207,8 @@ function judgeRest(status: Status, upgrade: LoggedUpgrade, behind: readonly Host
     peer.missed ? [] : (findHiddenWait(peer, object) ?? waitOf(peer, object))
   )
   const [fault] = [...FAULTS.keys()].flatMap((kind) => obstacles.filter((one) => one.kind === kind))
-  if (fault !== undefined) return { ...describe(status, fault), outcome: FAULTS.get(fault.kind)! }
+  if (fault !== undefined)
+    return { ...describe(status, fault), outcome: FAULTS.get(fault.kind)!, mayRecover: isRunOutOfReach(status, fault) }
   const blocker = blockers.find((one) => one !== undefined)
   // The obstacle that holds the peers at present comes before one that they have yet to reach.
   const present = blocker && obstacles.find(({ peers }) => peers.includes(blocker.peer))
@@ -239,6 +253,10 @@ function findAilingGroup(
   const [first] = [...Map.groupBy(faults, ({ group }) => group).values()].find((some) => some.length > 1) ?? []
   return first === undefined ? [] : [describeProblem(status, first.fault)]
 }
+
+/** A host that comes back may know the outcome of its run. */
+const isRunOutOfReach = ({ peers }: Status, { kind, peers: ids }: Obstacle): boolean =>
+  kind === 'migration-unknown' && peers.some(({ peer, missed }) => missed && ids.includes(peer))
 
 const isPlanned = ({ peers, at }: Status, { kind, peers: ids }: Obstacle): boolean =>
   kind === 'unreachable' && ids.every((id) => peers.some((one) => one.peer === id && isAwayAsPlanned(one, at)))

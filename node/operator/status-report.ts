@@ -23,6 +23,7 @@ import { forecastFields } from './forecast.ts'
 import { headlineOf } from './headline.ts'
 import { signedIn } from './history.ts'
 import { readLastCalls } from './last-calls.ts'
+import { describeRunOf, describeRuns } from './migration-runs.ts'
 import { independenceOf } from './offline-hosts.ts'
 import { isHalted, isStayingReady, namer, readableObjects, waitOf, waitsIn } from './peer-status.ts'
 import { assess, withFaultFixes } from './problems/assessment.ts'
@@ -179,6 +180,7 @@ function plainStatus(init: StatusInit): Status {
     fork: log.fork.map(({ version, hash }) => ({ version, hash })),
     pauses: listPauses(peer),
     ...listDirectives(peer),
+    ...describeRuns(peer),
     tally: init.tally,
     ...trafficStatusOf(peer),
     locks: peer.locks.map(({ name, reason, until }) => ({ name, reason, until: new Date(until).toISOString() })),
@@ -261,6 +263,7 @@ function loggedUpgrade(peer: Peer, entry: Entry, usage: Usage): LoggedUpgrade {
     migrates: manifest.classes.filter(({ transform }) => transform !== null).map(({ to }) => objectOf(to)),
     ...(isPending && { schedules: schedulesOf(manifest) }),
     ...independenceOf(manifest),
+    ...describeRunOf(peer, entry),
     ...(isAvailable(peer, entry) && { available: true as const }),
     ...(isStored(peer, entry) && { stored: true as const }),
     rehearsed: manifest.rehearsed ?? [],
@@ -398,6 +401,8 @@ function peerStatus(
     ...(repairsInTurn && { repairsInTurn }),
     ...(takesAcceptances && { takesAcceptances }),
     ...(annex.obeys && { obeys: annex.obeys }),
+    ...(annex.startId && { startId: annex.startId }),
+    ...(annex.oldCodeFailures && { oldCodeFailures: annex.oldCodeFailures }),
     ...readConditions(annex),
     ...(record.permit?.holding === true && { holdsPermit: true }),
     ...(voting && { voting }),

@@ -31,6 +31,7 @@ import type { DialCause } from '../network/dial-failure.ts'
 import type { Relayed } from '../network/relay-server.ts'
 import type { DescribedProblem, Severity } from './problems/problem.ts'
 import type { Tally } from './rollout-timeline.ts'
+import type { MigrationsStatus, RunStatus } from './run-status.ts'
 import type { ServedCount } from './served-counts.ts'
 import type { CanaryStatus, HaltStatus, TrafficReport, VersionTraffic } from './traffic-status.ts'
 
@@ -156,6 +157,10 @@ export interface PeerStatus {
   takesAcceptances?: boolean
   /** The kinds of directive that the peer obeys. Omitted if that peer or the reporting peer runs release 0.4.0 or older. */
   obeys?: readonly string[]
+  /** A random string that changes whenever the peer starts. Releases up to 0.5.0 omit this field. */
+  startId?: string
+  /** For each object whose requests fail on the schema of a later release, the calls that showed it. */
+  oldCodeFailures?: Record<string, { version: number; calls: number; failed: number }>
   /** The servers that have no process, that run without being ready, or whose planned stop will not end without an operator. */
   conditions?: Readonly<Record<string, 'stopped' | 'unready' | 'stalled'>>
   /**
@@ -278,6 +283,10 @@ export interface LoggedUpgrade {
   fromServiceFile?: true
   /** Present if the version belongs to an application, which an abort of another service does not stop. Release 0.5.0 omits it. */
   application?: 'release' | 'rollback' | undefined
+  /** The run that decides whether hosts may start the release. It is present only if the release has `migrateOnce`. */
+  migrateOnce?: RunStatus
+  /** For a rollback, the release with its code, while the `migrateOnce` of that release has not succeeded. */
+  awaitsRunOf?: number
   /** Whether the roll-out goes on without offline hosts. Releases up to 0.5.0 omit this field. */
   hasIndependentHosts?: true
   /** For a correction, the first faulty version. It is set only if the peer has the bundle, and so is `irreversible`. */
@@ -662,6 +671,8 @@ export interface Status {
   pauses: PauseStatus[]
   /** The directives, oldest first. Only they and `log` mention a removed service. The field is omitted if there are none. */
   directives?: DirectiveStatus[]
+  /** The runs of `migrateOnce`. The field is omitted if no release has one. */
+  migrationRuns?: MigrationsStatus
   /** Progress of the roll-out in the fleet. */
   tally: Tally
   /** The locks that local programs hold. Upgrades wait for them if their schedule respects locks. */

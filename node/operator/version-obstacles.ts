@@ -255,7 +255,7 @@ function findUnfinished(status: Status, pending: readonly Installation[]): Obsta
 }
 
 /** The kinds of problems that stop the roll-out of the version in their subject. */
-const STOPPING = new Set(['halted', 'blocked', 'postponed', 'lost-bundle', 'task', 'open-database'])
+const STOPPING = new Set(['halted', 'blocked', 'postponed', 'lost-bundle', 'task', 'open-database', 'migration-failed', 'migration-unknown'])
 const FAILURES = new Set(['rolled-back', 'rehearsal-finding', 'rehearsal-incomplete'])
 
 /** @param members the members of the groups whose permits the installations need */
@@ -267,6 +267,8 @@ function findFailures(status: Status, pending: readonly Installation[], members:
     if (kind === 'disk') return facts['full'] === true && ofObject.some((one) => one.peer.peer === peer)
     if (kind === 'killed') return ofObject.some(({ upgrade }) => upgrade.replaces.length === 0)
     if (!ofObject.some(({ upgrade }) => upgrade.version === version)) return false
+    if (kind === 'old-code-fails')
+      return ofObject.some(({ upgrade }) => upgrade.version === version && upgrade.ordered?.includes('hasten') !== true)
     // The outcome of an attempt is not certain until the peer has returned to its version.
     const hasGivenUp = ({ peer: { peer, objects }, object }: Installation): boolean =>
       peers.includes(peer) && objects[object]?.target === 0

@@ -5,13 +5,14 @@
 
 import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
 import { advise, option, type Remedy, type RemedyOption, type RemedyStep, step, upstart } from '../../src/remedy.ts'
+import { findBrokenPredecessor, isRunHalted } from './migration-runs.ts'
 import { findFailure, isGone, isSwitching } from './peer-status.ts'
 import { listHalting } from './rehearsal-status.ts'
 import { findMembers, forbidRollback, isFinishing, listRefusingGroups } from './server-rollback.ts'
 import type { LoggedUpgrade, Status } from './status.ts'
 import { findOpenAbort, findUncorrectedAbort, listAbortsOf } from './upgrade-end.ts'
 
-type Known = Pick<Status, 'at' | 'log' | 'fork' | 'peers' | 'health' | 'halts' | 'tally'>
+type Known = Pick<Status, 'at' | 'log' | 'fork' | 'peers' | 'health' | 'halts' | 'tally' | 'migrationRuns'>
 
 /** Returns the newest version of an object. */
 export const findNewestOf = ({ log }: Pick<Known, 'log'>, object: string): LoggedUpgrade | undefined =>
@@ -68,6 +69,7 @@ export const isFaulty = (status: Known, upgrade: LoggedUpgrade): boolean =>
   hasFailed(status, upgrade) ||
   listHalting(status, upgrade.version).length > 0 ||
   hasHalt(status, upgrade) ||
+  isRunHalted(status, upgrade) ||
   mayHang(status, upgrade)
 
 /** Whether a version is the rollback of a server, and the rules of the undone version keep members from installing it. */
@@ -135,6 +137,7 @@ export function isStopped(status: Known, upgrade: LoggedUpgrade): boolean {
 function mayUndo(status: Known, upgrade: LoggedUpgrade): boolean {
   const isBlocked = status.fork.length > 0 || listAbortsOf(status, upgrade).some((one) => one !== upgrade)
   if (isBlocked || upgrade.version === 1 || status.log.at(-1) !== upgrade) return false
+  if (findBrokenPredecessor(status, upgrade) !== undefined) return false
   return upgrade.rollback !== false && forbidRollback(status, upgrade) === undefined
 }
 

@@ -4,6 +4,7 @@
  */
 
 import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
+import { isRunHalted } from './migration-runs.ts'
 import {
   findHiddenWait,
   findMiscountedService,
@@ -137,6 +138,7 @@ export class WaitGraph {
     // The record keeps naming a kill, although that does not stop a version that replaces another one.
     if (wait.kind === 'killed' && awaitsReplacement(this.#status, peer, object) && !this.findProblem(peer.peer, object))
       return this.#hasMemberOutOfService(peer) ? 'blocked' : undefined
+    if (wait.kind === 'migrateOnce') return this.#isRunHalted(record.target) ? 'blocked' : undefined
     const staysHalted = this.#staysHalted(object, record.target)
     const isHaltPassing = wait.kind === 'guard' && !staysHalted && isHalted(this.#status, object, record.target)
     const isHeld = (wait.endedBy === 'operator' && !isHaltPassing) || this.findProblem(peer.peer, object) !== undefined
@@ -186,6 +188,10 @@ export class WaitGraph {
   #isExcused(id: string, object: string): boolean {
     const peer = this.#peers.get(id)
     return peer !== undefined && findStoppedMember(this.#status, peer, object) !== undefined
+  }
+
+  #isRunHalted(version: number): boolean {
+    return this.#status.log.some((one) => one.version === version && isRunHalted(this.#status, one))
   }
 
   #staysHalted(object: string, version: number): boolean {

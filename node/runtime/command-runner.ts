@@ -1,8 +1,9 @@
 /** The hosted process's side of a command that runs in the environment of an application's version (SPEC Y37). */
 import { tmpdir } from 'node:os'
+import { errorMessage } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import { spaceOf } from '../../src/versions/state-store.ts'
-import { codeOf } from '../application/application.ts'
+import { codeOf, installCode } from '../application/application.ts'
 import { commandEnvironment } from '../application/application-commands.ts'
 import { removeStaleFiles } from '../application/stale-files.ts'
 import type { CommandControls, CommandExit, CommandPlan, StreamSetting } from '../host-protocol/command.ts'
@@ -38,7 +39,9 @@ export async function startCommand(request: CommandRequest, daemon: IpcChannel):
   const environment = commandEnvironment(code, { ...request, directory })
   if (request.staleSince !== undefined)
     await removeStaleFiles(directory, (message) => daemon.log(message, {}), request.staleSince)
-  if (streams === undefined) return await startLogged(words, directory, environment, daemon)
+  const start = (): Promise<RunningCommand> => startLogged(words, directory, environment, daemon)
+  if (request.installs === true) return startAfter(installCode(code, directory), start)
+  if (streams === undefined) return await start()
 
   const env = { ...basicEnvironment(directory, tmpdir()), ...environment }
   const obstacle = explainUnrunnable(words[0]!, directory, env['PATH']!)
@@ -59,6 +62,24 @@ export async function startCommand(request: CommandRequest, daemon: IpcChannel):
     resize: (size) => running.resize(size),
     signal: (name) => running.signal(name)
   }
+}
+
+/** The daemon limits the time for a start, but a large application may take longer than that to install. */
+function startAfter(installation: Promise<unknown>, start: () => Promise<RunningCommand>): RunningCommand {
+  let isStopped = false
+  const started = installation.then(() => (isStopped ? Promise.reject(new Error('it was stopped')) : start()))
+  const exit = started.then(
+    (running) => running.wait(),
+    (error) => ({ code: 1, signal: null, reason: `it could not start: ${errorMessage(error)}`, isInterrupted: false })
+  )
+  const stop: RunningCommand['stop'] = (...args) => {
+    isStopped = true
+    return started.then(
+      (running) => running.stop(...args),
+      () => ({ isKilled: false })
+    )
+  }
+  return { wait: () => exit, stop }
 }
 
 async function startLogged(

@@ -20,6 +20,7 @@ import type { SigningWorld } from '../machine/simulated-signatures.ts'
 import { objectOfClass } from '../names.ts'
 import type { Scenario } from '../scenario.ts'
 import { CanaryChecker } from './canary-checker.ts'
+import type { MigrationChecker } from './migration-checker.ts'
 import { RecordChecker } from './record-checker.ts'
 import { VersionHistory } from './version-history.ts'
 import { type Rule, type Violation, Violations } from './violations.ts'
@@ -89,6 +90,8 @@ export class Checkers implements MachineObserver {
   readonly history: VersionHistory
   /** Undefined in a fleet without servers. */
   servers: ServerChecks | undefined
+  /** Undefined if no release has a `migrateOnce`. */
+  migrations: MigrationChecker | undefined
   readonly #violations: Violations
   readonly #world: SigningWorld
   readonly #scenario: Scenario
@@ -218,6 +221,7 @@ export class Checkers implements MachineObserver {
     if (before !== undefined && after.attempts < before.attempts)
       this.#illegal(machine, after, `its attempt counter fell from ${before.attempts} to ${after.attempts}`)
     if (from !== to && BEGINS.has(to)) this.#onUpgradeBegins(machine, after)
+    if (from !== to) this.migrations?.onPhase(machine, after)
     const old = before?.current ?? null
     const { current } = after
     if (old !== null && current === null)

@@ -27,6 +27,8 @@ export type Rule =
   | 'M78' // State that a server has run on is never discarded.
   | 'M79' // No version is both finished and downgraded, and the author's rule for downgrades holds.
   | 'M80' // A stable leader upgrades last.
+  | 'M81' // Two runs of `migrateOnce` never overlap, unless the operator has ordered one.
+  | 'M82' // No host starts a release before its run has succeeded.
 
 export interface Violation {
   rule: Rule

@@ -2,6 +2,8 @@
  * The interface through which the operator, fault injection, hostile peers and the warm start access the simulator. `Simulator`
  * implements it.
  */
+import type { RunHost } from '../../src/schedule/schedule.ts'
+import type { Entry } from '../../src/upgrade/manifest.ts'
 import type { Checkers } from '../checks/checkers.ts'
 import type { Measures } from '../checks/measures.ts'
 import type { HostOptions } from '../environment.ts'
@@ -10,7 +12,7 @@ import type { Machine } from '../machine/machine.ts'
 import type { PowerCuts } from '../machine/power-loss.ts'
 import type { SigningWorld } from '../machine/simulated-signatures.ts'
 import type { Network } from '../network/network.ts'
-import type { Scenario } from '../scenario.ts'
+import type { MigrationPlan, Scenario } from '../scenario.ts'
 import type { Downtime } from './downtime.ts'
 
 export interface Fleet {
@@ -27,6 +29,10 @@ export interface Fleet {
   readonly downtime: Downtime
   /** Injects power cuts at durable steps. Undefined if the scenario has no power cuts. */
   readonly power: PowerCuts | undefined
+  /** Undefined if no release has a `migrateOnce`. */
+  readonly migrations:
+    | { chooseHost(node?: number): RunHost; onRelease(entry: Entry, plan: MigrationPlan): void }
+    | undefined
   /** Undefined if the scenario has no restarts and no maintenance. */
   readonly turns: { whyNotDone(machine: Machine): string | undefined } | undefined
 }

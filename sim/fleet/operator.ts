@@ -7,6 +7,7 @@ import type { Effect } from '../../src/overlay/protocol/events.ts'
 import type { Generator } from '../../src/prng.ts'
 import type { Statement, StatementBody } from '../../src/statements/statement.ts'
 import type { Entry } from '../../src/upgrade/manifest.ts'
+import { findRunHost } from '../../src/upgrade/migrate-once.ts'
 import { finishTarget } from '../../src/upgrade/server.ts'
 import { formatElapsed } from '../format.ts'
 import { listedPeer, membersOf } from '../inventory.ts'
@@ -107,6 +108,7 @@ export class Operator {
     }
     if (progress.made === undefined) {
       if (!this.#mayMake(action)) return
+      if (action.what === 'upgrade' && action.migrateOnce !== undefined && !machines.some(({ up }) => up)) return
       progress.made = this.#make(action)
     }
     // Avoid peers that send corrupt pieces, because the chosen peer is the only source of the bundle.
@@ -138,7 +140,10 @@ export class Operator {
   #makeRival(machine: Machine, action: UpgradeAction, progress: Progress): void {
     const { world, scenario } = this.#fleet
     const schedule = atVersion(action.schedule, world.entries.length)
-    const rival = world.makeRival({ ...action, schedule, lineages: scenario.lineages, replaces: undefined })
+    // Both signers take the host of the previous run.
+    const runHost = (progress.made as Entry).manifest.classes.map(findRunHost)[0]
+    const rival = world.makeRival({ ...action, schedule, runHost, lineages: scenario.lineages, replaces: undefined })
+    if (action.migrateOnce !== undefined) this.#fleet.migrations!.onRelease(rival, action.migrateOnce)
     progress.rival = { entry: rival, answered: false, untilMs: this.#fleet.kernel.now + RIVAL_MS }
     this.#storeBundle(machine, rival)
     const request = RIVALS + this.#progress.indexOf(progress)
@@ -347,8 +352,10 @@ export class Operator {
       ...request,
       schedule: atVersion(schedule, world.entries.length + 1),
       lineages: scenario.lineages,
-      replaces: this.#replacedBy(action)
+      replaces: this.#replacedBy(action),
+      runHost: action.migrateOnce && this.#fleet.migrations!.chooseHost(action.migrateOnce.node)
     })
+    if (action.migrateOnce !== undefined) this.#fleet.migrations!.onRelease(entry, action.migrateOnce)
     const { version } = entry
     if (broken !== undefined) world.broken.set(version, broken)
     if (errors !== undefined) world.errors.set(version, errors)

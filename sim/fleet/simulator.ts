@@ -14,6 +14,7 @@ import { Generator } from '../../src/prng.ts'
 import { Checkers } from '../checks/checkers.ts'
 import { ForgottenMarks } from '../checks/forgotten-marks.ts'
 import { Measures, percentiles, type Reached } from '../checks/measures.ts'
+import { MigrationChecker } from '../checks/migration-checker.ts'
 import { measureOverlay, type Shape } from '../checks/overlay-metrics.ts'
 import type { VersionCount } from '../checks/version-history.ts'
 import type { Violation } from '../checks/violations.ts'
@@ -44,6 +45,7 @@ import { Downtime, type MostDown, type ServedTime } from './downtime.ts'
 import { applyFault } from './fault-injection.ts'
 import type { Fleet } from './fleet.ts'
 import type { LoadReport } from './load.ts'
+import { MIGRATING_PEER, Migrations } from './migrations.ts'
 import { Operator } from './operator.ts'
 import { Presence } from './presence.ts'
 import { Requests } from './requests.ts'
@@ -176,6 +178,7 @@ export class Simulator implements Fleet {
   /** Undefined in a fleet without servers. */
   readonly clusters: Clusters | undefined
   readonly turns: Turns | undefined
+  readonly migrations: Migrations | undefined
   readonly presence: Presence
   readonly convergence: Convergence
   readonly alarms: Record<string, number> = {}
@@ -224,6 +227,10 @@ export class Simulator implements Fleet {
       processOf: (node) => this.machines[node]!.process,
       isUp: (node) => this.machines[node]!.up
     })
+    if (scenario.actions.some((one) => one.what === 'upgrade' && one.migrateOnce !== undefined)) {
+      this.checkers.migrations = new MigrationChecker(this.world, this.checkers)
+      this.migrations = new Migrations(this, this.checkers.migrations, new Generator(seed, 73))
+    }
     this.operator = new Operator(this, new Generator(seed, 4))
     this.byzantine = new ByzantinePeers(this, new Generator(seed, 9))
     const counts = () => ({
@@ -430,6 +437,7 @@ export class Simulator implements Fleet {
             : contacts.map((node) => ({ peer: peerName(node), addresses: [addressOf(node)] })),
         seed: this.#random.bits(),
         limits,
+        ...(this.migrations && MIGRATING_PEER),
         ...(scenario.private === true ? { ticket: this.world.admit(peer) } : {})
       }
       this.machines.push(new Machine(context, init, index, group))
@@ -465,6 +473,7 @@ export class Simulator implements Fleet {
         checkers.servers?.onCommand(node, command)
         host.run(command)
       },
+      migrate: (node, effect) => this.migrations!.perform(this.machines[node]!, effect),
       indexOf: (peer) => this.indexOf(peer),
       onAnswer: (node, answer) => operator.onAnswer(node, answer),
       onAlarm: ({ name }) => {

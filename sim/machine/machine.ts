@@ -66,6 +66,8 @@ export interface MachineContext {
   readonly power: PowerCuts | undefined
   /** Passes a command to a host. */
   command(host: SimulatedHost, command: HostCommand, node: number): void
+  /** Starts or stops a run of `migrateOnce`. */
+  migrate(node: number, effect: EffectOf<'migrate-once'>): void
   indexOf(peer: string): number | undefined
   onAnswer(node: number, answer: EffectOf<'answer'>): void
   onAlarm(alarm: EffectOf<'alarm'>): void
@@ -296,6 +298,8 @@ export class Machine implements ObservedMachine, HostContext {
         return this.disk.removeBundle(effect.bundle)
       case 'run':
         return this.#context.command(this.host, effect.command, this.index)
+      case 'migrate-once':
+        return this.#context.migrate(this.index, effect)
       case 'ask-schedule':
         return this.#completeLater(world.answerOf(effect))
       case 'answer':
@@ -425,6 +429,7 @@ export class Machine implements ObservedMachine, HostContext {
     }
     // Each process gets a different seed.
     this.init.seed += 1
+    if (this.init.annex?.startId !== undefined) this.init.annex = { ...this.init.annex, startId: `${this.process}` }
     try {
       this.peer = this.#context.makePeer(this.init, this.#context.authority, this.disk)
     } catch (error) {

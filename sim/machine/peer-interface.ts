@@ -8,6 +8,7 @@ import type { View } from '../../src/overlay/gossip/view.ts'
 import type { Authority, Effect, Event, Topic } from '../../src/overlay/protocol/events.ts'
 import type { PeerInit } from '../../src/overlay/protocol/peer-defaults.ts'
 import type { ObjectRecord, PeerRecord } from '../../src/overlay/protocol/record.ts'
+import type { RunLedger } from '../../src/overlay/rollout/runs/run-ledger.ts'
 import type { Entry } from '../../src/upgrade/manifest.ts'
 
 export interface SimulatedPeer {
@@ -17,6 +18,7 @@ export interface SimulatedPeer {
   sign?(): void
   judge?(topic: Topic, bytes: Uint8Array): 'accept' | 'ignore' | 'reject'
   readonly view: { readonly size: number; all?(): Iterable<{ readonly record: PeerRecord }>; fill?: View['fill'] }
+  readonly runs?: RunLedger | undefined
   readonly leaving?: string | undefined
   readonly log?: { readonly head: { readonly version: number } }
   /** The object status that the peer's next record will contain. */

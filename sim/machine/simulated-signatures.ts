@@ -12,7 +12,7 @@ import type { Authority, Effect, Event, Trusted } from '../../src/overlay/protoc
 import type { PeerInit } from '../../src/overlay/protocol/peer-defaults.ts'
 import type { PeerRecord, SignedRecord } from '../../src/overlay/protocol/record.ts'
 import { contextOf, type ScheduleContext } from '../../src/schedule/custom-api.ts'
-import type { Constraint, Schedule } from '../../src/schedule/schedule.ts'
+import type { Constraint, RunHost, Schedule } from '../../src/schedule/schedule.ts'
 import type { Directive, DirectiveBody, Statement, StatementBody } from '../../src/statements/statement.ts'
 import { StatementIndex } from '../../src/statements/statement-index.ts'
 import type { Ticket } from '../../src/trust/ticket.ts'
@@ -58,6 +58,8 @@ export interface EntryRequest extends Omit<UpgradeAction, 'atMs' | 'what' | 'rep
   calls?: Record<string, string[]>
   /** The entries that this entry replaces (SPEC R). */
   replaces?: Entry[]
+  /** The host that runs the `migrateOnce` of the first lineage. */
+  runHost?: RunHost | undefined
 }
 
 function transformOf({ server, isRelease }: EntryRequest, className: string): string | null {
@@ -430,9 +432,12 @@ export class SigningWorld {
     return { ways: held.map((one) => ({ entry: one.hash, transform: transformOf(request, className) })) }
   }
 
-  /** Returns a lineage's schedule, including the constraints that `pack` adds for a server. */
-  #scheduleOf(lineage: string, { schedules, schedule: usual, server, replaces = [] }: EntryRequest): Schedule {
+  /** Returns a lineage's schedule, including the constraints that `pack` adds for a server and `deploy` adds for a run. */
+  #scheduleOf(lineage: string, request: EntryRequest): Schedule {
+    const { schedules, schedule: usual, server, replaces = [], runHost, lineages } = request
     const schedule = schedules?.[lineage] ?? usual
+    if (runHost !== undefined && lineage === lineages[0])
+      return { ...schedule, constraints: [...schedule.constraints, runHost] }
     if (server === undefined) return schedule
     const hooks = (['leader', 'beforeStop', 'finish'] as const).filter((hook) => server[hook] === true)
     const undo = server.undo === undefined ? {} : { undo: server.undo }
@@ -456,12 +461,13 @@ export class SigningWorld {
     const earlier = this.entries.slice(0, version - 1).flatMap(({ manifest }) => manifest.classes)
     const from = earlier.findLast((one) => objectOfClass(one.to) === object)?.to ?? null
     const to = from === null ? object : `${lineage}v${version}`
+    const { repeats } = request
     const made = { methods: {}, calls: {} }
     const simulation = (path: string) => ({ module: path, interface: made, intercepts: [] })
     return {
       from,
       to,
-      object: 'object.js',
+      object: repeats === undefined ? 'object.js' : encodeModule(to, { role: 'program', repeats }).slice('./'.length),
       interface: { ...made, calls: this.#callsOf(request.calls?.[lineage], version) },
       transform: from === null ? null : transformOf(request, to),
       future: request.future && from !== null ? simulation('future.js') : null,

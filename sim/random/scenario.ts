@@ -18,6 +18,7 @@ import {
 } from '../scenario.ts'
 import { drawHostility, drawStatements, drawTickets } from './events.ts'
 import { withIndependentHosts } from './independent-hosts.ts'
+import { withMigrations } from './migrations.ts'
 import { addPeerConditions, laterUpgrades, REGIONS } from './schedules.ts'
 import { withTurns } from './turns.ts'
 
@@ -37,8 +38,13 @@ const fitting = (drawn: number, peers = 0): number =>
 /** @param peers the fleet size, which is rounded to whole groups @default random */
 export function drawScenario(seed: number, peers?: number): RandomScenario {
   const drawn = drawGroupScenario(seed, peers)
-  const scenario = withIndependentHosts(drawn.scenario)
-  return { scenario, summary: scenario === drawn.scenario ? drawn.summary : `${drawn.summary}, independent hosts` }
+  const independent = withIndependentHosts(drawn.scenario)
+  const scenario = withMigrations(independent)
+  const features = [
+    ...(independent === drawn.scenario ? [] : ['independent hosts']),
+    ...(scenario === independent ? [] : ['migrateOnce'])
+  ]
+  return { scenario, summary: [drawn.summary, ...features].join(', ') }
 }
 
 /** Draws a scenario in which every upgrade needs a permit. */

@@ -47,6 +47,7 @@ import { DeletedFiles } from './rollout/outages/deleted-files.ts'
 import type { OutageRecord } from './rollout/outages/outage-record.ts'
 import type { PermitState } from './rollout/permits/permits.ts'
 import type { ObjectHost } from './rollout/rollout-components.ts'
+import type { RunLedger } from './rollout/runs/run-ledger.ts'
 import type { Lock } from './rollout/scheduling/upgrade-locks.ts'
 import { acceptSubmission, checkSubmittedEntry } from './submissions.ts'
 
@@ -113,6 +114,10 @@ export class Peer {
   }
   get directives(): readonly Directive[] {
     return this.#host.directives?.all ?? []
+  }
+  /** What this peer knows about the runs of `migrateOnce`, or undefined if its driver cannot run that command. */
+  get runs(): RunLedger | undefined {
+    return this.#host.runs?.ledger
   }
   /** The objects that an operator has removed. Each change creates a new set. */
   get removed(): ReadonlySet<string> {
@@ -353,6 +358,9 @@ export class Peer {
       case 'schedule-answer':
         this.#context.report('objectEvent')
         return this.#host.customSchedules.onAnswer(event, this.now)
+      case 'migrated':
+        this.#context.report('objectEvent')
+        return this.#host.runs?.onEnded(event)
       case 'clock':
         return this.#onClock(event)
       case 'adopt':

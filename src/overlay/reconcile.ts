@@ -23,7 +23,8 @@ interface Component {
   readonly tick: (peer: Components, now: number) => number | undefined
 }
 
-const readsOthers = ({ context, host }: Components): boolean => context.group !== null || host.observesPeers
+const readsOthers = ({ context, host }: Components): boolean =>
+  context.group !== null || host.observesPeers || host.runs?.ledger.isEmpty === false
 const takesAcceptances = ({ host }: Components): boolean => host.acceptances !== undefined
 const takesDirectives = ({ host }: Components): boolean => host.directives !== undefined
 

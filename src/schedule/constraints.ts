@@ -61,6 +61,9 @@ function evaluateConstraint(
     // This depends on the directives that the peer holds (`rollout/objects/restores.ts`).
     case 'restore':
       return { go: true, progress }
+    // This comes after everything else, because the run begins when a host waits for nothing but it (`rollout/runs`).
+    case 'migrateOnce':
+      return { go: true, progress }
     case 'unknown':
       return wait('unknown', progress, describeUnknown([constraint])!)
   }

@@ -203,6 +203,8 @@ function constraintText(constraint: Constraint): string {
       return 'only where the server allows the downgrade'
     case 'restore':
       return 'only on the hosts that "upstart undo --restore-data" has covered'
+    case 'migrateOnce':
+      return 'only after "migrateOnce" has succeeded'
     case 'unknown':
       return `a constraint from a later release: ${constraint.strategy}`
   }

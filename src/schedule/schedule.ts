@@ -3,7 +3,7 @@
  * the simulator evaluate the same data with `conditions.ts` and `constraints.ts`.
  */
 import { z } from 'zod'
-import { nameSchema, pathSchema, versionSchema } from '../names.ts'
+import { nameSchema, pathSchema, peerIdSchema, versionSchema } from '../names.ts'
 import { type UnitConstraint, unitConstraintSchema } from './unit-constraint.ts'
 import { windowError } from './window.ts'
 
@@ -82,6 +82,7 @@ export type Constraint =
   | { kind: 'downgrade'; to: number }
   /** Marks a rollback that returns to the kept data of version `to`. A peer with newer data waits for a directive (SPEC L31). */
   | { kind: 'restore'; to: number }
+  | RunHost
   | Unknown
 
 export const RECIPE_FIELDS = ['timeouts', 'variables', 'afterAbort'] as const
@@ -283,6 +284,19 @@ export const conditionSchema: z.ZodType<Condition> = conditionAt(MAX_CONDITION_D
 const perMillion = z.int().min(0).max(1_000_000)
 const portSchema = z.int().min(1).max(MAX_PORT)
 
+/** A random string that a peer draws at each start. A process on a restored or emptied disk therefore never has an earlier one. */
+export const startIdSchema = z.string().regex(/^[\w-]{1,16}$/)
+
+/** The constraint with which a release names the peer that runs its `migrateOnce` (SPEC L40). */
+const runHostSchema = z.strictObject({
+  kind: z.literal('migrateOnce'),
+  peer: peerIdSchema,
+  /** The process of that peer that the signer has seen. Only that process can know that the run has not begun yet. */
+  startId: startIdSchema
+})
+
+export type RunHost = z.infer<typeof runHostSchema>
+
 export const constraintSchema: z.ZodType<Constraint> = z.discriminatedUnion(
   'kind',
   [
@@ -331,7 +345,8 @@ export const constraintSchema: z.ZodType<Constraint> = z.discriminatedUnion(
     }),
     unitConstraintSchema,
     z.strictObject({ kind: z.literal('downgrade'), to: versionSchema }),
-    z.strictObject({ kind: z.literal('restore'), to: versionSchema })
+    z.strictObject({ kind: z.literal('restore'), to: versionSchema }),
+    runHostSchema
   ],
   unknownKind('constraint')
 )

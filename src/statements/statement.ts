@@ -10,6 +10,7 @@ import { z } from 'zod'
 import type { AnnexDocument } from '../canonical-json.ts'
 import { Refusal } from '../errors.ts'
 import { groupSchema, hashSchema, labelsSchema, MAX_GROUP_MEMBERS, nameSchema, peerIdSchema } from '../names.ts'
+import { startIdSchema } from '../schedule/schedule.ts'
 import { type RestoreOrder, restoreOrderSchema } from '../upgrade/restore.ts'
 
 export const MAX_STATEMENT_BYTES = 16 * 1024
@@ -158,12 +159,34 @@ export const directiveBodySchema = z
 
 export type DirectiveBody = z.infer<typeof directiveBodySchema>
 
+/** A directive with this many runs of `migrateOnce` leaves room for four signatures. */
+export const MAX_OVERRIDDEN_RUNS = 32
+
+export const runIdSchema = z.string().regex(/^[0-9a-f]{16}$/)
+
+const runOrderSchema = z.strictObject({
+  /** The hash of the release. */
+  target: hashSchema,
+  peer: peerIdSchema,
+  startId: startIdSchema,
+  /** The runs that the operator declares to be over, although no peer knows their outcome. */
+  overrides: z.array(runIdSchema).max(MAX_OVERRIDDEN_RUNS)
+})
+const runStopSchema = z.strictObject({ run: runIdSchema })
+
+export type RunOrder = z.infer<typeof runOrderSchema>
+export type RunStop = z.infer<typeof runStopSchema>
+
 /** The kinds that this release obeys, each with the role that must sign it and with its own fields. */
 export const DIRECTIVE_KINDS = {
   /** Permanently ends a service on all peers. `object` is the name of its first class (SPEC L30). */
   remove: { role: 'operator', fields: z.strictObject({ object: nameSchema }) },
   /** Tells some peers to take a rollback on a kept copy of their data. The keys that sign the rollback sign it too (SPEC L31). */
-  restore: { role: 'targets', fields: restoreOrderSchema }
+  restore: { role: 'targets', fields: restoreOrderSchema },
+  /** Orders a further run of a release's `migrateOnce` (SPEC L44). */
+  'migrate-again': { role: 'operator', fields: runOrderSchema },
+  /** Ends a run of `migrateOnce` (SPEC L44). */
+  'stop-migration': { role: 'operator', fields: runStopSchema }
 } as const
 
 export type DirectiveKind = keyof typeof DIRECTIVE_KINDS
@@ -177,6 +200,12 @@ export const removedBy = (body: DirectiveBody): string | undefined =>
 /** Returns the order of a verified directive, or undefined if the directive is of another kind. */
 export const restoreOrderOf = (body: DirectiveBody): RestoreOrder | undefined =>
   body.what === 'restore' ? (body as DirectiveBody & RestoreOrder) : undefined
+
+export const runOrderOf = (body: DirectiveBody): RunOrder | undefined =>
+  body.what === 'migrate-again' ? (body as DirectiveBody & RunOrder) : undefined
+
+export const stoppedRunOf = (body: DirectiveBody): string | undefined =>
+  body.what === 'stop-migration' ? (body['run'] as string) : undefined
 
 /** The refusal of a new version of a removed service. */
 export const refuseRemovedName = (name: string): Refusal =>

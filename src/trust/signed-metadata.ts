@@ -211,7 +211,7 @@ export function parseDirective(bytes: Uint8Array): Envelope<DirectiveBody> {
   const { format, fleet, sequence, note, what, role, ...fields } = body
   if (isKnownKind(what)) {
     const kind = DIRECTIVE_KINDS[what]
-    parseAs(kind.fields, fields, 'directive')
+    parseAs<unknown>(kind.fields, fields, 'directive')
     if (role !== kind.role)
       throw new Refusal('WrongSignature', `directive: "${what}" needs the role "${kind.role}", and not "${role}"`, {
         fix: 'create it again, and sign it with keys of that role'

@@ -8,6 +8,7 @@ import { Refusal } from '../errors.ts'
 import { exactDuration, parseDuration } from '../schedule/duration.ts'
 import { tryParseJson } from '../text-decoding.ts'
 import { type Application, byWorkerSchema, workerFields } from './application.ts'
+import { commandSchema } from './program-fields.ts'
 
 export const DESCRIPTION_FILE = 'upstart-application.json'
 
@@ -15,7 +16,8 @@ export const DESCRIPTION_FILE = 'upstart-application.json'
 export const FEATURES = {
   overlap: { since: '0.6.0', keys: ['overlap'] },
   'time-limits': { since: '0.6.0', keys: ['startsWithin', 'stopsWithin'] },
-  workers: { since: '0.6.0', keys: ['workers'] }
+  workers: { since: '0.6.0', keys: ['workers'] },
+  'migrate-once': { since: '0.6.0', keys: ['migrateOnce'] }
 } as const satisfies Record<string, { since: string; keys: readonly (keyof Application)[] }>
 
 export type Feature = keyof typeof FEATURES
@@ -36,7 +38,8 @@ const descriptionSchema = z.object({
   startMs: limitSchema.default(DEFAULT_START_MS),
   /** The time between SIGTERM and SIGKILL, in milliseconds. */
   stopMs: limitSchema.default(DEFAULT_STOP_MS),
-  workers: byWorkerSchema(z.object(workerFields)).optional()
+  workers: byWorkerSchema(z.object(workerFields)).optional(),
+  migrateOnce: commandSchema.optional()
 })
 
 /** The descriptions by the path of the generated module that they belong to. A version's object and its migration both have one. */
@@ -47,6 +50,7 @@ export type ApplicationDescription = z.infer<typeof descriptionSchema>
 export type WrittenDescription = z.input<typeof descriptionSchema>
 
 type DescribedKey = (typeof FEATURES)[Feature]['keys'][number]
+/** The keys of an application or of its service file, which differ in the form of some values. */
 export type DescribedFields = { readonly [Key in DescribedKey]?: unknown }
 
 export function listFeatures(fields: DescribedFields): Feature[] {
@@ -56,13 +60,14 @@ export function listFeatures(fields: DescribedFields): Feature[] {
 
 /** Separates the description from the fields that are compiled into the bundle, which peers of release 0.5.0 read strictly. */
 export function describeApplication(application: Application): { compiled: Application; written: WrittenDescription } {
-  const { startsWithin, stopsWithin, overlap, workers, ...compiled } = application
+  const { startsWithin, stopsWithin, overlap, workers, migrateOnce, ...compiled } = application
   const written = {
     requires: listFeatures(application),
     ...(overlap === true && { overlap: { scratch: compiled.scratch } }),
     ...(startsWithin !== undefined && { startMs: parseDuration(startsWithin)! }),
     ...(stopsWithin !== undefined && { stopMs: parseDuration(stopsWithin)! }),
-    ...(workers !== undefined && { workers })
+    ...(workers !== undefined && { workers }),
+    ...(migrateOnce !== undefined && { migrateOnce })
   }
   return { compiled, written }
 }
@@ -70,13 +75,14 @@ export function describeApplication(application: Application): { compiled: Appli
 /** Reverses `describeApplication`. */
 export const withDescribedFields = (
   compiled: Application,
-  { overlap, startMs, stopMs, workers }: WrittenDescription
+  { overlap, startMs, stopMs, workers, migrateOnce }: WrittenDescription
 ): Application => ({
   ...compiled,
   ...(overlap !== undefined && { overlap: true }),
   ...(startMs !== undefined && { startsWithin: exactDuration(startMs) }),
   ...(stopMs !== undefined && { stopsWithin: exactDuration(stopMs) }),
-  ...(workers !== undefined && { workers })
+  ...(workers !== undefined && { workers }),
+  ...(migrateOnce !== undefined && { migrateOnce })
 })
 
 export const encodeDescriptions = (modules: Record<string, WrittenDescription>): Uint8Array =>

@@ -28,6 +28,8 @@ export interface ApplicationFields {
    * `UPSTART_PREVIOUS_CODE` names a directory that contains the older code.
    */
   revert?: string[]
+  /** Migrates a database that all hosts share, on the host that the schedule names. Only `deploy` of a service file sets it (SPEC L40). */
+  migrateOnce?: string[]
   /** Whether every difference that a rehearsal finds halts the roll-out. @default false */
   strict?: boolean
   /** How long the program may take to become healthy, like '5m'. It needs peers of release 0.6.0. @default '1m' */
@@ -97,6 +99,7 @@ export const applicationSchema = z
       .default({}),
     migrate: commandSchema.optional(),
     revert: commandSchema.optional(),
+    migrateOnce: commandSchema.optional(),
     strict: z.boolean().default(false),
     overlap: z.boolean().optional(),
     startsWithin: timeLimitSchema('1d').optional(),

@@ -2,6 +2,7 @@
  * The definition of an upgrade as its author writes it in `upgrade.ts`. It is plain data that refers to modules by
  * path. This file validates it without reading those modules. `pack` later bundles them and builds the manifest.
  */
+
 import { z } from 'zod'
 import { explain } from '../canonical-json.ts'
 import { didYouMean } from '../did-you-mean.ts'
@@ -14,6 +15,7 @@ import { type Condition, MAX_CONSTRAINTS, type Schedule, scheduleSchema, whenSch
 import { type Access, accessSchema } from './access-control.ts'
 import type { Application, ApplicationFields } from './application.ts'
 import { MAX_CLASSES, MAX_METHODS, MAX_REPLACED, type MethodDeclaration } from './manifest.ts'
+import { findRunHost } from './migrate-once.ts'
 import { encodeModule, type GeneratedModule } from './module-names.ts'
 import { type Needs, needsSchema } from './permissions.ts'
 import type { Value } from './plain-value.ts'
@@ -412,6 +414,9 @@ function checkKind(name: string, input: ClassInput): void {
     refuse('it needs exactly one of "object" and "server"', 'write "server" if clients connect to the program directly')
   const marker = schedule?.constraints.find((one) => isOfRecipe(one) || ['downgrade', 'restore'].includes(one.kind))
   if (marker !== undefined) refuse(`only "pack" writes the constraint "${marker.kind}"`, 'remove it from the schedule')
+  const namesHost = schedule !== undefined && findRunHost({ schedule }) !== undefined
+  if (namesHost !== (applicationOf(input)?.migrateOnce !== undefined))
+    refuse('only "deploy" of a service file can name the host that runs "migrateOnce"', 'write a service file')
   const migrations = [transform, undo, ...Object.values(input.ways ?? {})]
   if (applicationOf(input) !== undefined && migrations.some((one) => one != null))
     refuse('an "application" is migrated only by its own commands', 'use "migrate" and "revert" instead')

@@ -78,10 +78,14 @@ export class TillFleet {
 
   /** @param settings the lines of the service file after `name`, `command` and `data` */
   commit(release: number, settings = 'hosts: each'): void {
-    this.#app.commit(`Release ${release}`, {
+    this.commitFiles(release, {
       'upstart-service.yaml': `name: Till\ncommand: node server.cjs\ndata: [sales.txt]\n${settings}\n`,
       'server.cjs': serverText(release)
     })
+  }
+
+  commitFiles(release: number, files: Record<string, string>): void {
+    this.#app.commit(`Release ${release}`, files)
   }
 
   /** The peer gets no time to say goodbye, as when the plug is pulled. */

@@ -13,6 +13,7 @@ import {
   type ObjectCommand,
   type UpgradeDefinition
 } from '../../../src/upgrade/define.ts'
+import { chooseRunHost } from '../../operator/run-hosts.ts'
 import { toCommandWords } from '../../os/shell-line.ts'
 import { isFile } from '../pack/file-trees.ts'
 import type { BuildOutput } from './build-command.ts'
@@ -42,6 +43,8 @@ export interface ReleaseOptions extends AdapterOptions {
   strict?: boolean
   /** The peer that runs a service for one host if no label chooses one. @default the only peer */
   defaultPeer?: string | undefined
+  /** The id of the peer that runs `migrateOnce`. @default that of the previous run */
+  migratingPeer?: string | undefined
 }
 
 export interface Release {
@@ -73,7 +76,7 @@ function markDirectory(directory: string, path: string): string {
 
 function describeProgram({ settings, directory }: ServiceFile, strict: boolean): ObjectCommand {
   const { command, health, healthPath, port, secrets, writesWithin, failureStatuses } = settings
-  const { data, scratch, variables, migrate, revert, startsWithin, stopsWithin } = settings
+  const { data, scratch, variables, migrate, migrateOnce, revert, startsWithin, stopsWithin } = settings
   const workers = listWorkers(settings).map(({ name, ...one }) => [name, { ...one, command: toWords(one.command) }])
   return {
     command: toWords(command),
@@ -95,6 +98,7 @@ function describeProgram({ settings, directory }: ServiceFile, strict: boolean):
       ...(stopsWithin !== undefined && { stopsWithin }),
       ...(settings.workers !== undefined && { workers: Object.fromEntries(workers) }),
       ...(migrate !== undefined && { migrate: toWords(migrate) }),
+      ...(migrateOnce !== undefined && { migrateOnce: toWords(migrateOnce) }),
       ...(revert !== undefined && { revert: toWords(revert) })
     }
   }
@@ -141,6 +145,10 @@ export async function planRelease(
   const hosts = chooseHosts(service, fleet.status.peers, history.object, options.defaultPeer)
   checkPeerReleases(hosts)
   checkPeerFeatures(service, hosts)
+  const { migrateOnce, data } = settings
+  const runHost = migrateOnce && chooseRunHost(fleet.status, history.object, hosts.peers, options.migratingPeer)
+  // A rehearsal never reaches the shared database, so without `data` it would have nothing to work on.
+  const rehearse = migrateOnce !== undefined && data.length === 0 ? 'none' : settings.rehearse
   const given = await readAdapters(service, options, history)
   const previous = history.newest
   const readable = await history.findReadable()
@@ -157,8 +165,10 @@ export async function planRelease(
     const isFirst = previous === undefined || version === history.versions[0]!.version
     const replaces = correction?.replaced.map((one) => one.hash) ?? []
     const ways = replaces.length === 0 ? undefined : Object.fromEntries(correction!.ways.map((one) => [one, null]))
-    const succession = { past, future, rehearse: settings.rehearse, ways }
-    const own = describeClass(service, scheduleRelease(settings, hosts, isFirst ? 'first' : 'next'), options)
+    const succession = { past, future, rehearse, ways }
+    const { when, constraints } = scheduleRelease(settings, hosts, isFirst ? 'first' : 'next')
+    const named = runHost ? [{ kind: 'migrateOnce', ...runHost } as const] : []
+    const own = describeClass(service, { when, constraints: [...constraints, ...named] }, options)
     const classes = { [settings.name]: { ...own, ...(isFirst ? { new: true } : succession) } }
     return defineUpgrade({ version, description: contents.description, replaces, again, classes } as LaterUpgrade)
   }

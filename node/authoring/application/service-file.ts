@@ -179,6 +179,9 @@ export const serviceSchema = mapping({
     .optional()
     .describe('A shell line that converts the files in `data` before a release starts.'),
   revert: line('./bin/revert').optional().describe('A shell line that reverses `migrate` before a rollback.'),
+  migrateOnce: line('python3 manage.py migrate')
+    .optional()
+    .describe('A shell line that migrates a database server. One host runs it before any host starts the release.'),
   variables: application.variables.describe(
     'Environment variables for all commands on the hosts. Every peer can read them.'
   ),
@@ -225,7 +228,7 @@ export const serviceSchema = mapping({
   })
   .refine(({ migrate, data }) => migrate === undefined || data.length > 0, {
     path: ['migrate'],
-    error: `${EXTERNAL_DATABASE}; list the service's database in "data", or remove this key`
+    error: `${EXTERNAL_DATABASE}; list the service's database in "data", or rename this key to "migrateOnce"`
   })
   .refine(({ overlap, data }) => overlap !== true || data.length === 0, {
     path: ['overlap'],
@@ -237,6 +240,13 @@ export const serviceSchema = mapping({
     error:
       'two versions cannot listen on the same "port"; let the service listen on $PORT and remove "port", or remove this key'
   })
+  .refine(
+    ({ migrateOnce, data, rehearse = 'none' }) => migrateOnce === undefined || data.length > 0 || rehearse === 'none',
+    {
+      path: ['rehearse'],
+      error: 'a service with "migrateOnce" and without "data" has nothing that could be rehearsed; remove this key'
+    }
+  )
 
 export type ServiceSettings = z.infer<typeof serviceSchema>
 
@@ -290,7 +300,7 @@ function checkScalars({ document, placeOfNode, sourceOf }: YamlFile): void {
 
 /** The keys whose values stay as they are written, although YAML would read 3.10 or true as another type. */
 const TEXT_KEYS = new Set(
-  'name command workers build include exclude data scratch migrate revert variables health'.split(' ')
+  'name command workers build include exclude data scratch migrate migrateOnce revert variables health'.split(' ')
 )
 
 const PATH_KEYS = ['include', 'exclude', 'data', 'scratch']

@@ -2,9 +2,11 @@
  * Rehearses the steps that a peer runs before it commits a new version of a server: the migration and the `check` hook.
  * The server itself is never started, because a second copy of a member could join the real cluster.
  */
+
 import { mkdir } from 'node:fs/promises'
 import { Refusal } from '../../../src/errors.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
+import { findRunHost } from '../../../src/upgrade/migrate-once.ts'
 import type { Needs } from '../../../src/upgrade/permissions.ts'
 import { findServer, findUnit } from '../../../src/upgrade/server.ts'
 import { Trial } from '../../attempt/trial.ts'
@@ -52,6 +54,12 @@ const IDENTITY = { peer: 'rehearsal', group: null }
  * the server stays under its own unit
  */
 export async function checkIsolation({ classes }: Manifest, sandbox: 'none' | 'bwrap' | 'auto'): Promise<void> {
+  // This machine may have the secrets and the network with which the code would reach the real database.
+  const sharing = classes.find(findRunHost)
+  if (sharing !== undefined)
+    throw new Refusal('Usage', `${sharing.to} has "migrateOnce", and no rehearsal may reach its database`, {
+      fix: 'deploy the version; the peers rehearse its "data" without the network'
+    })
   const managed = classes.find((one) => findUnit(one) !== undefined)
   if (managed !== undefined)
     throw new Refusal(

@@ -14,6 +14,7 @@ import type { Connection } from '../connection.ts'
 import { type FetchedUpgrade, streamBundle } from '../rollout/inject.ts'
 import type { FleetCode } from './fleet-code.ts'
 import { checkAppended, findNewestVersion, type UndoOptions } from './undo.ts'
+import { checkOldCode } from './undo-schema.ts'
 
 export interface RestoringRollback {
   object: string
@@ -51,6 +52,7 @@ export async function findRestoringRollback(
   terminal: Terminal
 ): Promise<RestoringRollback> {
   const newest = findNewestVersion(status, name)
+  checkOldCode(status, newest, options.force === true)
   const { object } = newest.classes[0]!
   const logged = findAwaited(status, object) ?? newest
   const upgrade = code.open((await connection.upgrade(logged.hash)).envelope, adviseOnLostRollback(status, logged))

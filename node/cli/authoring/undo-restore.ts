@@ -42,6 +42,7 @@ import {
 } from './restore-survey.ts'
 import { findRestoringRollback, type RestoringRollback } from './restoring-rollback.ts'
 import { expiresAt, lacksSignatures, type UndoOptions } from './undo.ts'
+import { describeKeptSchema } from './undo-schema.ts'
 
 const DAY_SECONDS = 86_400
 
@@ -88,6 +89,7 @@ export async function restoreData(
     const hosts = formatSome(survey.covered.map((one) => one.name))
     const text = `version ${manifest.version} restores the code of version ${restored} (${object}), with the kept data on ${hosts}`
     const notes = [
+      ...describeKeptSchema(status, object, restored),
       `each host keeps the data that it gives up until you run "upstart discard ${object} --given-up" there`,
       ...(survey.ordered ?? []).map(describeOrdered),
       ...survey.uncovered.map(describeUncovered)

@@ -46,6 +46,7 @@ import { FleetCode } from './fleet-code.ts'
 import { keptUpgradePath } from './kept-upgrades.ts'
 import { adviseSigning, withNextSteps } from './next-steps.ts'
 import { describeStayingHosts, objectToUnattended, predictUndo, type UndoOutlook } from './undo-outlook.ts'
+import { checkOldCode, describeKeptSchema } from './undo-schema.ts'
 
 export interface UndoOptions extends ConnectionOptions, SigningOptions {
   out?: string
@@ -54,6 +55,8 @@ export interface UndoOptions extends ConnectionOptions, SigningOptions {
   undoOnFailure?: boolean
   restoreData?: boolean
   yes?: boolean
+  /** Whether to restore code that has failed on the schema of the shared database. */
+  force?: boolean | undefined
 }
 
 export type UndoResult = { version: number; hash: string; injected: boolean; obstacles?: Obstacle[] }
@@ -217,6 +220,7 @@ export async function undo(
     // The status lacks these facts if its peer runs release 0.5.0, or does not have the bundle.
     const { corrects, irreversible } = (undone.fromServiceFile && (await readRecord(upgrade))) ?? {}
     checkReversible(status, { ...undone, corrects, irreversible })
+    checkOldCode(status, { ...undone, corrects }, options.force === true)
     const earlier = status.log.filter(({ version }) => version < undone.version)
     const before = await fetchIfKept(
       earlier.slice(-1).find(({ hash }) => undone.replaces.includes(hash)),
@@ -269,6 +273,7 @@ export async function undo(
     if (isKeptAside && answer.json.injected) removeFile(path)
     const others = name === undefined ? warnOfOthers(status, undone) : []
     const noted = withNotes(answer, [
+      ...describeKeptSchema(status, undone.classes[0]!.object, outlook.first - 1),
       ...others,
       ...listRefusingGroups(status, undone),
       ...describeReturningCallers(manifest)

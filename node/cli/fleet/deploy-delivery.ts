@@ -2,14 +2,17 @@
 
 import { mkdir } from 'node:fs/promises'
 import { dirname } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
 import { canonicalHash } from '../../../src/canonical-json.ts'
 import { attempt, Refusal, toRefusal } from '../../../src/errors.ts'
+import { WINDOW_MS } from '../../../src/overlay/protocol/call-sample.ts'
 import { advise, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { Trust } from '../../../src/trust/trust.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import type { ReleaseOptions } from '../../authoring/application/release-plan.ts'
 import { openUpgradeFile, readEntry, writeUpgradeFile } from '../../bundles/upgrade-file.ts'
+import type { Status } from '../../operator/status.ts'
 import { unwritable } from '../../os/system-errors.ts'
 import { readIntactEntry } from '../authoring/fleet-upgrades.ts'
 import { adviseSigning, withNextSteps } from '../authoring/next-steps.ts'
@@ -27,6 +30,9 @@ import type { DeployReport } from './deploy-report.ts'
 import { offerToAccept } from './finding-questions.ts'
 import type { Steps } from './steps.ts'
 
+/** Two windows of calls, and the time for a report to spread. */
+const OLD_CODE_REPORT_MS = 2 * WINDOW_MS + 2_000
+
 export interface DeployOptions extends FleetOptions, ReleaseOptions {
   for: number
   class?: string
@@ -35,6 +41,7 @@ export interface DeployOptions extends FleetOptions, ReleaseOptions {
   undo: boolean
   undoOnFailure?: boolean
   acceptAbsent?: boolean
+  migrateOn?: string
   dryRun?: boolean
   hostCheck?: boolean
   verbose?: boolean
@@ -146,11 +153,12 @@ export class Delivery {
     const { present, threshold } = await count()
     if (present >= threshold) return undefined
     const { version, source } = this.#init
-    const { past, future, force } = this.#steps.options
+    const { past, future, force, migrateOn } = this.#steps.options
     const flags = [
       ...(past === undefined ? [] : ['--past', past]),
       ...(future === undefined ? [] : ['--future', future]),
       ...(force === true ? ['--force'] : []),
+      ...(migrateOn === undefined ? [] : ['--migrate-on', migrateOn]),
       ...(this.#steps.options.strict ? [] : ['--no-strict']),
       ...(this.#steps.options.effort === undefined ? [] : ['--effort', this.#steps.options.effort]),
       ...(this.#steps.options.undo ? [] : ['--no-undo']),
@@ -200,13 +208,26 @@ export class Delivery {
     return answer
   }
 
+  /** A version may fail before the other hosts have had the time to report how the old code does on the new schema. */
+  async #readAfterMigration(): Promise<Status> {
+    const read = () => this.#steps.connected(this.#steps.options.peer, (connection) => connection.status())
+    const status = await read()
+    const { state, since } = status.log.find(({ version }) => version === this.#init.version)?.migrateOnce ?? {}
+    if (state !== 'succeeded' || since === undefined) return status
+    const leftMs = Date.parse(since) + OLD_CODE_REPORT_MS - Date.parse(status.at)
+    if (leftMs <= 0) return status
+    this.#steps.begin('checking whether the old code works on the new schema')
+    await delay(Math.min(leftMs, OLD_CODE_REPORT_MS))
+    return await read()
+  }
+
   async #undo(failed: Answer): Promise<Answer> {
     const { connect, options, terminal } = this.#steps
     const { version, rollbackFile: path, correction } = this.#init
     const notUndone = (why: string, remedy: Remedy): Answer =>
       withNextSteps({ ...failed, text: `${failed.text}\nversion ${version} was not rolled back: ${why}` }, remedy)
     // `undo` acts on the newest version, and someone else may have injected a newer version in the meantime.
-    const { head, health = [] } = await this.#steps.connected(options.peer, (connection) => connection.status())
+    const { head, health = [] } = await this.#readAfterMigration()
     if (head.version !== version) return notUndone(`the fleet already has version ${head.version}`, [])
     const origins = health.flatMap(({ versions }) =>
       versions.flatMap((one) => (one.version === version ? (one.origin ?? []) : []))
@@ -218,7 +239,8 @@ export class Delivery {
       )
     this.#steps.begin(`rolling back version ${version}`)
     await mkdir(dirname(path), { recursive: true }).catch(unwritable(dirname(path)))
-    const undone = await undo(connect, undefined, { ...options, out: path }, terminal).catch(toRefusal)
+    // The `--force` of this command is about the commit, and must not force the rollback.
+    const undone = await undo(connect, undefined, { ...options, force: false, out: path }, terminal).catch(toRefusal)
     if (undone instanceof Refusal)
       return notUndone(undone.remedy === undefined ? undone.message : undone.problem, undone.remedy?.slice(0, 1) ?? [])
     if (!undone.json.injected)

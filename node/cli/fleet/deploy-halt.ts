@@ -48,7 +48,7 @@ export async function describeHalt(steps: Steps, status: Status, waited: WaitRes
   const [rehearsal] = listHalting(status, version!)
   const causes = rehearsal !== undefined ? describeHalts(status, version!) : cause === null ? [] : [`cause: ${cause}`]
   const peer = rehearsal?.peer.peer ?? forecast.peers[0]
-  const isFault = rehearsal !== undefined || isBlamed(waited) || hasCrashed(status, waited)
+  const isFault = rehearsal !== undefined || isBlamed(waited) || isExplainedByOutput(status, waited)
   const read = async (id: string): Promise<Output> =>
     rehearsal === undefined
       ? await readServiceOutput(steps, status, id, waited)
@@ -94,8 +94,8 @@ export function omitQuoted(output: readonly string[], causes: readonly string[])
 const splitLine = (line: string, width: number): string[] =>
   line.length <= width || width < 1 ? [line] : [line.slice(0, width), ...splitLine(line.slice(width), width)]
 
-const hasCrashed = ({ fleetProblems = [] }: Status, { forecast }: WaitResult): boolean =>
-  fleetProblems.some(({ key, kind }) => kind === 'unhealthy' && forecast.keys.includes(key))
+const isExplainedByOutput = ({ fleetProblems = [] }: Status, { forecast }: WaitResult): boolean =>
+  fleetProblems.some(({ key, kind }) => ['unhealthy', 'migration-failed'].includes(kind) && forecast.keys.includes(key))
 
 /** The output of a rehearsal may contain users' data, so a peer shows it only to a holder of the operator key. */
 async function readRehearsalOutput(steps: Steps, peer: string, version: number): Promise<Output> {

@@ -7,6 +7,7 @@ import { Refusal } from '../../../src/errors.ts'
 import { advise, option, step, upstart } from '../../../src/remedy.ts'
 import { refuseRemovedName } from '../../../src/statements/statement.ts'
 import type { Trust } from '../../../src/trust/trust.ts'
+import { findRunHost } from '../../../src/upgrade/migrate-once.ts'
 import type { BuildOutput } from '../../authoring/application/build-command.ts'
 import { packRelease } from '../../authoring/application/pack-release.ts'
 import type { FleetUpgrades } from '../../authoring/application/release-history.ts'
@@ -16,12 +17,15 @@ import { unpackUpgrade } from '../../authoring/pack/parent-files.ts'
 import { openUpgradeFile, readEntry, writeUpgradeFile } from '../../bundles/upgrade-file.ts'
 import { removeFile } from '../../files/removed-trees.ts'
 import { withScratchDirectory } from '../../files/temporary-directories.ts'
+import { peerOfHost } from '../../fleet/context-file.ts'
+import { nameIn } from '../../operator/peer-status.ts'
 import { findRemovedName } from '../../operator/upgrade-end.ts'
 import { unwritable } from '../../os/system-errors.ts'
 import { keptUpgradePath } from '../authoring/kept-upgrades.ts'
 import type { CheckedUpgrade } from '../authoring/pack.ts'
 import { type Answer, withNotes } from '../command-output.ts'
-import { expiry, readSigners, UPGRADE_LIFETIME } from '../options.ts'
+import { findPeer } from '../named-peer.ts'
+import { conflict, expiry, readSigners, UPGRADE_LIFETIME } from '../options.ts'
 import { Delivery, type DeployOptions, describeResending, holdsUpgrade } from './deploy-delivery.ts'
 import { checkHostNeeds } from './deploy-needs.ts'
 import { DeployReport } from './deploy-report.ts'
@@ -137,12 +141,18 @@ class ReleaseDeployment {
 
   /** Two versions with one number would fork the upgrade log, and a build leaves much time for that. */
   async #refuseOvertaken(): Promise<void> {
-    const { head, log } = await this.#steps.connected(this.#steps.options.peer, (connection) => connection.status())
-    if (head.hash === this.#fleet.status.head.hash) return
-    const problem = `version ${head.version} (${log.at(-1)?.description}) was deployed during the build, so nothing was sent`
-    throw new Refusal('StaleParent', problem, {
-      fix: advise('repair', 'deploy again', upstart`deploy ${this.#release.service.path}`)
-    })
+    const status = await this.#steps.connected(this.#steps.options.peer, (connection) => connection.status())
+    const { head, log, peers } = status
+    const fix = advise('repair', 'deploy again', upstart`deploy ${this.#release.service.path}`)
+    if (head.hash !== this.#fleet.status.head.hash) {
+      const problem = `version ${head.version} (${log.at(-1)?.description}) was deployed during the build, so nothing was sent`
+      throw new Refusal('StaleParent', problem, { fix })
+    }
+    // A later process of that host could not tell whether it has already run `migrateOnce`.
+    const named = findRunHost(this.#release.definition.classes[0]!)
+    if (named === undefined || peers.some(({ startId, missed }) => startId === named.startId && !missed)) return
+    const problem = `${nameIn(status, named.peer)} was to run "migrateOnce", but has gone down during the build, so nothing was sent`
+    throw new Refusal('NoMigratingHost', problem, { fix })
   }
 
   /** Returns the file to sign and inject. A file that lacks signatures has to outlast this command. */
@@ -151,6 +161,10 @@ class ReleaseDeployment {
     await using draft = await openUpgradeFile(path)
     const { present, threshold } = trust.signatures('targets', draft.envelope)
     if (present >= threshold) return path
+    if (manifest.classes.some(findRunHost))
+      this.#steps.say(
+        'note: if the host of "migrateOnce" restarts before the release is sent, it has to be signed again'
+      )
     if (await holdsUpgrade(kept, manifest, trust)) return kept
     await mkdir(dirname(kept), { recursive: true, mode: 0o700 }).catch(unwritable(dirname(kept)))
     await writeUpgradeFile(kept, draft.envelope.bytes, draft.bundle(), draft.bundleLength)
@@ -163,6 +177,9 @@ export async function deployRelease(steps: Steps<DeployOptions>, service: Servic
   await using reader = new FleetReader(steps)
   const fleet = await reader.read(service.settings.name)
   if (findRemovedName(fleet.status, [service.settings.name])) throw refuseRemovedName(service.settings.name)
+  if (options.migrateOn !== undefined && service.settings.migrateOnce === undefined)
+    throw conflict(`--migrate-on needs "migrateOnce" in ${service.path}`)
+  const migratingPeer = options.migrateOn && (await findPeer(options.migrateOn, async () => fleet.status))
   const unchecked = options.hostCheck === false ? undefined : await checkHostNeeds(steps, service, fleet)
   if (service.settings.build !== undefined) steps.begin(`building: ${service.settings.build}`)
   const defaultPeer = findDefaultPeer(steps.context)
@@ -173,7 +190,8 @@ export async function deployRelease(steps: Steps<DeployOptions>, service: Servic
       if (options.verbose !== true) for (const line of lines) steps.say(`  ${line}`)
     }
   }
-  const plan = (upgrades: FleetUpgrades) => planRelease(service, upgrades, { ...options, defaultPeer }, output)
+  const plan = (upgrades: FleetUpgrades) =>
+    planRelease(service, upgrades, { ...options, defaultPeer, migratingPeer }, output)
   const answer = await withScratchDirectory('release', async (scratch) => {
     const rebuilt = await rebuildLost({ service, fleet, plan }, scratch)
     if (rebuilt !== undefined) return await new ReleaseDeployment(steps, fleet, rebuilt.release).sendAgain(rebuilt)

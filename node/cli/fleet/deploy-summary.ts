@@ -3,7 +3,9 @@
 import { formatCount, formatSome } from '../../../src/format.ts'
 import { formatCommand, upstart } from '../../../src/remedy.ts'
 import type { UpgradeDefinition } from '../../../src/upgrade/define.ts'
+import { findRunHost } from '../../../src/upgrade/migrate-once.ts'
 import { decodeVersion } from '../../../src/upgrade/module-names.ts'
+import { findBrokenPredecessor } from '../../operator/migration-runs.ts'
 import { peerArgument } from '../../operator/peer-remedies.ts'
 import { listRehearsals, type PeerRehearsal } from '../../operator/rehearsal-status.ts'
 import type { Concern, Forecast, Status } from '../../operator/status.ts'
@@ -49,6 +51,7 @@ export function formatEvidence(all: readonly Evidence[], room: number): string[]
 /** Summarizes the checks on this machine. They do not run programs and servers, which is not worth a remark. */
 export function summarizeChecks({ manifest, chains, types, hints, oldClients }: CheckedUpgrade): Evidence {
   const evidence: Required<Evidence> = { checked: [], unchecked: [], urgent: [], notes: [] }
+  if (manifest.classes.some(findRunHost)) evidence.unchecked.push('the database, which is not copied or rehearsed')
   for (const { className, compared, methods, gaps, findings } of chains) {
     if (manifest.classes.some((one) => one.to === className && decodeVersion(one).isProgram)) continue
     const specified = manifest.checked?.classes.includes(className) === true ? ', and its specification' : ''
@@ -84,8 +87,15 @@ export function summarizeForecast(forecast: Forecast, status: Status, areHostsIn
 /** Summarizes what the peers have observed of a version that they now run. */
 export function summarizeRollout(status: Status, { version, classes }: UpgradeDefinition): Evidence {
   const evidence: Required<Evidence> = { checked: [], unchecked: [], urgent: [], notes: [] }
-  const { classes: logged = [], servers = [], ordered = [] } = status.log.find((one) => one.version === version) ?? {}
-  for (const { from, to, rehearse } of classes) {
+  const upgrade = status.log.find((one) => one.version === version)
+  const { classes: logged = [], servers = [], ordered = [], migrateOnce } = upgrade ?? {}
+  if (migrateOnce?.state === 'succeeded')
+    evidence.checked.push(`"migrateOnce" has succeeded on ${peerArgument(status, migrateOnce.peer)}`)
+  if (upgrade !== undefined && findBrokenPredecessor(status, upgrade) !== undefined)
+    evidence.urgent.push('warning: the old code has failed on the new schema, so "upstart undo" needs --force')
+  for (const { from, to, rehearse, application } of classes) {
+    // The line about the database says it all.
+    if (from !== null && application?.migrateOnce !== undefined && application.data.length === 0) continue
     const object = logged.find(({ name }) => name === to)?.object
     const own = listRehearsals(status, version).filter((one) => one.object === object)
     const skip = (why: string) => evidence.unchecked.push(`the data of ${to}, because ${why}`)

@@ -530,6 +530,7 @@ export async function deploy(
   const steps = new Steps(invocation, options)
   const service = await selectServiceFile(path, options.class, invocation.context?.file)
   if (service !== undefined) return await (await import('./deploy-release.ts')).deployRelease(steps, service)
+  if (options.migrateOn !== undefined) throw conflict('--migrate-on needs a service file')
   const misplaced = (['past', 'future', 'force'] as const).find((name) => options[name] !== undefined)
   if (misplaced !== undefined)
     throw conflict(`--${misplaced} is only for a service file, and not for numbered directories`)

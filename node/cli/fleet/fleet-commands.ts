@@ -177,6 +177,7 @@ export const deployCommand = defineCommand<DeployOptions>({
         '--no-host-check',
         'with a service file: do not ask the hosts whether they have its secrets and permissions'
       )
+      .option('--migrate-on <peer>', 'with "migrateOnce": the host that runs it (default: that of the previous run)')
       .option('--accept-absent', 'with a service file: exit with 0 although offline hosts have yet to follow')
       .option('--no-undo', 'deploy the version without a rollback')
       .option('--undo-on-failure', 'roll the version back if it halts the roll-out, or fails its first requests')

@@ -8,10 +8,11 @@ import type { z } from 'zod'
 import { Refusal } from '../../../src/errors.ts'
 import { shortHash } from '../../../src/names.ts'
 import { advise, formatRemedy, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
-import type { statementBodySchema } from '../../../src/statements/statement.ts'
+import type { RunOrder, RunStop, statementBodySchema } from '../../../src/statements/statement.ts'
 import { type AcceptanceBody, isAcceptance } from '../../../src/upgrade/peer-rehearsal.ts'
 import type { RestoreOrder } from '../../../src/upgrade/restore.ts'
 import { finishTarget } from '../../../src/upgrade/server.ts'
+import { isRunHalted } from '../../operator/migration-runs.ts'
 import { isGone, nameIn, nameOf } from '../../operator/peer-status.ts'
 import type { LoggedUpgrade, Status } from '../../operator/status.ts'
 import { endOf } from '../../operator/upgrade-end.ts'
@@ -21,9 +22,18 @@ import type { Answer } from '../command-output.ts'
 
 type Removal = { what: 'remove'; role: 'operator'; object: string }
 type Restore = { what: 'restore'; role: 'targets' } & RestoreOrder
+type RunCommand = { role: 'operator' } & (
+  | ({ what: 'migrate-again' } & RunOrder)
+  | ({ what: 'stop-migration' } & RunStop)
+)
 
 /** A command without the fields that all commands share. If `note` is omitted, the value of `--note` is used. */
-export type Content = z.input<typeof statementBodySchema> | AcceptanceBody | Removal | Restore extends infer Body
+export type Content =
+  | z.input<typeof statementBodySchema>
+  | AcceptanceBody
+  | Removal
+  | Restore
+  | RunCommand extends infer Body
   ? Body extends unknown
     ? Omit<Body, 'format' | 'fleet' | 'sequence' | 'note'> & { note?: string }
     : never
@@ -40,7 +50,7 @@ export interface CommandEffect {
 }
 
 export type Command<What extends Content['what']> = Extract<Content, { what: What }>
-type UpgradeCommand = Exclude<Extract<Content, { target: string | null }>, { what: 'restore' }>
+type UpgradeCommand = Exclude<Extract<Content, { target: string | null }>, { what: 'restore' | 'migrate-again' }>
 
 const ACTS: CommandEffect = {}
 /** The exit code of a command that cannot have any effect. */
@@ -58,6 +68,8 @@ export function predictEffect(command: Content, status: Status): CommandEffect {
       return departureEffect(command, status)
     case 'revoke':
     case 'restore':
+    case 'migrate-again':
+    case 'stop-migration':
       return ACTS
     case 'remove':
       return removalEffect(command, status)
@@ -151,7 +163,8 @@ function findDone(command: UpgradeCommand, upgrade: LoggedUpgrade, status: Statu
  * A retry applies only to failures that have already happened, because each failure records how many retries had been issued
  * when it occurred.
  */
-function retryEffect({ peer }: Command<'retry'>, { version, classes }: LoggedUpgrade, status: Status) {
+function retryEffect({ peer }: Command<'retry'>, upgrade: LoggedUpgrade, status: Status) {
+  const { version, classes } = upgrade
   const names = new Set(classes.map(({ object }) => object))
   const known = status.peers.filter((one) => !isGone(one) && (peer === null || one.peer === peer))
   const hasFailed = known.some(({ objects }) =>
@@ -166,6 +179,10 @@ function retryEffect({ peer }: Command<'retry'>, { version, classes }: LoggedUpg
       ({ object, versions }) => names.has(object) && versions.some((one) => one.version === version && one.failed > 0)
     )
   if (hasFailed || isCounted || (peer !== null && known.length === 0)) return ACTS
+  if (isRunHalted(status, upgrade)) {
+    const remedy = advise('retry', 'run that command again', upstart`migrate-again ${version}`)
+    return { none: `version ${version} waits for its "migrateOnce", which a retry does not run`, remedy }
+  }
   const where = peer === null ? 'any known peer' : nameOf(known[0]!)
   const text = `version ${version} has not failed on ${where}`
   return { none: `${text}, so there is nothing to retry` }

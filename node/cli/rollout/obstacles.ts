@@ -191,7 +191,12 @@ export async function findObstacles(
     // A peer that is unreachable obeys when it returns, and `remove` says so itself.
     case 'remove':
     case 'restore':
+    case 'stop-migration':
       return []
+    case 'migrate-again': {
+      const found = await findOnTheWay(source, status, command.target)
+      return found.filter(({ kind }) => kind !== 'migration-failed' && kind !== 'migration-unknown')
+    }
     case 'abort':
     case 'retire':
     case 'forget':

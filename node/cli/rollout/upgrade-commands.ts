@@ -1,7 +1,7 @@
 /**
  * Defines the operator commands that apply to a single upgrade (SPEC C12): `approve`, `hasten`, `abort`, `retry`, `accept`,
- * `retire`, `forget` and `finish`. It also defines `remove`, which applies to all upgrades of a service. The implementations of
- * `accept`, `finish` and `remove` are loaded only when those commands run.
+ * `migrate-again`, `stop-migration`, `retire`, `forget` and `finish`. It also defines `remove`, which applies to all upgrades of a
+ * service. The larger implementations are loaded only when their commands run.
  */
 
 import { Refusal } from '../../../src/errors.ts'
@@ -207,6 +207,35 @@ export const retryCommand = defineStatement<RetryOptions>({
     if (options.peer !== undefined) await describeEffect(said, status, making)
     return said
   })
+})
+
+export const migrateAgainCommand = defineStatement<StatementOptions & { node?: string }>({
+  name: 'migrate-again',
+  summary: 'run "migrateOnce" again',
+  description:
+    'run the "migrateOnce" of a release again, after it has failed or its outcome is unknown; check first that no migration is running in the database',
+  examples: {
+    'migrate-again 2 --sign operator': 'run it on the same host, or on another one if that host cannot be reached',
+    'migrate-again 2 --node web-2 --sign operator': 'run it on web-2'
+  },
+  options: (command) =>
+    command
+      .argument('<upgrade>', 'version or entry hash')
+      .option('--node <peer>', 'the peer that runs it, by its name or the end of its id'),
+  run: sendStatement(async ({ node }, [upgrade], status, making) =>
+    (await import('./migration-orders.ts')).orderRun(upgrade!, node, status, making)
+  )
+})
+
+export const stopMigrationCommand = defineStatement({
+  name: 'stop-migration',
+  summary: 'end a running "migrateOnce"',
+  description: 'end the running "migrateOnce" of a release, which may leave the database half migrated',
+  examples: { 'stop-migration 2 --sign operator': 'send SIGTERM to the command, and kill it after "stopsWithin"' },
+  options: (command) => command.argument('<upgrade>', 'version or entry hash'),
+  run: sendStatement(async (_, [upgrade], status, making) =>
+    (await import('./migration-orders.ts')).orderStop(upgrade!, status, making)
+  )
 })
 
 export const retireCommand = defineStatement<RetireOptions>({

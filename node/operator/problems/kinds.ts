@@ -9,6 +9,7 @@ import { FLEET_KINDS } from './fleet-kinds.ts'
 import { GROUP_KINDS } from './group-kinds.ts'
 import { HOST_KINDS } from './host-kinds.ts'
 import type { DerivedRow, ReportedRow } from './kind-definition.ts'
+import { MIGRATION_KINDS } from './migration-kinds.ts'
 import { OPERATION_KINDS } from './operation-kinds.ts'
 import { PATCH_KINDS } from './patch-kinds.ts'
 import type { Observation } from './problem.ts'
@@ -20,6 +21,7 @@ import { UNIT_KINDS } from './unit-kinds.ts'
 import { VERSION_KINDS } from './version-kinds.ts'
 
 const KINDS = {
+  ...MIGRATION_KINDS,
   ...VERSION_KINDS,
   ...REHEARSAL_KINDS,
   ...GROUP_KINDS,

@@ -8,11 +8,12 @@ import { crashesOf } from '../../../src/overlay/protocol/recorded-kill.ts'
 import { option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { readTimeoutSetting } from '../earlier-releases.ts'
 import { failingShare, healthOfVersion, listCases, OUTAGE_SHARE } from '../fleet-health.ts'
+import { isOldCodeCrashing } from '../migration-runs.ts'
 import { hostOf, searchHost, seeOutput } from '../peer-remedies.ts'
 import { findFailure, findKills, isAboutCalls, isGone, nameIn, namesIn } from '../peer-status.ts'
 import { isHaltedByRehearsal } from '../rehearsal-status.ts'
 import { IF_FAULTY, remedyForKill } from '../remedies.ts'
-import type { Symptom, VersionHealth } from '../status.ts'
+import type { Case, Symptom, VersionHealth } from '../status.ts'
 import type { HaltStatus } from '../traffic-status.ts'
 import { isAwayAsPlanned } from '../turns.ts'
 import { leaveVersion, listLongMigrations, mayHang, replaceVersion, stepToDeploy } from '../version-remedies.ts'
@@ -60,6 +61,15 @@ function withAbsentMembers(remedy: Remedy, { subject }: Pick<Problem, 'subject'>
   ]
 }
 
+/** Such failures are a problem of their own, whose fix is to go forward. */
+function failsOnNewSchema(status: Known, object: string, { peer, symptom }: Pick<Case, 'peer' | 'symptom'>): boolean {
+  if (status.migrationRuns === undefined) return false
+  const host = status.peers.find((one) => one.peer === peer)!
+  return (
+    isOldCodeCrashing(status, host, object) || (OF_CALLS.has(symptom) && host.oldCodeFailures?.[object] !== undefined)
+  )
+}
+
 const listVersions = ({ health }: Known) =>
   health.flatMap(({ object, className, versions }) => versions.map((known) => ({ ...known, object, className })))
 
@@ -94,6 +104,7 @@ export const VERSION_KINDS = {
         listCases(status.peers, object, version)
           // The problem of a host that explains a failure also reports that failure.
           .filter(({ peer }) => findHostFix(peer, object) === undefined)
+          .filter((one) => !failsOnNewSchema(status, object, one))
           .map(({ peer, symptom, reason }) => {
             const host = status.peers.find((one) => one.peer === peer)!
             return {

@@ -230,7 +230,10 @@ export interface RecordChange {
   forGroup: boolean
   /** Failures and addresses concern every peer. */
   forAll: boolean
-  /** The peer's turn has changed. Its host may be about to go down, so the neighbours have to learn at once that this is planned. */
+  /**
+   * The neighbours have to learn of the change at once. Either the peer's turn has changed, and its host may be about to go down as
+   * planned, or a run of `migrateOnce` has advanced, which must be known even if this peer is lost.
+   */
   isUrgent?: true
   /** Only the traffic figures have changed, and no schedule is waiting for them. */
   isMinor?: true
@@ -253,7 +256,8 @@ function changeBetween(last: RecordContent, next: RecordContent): RecordChange |
     hasChanged ||= before === undefined || !isEquivalent(before, now)
   }
   for (const name in last.objects) if (next.objects[name] === undefined) forGroup = forAll = true
-  if (last.annex.turn?.stage !== next.annex.turn?.stage) return { forGroup, forAll, isUrgent: true }
+  const isUrgent = last.annex.turn?.stage !== next.annex.turn?.stage || !same(last.annex.runs, next.annex.runs)
+  if (isUrgent) return { forGroup, forAll, isUrgent: true }
   if (hasChanged || forGroup || forAll) return { forGroup, forAll }
   return last.annex === next.annex ? undefined : { forGroup, forAll, isMinor: true }
 }

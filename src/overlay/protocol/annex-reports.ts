@@ -269,6 +269,8 @@ export const reportFields = {
   disk: lenient(diskMarkSchema),
   /** The marks that other peers have published, and that their disks no longer know. */
   forgotten: lenient(z.array(z.object({ peer: peerIdSchema, mark: markSchema })).max(MAX_FORGOTTEN)),
+  /** For each object whose requests fail on the schema of a later release, the calls that showed it (SPEC L45). */
+  oldCodeFailures: lenient(byObjectSchema(z.object({ version: versionSchema, calls: count, failed: count }))),
   /** A wait that has none of these facts is left out. */
   waits: lenient(byObjectSchema(waitSchema)),
   /** For each object, the result of its last rehearsal. */

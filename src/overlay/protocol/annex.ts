@@ -8,10 +8,12 @@
 
 import { z } from 'zod'
 import { countSchema as count, nameSchema, peerIdSchema, peerNameSchema, versionSchema } from '../../names.ts'
+import { startIdSchema } from '../../schedule/schedule.ts'
 import { directiveKindSchema, MAX_DIRECTIVE_BYTES, MAX_DIRECTIVES } from '../../statements/statement.ts'
 import { MAX_ACCEPTANCE_BYTES, MAX_ACCEPTANCES } from '../../upgrade/peer-rehearsal.ts'
 import { patchReportSchema, reportFields } from './annex-reports.ts'
 import { addressesSchema, byObjectSchema, lenient } from './record.ts'
+import { runFactsSchema } from './run-facts.ts'
 import { fitTraffic, trafficSchema } from './traffic-report.ts'
 import { conditionSchema, MAX_RESTART_RESULTS, restartResultSchema, turnSchema, unreadinessSchema } from './turn.ts'
 
@@ -53,7 +55,9 @@ const safetyFields = {
   turn: lenient(turnSchema),
   restarts: lenient(z.array(restartResultSchema).max(MAX_RESTART_RESULTS)),
   /** The removed objects that the record no longer lists, but whose processes may not have ended yet (SPEC L30). */
-  removing: lenient(z.array(nameSchema))
+  removing: lenient(z.array(nameSchema)),
+  /** What the peer knows about the runs of `migrateOnce` (SPEC L41). */
+  runs: lenient(runFactsSchema)
 }
 
 /** The fields that say who the peer is, how it is reached, and what its release can do. Like the safety fields, they are never omitted. */
@@ -90,6 +94,8 @@ const peerFields = {
   dropsOldCode: lenient(z.boolean()),
   /** The kinds of directive that the peer obeys. Releases up to 0.4.0 do not read directives, and lack this field. */
   obeys: lenient(z.array(directiveKindSchema)),
+  /** Identifies this start of the peer, for the orders of `migrateOnce`. Releases up to 0.5.0 cannot run it, and lack this field. */
+  startId: lenient(startIdSchema),
   /** The patches of its host, on which the timers of other hosts depend. Releases up to 0.4.0 lack this field. */
   patch: lenient(patchReportSchema)
 }

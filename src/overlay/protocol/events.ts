@@ -32,6 +32,7 @@ import type { CrashCause } from './annex-reports.ts'
 import type { CrashingWorkers } from './lifecycle.ts'
 import type { Message } from './messages.ts'
 import type { PeerRecord, SignedRecord } from './record.ts'
+import type { RunOutcome } from './run-facts.ts'
 import type { LocalRequest, OrderMark, RescueWish } from './turn.ts'
 
 /** The fields of a trust root that the overlay reads. */
@@ -326,6 +327,8 @@ export type Event =
       result?: RehearsalResult
       lists?: RehearsalLists
     }
+  /** The command of a `migrate-once` effect and all of its descendants have exited, or the command could not start. */
+  | { type: 'migrated'; run: string; outcome: RunOutcome; reason: string }
   /** A future SO of the running object broke a rule and no longer serves (V10). */
   | { type: 'quarantined'; object: string; version: number; reason: string }
   /** The workers of a version that keep crashing have changed. `crashing` is undefined if there are none. */
@@ -477,6 +480,8 @@ export type Effect =
       number: number
       request: { step: 'read' } | { step: 'run'; scope: RehearsalScope } | { step: 'cancel' }
     }
+  /** Starts or stops the `migrateOnce` command of the release `entry`. One `migrated` event follows each start. */
+  | { type: 'migrate-once'; step: 'start' | 'stop'; run: string; object: string; entry: string }
   /** The response to an operator's request. It contains only plain values, because it is sent to another process. */
   | { type: 'answer'; request: number; ok: boolean; refusal?: RefusalName; text: string }
   | { type: 'alarm'; name: AlarmName; text: string; about?: AlarmSubject | undefined }

@@ -10,7 +10,17 @@ import type { Message } from './messages.ts'
 /** Local work, which starts after all messages have been sent. */
 type Work = Extract<
   Effect,
-  { type: 'run' | 'ask-schedule' | 'rehearsal' | 'store-piece' | 'reuse-pieces' | 'unpack' | 'remove-bundle' }
+  {
+    type:
+      | 'run'
+      | 'ask-schedule'
+      | 'rehearsal'
+      | 'migrate-once'
+      | 'store-piece'
+      | 'reuse-pieces'
+      | 'unpack'
+      | 'remove-bundle'
+  }
 >
 
 export class Outbox {

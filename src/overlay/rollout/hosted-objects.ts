@@ -81,7 +81,8 @@ export class HostedObjects {
    */
   tick(now: number): number {
     this.#context.report('objectStates')
-    const { census, statements, self, outage } = this.#host
+    const { census, statements, self, outage, runs } = this.#host
+    runs?.listen()
     if (statements.mayHave('retry') && statements.restartOrders(self).length > 0) this.openTurns()
     let next = now
     let reads = census.reads
@@ -112,7 +113,7 @@ export class HostedObjects {
     }
     this.readsCensus = census.reads > reads || this.all.some((object) => object.waitProperties.readsCensus)
     this.#publish(now)
-    return next
+    return runs === undefined ? next : Math.min(next, runs.advance(now))
   }
 
   /** A repair asks first, because it can get a permit that other work cannot. Returns whether the permit has changed. */

@@ -32,6 +32,7 @@ import { OUTAGE } from './outages/outage-record.ts'
 import type { Work } from './outages/outage-work.ts'
 import { Departure } from './permits/departure.ts'
 import { OwnPermit } from './permits/own-permit.ts'
+import { MigrationRuns } from './runs/migration-runs.ts'
 import { Callees } from './scheduling/callees.ts'
 import { CustomSchedules } from './scheduling/custom-schedules.ts'
 import { Guards, type Kill } from './scheduling/guard-evidence.ts'
@@ -64,6 +65,7 @@ export class ObjectHost {
   readonly acceptances: Acceptances | undefined
   readonly directives: Directives | undefined
   readonly rehearsals: Rehearsals | undefined
+  readonly runs: MigrationRuns | undefined
   readonly pieces: PieceTransfer
   readonly history: PeerHistory
   readonly #gossip: Gossip
@@ -105,6 +107,7 @@ export class ObjectHost {
     this.directives = context.annex.obeys === undefined ? undefined : new Directives(context, gossip)
     this.rehearsals =
       context.init.rehearses === true ? new Rehearsals(context, view, this.acceptances, membership) : undefined
+    this.runs = context.annex.startId === undefined ? undefined : new MigrationRuns(this, view, membership, snapshot)
     this.#histories = storedHistories(snapshot)
   }
 
@@ -139,7 +142,8 @@ export class ObjectHost {
   }
 
   createTraffic(owner: { readonly state: ObjectState }): ObjectTraffic {
-    return new ObjectTraffic(owner, this.context, this.#gossip.view.judged, this.#histories?.get(owner.state.object))
+    const stored = this.#histories?.get(owner.state.object)
+    return new ObjectTraffic(owner, this.context, this.#gossip.view.judged, stored, this.runs)
   }
   /** Returns undefined if earlier processes have stored nothing about the object's calls. */
   restoreTraffic(owner: { readonly state: ObjectState }): ObjectTraffic | undefined {

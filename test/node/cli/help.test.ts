@@ -41,6 +41,8 @@ const ELSEWHERE = [
   'deploy',
   'secrets',
   'renew',
+  'migrate-again',
+  'stop-migration',
   ...Object.keys(ENTRIES).filter((name) => /^(fleet|host) /.test(name))
 ]
 const RUNS: Readonly<Record<string, string>> = {

@@ -1,6 +1,7 @@
 /** Scenarios that are drawn from a seed. */
 import assert from 'node:assert/strict'
 import { FIRST_SEED_WITH_INDEPENDENT_HOSTS } from '../../../sim/random/independent-hosts.ts'
+import { FIRST_SEED_WITH_MIGRATIONS } from '../../../sim/random/migrations.ts'
 import { drawScenario, freshSeed } from '../../../sim/random/scenario.ts'
 
 describe('sim/random/scenario', () => {
@@ -25,6 +26,15 @@ describe('sim/random/scenario', () => {
       ).length
     assert.equal(countFrom(FIRST_SEED_WITH_INDEPENDENT_HOSTS - 40), 0)
     assert.ok(countFrom(FIRST_SEED_WITH_INDEPENDENT_HOSTS) > 0)
+  })
+
+  it('M11: only seeds above a threshold have migrateOnce', () => {
+    const countFrom = (first: number): number =>
+      Array.from({ length: 40 }, (_, at) => drawScenario(first + at).scenario).filter(({ actions }) =>
+        actions.some((one) => one.what === 'upgrade' && one.migrateOnce !== undefined)
+      ).length
+    assert.equal(countFrom(FIRST_SEED_WITH_MIGRATIONS - 40), 0)
+    assert.ok(countFrom(FIRST_SEED_WITH_MIGRATIONS) > 0)
   })
 
   it('fresh seeds differ from second to second', () => {

@@ -10,6 +10,7 @@ import type { PauseSubject, Statement } from '../../../statements/statement.ts'
 import type { StatementSet } from '../../../statements/statement-set.ts'
 import type { UpgradeLog } from '../../../upgrade/log.ts'
 import type { Entry } from '../../../upgrade/manifest.ts'
+import { findRunHost } from '../../../upgrade/migrate-once.ts'
 import { decodeVersion, findApplicationRole, isApplicationVersion } from '../../../upgrade/module-names.ts'
 import { type Accepted, type FindingLevel, isAccepted, isFindingAccepted } from '../../../upgrade/peer-rehearsal.ts'
 import { type AbortScope, doesAbortReach } from '../../../upgrade/replacement.ts'
@@ -18,6 +19,7 @@ import { type HeldVersion, listStops } from '../../../upgrade/skipping.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import { isAllRemoved } from '../../bundles/needed-bundles.ts'
 import type { Failure, ObjectState } from '../../protocol/lifecycle.ts'
+import type { RunLedger } from '../runs/run-ledger.ts'
 import { findOtherPlace } from '../scheduling/placement.ts'
 import { type AdoptedClasses, adoptedVersion } from './adoptions.ts'
 
@@ -40,6 +42,7 @@ interface Knowledge extends Accepted {
 interface ScheduleContext extends Knowledge {
   readonly labels: Readonly<Record<string, string>>
   readonly adopted: Pick<AdoptedClasses, 'all'>
+  readonly runs?: { readonly ledger: Pick<RunLedger, 'hasSucceeded'> } | undefined
   /** Returns the wall-clock time, or the neighbours' time if this peer's clock is far ahead of theirs (S27). */
   fleetTime(now: number): number
   /** Returns the inputs of an upgrade's schedule. */
@@ -183,6 +186,10 @@ export function findPause(
  * the end of the delay is not known.
  */
 function waitFor(one: LineageVersion, object: string, context: ScheduleContext, now: number): number {
+  const ledger = context.runs?.ledger
+  const needed = ledger?.findNeeded(one)
+  const awaitsRun = needed === undefined ? findRunHost(one.upgrade) !== undefined : !ledger!.hasSucceeded(needed)
+  if (awaitsRun) return Number.POSITIVE_INFINITY
   const pause = findPause(one, context, now)
   if (pause !== undefined) return pause.expires - context.fleetTime(now)
   const { when, constraints } = one.upgrade.schedule

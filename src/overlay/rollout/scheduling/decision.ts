@@ -6,8 +6,10 @@
 
 import { evaluate } from '../../../schedule/conditions.ts'
 import { evaluateConstraints } from '../../../schedule/constraints.ts'
+import { restartSpreadingTimers } from '../../../schedule/spreading-timers.ts'
 import { earlier, type Reason, type Verdict, type Wait } from '../../../schedule/verdict.ts'
 import { hasIndependentHosts, isPaced } from '../../../upgrade/independent-hosts.ts'
+import { findRunHost } from '../../../upgrade/migrate-once.ts'
 import { isApplicationVersion } from '../../../upgrade/module-names.ts'
 import { findRestore } from '../../../upgrade/restore.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
@@ -17,6 +19,7 @@ import type { FutureSosOwner } from '../objects/future-sos.ts'
 import { chooseData, UNCOVERED } from '../objects/restores.ts'
 import { findPause } from '../objects/target.ts'
 import { type Claim, needsRepair, type OutageObject } from '../outages/outage-work.ts'
+import { awaitRun } from '../runs/migration-runs.ts'
 import type { ServerMember } from '../servers/server-member.ts'
 import { Pace } from './pace.ts'
 import { findOtherPlace } from './placement.ts'
@@ -24,6 +27,8 @@ import { SoakTimer } from './soak-timer.ts'
 
 /** How long to wait after a failure that is not the version's fault. */
 const TRY_AGAIN_MS = 30_000
+/** The key in the progress that shows that the timers have been restarted after the run of `migrateOnce`. */
+const MIGRATED = 'migrated'
 
 /** The parts of a hosted object that a decision needs. */
 export interface DecisionOwner extends OutageObject, Pick<FutureSosOwner, 'host' | 'updateState'> {
@@ -146,6 +151,7 @@ export class Decision {
     attempt: number | undefined,
     keepsProcess: boolean
   ): Verdict & { wish?: Claim } {
+    this.#restartTimersAfterRun(target)
     const verdict = this.judge(target, now)
     this.isWaitTimed = !verdict.go && verdict.inMs !== undefined
     if (!verdict.go) return { ...verdict, inMs: this.#timer.nextEvaluation(verdict, now) }
@@ -160,6 +166,9 @@ export class Decision {
     // This comes after the rehearsal, which need not wait, and before the permit, which must not be held while the object waits.
     if (this.#dataUse !== undefined)
       return { go: false, progress: verdict.progress, reason: this.#dataUse, inMs: verdict.forMs }
+    // The run cannot be taken back, so it comes after every other wait of this host.
+    const run = awaitRun(host.runs, target)
+    if (run !== undefined) return { go: false, progress: verdict.progress, reason: run, inMs: verdict.forMs }
     if (keepsProcess) return verdict
     const claim = this.claim(target, now)
     if (claim === undefined || this.#owner.server?.assessment.skipsTurn(attempt, claim, now)) return verdict
@@ -169,6 +178,14 @@ export class Decision {
     if (typeof reason === 'string') return reason === 'permit' ? { ...verdict, wish: claim } : verdict
     const waits = { go: false, progress: verdict.progress, reason, inMs: verdict.forMs } as const
     return obstacle === undefined ? { ...waits, wish: claim } : waits
+  }
+
+  #restartTimersAfterRun(target: LineageVersion): void {
+    const { state, host } = this.#owner
+    if (findRunHost(target.upgrade) === undefined || MIGRATED in state.progress) return
+    if (awaitRun(host.runs, target) !== undefined) return
+    const progress = { ...restartSpreadingTimers(target.upgrade.schedule.when, state.progress), [MIGRATED]: 1 }
+    this.#owner.updateState({ ...state, progress }, true)
   }
 
   /** Whether the steps that precede the request for a permit are due. A repair does not wait for a copy or for other members. */

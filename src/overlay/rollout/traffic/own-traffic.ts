@@ -35,8 +35,17 @@ import type { PeerContext } from '../../protocol/peer-context.ts'
 import type { ObjectRecord } from '../../protocol/record.ts'
 import { entriesUnder, TRAFFIC_KEYS } from '../../protocol/snapshot.ts'
 import type { Baseline, TrafficReport } from '../../protocol/traffic-report.ts'
+import type { RunLedger } from '../runs/run-ledger.ts'
 import { addResponses, describeJump } from './client-errors.ts'
-import { addWindow, emptyHistory, figuresIn, nextBaseline, roundRate, type TrafficHistory } from './traffic-history.ts'
+import {
+  addOldCodeWindow,
+  addWindow,
+  emptyHistory,
+  figuresIn,
+  nextBaseline,
+  roundRate,
+  type TrafficHistory
+} from './traffic-history.ts'
 
 const MINUTE_MS = 60_000
 const NEVER = Number.POSITIVE_INFINITY
@@ -123,6 +132,7 @@ export class ObjectTraffic {
   readonly #owner: { readonly state: ObjectState }
   readonly #context: PeerContext
   readonly #judged: JudgedPeers
+  readonly #runs: { readonly ledger: RunLedger } | undefined
   readonly #withdrawals = new Budget(8, 5 * MINUTE_MS)
   readonly #moves = new Budget(6, 10 * MINUTE_MS)
   #rate = new RequestRate()
@@ -140,8 +150,10 @@ export class ObjectTraffic {
     owner: { readonly state: ObjectState },
     context: PeerContext,
     judged: JudgedPeers,
-    stored?: TrafficHistory
+    stored?: TrafficHistory,
+    runs?: { readonly ledger: RunLedger }
   ) {
+    this.#runs = runs
     this.#owner = owner
     this.#context = context
     this.#judged = judged
@@ -177,12 +189,27 @@ export class ObjectTraffic {
     if (calls === 0 || now < this.#countsFrom) return
     const ms = this.#rate.add(calls, now)
     const { failed, fault } = this.#countClientErrors(measured, ms)
-    this.#history = addWindow(this.#history, { calls, failed, durations }, ms, fault)
+    const { object, current } = this.#owner.state
+    const isOldCode = this.#runs !== undefined && this.#runs.ledger.findNewestBegun(object) > current!.version
+    this.#history = (isOldCode ? addOldCodeWindow : addWindow)(this.#history, { calls, failed, durations }, ms, fault)
+    if (isOldCode) this.#publishOldCode(now)
     if (probes > 0) this.#history = { ...this.#history, probes: (this.#history.probes ?? 0) + probes }
     this.#dueAt = now
     const { served } = this.#history
     const hasDoubled = this.#stored.served < MOST_WEIGHT && served >= 2 * this.#stored.served
     if (hasDoubled || now - this.#stored.at >= STORE_MS) this.#store(now)
+  }
+
+  /** Tells the fleet when the calls begin or cease to fail on the schema of a later release. */
+  #publishOldCode(now: number): void {
+    const [{ object, current }, { annex }] = [this.#owner.state, this.#context]
+    const failing = this.#history.oldCode?.failing
+    const { [object]: published, ...others } = annex.oldCodeFailures ?? {}
+    if ((failing === undefined) === (published === undefined)) return
+    const all = failing === undefined ? others : { ...others, [object]: { version: current!.version, ...failing } }
+    if (failing !== undefined) this.#runs!.ledger.learnBroken(object, current!.version)
+    this.#store(now)
+    this.#context.annex = changedFields(annex, { oldCodeFailures: Object.keys(all).length > 0 ? all : undefined })
   }
 
   /** Returns the failures of a window, which include its 4xx responses if those have jumped with the upgrade. */
@@ -217,6 +244,7 @@ export class ObjectTraffic {
     this.#calm = undefined
     this.#stored = { served: 0, at: now }
     this.#context.outbox.forget(TRAFFIC_KEYS + this.#owner.state.object)
+    if (this.#context.annex.oldCodeFailures !== undefined) this.#publishOldCode(now)
     this.#publish(this.report(now), false)
   }
 

@@ -6,6 +6,7 @@
  * - The usual calls exclude an ongoing incident, so that a peer can tell that its error rate has risen.
  */
 import {
+  type CallCounts,
   deviation,
   type Figures,
   failsMore,
@@ -19,6 +20,7 @@ import {
 import { addSamples, type CallSample, countTail, figuresOf, NO_CALLS, scaleSample } from '../../protocol/call-sample.ts'
 import type { Baseline } from '../../protocol/traffic-report.ts'
 import { type ClientErrors, usualClientErrors } from './client-errors.ts'
+import { type OldCodeWatch, watchOldCode } from './old-code.ts'
 
 const MINUTE_MS = 60_000
 /** New calls are kept separate until there are this many, so that earlier calls do not dilute a change. */
@@ -63,6 +65,8 @@ export interface TrafficHistory {
   readonly usual: Period
   /** The calls since the object's failure rate or latency became worse than usual. */
   readonly rise: Period
+  /** Present once the `migrateOnce` of a later release has begun. `before` and `last` are the usual and the recent calls of that moment. */
+  readonly oldCode?: OldCodeWatch & { readonly before: Period; readonly last: CallCounts; readonly hasFailed: boolean }
 }
 
 const NONE: Period = { ...NO_CALLS, ms: 0 }
@@ -108,6 +112,25 @@ export function addWindow(history: TrafficHistory, window: CallSample, ms: numbe
 }
 
 /**
+ * Adds a window that the version has served on the schema of a later release. Once such calls have failed, none of them counts as
+ * usual, however long the failures last.
+ */
+export function addOldCodeWindow(
+  history: TrafficHistory,
+  window: CallSample,
+  ms: number,
+  fault?: string
+): TrafficHistory {
+  const { calls, failed } = recentOf(history)
+  const { before = usualOf(history), last = { calls, failed }, hasFailed: hadFailed = false } = history.oldCode ?? {}
+  // A release is often the fix for failures that are already going on, and the schema is not their cause.
+  const watch = watchOldCode(history.oldCode, window, last)
+  const hasFailed = hadFailed || watch.failing !== undefined
+  const next = addWindow(history, window, ms, fault)
+  return { ...next, usual: hasFailed ? before : next.usual, oldCode: { ...watch, before, last, hasFailed } }
+}
+
+/**
  * Whether the failure rates of two periods differ in either direction, or the calls of one period are slower than the calls of
  * the other.
  */
@@ -130,10 +153,11 @@ function isWorse(now: CallSample, usual: CallSample): boolean {
 const recentOf = ({ level, chunk }: TrafficHistory): CallSample => addSamples(level, chunk)
 
 /** Whether the object's failure rate or latency is worse than usual for this version. */
-const hasRisen = (history: TrafficHistory): boolean => isWorse(recentOf(history), history.usual)
+const hasRisen = (history: TrafficHistory): boolean =>
+  history.oldCode?.failing !== undefined || isWorse(recentOf(history), history.usual)
 
 const usualOf = (history: TrafficHistory): Period =>
-  hasRisen(history) ? history.usual : add(history.usual, history.chunk)
+  hasRisen(history) || history.oldCode?.hasFailed === true ? history.usual : add(history.usual, history.chunk)
 
 export function figuresIn(
   history: TrafficHistory,

@@ -139,6 +139,12 @@ schedule: { canary: { count: 1, soak: 10m } }
     ['a pattern of Windows', `${MINIMAL}exclude: config\\local`, /exclude: .* backslash/, /config\/local/],
     ['the whole directory as data', `${MINIMAL}data: [.]`, /data: this is the whole application/, /single files/],
     ['a migration without data', `${MINIMAL}migrate: x`, /:4:1: migrate: .*external database/, /list .* in "data"/],
+    [
+      'a rehearsal of a shared database',
+      `${MINIMAL}migrateOnce: x\nrehearse: all`,
+      /:5:1: rehearse: .*nothing/,
+      /remove/
+    ],
     ['a lone reverse migration', `${MINIMAL}revert: x`, /revert: there is no "migrate"/, /add that key/],
     ['a path as the health command', `${MINIMAL}health: /up`, /health: this key takes a command/, /healthPath/],
     ['a misspelt schedule', `${MINIMAL}schedule: manul`, /:4:1: schedule: there is no condition/, /mean manual/],

@@ -1,0 +1,109 @@
+/** Builds the directives of `migrate-again` and `stop-migration` (SPEC L44). A fleet keeps each of them forever, so they are checked first. */
+
+import { Refusal } from '../../../src/errors.ts'
+import { advise, option, step, upstart } from '../../../src/remedy.ts'
+import { MAX_DIRECTIVES, MAX_OVERRIDDEN_RUNS } from '../../../src/statements/statement.ts'
+import {
+  findReachableHost,
+  isUnknown,
+  listAwaitedRuns,
+  listOpenRuns,
+  listRunning
+} from '../../operator/migration-runs.ts'
+import { nameIn } from '../../operator/peer-status.ts'
+import { chooseRunHost } from '../../operator/run-hosts.ts'
+import type { RunStatus } from '../../operator/run-status.ts'
+import type { LoggedUpgrade, Status } from '../../operator/status.ts'
+import { findEnd, listHosted } from '../../operator/version-obstacles.ts'
+import { findPeer } from '../named-peer.ts'
+import { type CommandEffect, settledAnswer } from './command-effect.ts'
+import { type AskStatus, type Content, findEntryHash, type Making, type Settled } from './statement.ts'
+
+/** A new release can replace a failed run, but only a directive can override an unknown one. */
+const RESERVED_DIRECTIVES = 32
+
+const settle = (what: 'migrate-again' | 'stop-migration', effect: CommandEffect): Settled => ({
+  settled: settledAnswer({ what, role: 'operator' } as Content, effect)!
+})
+
+/** @throws Refusal PeerTooOld if the status cannot show any run */
+function checkKnowsRuns(status: Status): void {
+  if (status.peers.some(({ self, startId }) => self && startId !== undefined)) return
+  throw new Refusal('PeerTooOld', `${nameIn(status, status.peer)} runs a release that does not know "migrateOnce"`, {
+    fix: [
+      option('proceed', 'if another peer is updated', step('pass its address with --peer')),
+      option('repair', 'if none is', step('update the peers', upstart`host update`))
+    ]
+  })
+}
+
+/** Returns why a further run would have no effect, or undefined if it is needed. */
+function findNeedless(status: Status, upgrade: LoggedUpgrade, run: RunStatus): CommandEffect | undefined {
+  const { version, hash } = upgrade
+  if (run.state === 'succeeded') return { already: `"migrateOnce" of version ${version} has already succeeded` }
+  const end = findEnd(status, hash)
+  if (end !== undefined) return { none: end.text, remedy: end.remedy }
+  const awaited = listAwaitedRuns(status).filter((one) => one.run.object === run.object)
+  if (awaited.some((one) => one.upgrade === upgrade)) return undefined
+  const later = awaited.at(-1)?.upgrade.version
+  const remedy =
+    later === undefined ? [] : advise('retry', 'run that of the later version', upstart`migrate-again ${later}`)
+  return { none: `the hosts skip version ${version}`, ...(remedy.length > 0 && { remedy }) }
+}
+
+export async function orderRun(
+  name: string,
+  node: string | undefined,
+  ask: AskStatus,
+  making: Making
+): Promise<Content | Settled> {
+  const status = await ask()
+  checkKnowsRuns(status)
+  const target = await findEntryHash(name, ask)
+  const upgrade = status.log.find(({ hash }) => hash === target)
+  const run = upgrade?.migrateOnce
+  if (upgrade === undefined || run === undefined)
+    return settle('migrate-again', { none: `version ${upgrade?.version ?? name} has no "migrateOnce"` })
+  const needless = findNeedless(status, upgrade, run)
+  if (needless !== undefined) return settle('migrate-again', needless)
+  const { object, version } = run
+  const open = listOpenRuns(status, object)
+  const unknown = open.filter((one) => isUnknown(status, one))
+  const running = listRunning(status).find((one) => one.object === object && !unknown.includes(one))
+  if (running !== undefined)
+    return settle('migrate-again', {
+      none: `"migrateOnce" of version ${running.version} is still running on ${nameIn(status, running.peer)}`,
+      remedy: advise('force', 'if it hangs, end it first', upstart`stop-migration ${running.version}`)
+    })
+  const wanted = node === undefined ? undefined : await findPeer(node, ask)
+  const host = chooseRunHost({ log: [upgrade] }, object, listHosted(status, object), wanted)
+  if (run.state === 'pending' && unknown.length === 0 && host.peer === run.peer)
+    return settle('migrate-again', { already: `"migrateOnce" of version ${version} is already waiting to begin` })
+  const used = status.directives?.filter(({ isLapsed }) => !isLapsed).length ?? 0
+  if (unknown.length === 0 && used >= MAX_DIRECTIVES - RESERVED_DIRECTIVES)
+    return settle('migrate-again', {
+      none: `the fleet has used ${used} of its ${MAX_DIRECTIVES} directives, and keeps the others for runs whose outcome is unknown`,
+      remedy: advise('replace', 'deploy a new commit, which has a run of its own', upstart`deploy`)
+    })
+  const overridden = unknown.slice(0, MAX_OVERRIDDEN_RUNS)
+  for (const one of overridden)
+    making.note(
+      `the run of version ${one.version} on ${nameIn(status, one.peer)} now counts as over, although its outcome is unknown`
+    )
+  making.follows(`${nameIn(status, host.peer)} runs it for version ${version}`)
+  return { what: 'migrate-again', role: 'operator', target, ...host, overrides: overridden.map(({ id }) => id) }
+}
+
+export async function orderStop(name: string, ask: AskStatus, making: Making): Promise<Content | Settled> {
+  const status = await ask()
+  checkKnowsRuns(status)
+  // The upgrade log in the status ends before a fork, but a run of either branch may be in progress.
+  const version = status.log.find(({ hash }) => name.length >= 8 && hash.startsWith(name))?.version ?? Number(name)
+  const run = listRunning(status).find((one) => one.version === version)
+  if (run === undefined) return settle('stop-migration', { none: `no "migrateOnce" of version ${name} is running` })
+  const host = nameIn(status, run.peer)
+  if (findReachableHost(status, run) === undefined)
+    making.note(`${host} cannot be reached, and obeys only when it is back`)
+  making.follows(`${host} ends the command, which may leave the database half migrated`)
+  return { what: 'stop-migration', role: 'operator', run: run.id }
+}

@@ -1,0 +1,122 @@
+/**
+ * Performs the core's `migrate-once` effects (SPEC L40). The command runs in a temporary installation of the release, so it is
+ * independent of the object, which keeps serving and may even take another version meanwhile.
+ */
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
+import { errorMessage } from '../../../src/error-codes.ts'
+import type { Effect, EventOf } from '../../../src/overlay/protocol/events.ts'
+import { withDefaults } from '../../../src/upgrade/application-description.ts'
+import { readDescription } from '../../bundles/description-file.ts'
+import { makeDirectories } from '../../files/directories.ts'
+import { removeTree } from '../../files/removed-trees.ts'
+import { commandVersion } from '../../host/chain-plan.ts'
+import type { CommandExit, HostedCommand } from '../../host-protocol/command.ts'
+import type { Resources } from '../resources.ts'
+import type { RunningCore } from '../running-core.ts'
+
+type Requested = Extract<Effect, { type: 'migrate-once' }>
+type Ending = Pick<EventOf<'migrated'>, 'outcome' | 'reason'>
+type RunnerInit = Pick<Resources, 'options' | 'host' | 'release'> & Pick<RunningCore, 'core' | 'loop' | 'logs' | 'post'>
+
+const STOPPED: Ending = { outcome: 'stopped', reason: 'an operator has stopped it' }
+const SHUT_DOWN: Ending = { outcome: 'interrupted', reason: 'its peer was stopped' }
+
+/** A command that was killed may have left a statement running in the database, so only an exit code is an outcome. */
+function judgeExit({ code, reason, isInterrupted }: CommandExit): Ending {
+  if (code === 0) return { outcome: 'succeeded', reason: '' }
+  return { outcome: code === null || isInterrupted ? 'interrupted' : 'failed', reason }
+}
+
+export class MigrationRunner {
+  readonly #init: RunnerInit
+  readonly #directory: string
+  /** The reason of an abort is the ending of the run. */
+  readonly #runs = new Map<string, { ending: AbortController; done: Promise<void> }>()
+  readonly #tidied: Promise<void>
+  #isClosed = false
+
+  constructor(init: RunnerInit) {
+    this.#init = init
+    this.#directory = join(init.options.data, 'host', 'migrate-once')
+    this.#tidied = existsSync(this.#directory) ? this.#remove(this.#directory) : Promise.resolve()
+  }
+
+  perform(effect: Requested): void {
+    if (effect.step === 'stop') return this.#runs.get(effect.run)?.ending.abort(STOPPED)
+    const ending = new AbortController()
+    if (this.#isClosed) ending.abort(SHUT_DOWN)
+    this.#runs.set(effect.run, { ending, done: this.#run(effect, ending.signal) })
+  }
+
+  /** Gives the commands some time to finish, because the outcome of one that is killed is unknown. Returns undefined if none runs. */
+  close(boundMs: number): Promise<unknown> | undefined {
+    this.#isClosed = true
+    const runs = [...this.#runs.values()]
+    if (runs.length === 0) return undefined
+    const timer = setTimeout(() => {
+      for (const { ending } of runs) ending.abort(SHUT_DOWN)
+    }, boundMs)
+    return Promise.all(runs.map(({ done }) => done)).finally(() => clearTimeout(timer))
+  }
+
+  async #run(effect: Requested, signal: AbortSignal): Promise<void> {
+    const { logs, post } = this.#init
+    const { run, object } = effect
+    const directory = join(this.#directory, run)
+    await this.#tidied
+    logs.objects.info({ object, run }, 'running "migrateOnce"')
+    const ending = await this.#start(effect, directory, signal).then(
+      ({ command, stopMs }) => watch(command, stopMs, signal),
+      (error: unknown): Ending =>
+        signal.aborted ? signal.reason : { outcome: 'failed', reason: `it could not start: ${errorMessage(error)}` }
+    )
+    logs.objects[ending.outcome === 'succeeded' ? 'info' : 'warn'](
+      { object, run, ...ending },
+      '"migrateOnce" has ended'
+    )
+    post({ type: 'migrated', run, ...ending })
+    await this.#remove(directory)
+    this.#runs.delete(run)
+  }
+
+  async #start({ object, entry: hash }: Requested, attemptDirectory: string, signal: AbortSignal) {
+    const { core, loop, host, options, release, logs } = this.#init
+    const replaced = release.replaced()
+    if (replaced !== undefined) throw new Error(`${replaced}; restart the peer`)
+    if (host.startCommand === undefined) throw new Error('this peer starts no processes')
+    const [schema, { version }] = [core.log.schemaOf(hash), core.log.get(hash)!]
+    const code = await commandVersion(schema, object, version, (sha256) => loop.bundles.codeOf(sha256))
+    const { migrateOnce: words, stopMs } = withDefaults(readDescription(code.module) ?? { requires: [] })
+    if (words === undefined) throw new Error(`the bundle of version ${version} has no such command`)
+    makeDirectories(attemptDirectory)
+    signal.throwIfAborted()
+    const title = `migrateOnce ${schema.at(object, version)!.className}@${version}`
+    const identity = { role: 'once', title, peer: core.id, group: options.group } as const
+    const plan = { ...code, ...identity, attemptDirectory, words, installs: true }
+    // The fields are nested, so that hosted code cannot forge the daemon's log lines.
+    const command = await host.startCommand(plan, (message, fields) => logs.objects.info({ object, fields }, message))
+    return { command, stopMs }
+  }
+
+  async #remove(directory: string): Promise<void> {
+    try {
+      await removeTree(directory)
+    } catch (error) {
+      const fields = { directory, reason: errorMessage(error) }
+      this.#init.logs.objects.warn(fields, 'the files of a run of "migrateOnce" could not be deleted')
+    }
+  }
+}
+
+/** A command that is told to stop may exit with 0 although it has not finished, so its exit code does not count then. */
+async function watch(command: HostedCommand, stopMs: number, signal: AbortSignal): Promise<Ending> {
+  const aborted = Promise.withResolvers<undefined>()
+  if (signal.aborted) aborted.resolve(undefined)
+  else signal.addEventListener('abort', () => aborted.resolve(undefined), { once: true })
+  const exit = await Promise.race([command.ended, aborted.promise])
+  if (exit !== undefined) return judgeExit(exit)
+  if (signal.reason === STOPPED) await command.stop(stopMs)
+  else await command.kill(SHUT_DOWN.reason)
+  return signal.reason
+}

@@ -1,0 +1,191 @@
+/** The kinds of problem of `migrateOnce`, which migrates a database that all hosts share. */
+
+import { option, type Remedy, type RemedyOption, step, upstart } from '../../../src/remedy.ts'
+import { findCase } from '../fleet-health.ts'
+import {
+  findMigrated,
+  findReachableHost,
+  findUnknownRun,
+  isOldCodeCrashing,
+  listAwaitedRuns,
+  listRunning
+} from '../migration-runs.ts'
+import { hostOf, seeOutput } from '../peer-remedies.ts'
+import { isGone, nameIn, namesIn } from '../peer-status.ts'
+import type { RunStatus } from '../run-status.ts'
+import type { PeerStatus } from '../status.ts'
+import { endOf, listOpen } from '../upgrade-end.ts'
+import { isFaulty, replaceVersion } from '../version-remedies.ts'
+import { derivedKind, type Known } from './kind-definition.ts'
+
+/** No peer can tell a slow run from one that hangs. After this long, the operator learns how to end it. */
+const LONG_RUN_MS = 60_000
+
+const migrateAgain = (when: string | null, version: number): RemedyOption =>
+  option('retry', when, step('run it again', upstart`migrate-again ${version}`))
+
+function isWorthReporting(status: Known, { id, version, since }: RunStatus): boolean {
+  const upgrade = status.log.find((one) => one.version === version)
+  const isUnwanted = upgrade === undefined || endOf(status, upgrade) !== undefined
+  const { open } = status.migrationRuns!
+  const isAwaited = !open.some((one) => one.id === id) || open.some(({ waitsFor }) => waitsFor?.includes(id))
+  return isUnwanted || isAwaited || Date.parse(status.at) - Date.parse(since!) >= LONG_RUN_MS
+}
+
+/** The old code goes away when the roll-out ends, so the remedy is to end it soon, provided that the new version is sound. */
+function remedyForOldCode(status: Known, version: number): Remedy {
+  const upgrade = listOpen(status).find((one) => one.version === version)
+  if (upgrade === undefined || isFaulty(status, upgrade))
+    return [replaceVersion(status, version, 'to get code that works on the new schema')]
+  if (upgrade.ordered?.includes('hasten') === true)
+    return [option('wait', null, step('wait for the hastened roll-out', upstart`wait ${version}`))]
+  return [
+    option(
+      'proceed',
+      null,
+      step('hasten the roll-out, so that no host stays on the old code', upstart`hasten ${version}`)
+    )
+  ]
+}
+
+function describeOldCodeFault(status: Known, host: PeerStatus, object: string): string | undefined {
+  const failures = host.oldCodeFailures?.[object]
+  const record = host.objects[object]!
+  if (failures?.version === record.version)
+    return `${failures.failed} of ${failures.calls} requests failed on ${nameIn(status, host.peer)}`
+  if (!isOldCodeCrashing(status, host, object)) return undefined
+  return `${nameIn(status, host.peer)} ${findCase(host, object, record)?.reason ?? 'keeps crashing'}`
+}
+
+export const MIGRATION_KINDS = {
+  'migration-failed': derivedKind<{ state: string }>({
+    title: '"migrateOnce" has not succeeded, so no host starts the version',
+    concern: 'failed',
+    find: ({ status }) =>
+      listAwaitedRuns(status)
+        .filter(({ run }) => ['failed', 'stopped', 'skipped'].includes(run.state))
+        .map(({ run: { object, version, peer, state, reason } }) => ({
+          subject: { object, version },
+          severity: 'bad',
+          facts: { state },
+          peers: [peer],
+          ...(state === 'failed' && reason !== undefined && { detail: reason })
+        })),
+    text: ({ subject: { object, version }, facts: { state } }, { status, peers }) => {
+      const ending = state === 'failed' ? 'has failed' : `was ${state}`
+      return `"migrateOnce" of ${object} ${version} ${ending} on ${namesIn(status, peers)}, so no host starts that version`
+    },
+    remedy: ({ subject: { object, version }, facts: { state } }, { status, peers: [peer] }) =>
+      state === 'skipped'
+        ? [option('retry', null, step('run it', upstart`migrate-again ${version!}`))]
+        : [
+            seeOutput(status, object!, peer),
+            replaceVersion(status, version!, 'if the migration is faulty'),
+            migrateAgain('if the cause is fixed', version!)
+          ],
+    example: {
+      subject: { object: 'Cart', version: 2 },
+      severity: 'bad',
+      facts: { state: 'failed' },
+      peers: ['PEER'],
+      detail: 'python3 exited with code 1: column "price" contains null values'
+    }
+  }),
+
+  /** The subject is the release that waits. `runVersion` is the release of the unknown run, which may be an earlier one. */
+  'migration-unknown': derivedKind<{ runVersion: number; isUnreachable: boolean }>({
+    title: 'the outcome of "migrateOnce" is unknown, so no host starts the version',
+    concern: 'failed',
+    find: ({ status }) =>
+      listAwaitedRuns(status).flatMap(({ run }) => {
+        const unknown = findUnknownRun(status, run)
+        if (unknown === undefined) return []
+        const isUnreachable = unknown.state !== 'unknown'
+        const detail = isUnreachable ? 'that host cannot be reached, and may be running the command' : unknown.reason
+        return [
+          {
+            subject: { object: run.object, version: run.version },
+            severity: 'bad',
+            facts: { runVersion: unknown.version, isUnreachable },
+            peers: [unknown.peer],
+            ...(detail !== undefined && { detail })
+          }
+        ]
+      }),
+    text: ({ subject: { object, version }, facts: { runVersion } }, { status, peers }) =>
+      `the outcome of "migrateOnce" of ${object} ${runVersion} on ${namesIn(status, peers)} is unknown, so no host starts version ${version}`,
+    remedy: ({ subject: { version }, facts: { isUnreachable } }, { status, peers: [peer] }) => [
+      ...(isUnreachable
+        ? [option('repair', 'if you can', step('bring the peer back', null, hostOf(status, peer!)))]
+        : []),
+      migrateAgain('once you have checked that no migration is running in the database', version!)
+    ],
+    example: {
+      subject: { object: 'Cart', version: 2 },
+      severity: 'bad',
+      facts: { runVersion: 2, isUnreachable: false },
+      peers: ['PEER'],
+      detail: 'its peer has restarted'
+    }
+  }),
+
+  'migration-running': derivedKind({
+    title: '"migrateOnce" is still running',
+    concern: 'version',
+    find: ({ status }) =>
+      listRunning(status)
+        .filter((run) => findReachableHost(status, run) !== undefined)
+        .filter((run) => isWorthReporting(status, run))
+        .map(({ object, version, peer, since }) => ({
+          subject: { peer, object, version },
+          severity: 'poor',
+          facts: {},
+          since: since!
+        })),
+    text: ({ subject: { object, version, peer } }, { status }) =>
+      `"migrateOnce" of ${object} ${version} is still running on ${nameIn(status, peer!)}, and no other run begins until it has ended`,
+    remedy: ({ subject: { object, version, peer } }, { status }) => [
+      seeOutput(status, object!, peer),
+      option(
+        'force',
+        'if it hangs',
+        step('end it, which may leave the database half migrated', upstart`stop-migration ${version!}`)
+      )
+    ],
+    example: { subject: { peer: 'PEER', object: 'Cart', version: 2 }, severity: 'poor', facts: {} }
+  }),
+
+  /** The subject is the version that would replace the old code. */
+  'old-code-fails': derivedKind<{ oldVersion: number; migrated: number; crashes?: boolean }>({
+    title: 'the old code fails on the new schema',
+    concern: 'version',
+    find: ({ status }) =>
+      status.peers
+        .filter((one) => !one.missed && !isGone(one))
+        .flatMap((host) =>
+          Object.entries(host.objects).flatMap(([object, { version: oldVersion, target }]) => {
+            const detail = describeOldCodeFault(status, host, object)
+            const migrated = detail && findMigrated(status, object, oldVersion)?.version
+            if (detail === undefined || !migrated) return []
+            const subject = { peer: host.peer, object, version: Math.max(migrated, target) }
+            const facts = {
+              oldVersion,
+              migrated,
+              ...(host.oldCodeFailures?.[object] === undefined && { crashes: true })
+            }
+            return [{ subject, severity: 'bad', facts, detail }]
+          })
+        ),
+    groupBy: ({ subject }) => `${subject.object} ${subject.version}`,
+    text: ({ subject: { object }, facts: { oldVersion, migrated, crashes } }, { status, peers }) =>
+      `${crashes === true ? 'the old code crashes' : 'requests to the old code fail'} on the new schema: ${object} ${oldVersion} has been failing on ${namesIn(status, peers)} since "migrateOnce" of version ${migrated} began`,
+    remedy: ({ subject }, { status }) => remedyForOldCode(status, subject.version!),
+    affectsClients: ({ facts }) => facts.crashes !== true,
+    example: {
+      subject: { peer: 'PEER', object: 'Cart', version: 2 },
+      severity: 'bad',
+      facts: { oldVersion: 1, migrated: 2 },
+      detail: '48 of 50 requests failed on web-1'
+    }
+  })
+}

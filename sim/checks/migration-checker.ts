@@ -1,0 +1,84 @@
+/**
+ * Checks the two laws of `migrateOnce` from the view of the shared database (SPEC M81, M82). A command that was interrupted may
+ * have left a statement running there, so its run never ends, and a repetition without an order counts as an overlap.
+ */
+
+import { BEGUN, type ObjectState } from '../../src/overlay/protocol/lifecycle.ts'
+import type { RunOrder } from '../../src/statements/statement.ts'
+import type { Entry } from '../../src/upgrade/manifest.ts'
+import { findRunHost, runIdOf } from '../../src/upgrade/migrate-once.ts'
+import { decodeVersion } from '../../src/upgrade/module-names.ts'
+import type { ObservedMachine } from '../machine/observer.ts'
+import type { SigningWorld } from '../machine/simulated-signatures.ts'
+import { objectOfClass } from '../names.ts'
+import type { Rule } from './violations.ts'
+
+interface Reporter {
+  violation(rule: Rule, machine: ObservedMachine, text: string): void
+}
+
+export class MigrationChecker {
+  readonly #world: SigningWorld
+  readonly #reporter: Reporter
+  /** The operator's orders, by the ids of their runs. */
+  readonly #orders = new Map<string, RunOrder>()
+  readonly #begun = new Set<string>()
+  readonly #unended = new Map<string, Entry>()
+  readonly #succeeded: Entry[] = []
+
+  constructor(world: SigningWorld, reporter: Reporter) {
+    this.#world = world
+    this.#reporter = reporter
+  }
+
+  onOrder(run: string, order: RunOrder): void {
+    this.#orders.set(run, order)
+  }
+
+  onBegin(machine: ObservedMachine, run: string, entry: Entry): void {
+    const report = (text: string): void =>
+      this.#reporter.violation('M81', machine, `it runs "migrateOnce" of version ${entry.version}, ${text}`)
+    const named =
+      this.#orders.get(run) ?? (run === runIdOf(entry) ? findRunHost(entry.manifest.classes[0]!) : undefined)
+    if (named?.peer !== machine.id) report('although no order names it')
+    if (this.#begun.has(run)) report('although that run has begun before')
+    for (const [other, { version }] of this.#unended)
+      if (other !== run && !this.#mayOverlap(run, other, entry))
+        report(`while that of version ${version} has no outcome`)
+    this.#begun.add(run)
+    this.#unended.set(run, entry)
+  }
+
+  /** The peer of a run cannot know of a directive that has not reached it, nor of a later release. */
+  #mayOverlap(run: string, other: string, entry: Entry): boolean {
+    const overridden = [...this.#orders.values()].flatMap(({ overrides }) => overrides)
+    if (overridden.includes(run) || overridden.includes(other)) return true
+    return this.#orders.has(other) || (this.#orders.has(run) && !this.#leadsTo(this.#unended.get(other)!, entry))
+  }
+
+  onExit(run: string, hasSucceeded: boolean): void {
+    if (hasSucceeded) this.#succeeded.push(this.#unended.get(run)!)
+    this.#unended.delete(run)
+  }
+
+  /** Called when an object has durably entered another phase. */
+  onPhase(machine: ObservedMachine, { object, phase }: ObjectState): void {
+    if (!('entry' in phase) || !(phase.name === 'warming' || BEGUN.has(phase.name))) return
+    const entry = this.#findRelease(object, this.#world.entryOf(phase.entry))
+    if (entry === undefined || this.#succeeded.some((later) => this.#leadsTo(entry, later))) return
+    this.#reporter.violation('M82', machine, `it starts version ${phase.target}, whose "migrateOnce" has not succeeded`)
+  }
+
+  /** Returns the release that has the code of an entry, if that release has a run. */
+  #findRelease(object: string, entry: Entry | undefined): Entry | undefined {
+    const upgrade = entry?.manifest.classes.find(({ to }) => objectOfClass(to) === object)
+    if (upgrade === undefined) return undefined
+    if (findRunHost(upgrade) !== undefined) return entry
+    const { repeats } = decodeVersion(upgrade)
+    return repeats === undefined ? undefined : this.#findRelease(object, this.#world.entries[repeats - 1])
+  }
+
+  #leadsTo(entry: Entry, later: Entry | undefined): boolean {
+    return later !== undefined && (later.hash === entry.hash || this.#leadsTo(entry, this.#world.entryOf(later.parent)))
+  }
+}

@@ -1,0 +1,170 @@
+/**
+ * Plays the commands of `migrateOnce`, and the operator who chooses their hosts and who deals with the runs that fail, hang or are
+ * lost (SPEC M11). Like a person, this operator knows only what one peer reports. A fleet whose releases have no such command does
+ * not use this module.
+ */
+import type { Effect } from '../../src/overlay/protocol/events.ts'
+import type { RunOutcome } from '../../src/overlay/protocol/run-facts.ts'
+import { isUnbegun, type Run, type RunLedger } from '../../src/overlay/rollout/runs/run-ledger.ts'
+import type { Generator } from '../../src/prng.ts'
+import type { RunHost } from '../../src/schedule/schedule.ts'
+import { DIRECTIVE_KINDS, type DirectiveBody } from '../../src/statements/statement.ts'
+import type { Entry } from '../../src/upgrade/manifest.ts'
+import { runIdOf } from '../../src/upgrade/migrate-once.ts'
+import type { MigrationChecker } from '../checks/migration-checker.ts'
+import { EventKind } from '../kernel/event-queue.ts'
+import type { Machine } from '../machine/machine.ts'
+import { hash64, indexOfPeer } from '../names.ts'
+import type { MigrationPlan } from '../scenario.ts'
+import type { Fleet } from './fleet.ts'
+
+/** What a peer needs to take part. The machine gives `startId` its value. */
+export const MIGRATING_PEER = { annex: { startId: '0', obeys: Object.keys(DIRECTIVE_KINDS) } }
+
+/** The operator looks at the status this often, and stops a run that has lasted for `PATIENCE_MS`. */
+const [LOOK_MS, PATIENCE_MS] = [20_000, 120_000]
+const STOP_MS = 500
+
+interface Command {
+  readonly machine: Machine
+  readonly process: number
+  readonly beganMs: number
+}
+
+export class Migrations {
+  /** How often each thing has happened, so that a test can tell what a scenario has exercised. */
+  readonly counts = { begun: 0, succeeded: 0, failed: 0, stopped: 0, ordered: 0, overridden: 0 }
+  /** Whether the operator looks after the runs. A test turns this off to see what the peers do by themselves. */
+  isAttended = true
+  readonly #fleet: Fleet
+  readonly #checker: MigrationChecker
+  readonly #random: Generator
+  readonly #releases = new Map<string, { entry: Entry; plan: MigrationPlan }>()
+  readonly #commands = new Map<string, Command>()
+  /** The directives that the operator has signed, by their hashes. A signed directive is sent again until a peer has it. */
+  readonly #directives = new Map<string, { bytes: Uint8Array; root: number }>()
+  readonly #stopped = new Map<string, string>()
+  #previous: Machine | undefined
+
+  constructor(fleet: Fleet, checker: MigrationChecker, random: Generator) {
+    this.#fleet = fleet
+    this.#checker = checker
+    this.#random = random
+    this.#after(LOOK_MS, () => this.#look())
+  }
+
+  /** At least one machine must be up. @param node the peer that the operator prefers to the host of the previous run */
+  chooseHost(node?: number): RunHost {
+    const { machines } = this.#fleet
+    const up = machines.filter((one) => one.up)
+    const staying = up.filter(({ peer }) => peer!.leaving === undefined)
+    const preferred = [machines[node ?? -1], this.#previous].find((one) => one !== undefined && staying.includes(one))
+    this.#previous = preferred ?? this.#random.pick(staying.length > 0 ? staying : up)
+    return { kind: 'migrateOnce', peer: this.#previous.id, startId: this.#previous.init.annex!.startId! }
+  }
+
+  onRelease(entry: Entry, plan: MigrationPlan): void {
+    this.#releases.set(entry.hash, { entry, plan })
+  }
+
+  perform(machine: Machine, { step, run, entry: hash }: Extract<Effect, { type: 'migrate-once' }>): void {
+    if (step === 'stop') return this.#after(STOP_MS, () => this.#exit(run, 'stopped'))
+    const { entry, plan } = this.#releases.get(hash)!
+    this.#checker.onBegin(machine, run, entry)
+    this.counts.begun += 1
+    this.#commands.set(run, { machine, process: machine.process, beganMs: this.#fleet.kernel.now })
+    const ending = run === runIdOf(entry) ? plan.ending : 'succeeds'
+    if (ending === 'hangs') return
+    this.#after(plan.durationMs, () => this.#exit(run, ending === 'fails' ? 'failed' : 'succeeded'))
+  }
+
+  /** A command dies with the process of its peer. */
+  #exit(run: string, outcome: Exclude<RunOutcome, 'interrupted'>): void {
+    const command = this.#commands.get(run)
+    this.#commands.delete(run)
+    if (command === undefined || !command.machine.up || command.machine.process !== command.process) return
+    this.#checker.onExit(run, outcome === 'succeeded')
+    this.counts[outcome] += 1
+    command.machine.step({ type: 'migrated', run, outcome, reason: '' })
+  }
+
+  #after(ms: number, act: () => void): void {
+    this.#fleet.kernel.after(ms, EventKind.cluster, 0, 0, act)
+  }
+
+  #look(): void {
+    this.#after(LOOK_MS, () => this.#look())
+    const up = this.#fleet.machines.filter((one) => one.up)
+    if (up.length === 0 || !this.isAttended) return
+    const machine = this.#random.pick(up)
+    const ledger = machine.peer!.runs
+    if (ledger === undefined || !this.#resend(machine)) return
+    for (const run of ledger.open) if (ledger.stateOf(run) === 'running') this.#stopIfHanging(machine, run)
+    const targets = new Set(up.flatMap(({ objects }) => Object.values(objects).map(({ target }) => target)))
+    const awaited = this.#fleet.world.entries
+      .filter(({ version }) => targets.has(version))
+      .flatMap((entry) => ledger.findNeeded({ entry, upgrade: entry.manifest.classes[0]! }) ?? [])
+    const stuck = awaited.findLast((entry) => this.#needsOrder(ledger, entry))
+    if (stuck !== undefined) this.#orderRun(machine, ledger, stuck)
+  }
+
+  /** Returns whether the peer has all directives that are still valid, so that its status reflects them. */
+  #resend(machine: Machine): boolean {
+    const lacking = [...this.#directives].filter(
+      ([hash, { root }]) => root === this.#fleet.world.roots.length && !machine.durable.has(`directive/${hash}`)
+    )
+    for (const [, { bytes }] of lacking) machine.step({ type: 'inject', request: -1, topic: 'directive', bytes })
+    return lacking.length === 0
+  }
+
+  #stopIfHanging(machine: Machine, { id }: Run): void {
+    const beganMs = this.#commands.get(id)?.beganMs ?? Number.POSITIVE_INFINITY
+    const isOrdered = this.#directives.get(this.#stopped.get(id) ?? '')?.root === this.#fleet.world.roots.length
+    if (isOrdered || this.#fleet.kernel.now - beganMs < PATIENCE_MS) return
+    this.#stopped.set(id, this.#send(machine, { what: 'stop-migration', run: id }))
+  }
+
+  /** A peer that joined after a rotation of the keys never gets the directives from before it, so their runs cannot begin there. */
+  #isUnknown(ledger: RunLedger, run: Run): boolean {
+    const state = ledger.stateOf(run)
+    const host = this.#fleet.machines[indexOfPeer(run.peer)]!
+    const isDeaf = run.sequence > 0 && host.peer?.runs?.runsOf(run.entry.hash).some(({ id }) => id === run.id) !== true
+    const isLapsed = [...this.#directives].some(
+      ([hash, { root }]) => runIdOf({ hash }) === run.id && root < this.#fleet.world.roots.length
+    )
+    return !host.up || (isDeaf && isLapsed) || (state !== 'running' && !isUnbegun(state))
+  }
+
+  #needsOrder(ledger: RunLedger, entry: Entry): boolean {
+    const run = ledger.runsOf(entry.hash).at(-1)
+    if (run === undefined || !ledger.isOnChain(run) || ledger.hasSucceeded(entry)) return false
+    if (ledger.open.some((one) => ledger.stateOf(one) === 'running' && !this.#isUnknown(ledger, one))) return false
+    return !ledger.open.includes(run) || [run, ...ledger.listBlockers(run)].some((one) => this.#isUnknown(ledger, one))
+  }
+
+  #orderRun(machine: Machine, ledger: RunLedger, { hash: target }: Entry): void {
+    const overrides = ledger.open.filter((run) => this.#isUnknown(ledger, run)).map(({ id }) => id)
+    const elsewhere = this.#random.chance(0.5) ? this.#random.below(this.#fleet.machines.length) : undefined
+    const { peer, startId } = this.chooseHost(elsewhere)
+    const order = { target, peer, startId, overrides }
+    this.#send(machine, { what: 'migrate-again', ...order }, (hash) => this.#checker.onOrder(runIdOf({ hash }), order))
+    this.counts.ordered += 1
+    this.counts.overridden += overrides.length
+  }
+
+  /** Returns the hash of the directive. */
+  #send(
+    machine: Machine,
+    fields: { what: string } & Record<string, unknown>,
+    onSigned?: (hash: string) => void
+  ): string {
+    const { world } = this.#fleet
+    const common = { format: 1, fleet: world.fleet, sequence: this.#directives.size + 1, note: '', role: 'operator' }
+    const body = { ...common, ...fields } as DirectiveBody
+    const [bytes, hash] = [world.makeDocument(body), hash64(JSON.stringify(body))]
+    this.#directives.set(hash, { bytes, root: world.roots.length })
+    onSigned?.(hash)
+    machine.step({ type: 'inject', request: -1, topic: 'directive', bytes })
+    return hash
+  }
+}

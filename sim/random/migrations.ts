@@ -1,0 +1,53 @@
+/** Gives the upgrades of some random scenarios a `migrateOnce`, and aims crashes, partitions and restores at its hosts (SPEC M11). */
+import { Generator } from '../../src/prng.ts'
+import type { Action, Fault, MigrationPlan, Scenario } from '../scenario.ts'
+
+/** Only seeds from this number on have `migrateOnce`. Fresh seeds are above it, and the seeds below it keep their scenarios. */
+export const FIRST_SEED_WITH_MIGRATIONS = 799_638_000
+
+export function withMigrations(scenario: Scenario): Scenario {
+  const { seed, peers, actions, faults } = scenario
+  const random = new Generator(seed, 72)
+  const hasReleases = actions.some((one) => one.what === 'upgrade' && one.isRelease === true)
+  if (seed < FIRST_SEED_WITH_MIGRATIONS || !random.chance(hasReleases ? 0.6 : 0.1)) return scenario
+  const untilMs = faults.find(({ what }) => what === 'stop')!.atMs
+  const aimed: Fault[] = []
+  let node = random.below(peers)
+  const toMigrating = (action: Action): Action => {
+    if (action.what !== 'upgrade' || !random.chance(0.9)) return action
+    if (random.chance(0.5)) node = random.below(peers)
+    const ending = random.pick<MigrationPlan['ending']>([
+      'succeeds',
+      'succeeds',
+      'succeeds',
+      'succeeds',
+      'fails',
+      'hangs'
+    ])
+    aimed.push(...drawMishap(random, node, peers, action.atMs).filter(({ atMs }) => atMs < untilMs))
+    return { ...action, migrateOnce: { durationMs: random.pick([50, 3000, 30_000]), ending, node } }
+  }
+  return { ...scenario, actions: actions.map(toMigrating), faults: [...faults, ...aimed] }
+}
+
+/** Draws what happens to the host of a run around the time of its release. */
+function drawMishap(random: Generator, node: number, peers: number, releasedMs: number): Fault[] {
+  const atMs = releasedMs + random.below(random.pick([2000, 30_000]))
+  const downMs = random.pick([5, 5000, 60_000])
+  switch (random.pick(['none', 'none', 'crash', 'partition', 'restore'] as const)) {
+    case 'none':
+      return []
+    case 'crash':
+      return [{ atMs, what: 'crash', node, downMs }]
+    case 'partition':
+      return [
+        { atMs, what: 'partition', cells: Array.from({ length: peers }, (_, one) => Number(one === node)) },
+        { atMs: atMs + downMs, what: 'heal' }
+      ]
+    case 'restore':
+      return [
+        { atMs: random.between(Math.max(1000, releasedMs - 5000), atMs), what: 'copy', node },
+        { atMs: atMs + 1, what: 'restore', node, downMs }
+      ]
+  }
+}

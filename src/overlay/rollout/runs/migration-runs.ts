@@ -1,0 +1,272 @@
+/**
+ * Carries out this peer's part in the runs of `migrateOnce` (SPEC L40 to L44). Every peer relays the facts, and keeps a release from
+ * starting until its run has succeeded. The peer that a run names also begins it, or renounces it.
+ *
+ * Two runs never overlap, because a run begins only when all runs before it are over, and because only the named peer can declare a
+ * run over. An operator's directive is the one exception. A beginning is durable before the command starts (E1), and nothing
+ * returns a run to a state from which it can begin. A disk may have been restored in a way that nothing detects, so only the process
+ * that an order names can be sure that its run has not begun (L43).
+ */
+
+import { peersInReason, shortenAtWord } from '../../../format.ts'
+import type { Reason } from '../../../schedule/verdict.ts'
+import { findRunHost } from '../../../upgrade/migrate-once.ts'
+import type { LineageVersion } from '../../../upgrade/version-schema.ts'
+import { shortened } from '../../../waiting-times.ts'
+import { refusedPermission } from '../../bundles/needed-bundles.ts'
+import type { PieceTransfer } from '../../bundles/transfer.ts'
+import type { View } from '../../gossip/view.ts'
+import type { Membership } from '../../membership/membership.ts'
+import { changedFields } from '../../protocol/annex.ts'
+import type { EventOf } from '../../protocol/events.ts'
+import type { PeerContext } from '../../protocol/peer-context.ts'
+import { isWrittenOff, type ObjectRecord, type PeerRecord } from '../../protocol/record.ts'
+import { crashesOf } from '../../protocol/recorded-kill.ts'
+import { MAX_RUN_REASON, type RunFacts, type RunState } from '../../protocol/run-facts.ts'
+import type { Directives } from '../documents/directives.ts'
+import { findPause, forbidden } from '../objects/target.ts'
+import { compareRuns, isUnbegun, type Run, RunLedger } from './run-ledger.ts'
+
+export const RUN_FACTS = 'run-facts'
+
+const NEVER = Number.POSITIVE_INFINITY
+/** The record of a host shows that the host may upgrade now only if that host was alive this recently. */
+const ALIVE_MS = 10_000
+/** The number of such hosts that are dialled at a time. */
+const MAX_DIALLED = 2
+
+/** The parts of the peer that its runs depend on. */
+interface RunsHost extends Pick<PeerContext, 'self' | 'log' | 'statements' | 'removed' | 'outbox'> {
+  readonly context: PeerContext
+  readonly pieces: PieceTransfer
+  readonly directives: Directives | undefined
+  readonly departure: { readonly isRequested: boolean }
+  readonly outage: { readonly isHostAtWork: boolean }
+  fleetTime(now: number): number
+}
+
+const UNSUPPORTED: Reason = { kind: 'unknown', sentence: 'this peer cannot learn whether "migrateOnce" has succeeded' }
+
+/** Returns why a peer must not start a version yet, or undefined if the version needs no run or its run has succeeded. */
+export function awaitRun(runs: MigrationRuns | undefined, target: LineageVersion): Reason | undefined {
+  if (runs === undefined) return findRunHost(target.upgrade) === undefined ? undefined : UNSUPPORTED
+  const { ledger } = runs
+  const needed = ledger.findNeeded(target)
+  if (needed === undefined || ledger.hasSucceeded(needed)) return undefined
+  return { kind: 'migrateOnce', sentence: describeWait(ledger, ledger.runsOf(needed.hash).at(-1)!) }
+}
+
+function describeWait(ledger: RunLedger, run: Run): string {
+  const [state, host] = [ledger.stateOf(run), peersInReason(run.peer)]
+  if (state === 'running') return `waits while "migrateOnce" runs on ${host}`
+  if (!isUnbegun(state) || !ledger.open.includes(run))
+    return `waits for an operator, because "migrateOnce" is not known to have succeeded on ${host}`
+  const [blocker] = ledger.listBlockers(run)
+  if (blocker === undefined) return `waits for "migrateOnce" to begin on ${host}`
+  return `waits until "migrateOnce" of version ${blocker.entry.version} is over on ${peersInReason(blocker.peer)}`
+}
+
+export class MigrationRuns {
+  readonly #host: RunsHost
+  readonly #view: View
+  readonly #membership: Membership
+  readonly #ledger: RunLedger
+  /** The runs whose commands this process has started and has not seen exit, and whether each has been told to stop. */
+  readonly #live = new Map<string, { run: Run; at: number; isStopping: boolean }>()
+  /** For each object, its version if that has been seen without crashes on the schema of a later release. */
+  readonly #sound = new Map<string, number>()
+  /** The sizes of the upgrade log and of the directives that the ledger reflects. */
+  #orders = ''
+  /** The facts of other peers that have been merged since the last new run appeared. */
+  #merged = new WeakSet<RunFacts>()
+  #storedRevision = 0
+  #publishedRevision = -1
+
+  constructor(host: RunsHost, view: View, membership: Membership, snapshot: ReadonlyMap<string, unknown>) {
+    this.#host = host
+    this.#view = view
+    this.#membership = membership
+    this.#ledger = new RunLedger(host.log, snapshot.get(RUN_FACTS) as RunFacts | undefined)
+  }
+
+  get ledger(): RunLedger {
+    const { log, directives } = this.#host
+    const all = `${log.size} ${directives?.revision}`
+    if (all !== this.#orders) {
+      this.#orders = all
+      this.#merged = new WeakSet()
+      this.#publishedRevision = -1
+      this.#ledger.readOrders(directives?.all ?? [])
+    }
+    return this.#ledger
+  }
+
+  /** Why this peer's host must not go down or leave, or undefined if no command is running. */
+  get obstacle(): string | undefined {
+    const [live] = this.#live.values()
+    return live && `waits until "migrateOnce" of ${live.run.object} has ended`
+  }
+
+  /** Merges what other peers know. It runs before the objects, whose upgrades may be waiting for a success. */
+  listen(): void {
+    const { ledger } = this
+    if (ledger.isEmpty) return
+    for (const { record } of this.#view.all()) {
+      const runs = this.#view.annexes.get(record.peer)?.annex.runs
+      if (runs === undefined || this.#merged.has(runs)) continue
+      this.#merged.add(runs)
+      for (const fact of runs.facts) ledger.learn(fact)
+      for (const [object, version] of Object.entries(runs.broken)) ledger.learnBroken(object, version)
+    }
+    // A peer has started a release only after a success, so it is evidence of that success even if it has lost the fact.
+    for (const { state } of this.#host.context.hosted) {
+      const [run] = ledger.runsOf(state.current?.entry ?? '')
+      if (run !== undefined && !ledger.hasSucceeded(run.entry)) this.#record(run, 'succeeded')
+    }
+  }
+
+  /** Advances the runs that name this peer, and then stores and publishes the facts. Returns the time of the next call. */
+  advance(now: number): number {
+    const { ledger } = this
+    if (ledger.isEmpty) return NEVER
+    const { revision } = ledger
+    this.#watchCrashes()
+    this.#stopIfOrdered()
+    let next = NEVER
+    for (const run of ledger.open.filter(({ peer }) => peer === this.#host.self))
+      if (ledger.open.includes(run)) next = Math.min(next, this.#advanceOwn(run, now))
+    this.#commit()
+    // The waits of the objects describe the facts.
+    return ledger.revision === revision ? next : now
+  }
+
+  onEnded({ run: id, outcome, reason }: EventOf<'migrated'>): void {
+    const live = this.#live.get(id)
+    this.#live.delete(id)
+    this.#publishedRevision = -1
+    if (live !== undefined) this.#record(live.run, outcome, reason)
+  }
+
+  /** Old code that begins to crash on the new schema counts like old code whose requests fail. A worker may be all that fails. */
+  #watchCrashes(): void {
+    for (const hosted of this.#host.context.hosted) {
+      const { object, current } = hosted.state
+      if (current === null || this.#ledger.findNewestBegun(object) <= current.version) continue
+      if (crashesOf(hosted.record()) === undefined) this.#sound.set(object, current.version)
+      else if (this.#sound.get(object) === current.version) this.#ledger.learnBroken(object, current.version)
+    }
+  }
+
+  #advanceOwn(run: Run, now: number): number {
+    const state = this.#ledger.stateOf(run)
+    if (state === 'running' && !this.#live.has(run.id)) this.#record(run, 'interrupted', 'its peer has restarted')
+    if (!isUnbegun(state)) return NEVER
+    if (run.startId !== this.#host.context.annex.startId) this.#record(run, 'forgotten')
+    else if (!this.#isUnwanted(run)) return this.#beginIfDue(run, now)
+    else if (!this.#ledger.wouldCoverOpen(run)) this.#record(run, 'renounced')
+    return NEVER
+  }
+
+  #beginIfDue(run: Run, now: number): number {
+    const dueAt = this.#findDueTime(run, now)
+    if (dueAt > now) return dueAt
+    this.#beginOrAsk(run)
+    return NEVER
+  }
+
+  /**
+   * Whether to renounce a run. A later release alone is no reason, because it may yet be aborted, and the hosts would then need this
+   * run after all. The peer waits until the later run asks.
+   */
+  #isUnwanted(run: Run): boolean {
+    const [ledger, { log, statements, removed }] = [this.#ledger, this.#host]
+    const { hash } = run.entry
+    if (!ledger.isOnChain(run) || log.schema.replaced.has(hash) || statements.abort(hash) !== undefined) return true
+    if (removed.has(run.object) || ledger.isStopOrdered(run) || ledger.runsOf(hash).at(-1) !== run) return true
+    const asks = (other: Run): boolean => ledger.stateOf(other) === 'asked' && ledger.isOnChain(other)
+    return ledger.open.some((other) => other.object === run.object && compareRuns(other, run) > 0 && asks(other))
+  }
+
+  /**
+   * A run is due when some host waits for nothing else, so that the schedule, the pauses and the holds apply to it as they do to
+   * the first upgrade. Returns `now` if it is due, and otherwise the time at which to look again.
+   */
+  #findDueTime(run: Run, now: number): number {
+    const { context } = this.#host
+    if (forbidden(this.#host, run.entry.hash) !== undefined) return NEVER
+    const own = context.objects.get(run.object)?.record()
+    if (this.#findWaitingTarget(own, run) !== undefined) return now
+    const ready = this.#view.all().flatMap(({ record }) => (this.#isReady(record, run, now) ? [record.peer] : []))
+    const isAlive = (peer: string): boolean =>
+      context.isConnected(peer) || this.#view.lastSeenAt(peer) + shortened(ALIVE_MS) > now
+    if (ready.some(isAlive)) return now
+    const dialled = ready.filter((peer) => !this.#membership.isSilent(peer)).slice(0, MAX_DIALLED)
+    return Math.min(...dialled.map((peer) => this.#membership.checkOn(peer, 0, now)))
+  }
+
+  /** Returns the version that a host would start if a run had succeeded. */
+  #findWaitingTarget(record: ObjectRecord | undefined, { object, entry }: Run): LineageVersion | undefined {
+    const target = record?.why?.kind === 'migrateOnce' ? this.#host.log.schema.at(object, record.target) : undefined
+    return target !== undefined && this.#ledger.findNeeded(target) === entry ? target : undefined
+  }
+
+  /** A pause may have reached this peer before it has changed the record of the host. */
+  #isReady(record: PeerRecord, run: Run, now: number): boolean {
+    const { log, statements, self } = this.#host
+    const { peer, labels, head, objects } = record
+    const target = this.#findWaitingTarget(objects[run.object], run)
+    if (peer === self || target === undefined) return false
+    if (log.at(head.version)?.hash !== head.hash || isWrittenOff(record, statements)) return false
+    const fleetTime = (at: number): number => this.#host.fleetTime(at)
+    return findPause(target, { statements, self: peer, labels, fleetTime }, now) === undefined
+  }
+
+  #beginOrAsk(run: Run): void {
+    if (this.#ledger.listBlockers(run).length > 0) return this.#record(run, 'asked')
+    if (!this.#canRun(run)) return
+    const { id, object, entry } = run
+    this.#live.set(id, { run, at: this.#unixSeconds(), isStopping: false })
+    this.#record(run, 'running')
+    this.#host.outbox.run({ type: 'migrate-once', step: 'start', run: id, object, entry: entry.hash })
+  }
+
+  #canRun({ object, entry }: Run): boolean {
+    const { context, log, pieces, directives, departure, outage } = this.#host
+    // The command of a run that an operator has overridden may still be running here.
+    if ([...this.#live.values()].some(({ run }) => run.object === object)) return false
+    // A directive that this peer lacks may order another run.
+    if (directives?.isBehind === true || context.duplicates !== undefined) return false
+    if (departure.isRequested || outage.isHostAtWork || !pieces.isReady(entry.manifest.bundle.sha256)) return false
+    return refusedPermission(log.schema.at(object, entry.version)!, context.allowed) === undefined
+  }
+
+  #stopIfOrdered(): void {
+    for (const live of this.#live.values()) {
+      if (live.isStopping || !this.#ledger.isStopOrdered(live.run)) continue
+      const { id, object, entry } = live.run
+      live.isStopping = true
+      this.#host.outbox.run({ type: 'migrate-once', step: 'stop', run: id, object, entry: entry.hash })
+    }
+  }
+
+  #unixSeconds(): number {
+    return Math.floor(this.#host.context.unixTime() / 1000)
+  }
+
+  #record({ id }: Run, state: RunState, reason = ''): void {
+    const at = this.#unixSeconds()
+    this.#ledger.learn({ run: id, state, at, ...(reason !== '' && { reason: shortenAtWord(reason, MAX_RUN_REASON) }) })
+  }
+
+  #commit(): void {
+    const [{ context, outbox }, ledger] = [this.#host, this.#ledger]
+    if (ledger.revision !== this.#storedRevision) outbox.persist(RUN_FACTS, ledger.stored)
+    this.#storedRevision = ledger.revision
+    if (ledger.revision === this.#publishedRevision) return
+    this.#publishedRevision = ledger.revision
+    const live = [...this.#live.values()].map(({ run, at }) => ({ run: run.id, at }))
+    const runs = { ...ledger.published, ...(live.length > 0 && { live }) }
+    const isNews = runs.facts.length > 0 && JSON.stringify(runs) !== JSON.stringify(context.annex.runs)
+    if (isNews) context.annex = changedFields(context.annex, { runs })
+  }
+}
