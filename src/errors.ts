@@ -202,6 +202,7 @@ export type RefusalName =
   | 'NoSpace'
   | 'Quarantined'
   | 'StrayFiles'
+  | 'AssetsNotShipped'
   | 'UnknownRevert'
   | 'PeerTooOld'
   | 'HostNotPrepared'
@@ -383,6 +384,11 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
       'The file lacks a listed name, cannot be used on the hosts, or would replace the secrets of another service.',
     retry: 'no',
     fix: 'Correct the file, or the key `secrets` in the service file.'
+  },
+  AssetsNotShipped: {
+    meaning: 'A directory in `assets` exists on the deploying machine, but the release does not contain it.',
+    retry: 'no',
+    fix: 'Add the directory to `include` in `upstart-service.yaml`, or remove it from `exclude`.'
   },
   StrayFiles: {
     meaning:

@@ -82,6 +82,8 @@ export const WAIT_KINDS = {
   permit: { ...PASSING, isFirm: true, isSteady: true },
   /** The hosts are independent, and enough of this peer's neighbours are upgrading already. */
   pace: { ...PASSING, isFirm: true, isSteady: true },
+  /** The other hosts do not have the assets of the release yet. */
+  assets: { ...PASSING, awaitsRecords: true, namesSomePeers: true },
   bundle: { ...PASSING, isFirm: true },
   turn: { ...PASSING, isFirm: true, isSteady: true },
   adoption: { ...HELD, isFirm: true },

@@ -1,5 +1,5 @@
 /** Reads the code of a rollback from the unpacked bundle of its upgrade (SPEC U12). */
-import { existsSync } from 'node:fs'
+import { createReadStream, existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { z } from 'zod'
@@ -30,6 +30,14 @@ export async function readRollback(unpacked: string, upgrade: Hashed): Promise<F
   if (!existsSync(join(unpacked, ROLLBACK_MANIFEST))) return undefined
   const manifest = completedRollback(await readFile(join(unpacked, ROLLBACK_MANIFEST), 'utf8'), upgrade)
   return { manifest, code: await reassembleBundle(unpacked, manifest) }
+}
+
+/** Yields the bundle of an upgrade's rollback in parts, without verifying it. @param unpacked a bundle that has a rollback */
+export async function* streamRollback(unpacked: string): AsyncGenerator<Uint8Array> {
+  if (existsSync(join(unpacked, ROLLBACK_BUNDLE))) return yield* createReadStream(join(unpacked, ROLLBACK_BUNDLE))
+  const ranges = rangesSchema.parse(JSON.parse(await readFile(join(unpacked, RANGES), 'utf8')))
+  for (const [name, start, length] of ranges)
+    if (length > 0) yield* createReadStream(join(unpacked, name), { start, end: start + length - 1 })
 }
 
 async function reassembleBundle(unpacked: string, { version, bundle }: Manifest): Promise<Uint8Array> {

@@ -31,6 +31,8 @@ export interface BundleEffectsInit {
 
 export class BundleEffects {
   readonly uploads: Uploads
+  /** Completes the unpacking of a bundle. If it rejects, the bundle does not count as unpacked. */
+  afterUnpacking: ((bundle: string) => Promise<void>) | undefined
   readonly #init: BundleEffectsInit
 
   constructor(init: BundleEffectsInit) {
@@ -110,6 +112,7 @@ export class BundleEffects {
     const { bundles, post } = this.#init
     try {
       await bundles.unpack(this.#table(bundle), this.#init.makeRoom)
+      await this.afterUnpacking?.(bundle)
       post({ type: 'unpacked', bundle, ok: true, reason: '' })
     } catch (error) {
       if (hasCode(error, 'WrongBundle')) this.#postWrong(bundle, error)

@@ -19,6 +19,7 @@ import { CallerSideCalls } from './calls/caller-side-calls.ts'
 import { CallerAuthorization, IncomingCalls } from './calls/incoming-calls.ts'
 import { Locality } from './calls/locality.ts'
 import { OperatorCalls } from './calls/operator-calls.ts'
+import { ReleaseAssets } from './calls/release-assets.ts'
 import { type IsFailure, ServedCalls } from './calls/served-calls.ts'
 import {
   absenceOf,
@@ -57,6 +58,7 @@ type Below = Resources & RunningCore & Monitors
 export interface ObjectsAndCalls {
   readonly objects: ObjectSupervisor
   readonly stateGuard: StateGuard
+  readonly assets: Pick<ReleaseAssets, 'find'>
   /** For each object, the fraction of its state that has been migrated. */
   readonly progress: ReadonlyMap<string, number>
   readonly metrics: CallMetrics
@@ -90,7 +92,11 @@ export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
   const stateGuard = new StateGuard({ ...below, objects: () => objects })
   const stateUsers = new StateUsers({ ...below, objects: () => objects })
   const taskServer = new TaskServer(below, stateUsers)
+  const assets = new ReleaseAssets(below)
+  upcalls.on('settled', () => assets.onSettled())
+  below.loop.bundles.afterUnpacking = (bundle) => assets.onUnpacked(bundle)
   const objects: ObjectSupervisor = createSupervisor(below, locality, {
+    findAsset: assets.find,
     stateGuard,
     stateUsers,
     post: (event) => {
@@ -134,6 +140,7 @@ export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
   let stopped: Promise<unknown> | undefined
   return {
     ...{ objects, stateGuard, progress, metrics, served, counters },
+    assets,
     authorization,
     calls,
     incomingCalls,
@@ -145,7 +152,7 @@ export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
     stopObjects: () => {
       operatorCalls.close()
       const closeObjects = () => objects.close(STOP_MS).finally(() => taskServer.close())
-      const stop = () => Promise.all([rehearsals.close(), closeObjects(), callerSideCalls.close()])
+      const stop = () => Promise.all([rehearsals.close(), closeObjects(), callerSideCalls.close(), assets.close()])
       // Closing the objects kills all commands.
       stopped ??= migrations.close(STOP_MS)?.then(stop) ?? stop()
       return stopped
@@ -165,7 +172,7 @@ function createSupervisor(
   locality: Locality,
   handlers: Pick<
     ObjectSupervisorInit,
-    'post' | 'progress' | 'served' | 'stops' | 'outward' | 'stateGuard' | 'stateUsers'
+    'post' | 'progress' | 'served' | 'stops' | 'outward' | 'stateGuard' | 'stateUsers' | 'findAsset'
   >
 ): ObjectSupervisor {
   const kept = new KeptStates(join(options.data, 'kept'), (object, text) => {

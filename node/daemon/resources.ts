@@ -6,6 +6,7 @@ import type { Logger } from 'pino'
 import { Refusal } from '../../src/errors.ts'
 import { isReplaceable, keptBytes } from '../../src/overlay/protocol/snapshot.ts'
 import { openTrust, type Trust } from '../../src/trust/trust.ts'
+import { DESCRIPTION_FILE } from '../../src/upgrade/application-description.ts'
 import { type Bundles, openBundles } from '../bundles/bundles.ts'
 import { RECORD_FILE } from '../bundles/release-record.ts'
 import { ROLLBACK_MANIFEST } from '../bundles/rollback.ts'
@@ -117,7 +118,7 @@ export async function openResources(options: PeerOptions, opened: CloseStack): P
 
   const bundles = await openBundles(join(data, 'bundles'), {
     quotaBytes: options.bundleQuotaMib * MIB,
-    texts: [RECORD_FILE, ROLLBACK_MANIFEST, ROUTING_FILE]
+    texts: [DESCRIPTION_FILE, RECORD_FILE, ROLLBACK_MANIFEST, ROUTING_FILE]
   })
   opened.push(() => bundles.close())
   await mkdir(join(data, 'objects'), { recursive: true })

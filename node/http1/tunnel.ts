@@ -199,6 +199,11 @@ export class HttpTunnels {
     this.#respond = respond
   }
 
+  /** Whether a request is waiting for further calls. */
+  has(id: string): boolean {
+    return this.#open.has(id)
+  }
+
   async receive(step: Step): Promise<Value> {
     if (step.step === 'drain') return await this.#drain()
     if (step.step === 'cut') return this.#cut()

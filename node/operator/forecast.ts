@@ -48,6 +48,7 @@ const HOST_FAULTS = new Set([
 /** The kinds of waits during which a peer is at work, or is about to be. */
 const WORKING = new Set([
   'rehearsal',
+  'assets',
   'check',
   'turn',
   'permit',

@@ -205,6 +205,7 @@ export class Activities {
     if (kind === 'canary' || kind === 'waves' || kind === 'domains')
       return { text: this.#describeCohortWait(object, record, until), until }
     if (kind === 'otherRehearsal') return { text: `waiting for the rehearsal on ${this.#names(peers)}` }
+    if (kind === 'assets') return { text: `waiting for its assets to reach ${this.#names(peers)}` }
     if (kind === 'pace') return { text: 'waiting for its turn' }
     if (kind === 'permit') return { text: this.#describePermitWait(peer, peers) }
     // The reason of a timed wait repeats the time, which the countdown already shows.

@@ -36,7 +36,7 @@ type Described = Pick<ScheduleStep, 'text' | 'constraints'> & Pick<RolloutStep, 
 /** The kinds of waits that begin only after all conditions of the schedule are met. */
 const AFTER_CONDITIONS: ReadonlySet<string> = new Set([
   ...['permit', 'pace', 'turn', 'rolling', 'guard', 'notWhile', 'adoption', 'rehearsal', 'otherRehearsal'],
-  ...['check', 'leader', 'beforeStop', 'unfinished', 'downgrade', 'restore', 'migrateOnce']
+  ...['check', 'leader', 'beforeStop', 'unfinished', 'downgrade', 'restore', 'assets', 'migrateOnce']
 ])
 const BEFORE_SCHEDULE: ReadonlySet<string> = new Set(['idle', 'fetching'])
 

@@ -17,6 +17,7 @@ import { excused, isDeclared, type Moment, type Unconfirmed } from './findings.t
 import type { RehearsalPlan } from './plan.ts'
 import { type Observation, Player, type Round, type Target } from './player.ts'
 import type { Compared, Gap } from './report.ts'
+import { findAssetRequests } from './sampled-assets.ts'
 import { isCall, routeOf, type Sample } from './samples.ts'
 import { hasCurrentRules } from './settings.ts'
 import { isHostFailure, type Run } from './stage.ts'
@@ -71,6 +72,9 @@ export class Replay {
   #writes: readonly Sample[]
   readonly #unsent = new Map<Sample, Why>()
   readonly #gaps: Gap[] = []
+  /** The reads for which the peer has a file, and those of them that a version has left to the peer. */
+  #assets: ReadonlySet<Sample> = new Set()
+  readonly #leftToPeer = new Set<Sample>()
   /** When the first run of the old version ended, and how long it took. */
   #reference = { endedAt: 0, tookMs: 0 }
   #controls = 0
@@ -106,6 +110,7 @@ export class Replay {
   async run(upgraded: string, restored: string | Why | undefined, listWritten?: ListWritten): Promise<Why | undefined> {
     if (this.#reads.length + this.#writes.length === 0) return undefined
     this.#listWritten = listWritten
+    this.#assets = await findAssetRequests(this.#plan)
     const unsampled = await this.#takeReference()
     if (unsampled !== undefined) return unsampled
     const failure = await this.#try('upgrade', { version: this.#plan.next, directory: upgraded }, this.#sendSample)
@@ -267,7 +272,8 @@ export class Replay {
       if (share !== undefined && spentMs > share * (this.#leftMs + spentMs)) return at
       const begun = performance.now()
       const seen = (await this.#player.play(target, [sample])).get(sample)
-      if (seen !== undefined) round.set(sample, seen)
+      if (seen?.status === '404' && this.#assets.has(sample)) this.#leftToPeer.add(sample)
+      else if (seen !== undefined) round.set(sample, seen)
       // A route that has timed out is not tried again, so it costs later runs nothing.
       if (seen?.status !== 'DeadlineExceeded') spentMs += performance.now() - begun
       this.#steps.stage.progress((at + 1) / samples.length)
@@ -328,6 +334,7 @@ export class Replay {
   #listMissed({ compared }: Judgement, unfinished: Why | undefined): Gap[] {
     const { reads, writes, isIsolated, scope } = this.#plan
     const missed = [...reads, ...writes].flatMap((one): Gap[] => {
+      if (this.#leftToPeer.has(one)) return []
       const why = this.#unsent.get(one) ?? (compared.upgrade.has(one) ? undefined : (unfinished ?? UNSENT))
       return why === undefined ? [] : [{ ...this.#evidence.placeOf(one), ...why }]
     })

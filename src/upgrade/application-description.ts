@@ -15,6 +15,7 @@ export const DESCRIPTION_FILE = 'upstart-application.json'
 /** The features that a description can require, each with the first release of upstart-peer that has it, and the keys that need it. */
 export const FEATURES = {
   overlap: { since: '0.6.0', keys: ['overlap'] },
+  assets: { since: '0.6.0', keys: ['assets'] },
   'time-limits': { since: '0.6.0', keys: ['startsWithin', 'stopsWithin'] },
   workers: { since: '0.6.0', keys: ['workers'] },
   'migrate-once': { since: '0.6.0', keys: ['migrateOnce'] }
@@ -30,10 +31,20 @@ const limitSchema = z
   .min(1)
   .max(2 ** 30)
 
+const assetsSchema = z.object({
+  /** The directory for each prefix of request paths. */
+  directories: z.record(z.string(), z.string()),
+  /** The symlinks whose targets the archive has in their place. */
+  symlinks: z.array(z.string()).optional()
+})
+
+export type AssetsDescription = z.infer<typeof assetsSchema>
+
 const descriptionSchema = z.object({
   requires: z.array(z.string().max(64)).max(64),
   /** It is present if the version starts next to the old one. `scratch` tells the peer which files the old one may leave behind. */
   overlap: z.object({ scratch: z.array(z.string()) }).optional(),
+  assets: assetsSchema.optional(),
   /** How long the application may take to become healthy, in milliseconds. */
   startMs: limitSchema.default(DEFAULT_START_MS),
   /** The time between SIGTERM and SIGKILL, in milliseconds. */
@@ -60,10 +71,11 @@ export function listFeatures(fields: DescribedFields): Feature[] {
 
 /** Separates the description from the fields that are compiled into the bundle, which peers of release 0.5.0 read strictly. */
 export function describeApplication(application: Application): { compiled: Application; written: WrittenDescription } {
-  const { startsWithin, stopsWithin, overlap, workers, migrateOnce, ...compiled } = application
+  const { startsWithin, stopsWithin, overlap, workers, migrateOnce, assets, assetSymlinks, ...compiled } = application
   const written = {
     requires: listFeatures(application),
     ...(overlap === true && { overlap: { scratch: compiled.scratch } }),
+    ...(assets !== undefined && { assets: { directories: assets, symlinks: assetSymlinks } }),
     ...(startsWithin !== undefined && { startMs: parseDuration(startsWithin)! }),
     ...(stopsWithin !== undefined && { stopMs: parseDuration(stopsWithin)! }),
     ...(workers !== undefined && { workers }),
@@ -75,10 +87,12 @@ export function describeApplication(application: Application): { compiled: Appli
 /** Reverses `describeApplication`. */
 export const withDescribedFields = (
   compiled: Application,
-  { overlap, startMs, stopMs, workers, migrateOnce }: WrittenDescription
+  { overlap, startMs, stopMs, workers, migrateOnce, assets }: WrittenDescription
 ): Application => ({
   ...compiled,
   ...(overlap !== undefined && { overlap: true }),
+  ...(assets !== undefined && { assets: assets.directories }),
+  ...(assets?.symlinks !== undefined && { assetSymlinks: assets.symlinks }),
   ...(startMs !== undefined && { startsWithin: exactDuration(startMs) }),
   ...(stopMs !== undefined && { stopsWithin: exactDuration(stopMs) }),
   ...(workers !== undefined && { workers }),

@@ -43,6 +43,13 @@ export interface ApplicationFields {
    * `label`, like 'clock=here'. They need peers of release 0.6.0.
    */
   workers?: Record<string, { command: string[]; label?: string | undefined }>
+  /**
+   * Maps prefixes of request paths to shipped directories, like `{ '/static/': 'staticfiles' }`. If the program responds with 404
+   * below a prefix, the peer sends the file of the running, the next or the previous version. It needs peers of release 0.6.0.
+   */
+  assets?: Record<string, string>
+  /** The paths in those directories that were symlinks when the version was packed. The peer sends nothing at or below them. */
+  assetSymlinks?: string[]
 }
 
 const dataPathSchema = z
@@ -57,6 +64,35 @@ const scratchPatternSchema = z
   .string()
   .max(200)
   .regex(/^(?!!|\.?\/?$|(.*\/)?\.\.(\/|$))[^\0]+$/, 'expected a pattern as in .gitignore, like "*.bak" or "/var/cache"')
+
+const MAX_PREFIXES = 16
+const MAX_ASSET_SYMLINKS = 10_000
+const PREFIX = /^\/((?!\.{1,2}\/)[\w.~@+-]+\/)*$/
+
+/** @param directory the schema of a directory's path, without a trailing slash */
+export const assetsSchemaOf = (directory: z.ZodType<string>) =>
+  z
+    .record(
+      z.string(),
+      directory,
+      'expected prefixes with their directories; write them as in { /static/: staticfiles }'
+    )
+    .superRefine((assets, context) => {
+      const prefixes = Object.keys(assets)
+      const advice = 'write a path with a slash at both ends, such as /static/'
+      for (const prefix of prefixes.filter((one) => one.length > 200 || !PREFIX.test(one)))
+        context.addIssue({ code: 'custom', path: [prefix], message: `this is not the prefix of a path; ${advice}` })
+      if (prefixes.length === 0 || prefixes.length > MAX_PREFIXES)
+        context.addIssue({ code: 'custom', message: `expected 1 to ${MAX_PREFIXES} prefixes` })
+    })
+
+export const assetDirectorySchema = z
+  .string()
+  .max(200)
+  .regex(
+    /^((?!\.{1,2}(\/|$)|\.upstart)[^/\0*?]+(\/(?!$)|$))+$/,
+    'expected a directory inside the application, without ".", ".." or wildcards, like "public/assets"'
+  )
 
 function timeLimitSchema(most: string): z.ZodString {
   const advice = `expected a duration from 1s to ${most}; write it with its unit, such as 90s or 5m`
@@ -102,6 +138,8 @@ export const applicationSchema = z
     migrateOnce: commandSchema.optional(),
     strict: z.boolean().default(false),
     overlap: z.boolean().optional(),
+    assets: assetsSchemaOf(assetDirectorySchema).optional(),
+    assetSymlinks: z.array(z.string()).max(MAX_ASSET_SYMLINKS).optional(),
     startsWithin: timeLimitSchema('1d').optional(),
     stopsWithin: timeLimitSchema('1h').optional(),
     workers: byWorkerSchema(z.strictObject(workerFields)).optional()

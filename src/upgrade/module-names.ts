@@ -83,6 +83,10 @@ export const archiveOf = (module: string): string => module.replace(/^\.\//, '')
 export const decodeArchive = (path: string): ModuleRole | undefined =>
   path.endsWith('.tar') ? decodeModule(path.replace(/\.tar$/, '.js')).role : undefined
 
+/** Whether a file of a rollback's bundle is the archive of the program that the rollback restores. */
+export const isRestoredArchive = (className: string, path: string): boolean =>
+  path.startsWith(`${className}.former/`) && decodeArchive(path) === 'program'
+
 /** Whether a file is the archive of a program, a server or a command. */
 export function isProgramArchive(path: string): boolean {
   const role = decodeArchive(path)

@@ -15,6 +15,7 @@ import { Checkout, type Commit } from './git.ts'
 import { type Predecessor, packInitialFiles } from './initial-files.ts'
 import type { ReleaseRecord } from './packed-release.ts'
 import { listWorkers, type ServiceFile } from './service-file.ts'
+import { checkAssets } from './shipped-assets.ts'
 import { collectFiles } from './shipped-files.ts'
 
 export interface ReleaseContents extends CollectedFiles {
@@ -93,6 +94,6 @@ export async function buildContents(
   const description = describe(commit, hasUncommitted, sha256)
   const recent = commit && (await describeRecentChanges(checkout!, commit.hash))
   const forSuccessor = { initial: initial.record, recent }
-  const notes = [...shipped.notes, ...initial.notes]
+  const notes = [...shipped.notes, ...initial.notes, ...checkAssets(service, shipped.files)]
   return { files, archive, sha256, checkout, commit, hasUncommitted, forSuccessor, description, notes }
 }

@@ -15,7 +15,7 @@ import {
 } from '../../../src/upgrade/define.ts'
 import { chooseRunHost } from '../../operator/run-hosts.ts'
 import { toCommandWords } from '../../os/shell-line.ts'
-import { isFile } from '../pack/file-trees.ts'
+import { type FoundFile, isFile } from '../pack/file-trees.ts'
 import type { BuildOutput } from './build-command.ts'
 import { checkLost } from './lost-releases.ts'
 import { checkNativeCode } from './native-code.ts'
@@ -34,6 +34,7 @@ import {
   scheduleRelease
 } from './release-hosts.ts'
 import { listWorkers, type ServiceFile } from './service-file.ts'
+import { listReplacedSymlinks } from './shipped-assets.ts'
 
 /** What applies to one release only. */
 export interface ReleaseOptions extends AdapterOptions {
@@ -74,8 +75,12 @@ function markDirectory(directory: string, path: string): string {
   return isDirectory ? `${path}/` : path
 }
 
-function describeProgram({ settings, directory }: ServiceFile, strict: boolean): ObjectCommand {
-  const { command, health, healthPath, port, secrets, writesWithin, failureStatuses } = settings
+function describeProgram(
+  { settings, directory }: ServiceFile,
+  files: readonly FoundFile[],
+  strict: boolean
+): ObjectCommand {
+  const { command, health, healthPath, port, secrets, writesWithin, failureStatuses, assets } = settings
   const { data, scratch, variables, migrate, migrateOnce, revert, startsWithin, stopsWithin } = settings
   const workers = listWorkers(settings).map(({ name, ...one }) => [name, { ...one, command: toWords(one.command) }])
   return {
@@ -94,6 +99,7 @@ function describeProgram({ settings, directory }: ServiceFile, strict: boolean):
       variables,
       strict,
       ...(settings.overlap === true && { overlap: true }),
+      ...(assets !== undefined && { assets, assetSymlinks: listReplacedSymlinks(assets, files) }),
       ...(startsWithin !== undefined && { startsWithin }),
       ...(stopsWithin !== undefined && { stopsWithin }),
       ...(settings.workers !== undefined && { workers: Object.fromEntries(workers) }),
@@ -124,9 +130,9 @@ async function isRunning({ contents, adapter }: ReleaseRecord, history: ReleaseH
 type Modules = Pick<AdapterPlan, 'past' | 'future' | 'again'>
 
 /** Returns the fields that every version of the service has. */
-function describeClass(service: ServiceFile, schedule: Schedule, options: ReleaseOptions) {
+function describeClass(service: ServiceFile, { files }: ReleaseContents, schedule: Schedule, options: ReleaseOptions) {
   const { needs, strict } = service.settings
-  const object = describeProgram(service, strict && options.strict !== false)
+  const object = describeProgram(service, files, strict && options.strict !== false)
   return { object, schedule, ...(needs !== undefined && { needs }) }
 }
 
@@ -168,7 +174,7 @@ export async function planRelease(
     const succession = { past, future, rehearse, ways }
     const { when, constraints } = scheduleRelease(settings, hosts, isFirst ? 'first' : 'next')
     const named = runHost ? [{ kind: 'migrateOnce', ...runHost } as const] : []
-    const own = describeClass(service, { when, constraints: [...constraints, ...named] }, options)
+    const own = describeClass(service, contents, { when, constraints: [...constraints, ...named] }, options)
     const classes = { [settings.name]: { ...own, ...(isFirst ? { new: true } : succession) } }
     return defineUpgrade({ version, description: contents.description, replaces, again, classes } as LaterUpgrade)
   }

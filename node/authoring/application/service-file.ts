@@ -13,7 +13,14 @@ import { deepest, describeIssue, show } from '../../../src/field-issues.ts'
 import { nameSchema } from '../../../src/names.ts'
 import { DURATION_FORM, parseDuration } from '../../../src/schedule/duration.ts'
 import { MAX_PORT } from '../../../src/schedule/schedule.ts'
-import { applicationSchema, byWorkerSchema, hostLabelSchema } from '../../../src/upgrade/application.ts'
+import {
+  applicationSchema,
+  assetDirectorySchema,
+  assetsSchemaOf,
+  byWorkerSchema,
+  hostLabelSchema
+} from '../../../src/upgrade/application.ts'
+import { ApplicationPaths, withoutTrailingSlash } from '../../../src/upgrade/application-paths.ts'
 import { filePathSchema, needsSchema } from '../../../src/upgrade/permissions.ts'
 import { objectProgramSchema } from '../../../src/upgrade/program.ts'
 import { variableNameSchema } from '../../../src/upgrade/program-fields.ts'
@@ -41,6 +48,8 @@ const SYNONYMS: Readonly<Record<string, string>> = {
   transform: 'migrate',
   undo: 'revert',
   volumes: 'data',
+  static: 'assets',
+  asset_path: 'assets',
   ignore: 'exclude',
   files: 'include',
   listen: 'port',
@@ -140,6 +149,7 @@ const duration = z
   .refine((text) => (parseDuration(text) ?? 0) > 0, `this is not a duration; write ${DURATION_FORM}`)
 const program = objectProgramSchema.shape
 const application = applicationSchema.shape
+const COPY_INSIDE = 'let "build" copy it into that directory'
 const DATA_OUTSIDE = 'let the service keep its data below its working directory, and write a relative path'
 
 export const serviceSchema = mapping({
@@ -159,7 +169,7 @@ export const serviceSchema = mapping({
     })
     .describe('Whether one host, each host, or each host with a `label` runs the service. Each host has its own data.'),
   build: line('npm ci').optional().describe('A shell line that `deploy` runs on the deploying machine first.'),
-  include: list(innerPath('let "build" copy it into that directory')).describe(
+  include: list(innerPath(COPY_INSIDE)).describe(
     'Paths or glob patterns to ship although git ignores them, such as the output of `build`.'
   ),
   exclude: list(
@@ -182,6 +192,11 @@ export const serviceSchema = mapping({
   migrateOnce: line('python3 manage.py migrate')
     .optional()
     .describe('A shell line that migrates a database server. One host runs it before any host starts the release.'),
+  assets: assetsSchemaOf(innerPath(COPY_INSIDE).overwrite(withoutTrailingSlash).pipe(assetDirectorySchema))
+    .optional()
+    .describe(
+      'Prefixes of request paths, each with a shipped directory. If the service responds with 404, the peer sends the file of the running, next or previous release.'
+    ),
   variables: application.variables.describe(
     'Environment variables for all commands on the hosts. Every peer can read them.'
   ),
@@ -225,6 +240,13 @@ export const serviceSchema = mapping({
   .refine(({ migrate, revert }) => migrate !== undefined || revert === undefined, {
     path: ['revert'],
     error: 'there is no "migrate" to reverse; add that key, or remove this one'
+  })
+  .superRefine(({ assets = {}, data }, context) => {
+    const paths = new ApplicationPaths({ data, scratch: [] })
+    for (const [prefix, directory] of Object.entries(assets).filter(([, one]) => paths.isData(one))) {
+      const message = `${directory} is in "data", which the peers never send; let the service or a web server send those files`
+      context.addIssue({ code: 'custom', path: ['assets', prefix], message })
+    }
   })
   .refine(({ migrate, data }) => migrate === undefined || data.length > 0, {
     path: ['migrate'],

@@ -8,7 +8,7 @@ import { defaultSchedule, guard } from '../../../src/schedule/dsl.ts'
 import type { Schedule } from '../../../src/schedule/schedule.ts'
 import type { ClassDefinition, UpgradeDefinition } from '../../../src/upgrade/define.ts'
 import type { ClassUpgrade, Interface } from '../../../src/upgrade/manifest.ts'
-import { decodeArchive, decodeModule, decodeVersion, encodeModule } from '../../../src/upgrade/module-names.ts'
+import { decodeModule, decodeVersion, encodeModule, isRestoredArchive } from '../../../src/upgrade/module-names.ts'
 import type { Needs } from '../../../src/upgrade/permissions.ts'
 import { findServer, isOfRecipe } from '../../../src/upgrade/server.ts'
 import { hasFormMethods, listOwnMethods, withoutFormMethods } from '../../../src/versions/form-methods.ts'
@@ -82,9 +82,7 @@ function rollBackApplication(
 ): ClassDefinition {
   const hasRevert = application!.revert !== undefined
   const transform = encodeModule(defined.to, { role: hasRevert ? 'revert' : 'restore' })
-  const archive = [...copied.keys()].find(
-    (path) => path.startsWith(`${defined.to}.former/`) && decodeArchive(path) === 'program'
-  )
+  const archive = [...copied.keys()].find((path) => isRestoredArchive(defined.to, path))
   const older = archive === undefined ? 'undefined' : `[import.meta.dirname, ${JSON.stringify(archive)}]`
   texts[transform] = `import Former from '${former}'
 import { rollbackTo } from 'upstart-peer/application'

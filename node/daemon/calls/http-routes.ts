@@ -15,7 +15,10 @@ import type { Schema } from '../../../src/upgrade/version-schema.ts'
 import type { CallCounter } from '../../calls/call-counter.ts'
 import { RequestWatch } from '../../calls/request-watch.ts'
 import { removedError } from '../../calls/router.ts'
-import type { PassedRequest, Route, Service, SettledRoute } from '../../http/gateway/passthrough.ts'
+import type { PassedRequest, Route, Service, SettledRoute, Upstream } from '../../http/gateway/passthrough.ts'
+import { type Connection, connectionPair } from '../../http1/connection.ts'
+import { RequestConnection } from '../../http1/request-connection.ts'
+import type { Answer } from '../../http1/tunnel.ts'
 import type { ReturningService } from '../adoption/returning-service.ts'
 import type { Monitors } from '../monitors.ts'
 import type { ObjectsAndCalls } from '../objects-and-calls.ts'
@@ -30,7 +33,7 @@ const [RESTART_MS, SIMULATE_MS] = [5_000, 30_000]
 export interface HttpRoutesInit
   extends Pick<RunningCore, 'core' | 'changes' | 'post'>,
     Pick<Monitors, 'conflict'>,
-    Pick<ObjectsAndCalls, 'objects' | 'incomingCalls' | 'router' | 'served'> {
+    Pick<ObjectsAndCalls, 'objects' | 'incomingCalls' | 'router' | 'served' | 'assets'> {
   /** For each object whose adoption is being undone, the service that is taking the data back. */
   returning: ReadonlyMap<string, ReturningService>
 }
@@ -221,6 +224,7 @@ class ConnectedObject implements Service {
   /** Whether idle connections are known to stay open. The object's process never closes them, but a user's program may. */
   readonly leavesOpen: boolean
   readonly tap: NonNullable<Service['tap']>
+  readonly findFallback: NonNullable<Service['findFallback']>
   readonly #version: number
   readonly #counter: CallCounter
 
@@ -236,6 +240,10 @@ class ConnectedObject implements Service {
     this.leavesOpen = isTranslated
     const sample = init.objects.sampleOf(object)
     this.tap = (head) => tapRequest(sample, called, head)
+    this.findFallback = ({ method, target }) => {
+      const answer = init.assets.find(object, method, target)
+      return answer && serveInProcess(answer)
+    }
     const served = init.served.counterOf(object, running, version)
     const call = { class: called.class, version, method: HTTP_METHOD }
     let reportedAt: number | undefined
@@ -266,6 +274,16 @@ class ConnectedObject implements Service {
   end(request: PassedRequest): void {
     this.running.requests.delete(request)
   }
+}
+
+/** Returns an upstream for a single request, which this process answers itself. */
+function serveInProcess(answer: Answer): Upstream {
+  const connect = async (): Promise<Connection> => {
+    const [near, far] = connectionPair()
+    new RequestConnection(far, async (request, respond) => await respond(await answer(request)))
+    return near
+  }
+  return { connect }
 }
 
 /** Whether the upgrade log shows that a version comes from a service file. It cannot show that for a first version. */

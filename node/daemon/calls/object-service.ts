@@ -12,8 +12,10 @@ import type { Encoded } from '../../encoding/encoded-value.ts'
 import type { HostCall, ObjectProcess, Stopped } from '../../host-protocol/host.ts'
 import { type SlotHolder, SlotPool } from '../../network/slot-pool.ts'
 import type { PassedRequests } from './passed-requests.ts'
+import type { FindAsset } from './release-assets.ts'
 import { Retirement } from './retirement.ts'
 import type { ServedCalls } from './served-calls.ts'
+import { TunnelledAssets } from './tunnelled-assets.ts'
 import { withClientAddress } from './tunnelled-clients.ts'
 import { type OnEnded, TunnelledRequests } from './tunnelled-requests.ts'
 
@@ -160,6 +162,8 @@ export interface ObjectServiceInit {
   isServedElsewhere?(object: string, call: HostCall): boolean
   /** Counts the calls. @default calls are not counted */
   served?: Pick<ServedCalls, 'counterOf'>
+  /** @default an application's 404 is always passed on */
+  findAsset?: FindAsset
 }
 
 /** The downtime and the aborted calls that upgrades have caused for an object. */
@@ -184,6 +188,7 @@ export class ObjectService {
   #last: Running | undefined
   readonly #retirements = new Map<Running, Retirement>()
   readonly #tunnelled = new TunnelledRequests()
+  readonly #assets: TunnelledAssets
   readonly #unavailableMs: number[] = []
   readonly #unavailableAt: number[] = []
   #cutCalls = 0
@@ -195,6 +200,7 @@ export class ObjectService {
     this.#object = object
     this.#init = init
     this.#gate = new CallQueue(object)
+    this.#assets = new TunnelledAssets(object, init.findAsset ?? (() => undefined))
   }
 
   /** The process that is currently accepting calls, if any. */
@@ -329,7 +335,7 @@ export class ObjectService {
     if (running === undefined) return this.#callLate(call, by, from)
     const begun = performance.now()
     const ended = this.#watch(running, call, begun)
-    return running.process.call(withClientAddress(call, running.process)).then(
+    return this.#send(running, call).then(
       (value) => {
         ended?.(value)
         return value
@@ -339,6 +345,10 @@ export class ObjectService {
         return this.#callLate({ ...call, timeoutMs: left }, by, from)
       }
     )
+  }
+
+  #send({ process }: Running, call: HostCall): Promise<Encoded> {
+    return this.#assets.call(call, (passed) => process.call(withClientAddress(passed, process)))
   }
 
   async #callLate(call: HostCall, by: string | undefined, from: string | undefined): Promise<Encoded> {
@@ -365,7 +375,7 @@ export class ObjectService {
       const begun = performance.now()
       const ended = this.#watch(running, call, begun)
       try {
-        const value = await running.process.call(withClientAddress({ ...call, timeoutMs: left }, running.process))
+        const value = await this.#send(running, { ...call, timeoutMs: left })
         ended?.(value)
         return value
       } catch (error) {
@@ -399,14 +409,14 @@ export class ObjectService {
     const last = replaced ?? this.#last
     const ended = last && this.#watch(last, call, performance.now())
     try {
-      const running = replaced ?? (this.#state.name === 'stopping' ? this.#state.running : undefined)
+      const stopping = this.#state.name === 'stopping' ? this.#state.running : undefined
+      const running = this.#assets.isReading(call) ? last : (replaced ?? stopping)
       if (running === undefined)
         throw new CallError(
           'OutcomeUnknown',
           `${this.#object} was stopped before this request finished; send the request again`
         )
-      const { process } = running
-      const value = await process.call(withClientAddress({ ...call, continues: true }, process))
+      const value = await this.#send(running, { ...call, continues: true })
       ended?.(value)
       return value
     } catch (error) {

@@ -5,7 +5,7 @@
  */
 
 import { Socket } from 'node:net'
-import { CALL_ERROR_NAMES, CallError, type CallErrorName } from '../../../src/errors.ts'
+import { CallError } from '../../../src/errors.ts'
 import type { RequestWatch } from '../../calls/request-watch.ts'
 import { ClientPauses } from '../../http1/client-pauses.ts'
 import { type Connection, readFrom } from '../../http1/connection.ts'
@@ -28,6 +28,7 @@ import { type Problem, problemOf, problemResponse, withholdCause } from '../../h
 import { ignoreFailedWrites } from '../../http1/service-address.ts'
 import { joinTaps, type Tap } from '../../http1/tap.ts'
 import type { RequestOrder, Turn } from './request-order.ts'
+import { watchResponse } from './watched-response.ts'
 
 /** The upstream that handles requests: a program, the adapters in an object's process, or calls to another peer. */
 export interface Service {
@@ -43,7 +44,11 @@ export interface Service {
   end(request: PassedRequest): void
   /** Returns a tap if the request is sampled for rehearsals. */
   tap?(head: RequestHead): Tap | undefined
+  /** Returns the upstream that responds instead if the service has responded with 404. */
+  findFallback?(head: RequestHead): Upstream | undefined
 }
+
+export type Upstream = Pick<Service, 'connect'>
 
 /** The interface through which a stopping process ends a request that is in progress. */
 export interface PassedRequest {
@@ -101,6 +106,8 @@ interface Exchange {
    */
   phase: 'connecting' | 'asked' | 'answering' | 'tunnel'
   readonly service: Service
+  /** Defined once the response of the service has been discarded. */
+  fallback?: Upstream
   readonly head: RequestHead
   readonly tap: Tap | undefined
   readonly watch: RequestWatch | undefined
@@ -159,7 +166,7 @@ export class ProxyConnection implements PassedRequest {
   /** Buffered client input: part of a request head, or data that the service cannot accept yet. */
   #unread: Buffer = EMPTY
   /** The connection to the service, which the next request may reuse. */
-  #kept: { service: Service; socket: Connection; usedAt: number } | null = null
+  #kept: { service: Upstream; socket: Connection; usedAt: number } | null = null
   /** Whether the client has closed its side of the connection. */
   #hasEnded = false
   #isServiceFull = false
@@ -466,7 +473,7 @@ export class ProxyConnection implements PassedRequest {
   }
 
   async #connect(exchange: Exchange): Promise<void> {
-    const { service, turn } = exchange
+    const { turn, fallback: service = exchange.service } = exchange
     try {
       const received = await service.connect(this.#address)
       // Held requests connect concurrently, which keeps the pause short, but they are sent in order.
@@ -486,7 +493,7 @@ export class ProxyConnection implements PassedRequest {
     }
   }
 
-  #attach(service: Service, socket: Connection): void {
+  #attach(service: Upstream, socket: Connection): void {
     this.#kept = { service, socket, usedAt: 0 }
     socket.on('end', () => this.#onServiceEnd(socket, true))
     socket.on('close', () => this.#onServiceEnd(socket, false))
@@ -571,11 +578,26 @@ export class ProxyConnection implements PassedRequest {
       const { response } = found
       at = found.end
       if (response.status === 101) return this.#beginTunnel(exchange, response, bytes.subarray(at))
+      if (response.status === 404 && this.#fallBack(exchange)) return
       if (response.status >= 200) return this.#beginResponse(exchange, response, bytes.subarray(at))
       // HTTP/1.0 has no interim responses.
       if (!isOld) this.#client.write(`${response.text}\r\n`, 'latin1')
       if (response.status === 100) exchange.head.expects = false
     }
+  }
+
+  /** Sends a request that has no body to the fallback of its service. Returns false if there is none. */
+  #fallBack(exchange: Exchange): boolean {
+    const { service, head, socket } = exchange
+    const isPlain = head.body.isOver && !head.length && head.upgrade === undefined
+    const fallback = isPlain && exchange.fallback === undefined ? service.findFallback?.(head) : undefined
+    if (fallback === undefined) return false
+    this.#kept = null
+    // Many services log an error if the connection is closed before they have written the body.
+    setTimeout(() => socket!.destroy(), REUSE_MS).unref()
+    Object.assign(exchange, { fallback, phase: 'connecting', socket: null, partial: EMPTY, isRepeatable: false })
+    void this.#connect(exchange)
+    return true
   }
 
   #beginResponse(exchange: Exchange, response: ResponseHead, rest: Buffer): void {
@@ -584,7 +606,7 @@ export class ProxyConnection implements PassedRequest {
     exchange.phase = 'answering'
     exchange.response = response
     exchange.partial = EMPTY
-    watchResponse(exchange, response)
+    watchResponse(exchange.watch, response)
     if (response.cause !== undefined) this.#listener.logCause(response.cause)
     // A client that has not received `100 Continue` will not send its body.
     const isUnsent = head.expects && !head.body.isOver
@@ -651,7 +673,7 @@ export class ProxyConnection implements PassedRequest {
       throw new FramingError('it switches protocols, but the client did not request an upgrade')
     exchange.phase = 'tunnel'
     exchange.response = response
-    watchResponse(exchange, response)
+    watchResponse(exchange.watch, response)
     this.#client.write(`${response.text}Upgrade: ${response.upgrade ?? ''}\r\nConnection: Upgrade\r\n\r\n`, 'latin1')
     if (rest.length > 0) this.#write(exchange.socket!, rest)
     if (this.#unread.length > 0) this.#passRequest(exchange, this.#unread)
@@ -755,16 +777,6 @@ export class ProxyConnection implements PassedRequest {
 const ignore = (): void => undefined
 
 const takesMore = ({ head, phase }: Exchange): boolean => phase === 'tunnel' || !head.body.isOver
-
-function watchResponse({ watch }: Exchange, response: ResponseHead): void {
-  const { status, length, failure = '' } = response
-  const hasLength = length !== undefined
-  const isEndless = status === 101 || (!hasLength && isEventStream(response))
-  const error = CALL_ERROR_NAMES.has(failure)
-    ? new CallError(failure as CallErrorName, `an adapter responded with status ${status}`)
-    : undefined
-  watch?.onResponse({ status, hasLength, isEndless, error }, performance.now())
-}
 
 const malformed = ({ status, message }: FramingError): Problem => ({
   status,

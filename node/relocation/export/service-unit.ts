@@ -256,6 +256,8 @@ function listProgramNotes(
       known === undefined &&
       `if clients reached ${name} on a port other than ${port}, change PORT in its unit`,
     typeof listen === 'number' && port !== listen && `if ${name} ignores PORT, it will listen on ${listen}`,
+    program.application?.assets !== undefined &&
+      `the peer has sent the files in "assets" if ${name} responded with 404. Let ${name} or a web server send them now`,
     program.application !== undefined &&
       `in a sandbox, ${name} ran in ${STABLE_DIRECTORY}. If it has stored absolute paths, add "BindPaths=${directory}:${STABLE_DIRECTORY}" to its unit`,
     ...Object.entries(program.application?.workers ?? {})

@@ -19,6 +19,7 @@ export interface PanelHosts {
 }
 
 const [HAS_TRIED, IS_AT_WORK, IS_WAITING] = [0, 1, 2]
+const PREPARING: ReadonlySet<string | undefined> = new Set(['rehearsal', 'assets'])
 
 /** Returns the upgrade of an object if its hosts are independent. */
 export function findIndependent(log: UpgradeLog, { entry, object }: Judged): ClassUpgrade | undefined {
@@ -41,7 +42,7 @@ export function listReachable(members: readonly Candidate[], filter: Filter, hos
 
 function rank(candidate: Candidate, record: ObjectRecord, version: number) {
   if (record.version < version && candidate.state !== 'failed') {
-    const isAtWork = record.why?.kind === 'rehearsal' || paceStageOf(record) !== undefined
+    const isAtWork = PREPARING.has(record.why?.kind) || paceStageOf(record) !== undefined
     return { candidate, stage: isAtWork && record.target === version ? IS_AT_WORK : IS_WAITING, triedAt: 0 }
   }
   // A host that runs a later version has left the soak of this version behind.

@@ -263,6 +263,8 @@ export type LostPeer = Readonly<z.infer<typeof lostPeerSchema>>
 /** The reports, with the most important first. A list or a map that does not fit loses single items, and any other value is omitted. */
 export const reportFields = {
   oldCalls: lenient(z.array(oldCallSchema).max(MAX_OLD_CALLS)),
+  /** For each application, the newest version whose assets the peer has stored. */
+  assets: lenient(byObjectSchema(versionSchema)),
   voting: lenient(byObjectSchema(votingSchema)),
   faults: lenient(z.array(faultSchema).max(MAX_FAULTS)),
   lost: lenient(z.array(lostPeerSchema).max(MAX_LOST)),

@@ -33,6 +33,7 @@ import type { Work } from './outages/outage-work.ts'
 import { Departure } from './permits/departure.ts'
 import { OwnPermit } from './permits/own-permit.ts'
 import { MigrationRuns } from './runs/migration-runs.ts'
+import type { OtherHost } from './scheduling/asset-wait.ts'
 import { Callees } from './scheduling/callees.ts'
 import { CustomSchedules } from './scheduling/custom-schedules.ts'
 import { Guards, type Kill } from './scheduling/guard-evidence.ts'
@@ -226,6 +227,19 @@ export class ObjectHost {
     const { view } = this.#observing().#gossip
     const records = this.context.neighbours.flatMap((peer) => view.get(peer) ?? [])
     return records.filter(({ objects }) => (objects[object]?.version ?? 0) > 0)
+  }
+
+  /** Returns all other known hosts that run an object. @param version the version that they should have heard of */
+  listOtherHosts(object: string, version: number): OtherHost[] {
+    const { view } = this.#observing().#gossip
+    const isHost = (record: PeerRecord): boolean =>
+      (record.objects[object]?.version ?? 0) > 0 && !isWrittenOff(record, this.statements)
+    const records = view.all().flatMap(({ record }) => (record.peer !== this.self && isHost(record) ? [record] : []))
+    return records.map((record) => {
+      const isBehind = record.head.version < version && !this.context.isNeighbour(record.peer)
+      const isSilent = this.#membership.isSilent(record.peer)
+      return { record, annex: view.annexes.get(record.peer)?.annex ?? NO_FIELDS, isSilent, isBehind }
+    })
   }
 
   /** Finds out whether the hosts that an upgrade waits for have gone offline (S54). Returns the delay until the next check. */

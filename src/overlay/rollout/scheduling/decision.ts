@@ -21,6 +21,7 @@ import { findPause } from '../objects/target.ts'
 import { type Claim, needsRepair, type OutageObject } from '../outages/outage-work.ts'
 import { awaitRun } from '../runs/migration-runs.ts'
 import type { ServerMember } from '../servers/server-member.ts'
+import { AssetWait, bringsAssets } from './asset-wait.ts'
 import { Pace } from './pace.ts'
 import { findOtherPlace } from './placement.ts'
 import { SoakTimer } from './soak-timer.ts'
@@ -53,6 +54,8 @@ export class Decision {
   pace: Pace | undefined
   /** Why the object must not leave its current directory now (Y44, Y45). */
   #dataUse: Reason | undefined
+  /** This is undefined until only the assets of the target are in the way. */
+  #assetWait: AssetWait | undefined
 
   constructor(owner: DecisionOwner) {
     this.#owner = owner
@@ -62,6 +65,7 @@ export class Decision {
   begin(now: number): void {
     this.#timer.begin(now)
     this.pace = undefined
+    this.#assetWait = undefined
   }
 
   /** Delays the next attempt after a failure that was not the version's fault. */
@@ -158,7 +162,8 @@ export class Decision {
     const { host, state } = this.#owner
     const awaited = keepsProcess
       ? undefined
-      : host.rehearsals?.awaited(state, target, host.facts(target.entry, state.object), now)
+      : (host.rehearsals?.awaited(state, target, host.facts(target.entry, state.object), now) ??
+        this.#awaitAssets(target, now))
     if (awaited !== undefined) {
       const inMs = earlier(awaited.inMs, verdict.forMs)
       return { go: false, progress: verdict.progress, reason: awaited.reason, inMs }
@@ -186,6 +191,19 @@ export class Decision {
     if (awaitRun(host.runs, target) !== undefined) return
     const progress = { ...restartSpreadingTimers(target.upgrade.schedule.when, state.progress), [MIGRATED]: 1 }
     this.#owner.updateState({ ...state, progress }, true)
+  }
+
+  #awaitAssets(target: LineageVersion, now: number): Pick<Wait, 'reason' | 'inMs'> | undefined {
+    const { host, state, isUp } = this.#owner
+    const { object } = state
+    // A release for a host that does not serve may be its repair.
+    if (!isUp || !bringsAssets(host.context, object, target) || host.statements.hastened(target.entry.hash))
+      return undefined
+    this.#assetWait ??= new AssetWait(object, target.version, now)
+    const awaited = this.#assetWait.awaited(host.listOtherHosts(object, target.version), host.context, now)
+    if (awaited === undefined) return undefined
+    const checkInMs = host.checkOnHosts(awaited.reason.peers!, target.entry, object, now)
+    return { ...awaited, inMs: earlier(awaited.inMs, checkInMs) }
   }
 
   /** Whether the steps that precede the request for a permit are due. A repair does not wait for a copy or for other members. */

@@ -45,6 +45,18 @@ include: [out/lib]\nexclude: ['*.map', /docs]`,
     assert.deepEqual(await shipped(), ['.gitignore', 'new file.js', 'out/lib/a.js', 'src/docs/a.md'])
   })
 
+  it('Y77: a directory of assets must be shipped if it exists, and its symlinks get a note', async () => {
+    const settings = `${BASE}assets: { /a/: out, /b/: none }\n`
+    app.commit('first', { [FILE]: settings, '.gitignore': 'out\n', 'out/a.js': '' })
+    await assert.rejects(build(), { code: 'AssetsNotShipped', message: /:4:1: assets: out is not among the shipped/ })
+    symlinkSync('a.js', app.path('out/b.js'))
+    app.commit('second', { [FILE]: `${settings}include: [out]` })
+    assert.deepEqual((await build()).notes, [
+      'assets: the peers do not follow the symlinks out/b.js',
+      'assets: none has no files, so the peers send nothing for /b/'
+    ])
+  })
+
   for (const isInGit of [true, false])
     it(`U31: its code never has data, the fleet's files, environment files or private keys, ${isInGit ? 'even if they are committed' : 'without git'}`, async () => {
       const never = ['db.sqlite3', 'db.sqlite3-wal', 'media/a.png', '.upstart/release', 'upstart-fleet.yaml', '.env']

@@ -64,6 +64,11 @@ schedule: { canary: { count: 1, soak: 10m } }
   })
 
   const mistakes: [what: string, text: string, problem: RegExp, fix: RegExp][] = [
+    ['a prefix without its slash', `${MINIMAL}assets: { /static: a }`, /:4:.*not the prefix of a path/, /both ends/],
+    ['assets as a list', `${MINIMAL}assets: [static]`, /assets: expected prefixes/, /\{ \/static\/: staticfiles \}/],
+    ['assets outside', `${MINIMAL}assets: { /a/: ../a }`, /outside of the application/, /let "build" copy/],
+    ['all files as assets', `${MINIMAL}assets: { /a/: . }`, /the whole application/, /single files/],
+    ['assets in data', `${MINIMAL}data: media/\nassets: { /m/: media/a/ }`, /media\/a is in "data"/, /web server/],
     ['a misspelt key', 'name: Desk\ncomand: x\nhosts: one', /:2:1: comand: unknown key$/, /did you mean command\?/],
     ['the key of another tool', `${MINIMAL}env: { A: b }`, /:4:1: env: unknown key/, /did you mean variables\?/],
     [

@@ -132,6 +132,30 @@ describe('requests that pass through', () => {
     client.destroy()
   })
 
+  it('Y77 the fallback replaces a 404 once, and the next requests on the connection reach the service again', async () => {
+    const missing = 'HTTP/1.1 404 Not Found\r\nContent-Length: 7\r\n\r\nmissing'
+    const port = await serve(answering([missing, missing, missing, missing, OK], (all) => /(\r\n\r\n|!)$/.test(all)))
+    assert.ok(route.by === 'connection')
+    route.service.findFallback = ({ target }) => {
+      const [near, far] = connectionPair()
+      const response = { status: target === '/lost' ? 404 : 200, reason: '', headers: [], body: null }
+      new RequestConnection(far, async (_, respond) => await respond(response))
+      return target === '/other' ? undefined : { connect: async () => near }
+    }
+    const client = send(port, '')
+    const ask = (head: string, end: string, body = ''): Promise<string> => {
+      client.write(`GET ${head}\r\n${HOST}\r\n${body}`)
+      return received(client, end)
+    }
+    assert.equal(await ask('/old.js HTTP/1.1', '\r\n\r\n'), 'HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n')
+    assert.equal(await ask('/lost HTTP/1.1', '\r\n\r\n'), 'HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n')
+    assert.equal(await ask('/other HTTP/1.1', 'missing'), missing)
+    // The body of a request has been consumed, so the request cannot be sent again.
+    assert.equal(await ask('/old.js HTTP/1.1\r\nContent-Length: 1', 'missing', '!'), missing)
+    assert.equal(await ask('/old.js HTTP/1.1', 'ok'), OK)
+    assert.deepEqual([outcomes, running.size], [Array(5).fill('ok'), 0])
+  })
+
   it('Y8 a client that half-closes its connection gets its response, even with HTTP/1.0 and no Host header', async () => {
     const port = await serve((socket) => {
       socket.resume().once('end', () => socket.end('HTTP/1.0 200 OK\r\n\r\nuntil the end'))

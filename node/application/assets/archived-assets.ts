@@ -1,0 +1,67 @@
+/**
+ * Reads the assets of a release from the archive in its bundle (SPEC Y77). The directory of the running service is never read,
+ * because the service keeps its data there and can change any file.
+ */
+import { createReadStream, existsSync } from 'node:fs'
+import { readdir } from 'node:fs/promises'
+import { basename, dirname, join } from 'node:path'
+import { pipe } from 'it-pipe'
+import {
+  type AssetsDescription,
+  DESCRIPTION_FILE,
+  findWrittenDescription
+} from '../../../src/upgrade/application-description.ts'
+import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
+import { archiveOf, isRestoredArchive } from '../../../src/upgrade/module-names.ts'
+import { type Chunks, findText, toEntries } from '../../bundles/archive-stages.ts'
+import { streamRollback } from '../../bundles/rollback-code.ts'
+import { listAssetPaths } from './asset-paths.ts'
+
+export interface ArchivedAsset {
+  /** The paths at which clients get the file. There is at least one. */
+  paths: string[]
+  /** The contents are skipped unless they are read before the next file. */
+  contents: Chunks
+}
+
+const READ_BYTES = 2 ** 20
+
+async function* selectAssets(archive: Chunks, assets: AssetsDescription): AsyncGenerator<ArchivedAsset> {
+  for await (const { header, contents } of toEntries(archive)) {
+    const paths = header.type === 'file' ? listAssetPaths(assets, header.name) : []
+    if (paths.length > 0) yield { paths, contents }
+  }
+}
+
+/** Returns undefined if the version is no application, and so has no archive. */
+async function findArchive(module: string, className: string): Promise<string | undefined> {
+  const bundle = dirname(module)
+  const own = join(bundle, archiveOf(basename(module)))
+  if (existsSync(own)) return own
+  const restored = (await readdir(bundle, { recursive: true })).find((path) => isRestoredArchive(className, path))
+  return restored && join(bundle, restored)
+}
+
+/** Yields the assets of a release or a rollback. @param module the absolute path of its module in the unpacked bundle */
+export async function* readAssets(
+  module: string,
+  className: string,
+  assets: AssetsDescription
+): AsyncGenerator<ArchivedAsset> {
+  const archive = await findArchive(module, className)
+  if (archive !== undefined) yield* selectAssets(createReadStream(archive, { highWaterMark: READ_BYTES }), assets)
+}
+
+/**
+ * Yields the assets of the release that a bundle's rollback restores. A host that is new, or that has skipped that release, has no
+ * other copy of them.
+ * @param bundle the directory of the unpacked bundle
+ * @param rollback the class in the manifest of its rollback
+ */
+export async function* readRestoredAssets(bundle: string, rollback: ClassUpgrade): AsyncGenerator<ArchivedAsset> {
+  const text = await pipe(streamRollback(bundle), toEntries, findText(DESCRIPTION_FILE))
+  const assets = text === undefined ? undefined : findWrittenDescription(text, rollback.object)?.assets
+  if (assets === undefined) return
+  for await (const { header, contents } of toEntries(streamRollback(bundle)))
+    if (isRestoredArchive(rollback.to, header.name)) return yield* selectAssets(contents, assets)
+}
