@@ -3,7 +3,8 @@ import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { formatCommand, upstart } from '../../../src/remedy.ts'
-import { guessService } from '../../authoring/application/guess/service-guess.ts'
+import type { Values } from '../../authoring/application/guess/findings.ts'
+import { type GuessedService, guessService } from '../../authoring/application/guess/service-guess.ts'
 import { findServiceFile, SERVICE_FILE } from '../../authoring/application/service-file.ts'
 import { writeWhole } from '../../files/whole-file.ts'
 import { unreadable, unwritable } from '../../os/system-errors.ts'
@@ -17,11 +18,18 @@ const FOREIGN = [
   ...['migration', 'service', 'port', 'network', 'pid', 'unit', 'env', 'include']
 ]
 
-async function chooseHosts({ one, eachHost }: ServiceOptions, terminal: Terminal): Promise<string | undefined> {
+function readHosts({ one, eachHost }: ServiceOptions): string | undefined {
   if (one === true && eachHost === true) throw conflict('--one and --each-host cannot be used together')
-  if (one === true || eachHost === true) return one === true ? 'one' : 'each'
+  if (one === true) return 'one'
+  return eachHost === true ? 'each' : undefined
+}
+
+/** Asks about the hosts only if neither an option nor the project settles them. */
+async function guessAndAsk(directory: string, given: Values, terminal: Terminal): Promise<GuessedService> {
+  const guessed = guessService(directory, given)
+  if (!guessed.missing.includes('hosts')) return guessed
   const answer = await terminal.ask?.('does one host run the service, or each host with its own data (one/each)', '')
-  return answer === 'one' || answer === 'each' ? answer : undefined
+  return answer === 'one' || answer === 'each' ? guessService(directory, { ...given, hosts: answer }) : guessed
 }
 
 export async function initApp(named: string | undefined, options: ServiceOptions, terminal: Terminal): Promise<Answer> {
@@ -35,7 +43,7 @@ export async function initApp(named: string | undefined, options: ServiceOptions
   await readdir(directory).catch(unreadable(directory, 'name the directory of the application'))
   const existing = findServiceFile(directory)
   if (existing !== undefined) throw new Refusal('Usage', `${existing} exists`, { fix: 'edit it, or remove it first' })
-  const hosts = await chooseHosts(options, terminal)
+  const hosts = readHosts(options)
   const data = options.writes?.filter((one) => one !== 'nothing')
   const {
     text,
@@ -43,7 +51,7 @@ export async function initApp(named: string | undefined, options: ServiceOptions
     guesses,
     missing,
     notes
-  } = guessService(directory, { name, command: options.command, data, hosts })
+  } = await guessAndAsk(directory, { name, command: options.command, data, hosts }, terminal)
   await writeWhole(path, Buffer.from(text)).catch(unwritable(path))
   const origins = [...Map.groupBy(guesses, ({ source }) => source)].map(
     ([source, some]) => `${some.map(({ key }) => key).join(', ')} from ${source}`

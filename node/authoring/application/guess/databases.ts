@@ -1,4 +1,4 @@
-/** Turns the databases and directories that a project's settings name into entries of `data`, and decides about `migrate`. */
+/** Turns the databases and directories that a project's settings name into entries of `data`. */
 import { normalize } from 'node:path'
 import { applicationSchema } from '../../../../src/upgrade/application.ts'
 import { withoutTrailingSlash } from '../../../../src/upgrade/application-paths.ts'
@@ -8,7 +8,7 @@ export const UNKNOWN_DATABASE: Database = { kind: 'unknown' }
 
 /** Each database server, with what the names of its drivers and URL schemes have in common. */
 const SERVERS: readonly [product: string, name: RegExp][] = [
-  ['PostgreSQL', /postg|psycopg|^pg$|cockroach/],
+  ['PostgreSQL', /postg|psycopg|^pg$|asyncpg|pg8000|cockroach/],
   ['MySQL', /mysql|mariadb|trilogy/],
   ['MongoDB', /mongo/],
   ['SQL Server', /mssql|sqlserver/],
@@ -20,6 +20,12 @@ const SERVERS: readonly [product: string, name: RegExp][] = [
 export function toServer(driver: string): Database {
   const [product] = SERVERS.find(([, name]) => name.test(driver)) ?? []
   return product === undefined ? UNKNOWN_DATABASE : { kind: 'server', product }
+}
+
+/** Returns the server that a project probably uses, because it installs this package. */
+export function assumeServer(driver: string): Database {
+  const server = toServer(driver)
+  return server.kind === 'server' ? { ...server, isAssumed: true } : server
 }
 
 /** Reads a path or a URL. In the URLs of SQLAlchemy and Django, a relative path follows three slashes. */
@@ -48,41 +54,20 @@ export function keepPaths(source: string, paths: readonly string[]): Findings {
   }
 }
 
-export function keepDatabases(source: string, found: readonly Database[]): Findings {
+/** @param variables the environment variables that the settings of the databases read */
+export function keepDatabases(source: string, found: readonly Database[], variables: readonly string[] = []): Findings {
   const paths = found.flatMap((one) => (one.kind === 'file' ? [one.path] : []))
   const { guesses = [], notes = [] } = keepPaths(source, paths)
-  const servers = new Set(found.flatMap((one) => (one.kind === 'server' ? [one.product] : [])))
+  const kept = found.filter((one) => one.kind !== 'file' || canBeData(one.path))
   return {
     guesses,
-    databases: found.filter((one) => one.kind !== 'file' || canBeData(one.path)),
+    databases: kept.map((one) => (one.kind === 'server' ? { ...one, source, variables } : one)),
     notes: [
       ...notes,
-      ...[...servers].map(
-        (product) =>
-          `${source} names ${product}. An external database is not copied, rehearsed or rolled back. To reach it, add "needs: { network: true }", and its password to "secrets"`
-      ),
       ...noteIf(
         found.some(({ kind }) => kind === 'unknown'),
         `${source} does not show where the production database is. If it is a SQLite file, list it in "data"`
       )
     ]
   }
-}
-
-/**
- * Tells why `migrate` must not be written, because it is only for the files in `data`.
- * @param configured what the framework's settings say, which outweighs what a search has found
- */
-export function explainNoMigration(
-  line: string,
-  configured: readonly Findings[],
-  searched: readonly Findings[]
-): string | undefined {
-  for (const findings of [configured, searched]) {
-    const kinds = findings.flatMap(({ databases = [] }) => databases.map(({ kind }) => kind))
-    if (kinds.includes('file')) return undefined
-    if (kinds.includes('server'))
-      return `"migrate" is only for the files in "data", so run this yourself before a release that needs it: ${line}`
-  }
-  return `"migrate" is only for the files in "data", not for an external database. Once you have listed the database, add "migrate: ${line}"`
 }

@@ -7,6 +7,8 @@ import { evaluate, type Scope, type Value } from './python-values.ts'
 export const findModule = (project: Project, path: string): string | undefined =>
   project.find(`${path}.py`, `${path}/__init__.py`)
 
+const CREDENTIAL = /UR[LI]$|PASS/
+
 /** Returns a copy of nested dictionaries in which one entry is replaced. */
 function replaceEntry(container: Value, [key, ...deeper]: readonly string[], value: Value): Value {
   if (key === undefined) return value
@@ -19,6 +21,8 @@ export class DjangoSettings {
   readonly files: string[] = []
   /** The environment variables without which the settings fail, or have no secret key of their own. */
   readonly required = new Set<string>()
+  /** The environment variables that the setting DATABASES reads, except for those that are optional. */
+  readonly ofDatabases = new Set<string>()
   readonly #project: Project
   readonly #values = new Map<string, Value[]>()
 
@@ -69,6 +73,8 @@ export class DjangoSettings {
     const scope: Scope = {
       lookUp: (other) => (other === '__file__' ? join(this.#project.directory, file) : this.get(other)),
       read: (variable, isRequired) => {
+        const isNeeded = name === 'DATABASES' && (isRequired || CREDENTIAL.test(variable))
+        if (isNeeded || variable === 'DATABASE_URL') this.ofDatabases.add(variable)
         if ((isRequired && !isConditional) || name === 'SECRET_KEY') this.required.add(variable)
       }
     }

@@ -1,4 +1,6 @@
 /** Describes a Django project from its production settings. */
+import { join, normalize } from 'node:path'
+import { withoutTrailingSlash } from '../../../../src/upgrade/application-paths.ts'
 import { canBeData, keepDatabases, keepPaths, parseDatabaseUrl, toServer, UNKNOWN_DATABASE } from './databases.ts'
 import { DjangoSettings, findModule } from './django-settings.ts'
 import { type Database, type Findings, guessed, noteIf } from './findings.ts'
@@ -8,6 +10,13 @@ import type { Value } from './python-values.ts'
 /** Migrates each Django application back to the last migration that the older code has. */
 const REVERT = `for d in */migrations; do m=$({ echo zero; ls "$UPSTART_PREVIOUS_CODE/$d" | grep '^[0-9].*py$'; } | tail -n 1); python3 manage.py migrate "$(dirname "$d")" "$(basename "$m" .py)" || exit; done`
 const SECRET = /SECRET|KEY|PASSWORD|TOKEN/
+const URL_VARIABLE = /UR[LI]$/
+
+/** Returns a value with which the settings can be read. The build connects to no database. */
+function inventValue(name: string): string {
+  if (URL_VARIABLE.test(name)) return 'sqlite:///unused'
+  return name.endsWith('PORT') ? '1' : 'unused'
+}
 
 const toPath = (module: string): string => module.replaceAll('.', '/')
 const readDefaultModule = (project: Project, file: string): string | undefined =>
@@ -65,15 +74,26 @@ export class Django {
     return parseDatabaseUrl(url && this.#shorten(url))
   }
 
-  findData(): Findings[] {
-    const databases = this.#settings
+  /** Whether the default database may come from the environment, or may be a server. */
+  get #mayUseServer(): boolean {
+    const isUrlRead = [...this.#settings.ofDatabases].some((name) => URL_VARIABLE.test(name))
+    const defaults = this.#settings.possible('DATABASES').map((all) => (all instanceof Map ? all.get('default') : null))
+    return isUrlRead || defaults.some((one) => this.#toDatabase(one ?? null).kind !== 'file')
+  }
+
+  /** @param driver the server whose driver is among the project's packages. A SQLite file is then only the fallback for development. */
+  findData(driver: Database | undefined): Findings[] {
+    const named = this.#settings
       .possible('DATABASES')
       .flatMap((all) => (all instanceof Map ? [...all.values()].map((one) => this.#toDatabase(one)) : UNKNOWN_DATABASE))
+    const servers = named.filter(({ kind }) => kind === 'server')
+    const production = servers.length > 0 ? servers : [driver!]
+    const databases = driver !== undefined && this.#mayUseServer ? production : named
     const media = this.#settings.possible('MEDIA_ROOT')
     const roots = media.filter((root) => typeof root === 'string' && root !== '') as string[]
     const unknown = `${this.#source} does not show where MEDIA_ROOT is. List that directory in "data"`
     return [
-      keepDatabases(this.#source, databases),
+      keepDatabases(this.#source, databases, [...this.#settings.ofDatabases]),
       keepPaths(
         this.#source,
         roots.map((root) => this.#shorten(root))
@@ -119,27 +139,22 @@ export class Django {
     const root = typeof configured === 'string' ? this.#shorten(configured) : undefined
     if (root === undefined || !canBeData(root)) {
       const note =
-        'no STATIC_ROOT was found below this directory, so pages may lack their static files. Set it, serve it with WhiteNoise, and add "collectstatic" to "build" and its directory to "include"'
+        'no STATIC_ROOT was found below this directory, so pages may lack their static files. Set it, add "collectstatic" to "build", and add its directory to "include" and "assets"'
       return { notes: noteIf(isLocal, note) }
     }
     const { secrets = [], others = [] } = Object.groupBy(settings.required, (name) =>
-      SECRET.test(name) ? 'secrets' : 'others'
+      SECRET.test(name) || settings.ofDatabases.has(name) ? 'secrets' : 'others'
     )
     const assignments = [
       ...Object.entries({ ...variables, ...this.#variables }).map(([name, value]) => `${name}=${value}`),
-      ...secrets.map((name) => `${name}=unused`)
+      ...secrets.map((name) => `${name}=${inventValue(name)}`)
     ]
     const build = [...assignments, 'python3 manage.py collectstatic --noinput'].join(' ')
-    const isServed = settings.files.some((file) => /whitenoise/i.test(this.#project.readCode(file)))
+    // The URL may lack its slashes, as in a new project.
+    const assets = isLocal ? { [join('/', url, '/')]: withoutTrailingSlash(normalize(root)) } : undefined
     return {
-      guesses: guessed(this.#source, { build, include: [root] }),
-      notes: [
-        ...noteIf(others.length > 0, `"build" reads the settings, so set ${others.join(' and ')} when you deploy`),
-        ...noteIf(
-          isLocal && !isServed,
-          `${root} is shipped, but Django does not serve static files in production. Add WhiteNoise to the project`
-        )
-      ]
+      guesses: guessed(this.#source, { build, include: [root], assets }),
+      notes: noteIf(others.length > 0, `"build" reads the settings, so set ${others.join(' and ')} when you deploy`)
     }
   }
 }

@@ -6,12 +6,16 @@ export interface Values {
   workers?: Record<string, string> | undefined
   variables?: Record<string, string> | undefined
   secrets?: { file: string; names: string[] } | undefined
+  needs?: { network: true } | undefined
   build?: string | undefined
   include?: string[] | undefined
   exclude?: string[] | undefined
   data?: string[] | undefined
   scratch?: string[] | undefined
   migrate?: string | undefined
+  migrateOnce?: string | undefined
+  overlap?: boolean | undefined
+  assets?: Record<string, string> | undefined
   healthPath?: string | undefined
   hosts?: string | undefined
 }
@@ -25,8 +29,18 @@ export interface Guess {
   source: string
 }
 
+export interface DatabaseServer {
+  kind: 'server'
+  product: string
+  /** The file that names the server, and the variables from which it takes the address or the password. */
+  source?: string
+  variables?: readonly string[]
+  /** Whether the only evidence is that the project installs the server's driver. */
+  isAssumed?: boolean
+}
+
 /** Where a project's settings say that its database is. */
-export type Database = { kind: 'file'; path: string } | { kind: 'server'; product: string } | { kind: 'unknown' }
+export type Database = { kind: 'file'; path: string } | DatabaseServer | { kind: 'unknown' }
 
 export interface Findings {
   guesses?: Guess[]
@@ -55,12 +69,16 @@ export const KEYS: readonly Key[] = [
   'workers',
   'variables',
   'secrets',
+  'needs',
   'build',
   'include',
   'exclude',
   'data',
   'scratch',
   'migrate',
+  'migrateOnce',
+  'overlap',
+  'assets',
   'healthPath',
   'hosts'
 ]
@@ -69,7 +87,8 @@ export const KEYS: readonly Key[] = [
 export function guessed(source: string, values: Values): Guess[] {
   return KEYS.flatMap((key) => {
     const value = values[key]
-    return value === undefined || Object.keys(value).length === 0 ? [] : [{ key, value, source }]
+    const isEmpty = value === undefined || (value !== true && Object.keys(value).length === 0)
+    return isEmpty ? [] : [{ key, value, source }]
   })
 }
 

@@ -10,6 +10,8 @@ export class Next {
   readonly #output: string | undefined
   /** The directory of the build. */
   readonly #built: string
+  /** The path at which clients get the scripts and the styles. */
+  readonly #prefix: string
 
   constructor(node: NodePackage) {
     this.#node = node
@@ -17,6 +19,7 @@ export class Next {
     const code = this.#source === 'package.json' ? '' : node.project.readCode(this.#source)
     this.#output = /\boutput\s*:\s*['"](\w+)['"]/.exec(code)?.[1]
     this.#built = /\bdistDir\s*:\s*['"](?:\.\/)?([\w./-]+)['"]/.exec(code)?.[1] ?? '.next'
+    this.#prefix = `${/\bbasePath\s*:\s*['"](\/[\w./-]+)['"]/.exec(code)?.[1] ?? ''}/_next/static/`
   }
 
   /** The development packages without which `next start` tries to install packages. */
@@ -58,13 +61,16 @@ export class Next {
   /** The server writes the pages that it renders next to the built ones, so these directories are scratch. */
   findOutput(command: string): Findings {
     const built = this.#built
-    if (this.#output === 'export')
-      return { guesses: guessed(this.#source, { include: [built === '.next' ? 'out' : built] }) }
+    const assetsIn = (directory: string) => ({ [this.#prefix]: `${directory}/static` })
+    if (this.#output === 'export') {
+      const exported = built === '.next' ? 'out' : built
+      return { guesses: guessed(this.#source, { include: [exported], assets: assetsIn(`${exported}/_next`) }) }
+    }
     if (this.isStandalone(command)) {
       const root = `${built}/standalone`
       const values = { variables: { HOSTNAME: '127.0.0.1' }, include: [root], scratch: [`/${root}/${built}`] }
       return {
-        guesses: guessed(this.#source, values),
+        guesses: guessed(this.#source, { ...values, assets: assetsIn(`${root}/${built}`) }),
         notes: [`the standalone server runs in ${root}, so it needs absolute paths to reach "data"`]
       }
     }
@@ -72,7 +78,7 @@ export class Next {
     const unused = hasStandalone ? ['cache', 'dev', 'standalone'] : ['cache', 'dev']
     const exclude = unused.map((name) => `${built}/${name}`)
     return {
-      guesses: guessed(this.#source, { include: [built], exclude, scratch: [`/${built}`] }),
+      guesses: guessed(this.#source, { include: [built], exclude, scratch: [`/${built}`], assets: assetsIn(built) }),
       notes: noteIf(
         hasStandalone,
         `the standalone output is not shipped. "next start" warns about it, but does not need it`

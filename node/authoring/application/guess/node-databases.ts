@@ -2,7 +2,7 @@
 import { dirname, isAbsolute, join } from 'node:path'
 import { canBeData, keepDatabases, parseDatabaseUrl, toServer, UNKNOWN_DATABASE } from './databases.ts'
 import { findVariable } from './environment-files.ts'
-import { type Findings, guessed } from './findings.ts'
+import { type Database, type Findings, guessed } from './findings.ts'
 import type { Project } from './project.ts'
 
 export interface DatabaseTool {
@@ -20,14 +20,24 @@ const VARIABLE = /process\.env\.(\w+)|(?:process\.env\[|\benv\()['"](\w+)['"]/
 const readString = (code: string, key: string): string | undefined =>
   new RegExp(String.raw`\b${key}\s*[:=]\s*['"]([^'"\n]+)['"]`).exec(code)?.[1]
 
+function readUrl(project: Project, source: string): { expression: string; variable: string | undefined } {
+  const [, expression = ''] = /\burl\s*[:=]\s*([^,}\n]*)/.exec(project.readCode(source)) ?? []
+  const [, dotted, indexed] = VARIABLE.exec(expression) ?? []
+  return { expression, variable: dotted ?? indexed }
+}
+
+/** @param configuration the file that has the setting `url` */
+function keepServer(project: Project, source: string, server: Database, configuration = source): Findings[] {
+  const { variable } = readUrl(project, configuration)
+  return [keepDatabases(source, [server], variable === undefined ? [] : [variable])]
+}
+
 /**
  * Reads the setting `url`, which is a string, an environment variable, or a variable with a default.
  * @param base the directory that a relative path refers to
  */
 function findSqliteFile(project: Project, source: string, base: string): Findings[] {
-  const [, expression = ''] = /\burl\s*[:=]\s*([^,}\n]*)/.exec(project.readCode(source)) ?? []
-  const [, dotted, indexed] = VARIABLE.exec(expression) ?? []
-  const variable = dotted ?? indexed
+  const { expression, variable } = readUrl(project, source)
   const [, literal] = /(?:^|\?\?|\|\|)\s*['"]([^'"]+)['"]\s*$/.exec(expression) ?? []
   const assigned = variable === undefined ? undefined : findVariable(project, variable)
   const url = assigned ?? literal
@@ -47,7 +57,7 @@ function findDrizzle(project: Project): DatabaseTool | undefined {
   const server = toServer(readString(code, 'dialect') ?? '')
   return {
     source,
-    data: server === UNKNOWN_DATABASE ? findSqliteFile(project, source, '.') : [keepDatabases(source, [server])],
+    data: server === UNKNOWN_DATABASE ? findSqliteFile(project, source, '.') : keepServer(project, source, server),
     migrate: project.has(readString(code, 'out') ?? 'drizzle') ? 'drizzle-kit migrate' : undefined
   }
 }
@@ -67,7 +77,7 @@ function findPrisma(project: Project): DatabaseTool | undefined {
     data:
       server === UNKNOWN_DATABASE
         ? findSqliteFile(project, configuration, dirname(configuration))
-        : [keepDatabases(source, [server])],
+        : keepServer(project, source, server, configuration),
     migrate: isMigrated ? 'prisma migrate deploy' : undefined,
     generate: 'node_modules/.bin/prisma generate',
     include: output === undefined ? [] : [join(dirname(source), output)]

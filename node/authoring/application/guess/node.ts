@@ -1,6 +1,6 @@
 /** Describes a Node.js project from its package.json. */
 import { normalize } from 'node:path'
-import { keepDatabases, toServer } from './databases.ts'
+import { assumeServer, keepDatabases } from './databases.ts'
 import { type Findings, type Framework, guessed, noteIf, type Values } from './findings.ts'
 import { Next } from './next.ts'
 import { type DatabaseTool, findDatabaseTool } from './node-databases.ts'
@@ -38,7 +38,7 @@ export class NodeProject implements Framework {
     this.#tool = findDatabaseTool(node.project)
     const hasSqlite = node.packages.some((name) => SQLITE_DRIVERS.includes(name))
     const drivers = hasSqlite ? [] : node.packages.filter((name) => DRIVERS.includes(name))
-    this.data = this.#tool?.data ?? [keepDatabases(SOURCE, drivers.map(toServer))]
+    this.data = this.#tool?.data ?? [keepDatabases(SOURCE, drivers.map(assumeServer))]
   }
 
   forHosts(line: string): string {

@@ -40,7 +40,11 @@ export function evaluate(tokens: readonly Token[], scope: Scope): Value {
   if (last === undefined) return null
   if (tokens.every(({ kind }) => kind === 'string')) return concatenate(tokens.map((one) => evaluateAtom(one, scope)))
   if (head.length === 0) return evaluateAtom(last, scope)
-  if (last.kind !== 'group') return last.text === 'parent' ? ascend(evaluate(head.slice(0, -1), scope)) : null
+  if (last.kind !== 'group') {
+    // The receiver is evaluated for the variables that it reads, too.
+    const receiver = evaluate(head.slice(0, -1), scope)
+    return last.text === 'parent' ? ascend(receiver) : null
+  }
   return last.text === '(' ? evaluateCall(head, last.tokens, scope) : evaluateItem(head, last.tokens, scope)
 }
 
@@ -62,7 +66,10 @@ function evaluateFormatted(text: string, scope: Scope): Value {
 
 function evaluateItem(container: readonly Token[], key: readonly Token[], scope: Scope): Value {
   if (/^(os\.)?environ$/.test(textOf(container)) && key[0]?.kind === 'string') scope.read(textOf(key), true)
-  if (container.at(-1)!.text !== 'parents' || !/^\d$/.test(textOf(key))) return null
+  if (container.at(-1)!.text !== 'parents' || !/^\d$/.test(textOf(key))) {
+    evaluate(container, scope)
+    return null
+  }
   return ascend(evaluate(container.slice(0, -2), scope), Number(textOf(key)) + 1)
 }
 

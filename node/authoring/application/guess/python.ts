@@ -1,8 +1,9 @@
 /** Describes a Python project. Its packages are installed into a directory of the release, which the hosts' Python then uses. */
 import { globSync } from 'node:fs'
 import { findAlembicDatabase, findAlembicMigration } from './alembic.ts'
+import { assumeServer, keepDatabases } from './databases.ts'
 import { Django } from './django.ts'
-import { type Findings, type Framework, guessed, noteIf } from './findings.ts'
+import { type Database, type Findings, type Framework, guessed, noteIf } from './findings.ts'
 import { NodePackage } from './node-package.ts'
 import { findFrontEndBuild } from './package-managers.ts'
 import type { Project } from './project.ts'
@@ -32,6 +33,8 @@ const MODULES: ReadonlyMap<string, string> = new Map([
   ['huey_consumer', 'huey.bin.huey_consumer'],
   ['huey_consumer.py', 'huey.bin.huey_consumer']
 ])
+
+const DRIVER = /\b(psycopg2?|asyncpg|pg8000|mysqlclient|pymysql|mysql-connector|pymongo|oracledb|mssql-django)\b/i
 
 export const findRequirements = (project: Project): string | undefined =>
   project.find(...REQUIREMENTS, ...EXPORTS.keys(), 'pyproject.toml')
@@ -80,12 +83,27 @@ function findPackages(project: Project, target: string, command: string): Findin
   }
 }
 
+/** Returns the database server for which the project installs a driver. */
+function findDriver(project: Project): Database | undefined {
+  const files = [findRequirements(project) ?? [], project.list('requirements/{base,common}.txt')].flat()
+  const [name] = DRIVER.exec(files.map((file) => project.readCode(file)).join('\n')) ?? []
+  return name === undefined ? undefined : assumeServer(name.toLowerCase())
+}
+
+function findData(project: Project, django: Django | undefined): Findings[] {
+  const driver = findDriver(project)
+  if (django !== undefined) return [...django.findData(driver), findAlembicDatabase(project)]
+  const alembic = findAlembicDatabase(project)
+  const isKnown = alembic.databases?.some(({ kind }) => kind !== 'unknown') === true
+  return [driver === undefined || isKnown ? alembic : keepDatabases(findRequirements(project)!, [driver])]
+}
+
 export function readPython(project: Project): Framework {
   const django = Django.find(project)
   const target = chooseTarget(project)
   const variables: Record<string, string> = findRequirements(project) === undefined ? {} : { PYTHONPATH: target }
   return {
-    data: [...(django?.findData() ?? []), findAlembicDatabase(project)],
+    data: findData(project, django),
     forHosts: forPythonHosts,
     findCommands: () => [django?.findCommands() ?? {}, findAlembicMigration(project)],
     findBuild: ({ command = '' }) => [

@@ -9,8 +9,10 @@ const DATABASES = 'config/database.yml'
 const STORAGE = 'config/storage.yml'
 export const PRODUCTION = 'config/environments/production.rb'
 
-/** Stands for the output of an ERB tag that only Ruby can tell. */
+/** Stands for the output of an ERB tag that only Ruby can tell. If that is a variable, its name follows between slashes. */
 const UNKNOWN = 'UNKNOWN_OUTPUT_OF_ERB'
+const UNKNOWN_VARIABLES = new RegExp(`(?<=${UNKNOWN}/)\\w+(?=/)`, 'g')
+const VARIABLE = /^ENV(?:\[|\.fetch\()['"](\w+)['"][\])]$/
 const STRING = /^(?:"([^"#\\]*)"|'([^'\\]*)')$/
 /** The three ways to write the default of an environment variable. */
 const DEFAULTS = [
@@ -28,7 +30,8 @@ function evaluate(code: string): string {
   const fallback = DEFAULTS.map((form) => form.exec(ruby)?.[1]).find((one) => one !== undefined)
   if (fallback !== undefined) return evaluate(fallback)
   const [, double, single] = STRING.exec(ruby.replaceAll('#{Rails.env}', 'production')) ?? []
-  return double ?? single ?? UNKNOWN
+  const [, variable] = VARIABLE.exec(ruby) ?? []
+  return double ?? single ?? (variable === undefined ? UNKNOWN : `${UNKNOWN}/${variable}/`)
 }
 
 const mappingSchema = z.record(z.string(), z.unknown()).catch({})
@@ -64,6 +67,14 @@ function toDatabase(settings: Record<string, unknown>): Database {
   return 'url' in settings ? UNKNOWN_DATABASE : parseDatabaseUrl(database)
 }
 
+/** Lists the variables that hold an address or a credential. Others, such as the size of the pool, are optional. */
+function listVariables(all: readonly unknown[]): string[] {
+  const values = all.flatMap((one) =>
+    ['url', 'host', 'username', 'password'].map((key) => mappingSchema.parse(one)[key])
+  )
+  return values.join(' ').match(UNKNOWN_VARIABLES) ?? []
+}
+
 /** The entry `production` is either the settings of one database, or a mapping from names to such settings. */
 export function findRailsDatabases(project: Project): Findings {
   const production = mappingSchema.parse(readYaml(project, DATABASES)['production'])
@@ -72,7 +83,8 @@ export function findRailsDatabases(project: Project): Findings {
   const all = hasSeveral ? entries : [production]
   return keepDatabases(
     DATABASES,
-    all.map((settings) => toDatabase(mappingSchema.parse(settings)))
+    all.map((settings) => toDatabase(mappingSchema.parse(settings))),
+    listVariables(all)
   )
 }
 

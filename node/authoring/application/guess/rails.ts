@@ -88,9 +88,10 @@ function findBuild(project: Project): Findings {
   const settings = Object.entries({ RAILS_ENV: 'production', ...variables })
   const exported = `export ${settings.map(([name, value]) => `${name}=${quoted(value)}`).join(' ')}`
   const build = steps.length === 0 ? undefined : [exported, ...steps].join(' && ')
+  const served = Object.fromEntries(assets.map((directory) => [`${directory.replace('public', '')}/`, directory]))
   const hidden = `"build" writes ${ASSETS}, which hides later changes in development until you run "bin/rails assets:clobber"`
   return {
-    guesses: guessed('Gemfile', { variables, build, include: [...include, ...assets] }),
+    guesses: guessed('Gemfile', { variables, build, include: [...include, ...assets], assets: served }),
     notes: [...notes, ...noteIf(assets.includes(ASSETS), hidden)]
   }
 }

@@ -5,11 +5,13 @@
 import { basename } from 'node:path'
 import { nameSchema } from '../../../../src/names.ts'
 import { formatCommand, upstart } from '../../../../src/remedy.ts'
-import { explainNoMigration } from './databases.ts'
+import { applicationSchema } from '../../../../src/upgrade/application.ts'
+import { ApplicationPaths } from '../../../../src/upgrade/application-paths.ts'
 import { noteEnvironmentFiles } from './environment-files.ts'
 import { asDatabases, searchData } from './file-search.ts'
 import {
   combine,
+  type Database,
   type Findings,
   type Framework,
   type Guess,
@@ -26,6 +28,7 @@ import { Project } from './project.ts'
 import { findRequirements, forPythonHosts, readPython } from './python.ts'
 import { isRails, readRails } from './rails.ts'
 import { formatServiceFile, listMissing } from './service-text.ts'
+import { findMigrated, findSharedKeys, noteOtherServers } from './shared-database.ts'
 import { findVendorProgram } from './vendor-program.ts'
 
 export interface GuessedService {
@@ -75,12 +78,13 @@ function findName(project: Project, packageName = ''): Findings {
 }
 
 function findSecrets(findings: readonly Findings[], service = 'service'): Findings {
-  const { source, names = [] } = findings.find(({ secrets }) => secrets !== undefined)?.secrets ?? {}
+  const found = findings.flatMap(({ secrets }) => (secrets?.names.length ? [secrets] : []))
+  const names = [...new Set(found.flatMap((one) => one.names))]
   if (names.length === 0) return {}
   const file = `/etc/upstart-peer/${service.replaceAll(/(?<=[a-z\d])(?=[A-Z])/g, '-').toLowerCase()}.env`
   const send = formatCommand(upstart`secrets production.env`)
   return {
-    guesses: guessed(source!, { secrets: { file, names } }),
+    guesses: guessed(found[0]!.source, { secrets: { file, names } }),
     notes: [
       `set ${names.join(' and ')} in production.env, keep that file out of git, and send it to the hosts with "${send}"`
     ]
@@ -88,10 +92,24 @@ function findSecrets(findings: readonly Findings[], service = 'service'): Findin
 }
 
 /** The Procfile's `release` may be anything, so it may not do what the framework's migration does. */
-function noteReplacedMigration(findings: readonly Findings[]): string[] {
+function noteReplacedMigration(findings: readonly Findings[], written: Key): string[] {
   const [chosen, replaced] = findings.flatMap(({ guesses = [] }) => guesses.filter(({ key }) => key === 'migrate'))
   if (replaced === undefined || /migrat|db:prepare|upgrade/.test(String(chosen!.value))) return []
-  return [`"migrate" is the release process of the Procfile. If that does not migrate, append: ${replaced.value}`]
+  return [`"${written}" is the release process of the Procfile. If that does not migrate, append: ${replaced.value}`]
+}
+
+const explainNoMigration = (line: string): string =>
+  `it is not known which database the migration is for. List a SQLite file in "data", and add "migrate: ${line}". For a database server, name that key "migrateOnce"`
+
+/** The key that runs a migration, by the kind of its database. */
+const MIGRATION_KEYS = { file: 'migrate', server: 'migrateOnce' } as const
+
+/** A project's settings may name a prefix or a directory that the service file would refuse. */
+function isUsable({ key, value }: Guess, { data = [] }: Values): boolean {
+  if (key !== 'assets') return true
+  const paths = new ApplicationPaths({ data, scratch: [] })
+  const assets = applicationSchema.shape.assets.safeParse(value).data
+  return assets !== undefined && !Object.values(assets).some((directory) => paths.isData(directory))
 }
 
 /** The output of the build would otherwise end up in the next commit. */
@@ -107,7 +125,10 @@ export function guessService(directory: string, given: Values): GuessedService {
   const framework = chooseFramework(project, node)
   const stated: Findings = { guesses: guessed('', given), databases: asDatabases(given.data ?? []) }
 
-  const isConfigured = framework.data.some(({ databases = [] }) => databases.some(({ kind }) => kind !== 'unknown'))
+  // Django has only the databases of its settings. Elsewhere, a driver is no reason not to look for a SQLite file.
+  const isSettled = (one: Database): boolean =>
+    one.kind === 'server' ? one.isAssumed !== true || project.has('manage.py') : one.kind === 'file'
+  const isConfigured = framework.data.some(({ databases = [] }) => databases.some(isSettled))
   // The databases and the directories that lie in a Rails project are those of development.
   const searched = isRails(project) ? [] : searchData(project, isConfigured)
   const data = [stated, ...framework.data, ...searched]
@@ -116,28 +137,34 @@ export function guessService(directory: string, given: Values): GuessedService {
   const commands = [procfile, ...framework.findCommands(toValues(combine([...data, procfile])))]
   const named = findName(project, framework instanceof NodeProject ? node!.manifest.name : undefined)
   const { migrate, ...chosen } = toValues(combine([...data, ...commands, named]))
-  const objection = migrate && explainNoMigration(migrate, framework.data, [stated, ...searched])
-  const migration = objection === undefined ? migrate : undefined
+  const migrated = findMigrated(framework.data, [stated, ...searched])
+  const migrationKey = migrated && MIGRATION_KEYS[migrated]
+  const shared = migrated === 'server' ? findSharedKeys(framework.data, { ...chosen, migrate }) : {}
 
   const findings = [
     ...data,
     ...commands,
     named,
+    shared,
     given.command === undefined ? findVendorProgram(project, node, chosen.command) : {},
-    findSecrets(commands, chosen.name),
-    ...framework.findBuild({ ...chosen, migrate: migration })
+    findSecrets([...commands, shared], chosen.name),
+    ...framework.findBuild({ ...chosen, migrate: migrated && migrate })
   ]
-  const guesses = combine(findings).filter(({ key }) => key !== 'migrate' || migration !== undefined)
+  const guesses = combine(findings)
+    .filter((one) => isUsable(one, chosen) && (one.key !== 'migrate' || migrationKey !== undefined))
+    .map((one) => (one.key === 'migrate' ? { ...one, key: migrationKey! } : one))
   const values = toValues(guesses)
-  const revert = migration && commands.find((one) => one.revert !== undefined)?.revert
+  const revert = values.migrate && commands.find((one) => one.revert !== undefined)?.revert
   const notes = [
     ...noteUnignored(project, values),
     ...[...findings, noteEnvironmentFiles(project, values)].flatMap((one) => one.notes ?? []),
     ...noteIf(
-      values.data === undefined,
+      values.data === undefined && migrated !== 'server',
       'no data was found. List the files and directories that the service writes in "data"'
     ),
-    ...(objection === undefined ? noteReplacedMigration(commands) : [objection]),
+    ...(migrated === 'file' ? noteOtherServers(framework.data) : []),
+    ...(migrationKey === undefined ? [] : noteReplacedMigration(commands, migrationKey)),
+    ...noteIf(migrate !== undefined && migrationKey === undefined, explainNoMigration(migrate!)),
     ...noteIf(
       revert !== undefined,
       '"revert" is only a comment, because a reverse migration drops what was written to new tables and columns'

@@ -114,11 +114,11 @@ describe('init --app in a Node.js project', () => {
     assert.doesNotMatch(guessLocked({}, { 'app.js': 'app.listen(process.env.PORT)' }).notes, /fixed port/)
   })
 
-  it('it names a database server, and the migration that it leaves out', () => {
+  it('the migration of a database server runs once', () => {
     const manifest = { scripts: { start: 'node a.js', migrate: 'node b.js' }, dependencies: versions('pg') }
-    const { migrate, notes } = guessLocked(manifest, { '.gitignore': 'data' })
-    assert.equal(migrate, undefined)
-    assert.match(notes, /package.json names PostgreSQL.*run this yourself.*: node b.js/s)
+    const { migrate, migrateOnce, secrets, notes } = guessLocked(manifest)
+    assert.deepEqual([migrate, migrateOnce, secrets?.names], [undefined, 'node b.js', ['DATABASE_URL']])
+    assert.match(notes, /installs a driver for PostgreSQL.*uses SQLite instead/s)
   })
 })
 
@@ -153,6 +153,24 @@ describe('init --app in a Next.js project', () => {
     assert.deepEqual([variables, migrate], [{ NODE_ENV: 'production' }, undefined])
     assert.match(notes, /names libSQL/)
   })
+
+  it('a database server gets the variable that its tool reads, and the tool is shipped', () => {
+    const config = DRIZZLE['drizzle.config.ts'].replace('sqlite', 'postgresql')
+    const { secrets, migrateOnce, build } = guessLocked(WITH_DRIZZLE, { ...DRIZZLE, 'drizzle.config.ts': config })
+    assert.deepEqual([secrets?.names, migrateOnce], [['DB_FILE'], 'node_modules/.bin/drizzle-kit migrate'])
+    assert.equal(build, `${ALL} && npm run build`)
+  })
+
+  for (const [config, start, assets] of [
+    ['', 'next start', { '/_next/static/': '.next/static' }],
+    ["basePath: '/shop', distDir: 'built'", 'next start', { '/shop/_next/static/': 'built/static' }],
+    ["output: 'standalone'", standaloneScripts.start, { '/_next/static/': '.next/standalone/.next/static' }],
+    ["output: 'export'", 'serve out', { '/_next/static/': 'out/_next/static' }]
+  ] as const)
+    it(`it finds the assets with the configuration { ${config} }`, () => {
+      const manifest = { ...NEXT, scripts: { ...NEXT.scripts, start } }
+      assert.deepEqual(guessLocked(manifest, { 'next.config.js': `module.exports = { ${config} }` }).assets, assets)
+    })
 
   it('it copies no password or key from .env', () => {
     for (const value of ['file:local.db?key=hunter2', 'host=db password=hunter2', 'postgres://a:hunter2@db/a'])

@@ -35,13 +35,12 @@ describe('init --app in a Django project', () => {
     assert.deepEqual(data, ['db.sqlite3', 'var/media'])
     assert.deepEqual([migrate, revert, variables], ['python3 manage.py migrate', undefined, { PYTHONPATH: 'packages' }])
     assert.match(notes, /add packages and staticfiles to .gitignore/)
-    assert.match(notes, /staticfiles is shipped, but Django does not serve static files/)
+    assert.deepEqual(guess(DJANGO).assets, { '/static/': 'staticfiles' })
   })
 
   it('it gives no advice that the project already follows', () => {
-    const settings = `${SETTINGS}MIDDLEWARE = ['whitenoise.middleware.WhiteNoiseMiddleware']`
-    const { notes } = guess({ ...DJANGO, 'desk/settings.py': settings, '.gitignore': '/packages/\r\nstatic*\n' })
-    assert.doesNotMatch(notes, /gitignore|WhiteNoise|external/)
+    const { notes } = guess({ ...DJANGO, '.gitignore': '/packages/\r\nstatic*\n' })
+    assert.doesNotMatch(notes, /gitignore|STATIC_ROOT|database/)
   })
 
   it('it names the settings that do not suit production', () => {
@@ -66,7 +65,7 @@ describe('init --app in a Django project', () => {
     })
 
   for (const [database, note] of [
-    ["{'ENGINE': 'django.db.backends.postgresql', 'NAME': 'desk'}", /names PostgreSQL.*run this yourself.*py migrate/s],
+    ["{'ENGINE': 'django.db.backends.postgresql', 'NAME': 'desk'}", /names PostgreSQL/],
     ['dj_database_url.config()', /does not show where the production database is.*add "migrate: /s],
     [sqlite("'a.db' if DEBUG else 'b.db'"), /does not show where the production database is/],
     [sqlite("'/var/lib/desk/a.db'"), /names \/var\/lib\/desk\/a.db, which is not below/]
@@ -76,6 +75,46 @@ describe('init --app in a Django project', () => {
       assert.deepEqual([data, migrate], [['media'], undefined])
       assert.match(notes, note)
     })
+
+  it('it writes no assets for a CDN, or for a directory in the data', () => {
+    for (const change of ["STATIC_URL = 'https://cdn.example/'", "STATIC_ROOT = BASE_DIR / 'var/media/static'"])
+      assert.equal(guess({ ...DJANGO, 'desk/settings.py': SETTINGS + change }).assets, undefined)
+  })
+
+  for (const [database, names] of [
+    ['dj_database_url.config()', ['DATABASE_URL']],
+    ["{'NAME': urlparse(os.environ['PG_URL']).path[1:]}", ['PG_URL']],
+    ["env.db('DB_URL', default='sqlite:///db.sqlite3')", ['DB_URL']],
+    [
+      "{'ENGINE': 'django.db.backends.postgresql', 'PASSWORD': os.getenv('PASSWORD'), 'PORT': os.getenv('P')}",
+      ['PASSWORD']
+    ]
+  ] as const)
+    it(`it writes the keys of a shared database for ${database} and a driver`, () => {
+      const files = {
+        ...DJANGO,
+        'requirements.txt': 'Django\npsycopg2-binary==2.9\n',
+        'desk/settings.py': `${BASE}DATABASES = {'default': ${database}}\nSTATIC_URL = '/s/'\nSTATIC_ROOT = 'static'`,
+        Procfile: 'release: python manage.py migrate --noinput',
+        'db.sqlite3': '',
+        '.gitignore': 'db.sqlite3\n'
+      }
+      const { hosts, secrets, needs, overlap, data, migrateOnce, notes } = guess(files, { hosts: undefined })
+      assert.deepEqual([hosts, needs, overlap, data, secrets?.names], ['each', { network: true }, true, [], names])
+      assert.equal(migrateOnce, 'python3 manage.py migrate --noinput')
+      assert.doesNotMatch(notes, /no data was found|when you deploy|revert/)
+      assert.equal(guess(files).hosts, 'one')
+    })
+
+  it('the build gets a value for the URL of the database, wherever the settings read it', () => {
+    const { build } = withSettings("url = urlparse(os.environ['DATABASE_URL']).path\nSTATIC_ROOT = 'static'")
+    assert.match(build!, / DATABASE_URL=sqlite:\/\/\/unused python3 manage.py collectstatic/)
+  })
+
+  it('a driver alone does not replace a SQLite database that the settings name', () => {
+    const { migrate, migrateOnce } = guess({ ...DJANGO, 'requirements.txt': 'Django\npsycopg2' })
+    assert.deepEqual([migrate, migrateOnce], ['python3 manage.py migrate', undefined])
+  })
 
   it('it reports every database that a condition may choose', () => {
     const { data, notes } = withSettings(`DATABASES = {'default': ${sqlite("'a.db'")}, 'log': ${sqlite("'b.db'")}}
@@ -154,6 +193,16 @@ describe('init --app in another Python project', () => {
     const { data, migrate, notes } = guess({ ...FLASK, 'alembic.ini': alembic, 'app.py': "open('cache.db')" })
     assert.deepEqual([data, migrate], [['cache.db'], undefined])
     assert.doesNotMatch(notes, /hunter2/)
+  })
+
+  it('a driver shows that the release process of the Procfile migrates a database server', () => {
+    const files = { Procfile: 'web: gunicorn app:app\nrelease: flask db upgrade', 'requirements.txt': 'PyMySQL' }
+    assert.equal(guess(files).migrateOnce, 'python3 -m flask db upgrade')
+    for (const { migrate, migrateOnce } of [
+      guess(files, { data: ['app.db'] }),
+      guess({ ...files, 'app.py': "connect('app.db')" })
+    ])
+      assert.deepEqual([migrate, migrateOnce], ['python3 -m flask db upgrade', undefined])
   })
 
   it('it installs the locked versions of another installer', () => {

@@ -50,6 +50,7 @@ describe('init --app in a Rails project', () => {
     const exported = Object.entries(shared).map((entry) => entry.join('='))
     assert.ok(build!.startsWith(`export ${exported.join(' ')} && bundle install && `), build!)
     assert.match(build!, /assets:precompile$/)
+    assert.deepEqual(guess(RAILS).assets, { '/assets/': 'public/assets' })
     assert.match(notes, /set RAILS_MASTER_KEY .* "upstart secrets production.env"/)
     assert.doesNotMatch(notes, /force_ssl/)
   })
@@ -81,7 +82,7 @@ describe('init --app in a Rails project', () => {
     })
 
   for (const [settings, note] of [
-    ['adapter: postgresql\nurl: <%= ENV["DATABASE_URL"] %>', /names PostgreSQL.*run this yourself.*db:prepare/s],
+    ['adapter: postgresql\nurl: <%= ENV["DATABASE_URL"] %>', /names PostgreSQL/],
     ['<<: *shared\n# database: to/be/chosen.sqlite3', /does not show where.*add "migrate: bin\/rails db:prepare"/s],
     ['<<: *shared\ndatabase: <%= ENV["DATA"] %>/a.db', /does not show where the production database is/],
     ['<<: *shared\ndatabase: /data/a.db', /names \/data\/a.db, which is not below/],
@@ -93,6 +94,15 @@ describe('init --app in a Rails project', () => {
       assert.deepEqual([data, migrate], [['storage'], undefined])
       assert.match(notes, note)
     })
+
+  it('a database server gets its variables, but no overlap while each host has uploads', () => {
+    const { migrateOnce, secrets, needs, overlap, notes } = withDatabase(
+      'adapter: postgresql\npool: <%= ENV["THREADS"] %>\npassword: <%= ENV["DESK_PASSWORD"] %>'
+    )
+    assert.deepEqual([migrateOnce, needs, overlap], ['bin/rails db:prepare', { network: true }, undefined])
+    assert.deepEqual(secrets?.names, ['RAILS_MASTER_KEY', 'DESK_PASSWORD'])
+    assert.match(notes, /each host has its own storage/)
+  })
 
   it('an API without credentials compiles no assets, and needs SECRET_KEY_BASE', () => {
     const { build, secrets, command, notes, data } = guess({
