@@ -10,7 +10,7 @@ import type { Exit } from './shell.ts'
 const readProcessFile = (pid: number, name: string): string =>
   unlessCode(() => readFileSync(`/proc/${pid}/${name}`, 'utf8'), '', 'ENOENT', 'ESRCH')
 
-function listDescendants(ancestor: number): number[] {
+export function listDescendants(ancestor: number): number[] {
   const pids = readdirSync('/proc').map(Number).filter(Number.isInteger)
   const children = Map.groupBy(pids, (pid) => Number(/^PPid:\s*(\d+)/m.exec(readProcessFile(pid, 'status'))?.[1]))
   const below = (pid: number): number[] => (children.get(pid) ?? []).flatMap((child) => [child, ...below(child)])
@@ -27,7 +27,12 @@ export class Fleet {
   }
 
   attempt(...args: string[]): Promise<Exit> {
-    return this.#project.shell.attempt(this.#project.directory, [...this.#upstart, ...args])
+    return this.attemptUnder([], ...args)
+  }
+
+  /** @param launcher a command that runs its arguments, such as `nice` */
+  attemptUnder(launcher: readonly string[], ...args: string[]): Promise<Exit> {
+    return this.#project.shell.attempt(this.#project.directory, [...launcher, ...this.#upstart, ...args])
   }
 
   /** @throws unless the command exits with 0 */

@@ -2,17 +2,12 @@
  * A new Django project with SQLite, uploads, the admin site and Gunicorn. Its build runs pip as usual, but pip finds wheels that
  * are made from Debian's packages, so that no package index is needed.
  */
-import { cpSync, mkdirSync, writeFileSync } from 'node:fs'
-import { join } from 'node:path'
-import { removeDirectory } from '../../../../test/harness/removal.ts'
 import type { Driver } from '../driver.ts'
 import { textFile } from '../http.ts'
 import type { Project } from '../project.ts'
+import { provideWheels } from '../wheels.ts'
 
 const PACKAGES = ['django', 'asgiref', 'sqlparse', 'pytz', 'gunicorn']
-const LOCATE = `import sys, importlib, importlib.metadata as m
-for name in sys.argv[1:]: print(name, m.version(name), importlib.import_module(name).__path__[0])`
-const WHEEL = 'Wheel-Version: 1.0\nGenerator: scripts/apps\nRoot-Is-Purelib: true\nTag: py3-none-any\n'
 const FAULT = 'import payment_gateway\n'
 
 const SETTINGS = `
@@ -63,32 +58,6 @@ function label(project: Project, release: string): string {
   return release
 }
 
-/** Makes pip find the wheels. @returns the lines of `requirements.txt` */
-async function provideWheels(project: Project): Promise<string[]> {
-  const located = (await project.run('python3', '-c', LOCATE, ...PACKAGES)).trim().split('\n')
-  const packages = located.map((line) => line.split(' ') as [name: string, version: string, path: string])
-  const versions = packages.map(([, version]) => version).join('-')
-  const wheels = await project.cached(`wheels-${versions}`, async (directory) => {
-    for (const [name, version, path] of packages) {
-      const unpacked = join(directory, name)
-      const details = join(unpacked, `${name}-${version}.dist-info`)
-      mkdirSync(details, { recursive: true })
-      cpSync(path, join(unpacked, name), {
-        recursive: true,
-        dereference: true,
-        filter: (one) => !one.endsWith('__pycache__')
-      })
-      writeFileSync(join(details, 'METADATA'), `Metadata-Version: 2.1\nName: ${name}\nVersion: ${version}\n`)
-      writeFileSync(join(details, 'WHEEL'), WHEEL)
-      await project.run('python3', '-m', 'wheel', 'pack', '--dest-dir', directory, unpacked)
-      removeDirectory(unpacked)
-    }
-  })
-  const pip = { PIP_NO_INDEX: '1', PIP_FIND_LINKS: wheels, PIP_DISABLE_PIP_VERSION_CHECK: '1' }
-  Object.assign(project.shell.environment, pip)
-  return packages.map(([name, version]) => `${name}==${version}\n`)
-}
-
 export const django: Driver = {
   name: 'django',
   editLimit: 2,
@@ -101,7 +70,7 @@ export const django: Driver = {
       'python3 -c "import django, gunicorn, pip, wheel"',
       'run "apt-get install python3-django python3-gunicorn python3-pip python3-wheel"'
     )
-    const requirements = await provideWheels(project)
+    const requirements = await provideWheels(project, PACKAGES)
     await project.run('python3', '-m', 'django', 'startproject', 'desk', '.')
     await project.run('python3', 'manage.py', 'startapp', 'notes')
     project.write({
