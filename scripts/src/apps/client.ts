@@ -62,6 +62,14 @@ export class Client {
     return false
   }
 
+  /** Stores a key in another way than by a request. It counts as acknowledged once `write` has resolved. */
+  writeBy(key: string, write: () => Promise<void>): Promise<void> {
+    return this.#inTurn(async () => {
+      await write()
+      this.writes.push({ key, step: this.step, release: undefined })
+    })
+  }
+
   /** Returns the acknowledged writes that the application does not have. */
   findMissing(): Promise<Write[]> {
     return this.#inTurn(async () => {

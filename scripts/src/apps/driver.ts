@@ -18,6 +18,16 @@ export type Change = (project: Project) => Promise<string>
 
 export type Obstacle = 'halted' | 'dead'
 
+/** The commands that the operator runs with `upstart run`. */
+export interface Tasks {
+  /** `store` returns a line that stores a key, and then prints "stored KEY in a terminal" if its output is one. */
+  console: { command: readonly string[]; prompt: RegExp; store(key: string): string }
+  /** It prints "ready". It then stores each line of its input as a key, and prints "stored KEY". */
+  writer: readonly string[]
+  /** The release that comes while the writer runs. */
+  change: Change
+}
+
 export interface Driver {
   /** The name on the command line and in the table. */
   name: string
@@ -38,6 +48,7 @@ export interface Driver {
   addFault(project: Project): void
   removeFault(project: Project): void
   addMigration: Change
+  tasks?: Tasks
 
   /** Adds what a user sees to be missing when reading the generated file. */
   complete(file: ServiceFile, project: Project): void

@@ -26,6 +26,10 @@ export class Fleet {
     this.#upstart = ['node', join(checkout, 'node/bin/upstart.js')]
   }
 
+  commandOf(...args: string[]): string[] {
+    return [...this.#upstart, ...args]
+  }
+
   attempt(...args: string[]): Promise<Exit> {
     return this.attemptUnder([], ...args)
   }

@@ -6,12 +6,15 @@ import { errorMessage } from '../../../src/error-codes.ts'
 import type { Write } from './client.ts'
 import type { Change } from './driver.ts'
 import { explain, type Operator, SERVICE } from './operator.ts'
+import { useConsole, writeDuringRelease } from './task-steps.ts'
 
 interface Step {
   name: string
   /** Whether requests may fail in this step. */
   isDisruptive?: true
   run(operator: Operator): Promise<void>
+  /** Whether only an application with `tasks` takes the step. */
+  needsTasks?: true
   /** Whether the step may drop an acknowledged write. */
   givesUp?(write: Write, operator: Operator): boolean
 }
@@ -83,6 +86,12 @@ const STEPS: readonly Step[] = [
   { name: 'code', run: (operator) => releaseChange(operator, operator.driver.changeCode) },
   { name: 'kill', isDisruptive: true, run: ({ fleet, driver }) => fleet.kill(driver.processes) },
   { name: 'restart', run: restart },
+  { name: 'console', needsTasks: true, run: useConsole },
+  {
+    name: 'task',
+    needsTasks: true,
+    run: (operator) => writeDuringRelease(operator, () => releaseChange(operator, operator.driver.tasks!.change))
+  },
   { name: 'faulty release', isDisruptive: true, run: releaseFault },
   { name: 'correction', run: releaseCorrection },
   {
@@ -99,6 +108,7 @@ export async function live(operator: Operator, progress: (step: string) => void)
   const { report } = operator
   try {
     for (const step of STEPS) {
+      if (step.needsTasks && operator.driver.tasks === undefined) continue
       progress(step.name)
       operator.begin(step.name)
       if (step.isDisruptive) report.disruptive.add(step.name)

@@ -85,6 +85,10 @@ export class Operator {
     this.#client.start()
   }
 
+  writeBy(key: string, write: () => Promise<void>): Promise<void> {
+    return this.#client!.writeBy(key, write)
+  }
+
   /** Stops the client, and completes the report. */
   async finish(): Promise<void> {
     await this.#client?.stop()

@@ -20,6 +20,26 @@ const controller = (release: string): string => `class ReportsController < Appli
 end
 `
 
+/** The web process analyses its uploads in the background, and SQLite does not always wait for that writer. */
+const NOTE = `class Note < ApplicationRecord
+  has_one_attached :file
+
+  def self.store(key)
+    create!(title: key, file: { io: StringIO.new(key), filename: "note.txt", metadata: { analyzed: true } })
+  rescue ActiveRecord::StatementInvalid => error
+    raise unless error.cause.is_a?(SQLite3::BusyException)
+    retry
+  end
+end
+`
+
+const IMPORT_TASK = `task import: :environment do
+  $stdout.sync = true
+  puts "ready"
+  $stdin.each_line(chomp: true) { |key| puts "stored #{Note.store(key).title}" }
+end
+`
+
 function label(project: Project, release: string): string {
   project.write({ 'app/controllers/reports_controller.rb': controller(release) })
   return release
@@ -45,6 +65,7 @@ export const rails: Driver = {
     await project.run('bin/rails', 'db:migrate')
     const routes = `get "release" => "reports#release"\n  get "dump" => "reports#dump"`
     project.replace('config/routes.rb', 'resources :notes', `resources :notes\n  ${routes}`)
+    project.write({ 'app/models/note.rb': NOTE, 'lib/tasks/import.rake': IMPORT_TASK })
     project.secrets['RAILS_MASTER_KEY'] = project.read('config/master.key')
     project.secrets['SECRET_KEY_BASE'] = crypto.randomUUID()
     return label(project, 'first')
@@ -59,6 +80,16 @@ export const rails: Driver = {
     await project.run('bin/rails', 'generate', 'migration', 'AddDueToNotes', 'due:date')
     await project.run('bin/rails', 'db:migrate')
     return label(project, 'third')
+  },
+
+  tasks: {
+    console: {
+      command: ['bin/rails', 'console'],
+      prompt: /irb\(main\)\S*> /,
+      store: (key) => `puts "stored #{Note.store("${key}").title} in a terminal" if $stdout.tty?`
+    },
+    writer: ['bin/rails', 'import'],
+    change: async (project) => label(project, 'during the task')
   },
 
   complete(file) {
