@@ -63,6 +63,7 @@ export class Author {
       ...edition,
       database: edition.databases.at(-1),
       migratesAtStart: this.#habits.migrates === 'start',
+      hasBrokenWorker: defect?.kind === 'worker',
       hasErrors: defect?.kind === 'errors',
       // Each key begins with the name of its host.
       failsOn: defect?.kind !== 'fails' ? null : defect.host === null ? '' : hostName(defect.host)
@@ -74,11 +75,12 @@ export class Author {
   }
 
   #describe({ databases, dropped }: Edition): object {
-    const { migrates, isRehearsed } = this.#habits
+    const { migrates, isRehearsed, hasWorker } = this.#habits
     const run = (command: string): string => `node --no-warnings main.mjs ${command}`
     return {
       name: this.#application,
       command: run('serve'),
+      ...(hasWorker && { workers: { jobs: run('work') } }),
       hosts: this.#application === 'Mail' ? 'one' : 'each',
       data: databases,
       // Without the companion files of a database, a late host would halt before it had to decide anything.
@@ -86,7 +88,10 @@ export class Author {
       ...(migrates !== 'start' && { migrate: run('migrate') }),
       ...(migrates === 'with-revert' && { revert: run('revert') }),
       // Under the default constraints, an offline host or one without Mail would hold up the releases on the others.
-      schedule: { when: 'immediately', constraints: isRehearsed ? [{ guard: { failedAbove: 0 } }] : [] },
+      schedule: {
+        when: 'immediately',
+        constraints: isRehearsed ? [{ guard: { failedAbove: 0, ...(hasWorker && { unhealthyAbove: 0 }) } }] : []
+      },
       rehearse: isRehearsed ? 'all' : 'none'
     }
   }

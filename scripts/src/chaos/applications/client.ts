@@ -1,7 +1,9 @@
 /** The client of one application on one host. It never retries a write, and expects nothing of a write that was not acknowledged. */
+import { lastLines, outputDirectory } from '../../../../node/host/output-log.ts'
 import { errorMessage } from '../../../../src/error-codes.ts'
 import type { Application } from './episode.ts'
 import type { Host } from './hosts.ts'
+import { JobLedger } from './job-law.ts'
 import { type Listing, RowLedger } from './row-law.ts'
 
 const TIMEOUT_MS = 20_000
@@ -10,6 +12,7 @@ export class RowClient {
   readonly application: Application
   readonly host: Host
   readonly ledger: RowLedger
+  readonly jobs: JobLedger
   /** The number of acknowledged writes. */
   acknowledged = 0
   /** Why the last request has failed. */
@@ -20,6 +23,14 @@ export class RowClient {
     this.application = application
     this.host = host
     this.ledger = new RowLedger(`${application} on ${host.name}`)
+    this.jobs = new JobLedger(`${application} on ${host.name}`, this.ledger)
+  }
+
+  /** Reads what the worker has printed. */
+  async readJobs(): Promise<void> {
+    const lines = await lastLines(outputDirectory(this.host.name), this.application, { last: Number.POSITIVE_INFINITY })
+    for (const { by, text, fields } of lines)
+      if (by.startsWith('worker ') && fields?.['stream'] === 'stdout') this.jobs.add(JSON.parse(text))
   }
 
   /** Returns whether the write was acknowledged. */

@@ -16,6 +16,8 @@ export interface Habits {
   /** With `start`, the service file has no `migrate`, and the server migrates its data when it starts. */
   migrates: 'command' | 'with-revert' | 'start'
   isRehearsed: boolean
+  /** Whether a worker writes rows too. @default false */
+  hasWorker?: boolean
 }
 
 /**
@@ -27,8 +29,11 @@ export interface Habits {
  */
 export type Change = 'text' | 'table' | 'file' | 'format'
 
-/** A defect is in only one commit. A migration `fails` on all hosts or on one of them, and `errors` makes a page fail. */
-export type Defect = { kind: 'fails'; host: number | null } | { kind: 'errors' }
+/**
+ * A defect is in only one commit. A migration `fails` on all hosts or on one of them, `errors` makes a page fail, and `worker` makes
+ * the worker exit when it starts.
+ */
+export type Defect = { kind: 'fails'; host: number | null } | { kind: 'errors' | 'worker' }
 
 /** A `host` is an index into the hosts. With `aborts`, the operator first aborts the newest version, if it is the application's. */
 export type Deed =
@@ -46,7 +51,8 @@ export type Deed =
   | { what: 'undo'; application: Application; isNamed: boolean; restoresData: boolean; aborts: boolean }
   /** The host stays down until the next `return`, or until the end of the episode. */
   | { what: 'stop'; host: number; signal: 'SIGTERM' | 'SIGKILL' }
-  | { what: 'backup' | 'restore'; host: number }
+  | { what: 'backup' | 'restore' | 'kill-workers'; host: number }
+  | { what: 'restart'; application: Application }
   | { what: 'return' | 'join' }
 
 /** Unless a step is awaited, the next step begins while its roll-out is still in progress. */
@@ -58,11 +64,14 @@ export interface ApplicationEpisode {
   steps: Step[]
 }
 
+/** The kinds of steps that every episode may have. */
+type DrawnKind = Exclude<Deed['what'], 'kill-workers' | 'restart'>
+
 type Weights<Key extends string> = Readonly<Partial<Record<Key, number>>>
 
 /** How often each kind of step and change is drawn, relative to the others, and the chances of the other draws. */
 interface Mix {
-  steps: Weights<Deed['what']>
+  steps: Weights<DrawnKind>
   changes: Weights<Change>
   chances: { defect: number; abort: number; rehearsal: number }
 }
@@ -122,7 +131,7 @@ function drawRelease(
 }
 
 /** Leaves out the kinds of steps that would do nothing after the earlier steps. */
-function omitIdle(weights: Weights<Deed['what']>, earlier: readonly Deed[]): Weights<Deed['what']> {
+function omitIdle(weights: Weights<DrawnKind>, earlier: readonly Deed[]): Weights<DrawnKind> {
   const lastOf = (kind: Deed['what']): number => earlier.findLastIndex(({ what }) => what === kind)
   return {
     ...weights,
@@ -169,5 +178,23 @@ export function drawApplicationEpisode(seed: number): ApplicationEpisode {
   const steps: Step[] = []
   for (let left = random.between(4, 6); left > 0; left--)
     steps.push({ ...drawDeed(random, mix, steps), isAwaited: random.chance(0.85) })
-  return { seed, habits, steps }
+  return withWorkers({ seed, habits, steps })
+}
+
+/** The draws come from a generator of their own, so that every seed keeps its other steps. */
+function withWorkers(episode: ApplicationEpisode): ApplicationEpisode {
+  const { seed, habits } = episode
+  const random = new Generator(seed, 65)
+  if (!random.chance(0.6)) return episode
+  const steps = episode.steps.flatMap((step): Step[] => {
+    const mayBreak = step.what === 'release' && step.defect === null
+    const own: Step = mayBreak && random.chance(0.2) ? { ...step, defect: { kind: 'worker' } } : step
+    const disturbance = random.pick<Deed>([
+      { what: 'kill-workers', host: random.below(MAX_HOSTS) },
+      { what: 'restart', application: random.pick(APPLICATIONS) }
+    ])
+    return random.chance(0.25) ? [{ ...disturbance, isAwaited: false }, own] : [own]
+  })
+  const { Shelf, Mail } = habits
+  return { seed, habits: { Shelf: { ...Shelf, hasWorker: true }, Mail: { ...Mail, hasWorker: true } }, steps }
 }

@@ -1,6 +1,7 @@
 /** The hosts of an episode with applications. The first host has the label for `Mail`. */
 import { writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
+import { familyOf, readProcessFile, signal as sendSignal } from '../../../../node/os/processes.ts'
 import { type Daemon, Daemons, freePort } from '../../../../test/harness/daemons.ts'
 import { CHECKOUT } from '../checkout.ts'
 import { NODE_FLAGS } from '../episode.ts'
@@ -14,6 +15,8 @@ export interface Host {
   /** The listeners of the applications that this host runs. */
   readonly ports: Readonly<Partial<Record<Application, number>>>
   isUp: boolean
+  /** When its peer or its workers got SIGKILL, in Unix milliseconds. */
+  readonly kills: number[]
 }
 
 export const hostName = (index: number): string => `p${index + 1}`
@@ -48,7 +51,7 @@ export class Hosts {
     const program = join(CHECKOUT, 'node/bin/upstart-peer.js')
     const bootstrap = this.all.map(({ daemon }) => daemon.addresses[0]!)
     const daemon = await this.daemons.spawn({ name, group: 'shop', bootstrap, program, nodeFlags: NODE_FLAGS, flags })
-    const host = { name, daemon, ports, isUp: true }
+    const host = { name, daemon, ports, isUp: true, kills: [] }
     this.all.push(host)
     this.#onChange(`the peer ${name} (${daemon.peer.slice(-8)}) has joined`)
     return host
@@ -66,6 +69,16 @@ export class Hosts {
     host.isUp = false
     this.#onChange(`the peer ${host.name} gets ${signal}`)
     await this.daemons.stop(host.daemon, signal)
+    if (signal === 'SIGKILL') host.kills.push(Date.now())
+  }
+
+  killWorkers(host: Host): void {
+    if (!host.isUp) return
+    const isWorker = (pid: number): boolean => readProcessFile(pid, 'cmdline').endsWith('\0main.mjs\0work\0')
+    const workers = familyOf(host.daemon.process.pid!).filter(isWorker)
+    for (const pid of workers) sendSignal(pid, 'SIGKILL')
+    host.kills.push(Date.now())
+    this.#trace.note(`${workers.length} workers of ${host.name} get SIGKILL`)
   }
 
   #onChange(event: string): void {

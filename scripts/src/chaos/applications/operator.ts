@@ -52,6 +52,10 @@ export class Operator {
         return
       case 'join':
         return hosts.all.length < MAX_HOSTS ? await this.#site.addHost() : undefined
+      case 'kill-workers':
+        return hosts.killWorkers(host)
+      case 'restart':
+        return void (await this.#site.commands.run('restart', step.application, '--for', '2m'))
       case 'backup':
         return await this.#backUp(host)
       case 'restore':
@@ -139,6 +143,8 @@ export class Operator {
     // The other hosts keep the upgrade log. A fleet that has forgotten its newest versions would fork.
     if (backup === undefined || hosts.running.every((one) => one === host)) return
     await hosts.stop(host, 'SIGTERM')
+    // The restore replaces the output too.
+    for (const client of clients.filter((one) => one.host === host)) await client.readJobs()
     const { code } = await commands.run('restore', backup.path, '--data', host.name, '--replace')
     for (const { ledger } of clients.filter((one) => code === 0 && one.host === host))
       ledger.waive(givenUpByRestore(backup.beganAtMs, Date.now()))

@@ -111,6 +111,8 @@ export class Site {
   async audit(): Promise<RowClient[]> {
     const unread: RowClient[] = []
     for (const client of this.clients.filter(({ host }) => host.isUp)) {
+      await client.readJobs()
+      this.trace.report(client.jobs.judge(client.host.kills))
       const owed = client.ledger.listOwed()
       const listing = await client.list()
       if (listing !== undefined)
@@ -135,6 +137,8 @@ export class Site {
       await this.commands.run('status')
       return this.trace.report({ law: 1, kind: 'rows cannot be read', text })
     }
+    for (const { application, host, jobs } of this.clients)
+      if (jobs.count > 0) this.trace.note(`${application} on ${host.name} has begun ${jobs.count} jobs`)
     if (!hasSettled) throw new Error('the fleet does not come to rest, so rows may still be lost')
   }
 }

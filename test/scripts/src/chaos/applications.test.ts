@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import type { Edition } from '../../../../scripts/src/chaos/applications/author.ts'
 import { drawApplicationEpisode } from '../../../../scripts/src/chaos/applications/episode.ts'
+import { JobLedger } from '../../../../scripts/src/chaos/applications/job-law.ts'
 import {
   givenUpByKeptData,
   givenUpByRestore,
@@ -55,6 +56,19 @@ describe('the law of scripts/chaos --applications', () => {
     assert.deepEqual([judge({ isWritable: false }, 3), judge({}, 2)], [undefined, undefined])
   })
 
+  it("a worker's row is owed, and only a kill may cut its job off", () => {
+    const judgeJobs = (kills: number[], ...reports: [step: 'begun' | 'done', key: string, atMs: number][]) => {
+      const rows = new RowLedger('Shelf on p1')
+      const jobs = new JobLedger('Shelf on p1', rows)
+      for (const [step, key, atMs] of [...reports, ...reports]) jobs.add({ step, key, atMs, edition: 1 })
+      return [jobs.judge(kills)?.kind, rows.listOwed().length]
+    }
+    assert.deepEqual(judgeJobs([], ['begun', 'a', 1], ['done', 'a', 2], ['begun', 'b', 3]), [undefined, 1])
+    assert.deepEqual(judgeJobs([0], ['begun', 'a', 1], ['begun', 'b', 3]), ['a job is cut off', 0])
+    assert.deepEqual(judgeJobs([2], ['begun', 'a', 1], ['begun', 'b', 3]), [undefined, 0])
+    assert.deepEqual(judgeJobs([], ['begun', 'a', 1], ['begun', 'b', 2], ['done', 'a', 3]), ['two workers overlap', 1])
+  })
+
   it('a restore gives up only the rows between its backup and itself', () => {
     assert.deepEqual(listWaived(givenUpByRestore(15, 30)), ['books/undone', 'loans/undone'])
   })
@@ -83,14 +97,16 @@ describe('the episodes of scripts/chaos --applications', () => {
     assert.deepEqual(sorted(steps.map(({ what }) => what)), [
       'backup',
       'join',
+      'kill-workers',
       'release',
+      'restart',
       'restore',
       'return',
       'stop',
       'undo'
     ])
     assert.deepEqual(sorted(releases.map(({ change }) => change)), ['file', 'format', 'table', 'text'])
-    assert.deepEqual(sorted(releases.flatMap(({ defect }) => defect?.kind ?? [])), ['errors', 'fails'])
+    assert.deepEqual(sorted(releases.flatMap(({ defect }) => defect?.kind ?? [])), ['errors', 'fails', 'worker'])
     assert.deepEqual(sorted(episodes.map(({ habits }) => habits.Shelf.migrates)), ['command', 'start', 'with-revert'])
   })
 })

@@ -11,7 +11,11 @@ const findNewest = () =>
     .sort((a, b) => a.localeCompare(b, 'en', { numeric: true }))
     .at(-1)
 
-export const open = () => new DatabaseSync(findNewest() ?? edition.database)
+export function open() {
+  const database = new DatabaseSync(findNewest() ?? edition.database)
+  database.exec('PRAGMA busy_timeout = 10000')
+  return database
+}
 
 export const readFormat = (database) => database.prepare('PRAGMA user_version').get().user_version
 

@@ -1,5 +1,7 @@
-// An application of `scripts/chaos`. Its argument is `migrate`, `revert` or `serve`.
+// An application of `scripts/chaos`. Its argument is `migrate`, `revert`, `serve` or `work`.
+import { randomUUID } from 'node:crypto'
 import { createServer } from 'node:http'
+import { setTimeout as delay } from 'node:timers/promises'
 import { edition, listTables, migrate, open, readFormat, revert } from './database.mjs'
 
 /** A write adds its key to each table that this commit knows. The list of rows works whatever the format of the data is. */
@@ -14,7 +16,7 @@ function respond(database, { method, url }) {
     return { edition: edition.number, format: readFormat(database), isWritable, rows: rows.map(({ row }) => row) }
   }
   if (!isWritable) throw new Error('the data has a newer format')
-  database.exec('BEGIN')
+  database.exec('BEGIN IMMEDIATE')
   try {
     for (const table of edition.tables) database.prepare(`INSERT OR IGNORE INTO ${table} VALUES (?)`).run(url.slice(1))
     database.exec('COMMIT')
@@ -39,5 +41,22 @@ function serve() {
   }).listen(process.env.PORT, '127.0.0.1')
 }
 
-const commands = { migrate, revert, serve }
+/** A job writes its row at its end, so a worker that is not waited for loses that row. `../job-law.ts` reads the output. */
+async function work() {
+  if (edition.hasBrokenWorker) throw new Error('this worker is broken')
+  let isStopping = false
+  process.on('SIGTERM', () => (isStopping = true))
+  const database = open()
+  database.exec('PRAGMA synchronous = OFF')
+  while (!isStopping) {
+    const key = `job-${randomUUID()}`
+    const report = (step) => console.log(JSON.stringify({ step, key, edition: edition.number, atMs: Date.now() }))
+    report('begun')
+    await delay(700)
+    database.prepare('INSERT INTO table1 VALUES (?)').run(key)
+    report('done')
+  }
+}
+
+const commands = { migrate, revert, serve, work }
 commands[process.argv[2]]()
