@@ -78,6 +78,20 @@ export class Client {
     })
   }
 
+  /**
+   * Waits until the jobs of some writes have finished.
+   * @returns the keys of the jobs that have not, and those of the attempts that were cut off
+   */
+  async awaitJobs(writes: readonly Write[], limitMs: number): Promise<{ undone: string[]; cutOff: string[] }> {
+    const keys = writes.map(({ key }) => key)
+    for (const end = performance.now() + limitMs; ; await delay(PAUSE_MS)) {
+      const { finished, unfinished } = await this.#inTurn(() => this.#session.readJobs!())
+      const undone = keys.filter((key) => !finished.includes(key))
+      if (undone.length > 0 && performance.now() < end) continue
+      return { undone, cutOff: unfinished.filter((key) => keys.includes(key)) }
+    }
+  }
+
   #inTurn<Result>(work: () => Promise<Result>): Promise<Result> {
     const result = this.#turn.then(work)
     this.#turn = Promise.allSettled([result])

@@ -11,6 +11,8 @@ export interface Session {
   dump(): Promise<string>
   /** Returns a string that tells the releases apart. */
   readRelease(): Promise<string>
+  /** Returns the key of each attempt at a job, if each write enqueues one. */
+  readJobs?(): Promise<{ finished: string[]; unfinished: string[] }>
 }
 
 /** Changes the project for a release. @returns what `readRelease` returns once that release runs */
@@ -35,6 +37,8 @@ export interface Driver {
   editLimit?: number
   /** Matches the command lines of the application's own processes. */
   processes: RegExp
+  /** Matches the command lines of its worker, if it has one. */
+  workerProcesses?: RegExp
   /** The paths that a browser would load. The client requests them in turn. */
   pages: readonly string[]
   /** What the application prints when the faulty release starts. */

@@ -12,6 +12,9 @@ interface Step {
   name: string
   /** Whether requests may fail in this step. */
   isDisruptive?: true
+  /** Whether the step may cut off a job. Only an application with a worker takes a step that `needsWorker`. */
+  cutsJobs?: true
+  needsWorker?: true
   run(operator: Operator): Promise<void>
   /** Whether only an application with `tasks` takes the step. */
   needsTasks?: true
@@ -85,6 +88,12 @@ const STEPS: readonly Step[] = [
   { name: 'first release', run: releaseFirst },
   { name: 'code', run: (operator) => releaseChange(operator, operator.driver.changeCode) },
   { name: 'kill', isDisruptive: true, run: ({ fleet, driver }) => fleet.kill(driver.processes) },
+  {
+    name: 'kill worker',
+    needsWorker: true,
+    cutsJobs: true,
+    run: ({ fleet, driver }) => fleet.kill(driver.workerProcesses!)
+  },
   { name: 'restart', run: restart },
   { name: 'console', needsTasks: true, run: useConsole },
   {
@@ -100,21 +109,30 @@ const STEPS: readonly Step[] = [
   },
   { name: 'undo', run: undo, givesUp: isAfterMigration },
   { name: 'backup', run: backUp },
-  { name: 'restore', isDisruptive: true, run: restore, givesUp: ({ step }) => step === 'backup' || step === 'restore' }
+  {
+    name: 'restore',
+    isDisruptive: true,
+    cutsJobs: true,
+    run: restore,
+    givesUp: ({ step }) => step === 'backup' || step === 'restore'
+  }
 ]
 
 /** Fills the operator's report. After each step, the expected release must serve, and must have the acknowledged writes. */
 export async function live(operator: Operator, progress: (step: string) => void): Promise<void> {
-  const { report } = operator
+  const { report, driver } = operator
+  const hasWorker = driver.workerProcesses !== undefined
   try {
     for (const step of STEPS) {
       if (step.needsTasks && operator.driver.tasks === undefined) continue
+      if (step.needsWorker && !hasWorker) continue
       progress(step.name)
       operator.begin(step.name)
       if (step.isDisruptive) report.disruptive.add(step.name)
       await step.run(operator)
       await operator.awaitService()
       await operator.audit((write) => step.givesUp?.(write, operator) === true)
+      if (hasWorker) await operator.auditJobs(step.cutsJobs === true)
     }
   } catch (error) {
     operator.note(report.faults, `the life stopped here: ${errorMessage(error)}`)

@@ -39,6 +39,8 @@ export class Operator {
   #step = ''
   #file: ServiceFile | undefined
   #client: Client | undefined
+  /** The keys of the jobs that earlier steps have cut off. */
+  readonly #cutOff = new Set<string>()
 
   constructor(driver: Driver, project: Project, fleet: Fleet, report: Report) {
     this.driver = driver
@@ -155,5 +157,19 @@ export class Operator {
       if (isGivenUp(write)) givenUp.push(write)
       else lost.push(write)
     }
+  }
+
+  /** Checks that the job of each kept write finishes. @param isKilling whether the present step may cut jobs off, which the queue then retries */
+  async auditJobs(isKilling: boolean): Promise<void> {
+    const { lost, givenUp, faults } = this.report
+    const kept = this.#client!.writes.filter((write) => !lost.includes(write) && !givenUp.includes(write))
+    const { undone, cutOff } = await this.#client!.awaitJobs(kept, PATIENCE_MS)
+    const fresh = cutOff.filter((key) => !this.#cutOff.has(key))
+    for (const key of fresh) this.#cutOff.add(key)
+    this.project.shell.record(
+      `${kept.length - undone.length} jobs have finished, and this step has cut off ${fresh.length}`
+    )
+    if (undone.length > 0) this.note(faults, `${undone.length} jobs have not finished, such as ${undone[0]}`)
+    if (fresh.length > 0 && !isKilling) this.note(faults, `${fresh.length} jobs were cut off, such as ${fresh[0]}`)
   }
 }
