@@ -11,6 +11,7 @@ import type { LoadReport } from '../demo/clients.ts'
 import { Operator } from '../demo/operator.ts'
 import { sentence } from '../demo/sentence.ts'
 import { AdoptionRun } from './adoption-run.ts'
+import { ApplicationRun } from './application-run.ts'
 import { ClusterRun } from './cluster-run.ts'
 import { Containers } from './containers.ts'
 import { GuideRun } from './guide-run.ts'
@@ -147,6 +148,7 @@ function runOf({ on }: Order): { run(): Promise<boolean>; logs(): Promise<string
   if (on === 'services') return new AdoptionRun(directory, order, operator, say)
   if (on === 'packages') return new PackageRun(directory, order, say)
   if (on === 'production') return new ProductionRun(directory, order, say)
+  if (on === 'applications') return new ApplicationRun(directory, order, say)
   if (on === 'maintenance') return new MaintenanceRun(directory, order, say)
   if (on === 'systemd') return new SystemdRun(directory, order, say)
   if (on === 'units') return new UnitRun(directory, order, say)

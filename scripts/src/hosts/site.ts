@@ -9,6 +9,7 @@ import type { Image } from './image.ts'
 export const PLACES = [
   'hosts',
   'production',
+  'applications',
   'maintenance',
   'units',
   'recipes',
@@ -34,6 +35,7 @@ export type Place = (typeof PLACES)[number]
 /** The scenarios that start with plain Debian hosts, and create their own fleet. */
 export const BARE_PLACES: readonly Place[] = [
   'production',
+  'applications',
   'maintenance',
   'units',
   'recipes',

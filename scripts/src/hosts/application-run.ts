@@ -1,0 +1,149 @@
+/** `scripts/hosts --on applications`: `secrets`, `logs` and `run` for a small application, over ssh and with the guides' account. */
+import { writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import type { Order } from './site.ts'
+import { lacks, prints, SshHosts } from './ssh-hosts.ts'
+import { waitFor } from './unit-servers.ts'
+import { Checks } from './verdict.ts'
+
+const HOSTS = ['web-1', 'web-2']
+const FILE = '/etc/upstart-peer/shop.env'
+/** Every value of the secret begins with this, and nothing else does. */
+const MARK = 'hunter'
+
+const FILES = {
+  'upstart-service.yaml': `name: Shop
+command: node server.cjs
+hosts: each
+secrets: { file: ${FILE}, names: [KEY] }
+`,
+  'server.cjs': `const { KEY, PORT } = process.env
+if (KEY.endsWith('faulty')) process.exit(1)
+console.log('listening')
+require('node:http').createServer((_, response) => response.end(KEY)).listen(PORT)
+`
+}
+
+const setKey = (value: string): string => `echo KEY=${MARK}-${value} > production.env`
+/** Keeps the output in the file `said`, and in the file `all`. */
+const exitsWith = (code: number, command: string): string =>
+  `code=0; ${command} > ../said 2>&1 || code=$?; tee -a ../all < ../said; test $code = ${code}`
+const said = (text: string): string => `grep -qF -- '${text}' ../said`
+const send = (code: number): string => exitsWith(code, 'upstart secrets production.env')
+
+export class ApplicationRun {
+  readonly #directory: string
+  readonly #order: Order
+  readonly #hosts: SshHosts
+  readonly #checks: Checks
+
+  constructor(directory: string, order: Order, say: (line: string) => void) {
+    this.#directory = directory
+    this.#order = order
+    this.#checks = new Checks(say)
+    this.#hosts = new SshHosts(directory, HOSTS, order.image, say)
+  }
+
+  /** @returns whether every check passed @throws Error if a command fails */
+  async run(): Promise<boolean> {
+    await this.#hosts.boot()
+    for (const [name, text] of Object.entries(FILES)) await writeFile(join(this.#hosts.home, name), text)
+    await this.#setUp()
+    await this.#changeSecrets()
+    await this.#runTasks()
+    await this.#cutConnection()
+    await this.#loseHost()
+    return this.#checks.conclude(this.#order)
+  }
+
+  logs(): Promise<string> {
+    return this.#hosts.logs()
+  }
+
+  /** Runs commands, and then checks the secret that the application has on each of the first hosts. */
+  async #step(title: string, commands: readonly string[], values: readonly string[]): Promise<void> {
+    await this.#hosts.type(title, commands)
+    const asked = this.#hosts.machines.slice(0, values.length)
+    const found = await Promise.all(asked.map((one) => one.run('curl --silent --max-time 60 127.0.0.1:8080')))
+    const isExpected = values.every((value, at) => found[at] === `${MARK}-${value}`)
+    this.#checks.note(isExpected, `${title}: the application has the secret ${found.join(' and ')}`)
+  }
+
+  async #setUp(): Promise<void> {
+    const add = (host: string): string =>
+      `upstart host add admin@${host} --set proxy=Shop=0.0.0.0:8080 --archive ${this.#directory}/fleet/upstart-peer.tar.gz`
+    const first = [
+      'upstart fleet new shop',
+      add('web-1'),
+      exitsWith(1, 'upstart deploy'),
+      said(`web-1 (${FILE} is missing)`),
+      setKey('1'),
+      send(0),
+      exitsWith(0, 'upstart deploy'),
+      lacks('cat ../said', 'not checked on'),
+      prints('upstart logs Shop --no-follow', 'listening')
+    ]
+    await this.#step('A first release', first, ['1'])
+    await this.#step(
+      'A new host',
+      [add('web-2'), send(0), said('web-1: unchanged'), 'upstart wait --for 3m'],
+      ['1', '1']
+    )
+  }
+
+  async #changeSecrets(): Promise<void> {
+    await this.#step('A new secret', [setKey('2'), send(0), said('web-1, web-2: written and restarted')], ['2', '2'])
+    const back = 'upstart secrets --previous --host web-1'
+    const faulty = [setKey('faulty'), send(1), said('web-2: left as it was'), said(back), exitsWith(0, back)]
+    await this.#step('A faulty secret', [...faulty, lacks('cat ../all', MARK)], ['2', '2'])
+    for (const machine of this.#hosts.machines) {
+      const modes = await machine.run(`stat --format '%U:%G %a' ${FILE} ${FILE}.previous | uniq`)
+      this.#checks.note(
+        modes === 'root:upstart-peer 640',
+        `${machine.name}: the file and the previous one are ${modes}`
+      )
+      // sudo writes the arguments of each command to the journal.
+      const leaks = await machine.run(`journalctl | grep ${MARK}; grep -rlaD skip ${MARK}- /var/lib/upstart-peer; true`)
+      this.#checks.note(
+        leaks === '',
+        `${machine.name}: secrets in the journal or in the peer's data: ${leaks || 'none'}`
+      )
+    }
+  }
+
+  async #runTasks(): Promise<void> {
+    const run = 'upstart run --host web-1 --'
+    await this.#hosts.type('Tasks', [
+      'head -c 3000000 /dev/urandom > ../bytes',
+      `${run} cat < ../bytes | cmp - ../bytes`,
+      exitsWith(7, `${run} sh -c 'echo $(id -un) has $KEY in $(pwd) >&2; exit 7'`),
+      said(`upstart-peer has ${MARK}-2 in /application/files/object`),
+      `echo "stty rows 31 cols 97; ${run} sh -c 'test -t 0 && stty size && read word && echo got \\$word; exit 3'" > ../console`,
+      `type_word() { for _ in $(seq 600); do grep -q '31 97' ../said && break; sleep 0.2; done; echo hello; }`,
+      exitsWith(3, "script -qec 'sh ../console' /dev/null < <(type_word)"),
+      said('31 97'),
+      said('got hello')
+    ])
+    this.#checks.note(true, 'Tasks: 3 MB pass through a pipe unchanged, and so do a terminal and the exit codes')
+  }
+
+  /** The host's end of the connection dies, and the command ignores the signals that ask it to stop. */
+  async #cutConnection(): Promise<void> {
+    const [machine] = this.#hosts.machines
+    const count = async (): Promise<number> => Number(await machine!.run("pgrep -cfx 'sleep 901' || true"))
+    const task = `upstart run --host web-1 -- sh -c 'trap "" HUP INT; sleep 901 & wait'`
+    const cut = async (): Promise<void> => {
+      await waitFor('the task', async () => (await count()) === 1)
+      await machine!.run('kill -9 $(pgrep -u admin -x sshd)')
+    }
+    await Promise.all([this.#hosts.type('A cut connection', [exitsWith(1, task), said('was lost')]), cut()])
+    await waitFor('the end of the task', async () => (await count()) === 0)
+    await this.#hosts.type('No task is left', [prints('upstart tasks --host web-1 --json', '"tasks":[]')])
+    this.#checks.note(true, 'A cut connection: the task has left no process and no lock')
+  }
+
+  async #loseHost(): Promise<void> {
+    await this.#hosts.machines[1]!.powerOff()
+    await this.#step('An unreachable host', [setKey('3'), send(5), said('web-2: NOT updated')], ['3'])
+  }
+}
