@@ -1,4 +1,4 @@
-/** Finds the sampled requests that a peer would answer with an asset if the application answered them with 404 (SPEC Y77). */
+/** Finds the sampled requests that a peer would answer with an asset if the application answered them with 404 (SPEC Y42). */
 import { readAssets } from '../application/assets/archived-assets.ts'
 import { readRequestedPath } from '../application/assets/asset-paths.ts'
 import { readDescription } from '../bundles/description-file.ts'

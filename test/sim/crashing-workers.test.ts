@@ -1,4 +1,4 @@
-/** What a worker that keeps crashing does to a roll-out on simulated hosts (SPEC Y40). All times are virtual. */
+/** What a worker that keeps crashing does to a roll-out on simulated hosts (SPEC Y39). All times are virtual. */
 import assert from 'node:assert/strict'
 import type { Machine } from '../../sim/machine/machine.ts'
 import { MINUTE_MS, releasedAt, Tills } from './tills.ts'
@@ -17,7 +17,7 @@ function breakCanary(tills: Tills): Machine {
 }
 
 describe('a worker that keeps crashing', () => {
-  it('Y40: halts its version while its host serves, also after a restart of that peer, until it has recovered', () => {
+  it('Y39: halts its version while its host serves, also after a restart of that peer, until it has recovered', () => {
     const tills = new Tills(5)
     const canary = breakCanary(tills)
     tills.advance(tills.now + 20 * MINUTE_MS)
@@ -29,7 +29,7 @@ describe('a worker that keeps crashing', () => {
     tills.untilCurrent(2, tills.now + 10 * MINUTE_MS)
   })
 
-  it('Y40: does not halt the correction, even if a report arrives late', () => {
+  it('Y39: does not halt the correction, even if a report arrives late', () => {
     const tills = new Tills(5, [{}, { replaces: 1 }])
     const canary = breakCanary(tills)
     tills.untilCurrent(3, releasedAt(3) + 5 * MINUTE_MS, [canary])

@@ -1,5 +1,5 @@
 /**
- * Reads the assets of a release from the archive in its bundle (SPEC Y77). The directory of the running service is never read,
+ * Reads the assets of a release from the archive in its bundle (SPEC Y42). The directory of the running service is never read,
  * because the service keeps its data there and can change any file.
  */
 import { createReadStream, existsSync } from 'node:fs'

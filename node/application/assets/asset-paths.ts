@@ -1,5 +1,5 @@
 /**
- * Decides which files of a release are assets, and which request asks for which (SPEC Y77). A request is only ever looked up among
+ * Decides which files of a release are assets, and which request asks for which (SPEC Y42). A request is only ever looked up among
  * the paths that were found here, so nothing that a client sends becomes a part of a file name.
  */
 import type { AssetsDescription } from '../../../src/upgrade/application-description.ts'

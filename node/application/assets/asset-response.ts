@@ -1,4 +1,4 @@
-/** Responds to a request with a stored asset (SPEC Y77). The library handles content types, conditions and ranges. */
+/** Responds to a request with a stored asset (SPEC Y42). The library handles content types, conditions and ranges. */
 import { basename, dirname } from 'node:path'
 import type { Readable } from 'node:stream'
 import send from '@fastify/send'

@@ -1,5 +1,5 @@
 /**
- * Stores the assets of one service's releases (SPEC Y77). The directory contains:
+ * Stores the assets of one service's releases (SPEC Y42). The directory contains:
  *   files/⟨sha-256⟩.⟨extension⟩   a file, which all releases with the same contents share
  *   ⟨entry⟩.json                  the paths of one release, each with the name of its file
  *   installed.json                the release that runs on this host, and the one that ran before it

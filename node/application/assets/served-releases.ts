@@ -1,4 +1,4 @@
-/** Chooses the releases whose assets a host serves and keeps (SPEC Y77). */
+/** Chooses the releases whose assets a host serves and keeps (SPEC Y42). */
 import type { ObjectState } from '../../../src/overlay/protocol/lifecycle.ts'
 import type { UpgradeLog } from '../../../src/upgrade/log.ts'
 import type { LineageVersion } from '../../../src/upgrade/version-schema.ts'

@@ -1,4 +1,4 @@
-/** Checks the directories of `assets` against the files of a release (SPEC Y77). */
+/** Checks the directories of `assets` against the files of a release (SPEC Y42). */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'

@@ -1,6 +1,6 @@
 /**
  * Defines the commands that run on a peer's host and are authorized by access to its data directory: `lock` and `unlock`,
- * `return`, `logs`, `ready`, `backup` and `restore` (D34, D35), `rescue` (D44), and `run` and `tasks` (Y44).
+ * `return`, `logs`, `ready`, `backup` and `restore` (D34, D35), `rescue` (D44), and `run` and `tasks` (Y40).
  */
 
 import { existsSync } from 'node:fs'

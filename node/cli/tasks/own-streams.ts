@@ -1,4 +1,4 @@
-/** Connects the standard streams, the terminal and the signals of this process to a task (SPEC Y44). */
+/** Connects the standard streams, the terminal and the signals of this process to a task (SPEC Y40). */
 import { spawnSync } from 'node:child_process'
 import { fstatSync } from 'node:fs'
 import type { RunRequest } from '../../daemon/tasks/task-protocol.ts'

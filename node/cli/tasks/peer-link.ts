@@ -1,4 +1,4 @@
-/** Connects to the socket on which a peer takes tasks, on this machine or over ssh (SPEC Y44). */
+/** Connects to the socket on which a peer takes tasks, on this machine or over ssh (SPEC Y40). */
 import { once } from 'node:events'
 import { connect, type Socket } from 'node:net'
 import { resolve } from 'node:path'

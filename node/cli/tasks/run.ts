@@ -1,4 +1,4 @@
-/** Implements `upstart run` (SPEC Y44). The peer runs the command, and this process only lends it its streams. */
+/** Implements `upstart run` (SPEC Y40). The peer runs the command, and this process only lends it its streams. */
 import { constants } from 'node:os'
 import { z } from 'zod'
 import { Refusal } from '../../../src/errors.ts'

@@ -1,4 +1,4 @@
-/** Chooses the service and the host that `upstart run` and `upstart tasks` act on (SPEC Y44). */
+/** Chooses the service and the host that `upstart run` and `upstart tasks` act on (SPEC Y40). */
 import { existsSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { didYouMean } from '../../../src/did-you-mean.ts'

@@ -1,4 +1,4 @@
-/** Implements `upstart tasks`, which shows and ends what a release waits for on one host (SPEC Y44, Y45). */
+/** Implements `upstart tasks`, which shows and ends what a release waits for on one host (SPEC Y40, Y41). */
 
 import { join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'

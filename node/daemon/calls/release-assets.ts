@@ -1,5 +1,5 @@
 /**
- * Keeps the assets of each application's running, next and previous releases, and finds the one that a request asks for (SPEC Y77).
+ * Keeps the assets of each application's running, next and previous releases, and finds the one that a request asks for (SPEC Y42).
  * A bundle counts as unpacked only when its assets are stored, so a host has them before it starts the release. The code that
  * extracts and sends files is loaded only if a service has assets.
  */

@@ -1,5 +1,5 @@
 /**
- * Replaces an application's 404 with an asset, for a request that another peer's listener has sent as calls (SPEC Y77). That peer
+ * Replaces an application's 404 with an asset, for a request that another peer's listener has sent as calls (SPEC Y42). That peer
  * need not have the files, and the 404 is never counted.
  */
 import { HTTP_METHOD } from '../../../src/http-method.ts'

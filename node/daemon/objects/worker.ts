@@ -1,4 +1,4 @@
-/** Keeps one worker of an application running, and decides whether it keeps crashing (SPEC Y40). */
+/** Keeps one worker of an application running, and decides whether it keeps crashing (SPEC Y39). */
 import { setTimeout as delay } from 'node:timers/promises'
 import { errorMessage } from '../../../src/error-codes.ts'
 import type { WorkerReport } from '../../../src/overlay/protocol/annex-reports.ts'

@@ -1,4 +1,4 @@
-/** Publishes the workers of this peer's applications in its annex, and tells the core which of them keep crashing (SPEC Y40). */
+/** Publishes the workers of this peer's applications in its annex, and tells the core which of them keep crashing (SPEC Y39). */
 import type { Logger } from 'pino'
 import type { Peer } from '../../../src/overlay/peer.ts'
 import type { WorkerKill, WorkerReport } from '../../../src/overlay/protocol/annex-reports.ts'

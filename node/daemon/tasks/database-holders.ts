@@ -1,5 +1,5 @@
 /**
- * Finds the processes outside of the peer that could write to an application's SQLite databases (SPEC Y45). The peer is not root, so
+ * Finds the processes outside of the peer that could write to an application's SQLite databases (SPEC Y41). The peer is not root, so
  * it combines three sources. A lease shows whether there is any writer. The descriptors in /proc name the writers of the peer's own
  * account, and the locks name those of other accounts. Linux only.
  */

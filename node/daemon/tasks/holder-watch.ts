@@ -1,5 +1,5 @@
 /**
- * Keeps the upgrade of one application waiting while a process outside of the peer has one of its databases open (SPEC Y45). The
+ * Keeps the upgrade of one application waiting while a process outside of the peer has one of its databases open (SPEC Y41). The
  * upgrade asks at three points: before the stop, after it, and before the commit. Once a holder is known, the owner also polls.
  */
 import { shortened } from '../../../src/waiting-times.ts'

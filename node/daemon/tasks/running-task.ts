@@ -1,4 +1,4 @@
-/** One command of `upstart run`, from its admission until none of its processes is left (SPEC Y44). */
+/** One command of `upstart run`, from its admission until none of its processes is left (SPEC Y40). */
 import { constants } from 'node:os'
 import type { AttachedCommand } from '../../host-protocol/command.ts'
 import type { RunResult } from './task-protocol.ts'

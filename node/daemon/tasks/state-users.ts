@@ -1,5 +1,5 @@
 /**
- * Tells the core when an upgrade has to wait, because a task or a process outside of the peer uses the data (SPEC Y44, Y45), and
+ * Tells the core when an upgrade has to wait, because a task or a process outside of the peer uses the data (SPEC Y40, Y41), and
  * reports such a wait as a problem once it has lasted.
  */
 import { join } from 'node:path'

@@ -1,4 +1,4 @@
-/** The peer's end of one connection from `upstart run` or `upstart tasks` (SPEC Y44). A task never outlives its connection. */
+/** The peer's end of one connection from `upstart run` or `upstart tasks` (SPEC Y40). A task never outlives its connection. */
 import type { Socket } from 'node:net'
 import { Refusal } from '../../../src/errors.ts'
 import type { AttachedCommand } from '../../host-protocol/command.ts'

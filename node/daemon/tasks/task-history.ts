@@ -1,5 +1,5 @@
 /**
- * Numbers the tasks of this peer, and publishes the last ones that have ended, for the histories of all peers (SPEC Y44). A task is
+ * Numbers the tasks of this peer, and publishes the last ones that have ended, for the histories of all peers (SPEC Y40). A task is
  * stored before it starts, so that one that dies with its peer is recorded too. Its command is never stored, because it may
  * contain secrets.
  */

@@ -1,5 +1,5 @@
 /**
- * The protocol between a peer and `upstart run` or `upstart tasks` (SPEC Y44). It uses a Unix socket in the data directory, so only
+ * The protocol between a peer and `upstart run` or `upstart tasks` (SPEC Y40). It uses a Unix socket in the data directory, so only
  * the peer's account and root can speak it. From another machine, ssh carries the same bytes.
  *
  * The command sends the requests `list`, `end`, `ignore-open` and `run`. During a `run`, it sends `write`, `end-input`, `resize`,

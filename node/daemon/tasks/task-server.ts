@@ -1,4 +1,4 @@
-/** Listens for `upstart run` and `upstart tasks` (SPEC Y44). A peer opens the socket only once it has an application. */
+/** Listens for `upstart run` and `upstart tasks` (SPEC Y40). A peer opens the socket only once it has an application. */
 import { once } from 'node:events'
 import { createServer, type Server } from 'node:net'
 import { dirname } from 'node:path'

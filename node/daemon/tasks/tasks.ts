@@ -1,5 +1,5 @@
 /**
- * Starts and tracks the tasks of this peer (SPEC Y44).
+ * Starts and tracks the tasks of this peer (SPEC Y40).
  *
  * A task and the last copy of its data exclude each other without a lock. A task starts only while the durable phase of its object
  * is outside of a switch, and is reported to the core before any of its processes exists. Every switch begins with `warming`, and

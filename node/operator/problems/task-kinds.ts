@@ -1,4 +1,4 @@
-/** The kinds of problems of an upgrade that waits for other users of its data (SPEC Y44, Y45). */
+/** The kinds of problems of an upgrade that waits for other users of its data (SPEC Y40, Y41). */
 
 import { z } from 'zod'
 import { ITS_HOST, option, type RemedyCommand, type RemedyStep, step, upstart } from '../../../src/remedy.ts'

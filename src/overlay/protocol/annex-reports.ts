@@ -142,7 +142,7 @@ const forcedStopSchema = z.object({
 })
 export type ForcedStop = Readonly<z.infer<typeof forcedStopSchema>>
 
-/** A worker of an application (SPEC Y40). */
+/** A worker of an application (SPEC Y39). */
 const workerSchema = z.object({
   name: workerNameSchema,
   /** It is `starting` until it has stayed up after a planned start, and `restarting` while it waits after an exit. */

@@ -376,7 +376,7 @@ export type Event =
    * copy could not keep up.
    */
   | { type: 'copy-lost'; object: string; attempt: number }
-  /** Why an object must not leave its current directory, because other processes use the data there, or undefined if it may (Y44). */
+  /** Why an object must not leave its current directory, because other processes use the data there, or undefined if it may (Y40). */
   | { type: 'data-use'; object: string; reason: Reason | undefined }
   /** Whether files of an object's state are deleted and, if so, whether they are still open. */
   | { type: 'deleted-files'; object: string; files: 'intact' | 'open' | 'closed'; rescue?: RescueWish | undefined }

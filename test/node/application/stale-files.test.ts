@@ -33,7 +33,7 @@ describe('the stale files of an application', () => {
     assert.deepEqual([[...Object.keys(files), 'data/control.sock'].filter(has), said], [[], []])
   })
 
-  it('Y40: the socket of a running process stays, and so does a pid file from before the killed worker', async () => {
+  it('Y39: the socket of a running process stays, and so does a pid file from before the killed worker', async () => {
     writeFiles(directory, { 'web.pid': '3', 'worker.pid': '3' })
     utimesSync(join(directory, 'web.pid'), 1_000, 1_000)
     const server = createServer().listen(join(directory, 'worker.sock'))

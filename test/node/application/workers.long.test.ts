@@ -103,7 +103,7 @@ describe('the workers of an application', function () {
   const findWorkers = ({ process: { pid } }: Daemon): number[] =>
     familyOf(pid!).filter((one) => readProcessFile(one, 'cmdline').startsWith('sh\0work.sh\0'))
 
-  it("Y40: a worker runs where its label allows, in the service's environment, and status and logs show it", async () => {
+  it("Y39: a worker runs where its label allows, in the service's environment, and status and logs show it", async () => {
     const status = await site.client.status()
     assert.deepEqual([listStates(status, 'a'), listStates(status, 'b')], ['jobs running,clock running', 'jobs running'])
     assert.match(await site.upstart('status'), /^Desk +clock +running +a \S+\nDesk +jobs +running +a \S+, b \S+$/m)
@@ -111,7 +111,7 @@ describe('the workers of an application', function () {
     assert.match(logs, /worker clock Desk@1 {2}live in \/application\/files\/object$/m)
   })
 
-  it('Y40: the web process serves while a worker finishes, and the release keeps what that job writes', async () => {
+  it('Y39: the web process serves while a worker finishes, and the release keeps what that job writes', async () => {
     await post('/hold')
     // The usual migration changes the events, and so would halt the rehearsal.
     const deployed = deploy({ rehearse: 'all', migrate: '"true"' })
@@ -127,7 +127,7 @@ describe('the workers of an application', function () {
     await untilEvents('jobs 1 started', 'jobs 1 stopping', 'jobs 1 finished', 'jobs 2 started')
   })
 
-  it('Y40: a worker that is killed starts again despite its pid file, and outlives a crash of the web process', async () => {
+  it('Y39: a worker that is killed starts again despite its pid file, and outlives a crash of the web process', async () => {
     process.kill(findWorkers(b)[0]!, 'SIGKILL')
     await untilEvents('jobs 2 started', 'jobs 2 started')
     const [worker] = findWorkers(b)
@@ -137,7 +137,7 @@ describe('the workers of an application', function () {
     assert.equal(findWorkers(b)[0], worker)
   })
 
-  it('Y40: in a restart, the web process does not wait for a job, but the new worker and the command do', async () => {
+  it('Y39: in a restart, the web process does not wait for a job, but the new worker and the command do', async () => {
     await post('/hold')
     const restarted = site.upstart('restart Desk')
     await untilEvents('jobs 2 stopping')
@@ -149,7 +149,7 @@ describe('the workers of an application', function () {
     await untilEvents('jobs 2 stopping', 'jobs 2 finished', 'jobs 2 started')
   })
 
-  it('Y40: the old workers start again if the upgrade is aborted while they finish, or if its migration fails', async () => {
+  it('Y39: the old workers start again if the upgrade is aborted while they finish, or if its migration fails', async () => {
     await post('/hold')
     // Only `b` has the file, so `a` may install this version.
     const deployed = deploy({}, { code: 4 })
@@ -167,7 +167,7 @@ describe('the workers of an application', function () {
     await untilEvents('jobs 2 stopping', 'jobs 2 finished', 'jobs 2 started')
   })
 
-  it('Y40: a worker that outlasts "stopsWithin" is killed, and deploy says so', async () => {
+  it('Y39: a worker that outlasts "stopsWithin" is killed, and deploy says so', async () => {
     await deploy({ stopsWithin: '1s' })
     await post('/hold')
     assert.match(await deploy(), /the worker jobs of Desk was killed on .*\bb\b.* 1s after SIGTERM.*"stopsWithin"/)
@@ -175,7 +175,7 @@ describe('the workers of an application', function () {
     await post('/free')
   })
 
-  it('Y40: a worker that keeps crashing halts its own version while the web process serves, but not the correction', async () => {
+  it('Y39: a worker that keeps crashing halts its own version while the web process serves, but not the correction', async () => {
     const schedule = `{ when: { canary: { count: 1, soak: 1h } }, ${GUARD} }`
     const said = await deploy({ schedule }, { code: 5, worker: 'echo "Error: no queue" >&2; exit 1' })
     assert.match(said, /has the worker \w+, which keeps crashing: .*no queue/)
@@ -187,13 +187,13 @@ describe('the workers of an application', function () {
     await untilEvents('migrated 8', 'mail 8 started')
   })
 
-  it('Y40: a rollback has the workers of the version that it restores', async () => {
+  it('Y39: a rollback has the workers of the version that it restores', async () => {
     await site.upstart('undo Desk')
     await site.untilRuns('Desk', 9)
     await untilEvents('mail 8 finished', 'jobs 9 started')
   })
 
-  it('Y40: a peer that stops serves until its workers have finished, and a killed peer leaves none behind', async () => {
+  it('Y39: a peer that stops serves until its workers have finished, and a killed peer leaves none behind', async () => {
     const { processes } = site.fleet
     await post('/hold')
     const stopped = processes.stop(b, 'SIGTERM')

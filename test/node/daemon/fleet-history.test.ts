@@ -180,7 +180,7 @@ describe('the history of problems, and notifications (SPEC C81)', () => {
     assert.match(history.events[0]!.text, /takes its turn for maintenance \(host update\)$/)
   })
 
-  it('Y44: each task is recorded once, with its exit code, also between two polls and across a restart', () => {
+  it('Y40: each task is recorded once, with its exit code, also between two polls and across a restart', () => {
     const task = { number: 1, object: 'IntSet', version: 1, since: Date.parse(status.at) / 1000 - 5 }
     Object.assign(other(), { incarnation: 1, release: '0.6.0', reportsAll: true })
     poll()

@@ -222,7 +222,7 @@ describe('the object supervisor', () => {
     assert.equal(stage.copies, 1)
   })
 
-  it('Y40: workers stop while their object serves, and run only for a committed version that is not being left', async () => {
+  it('Y39: workers stop while their object serves, and run only for a committed version that is not being left', async () => {
     const seen: string[] = []
     stage.workers = seen
     const run = async (...commands: HostCommand[]): Promise<string[]> => {

@@ -1,4 +1,4 @@
-/** How the workers of an application are kept running (SPEC Y40). Their processes are fakes that exit when a test says so. */
+/** How the workers of an application are kept running (SPEC Y39). Their processes are fakes that exit when a test says so. */
 import assert from 'node:assert/strict'
 import { findRestartDelay } from '../../../node/daemon/objects/worker.ts'
 import { type Committed, type WorkerLaunch, Workers } from '../../../node/daemon/objects/workers.ts'
@@ -88,7 +88,7 @@ describe('the workers of one application', () => {
     shortenWaitingTimes(1)
   })
 
-  it('Y40: the delay before a restart doubles up to a limit', () => {
+  it('Y39: the delay before a restart doubles up to a limit', () => {
     assert.deepEqual([1, 2, 3, 7, 5000].map(findRestartDelay), [500, 1000, 2000, 30_000, 30_000])
   })
 
@@ -98,7 +98,7 @@ describe('the workers of one application', () => {
     ['failed starts', [new Error('no program'), new Error('no program')], 2],
     ['kills', [null, null, null, null, null], 5]
   ] as const)
-    it(`Y40: a worker keeps crashing after ${count} ${what}, until it has stayed up`, async () => {
+    it(`Y39: a worker keeps crashing after ${count} ${what}, until it has stayed up`, async () => {
       exits = [...given]
       workers.start(committed(1))
       await untilLaunched(count + 1)
@@ -108,7 +108,7 @@ describe('the workers of one application', () => {
       assert.deepEqual([launched[0]!.staleSince, typeof launched[1]!.staleSince], [undefined, 'number'])
     })
 
-  it('Y40: a worker may exit with 0 after it has worked for a while', async () => {
+  it('Y39: a worker may exit with 0 after it has worked for a while', async () => {
     workers.start(committed(1))
     for (let count = 1; count <= 3; count++) {
       await untilLaunched(count)
@@ -119,7 +119,7 @@ describe('the workers of one application', () => {
     assert.equal(crashingAt, undefined)
   })
 
-  it('Y40: a new worker starts only after the old one has exited, which has the time of its own version', async () => {
+  it('Y39: a new worker starts only after the old one has exited, which has the time of its own version', async () => {
     workers.start(committed(1))
     await untilLaunched(1)
     workers.start(committed(1))
@@ -131,7 +131,7 @@ describe('the workers of one application', () => {
     assert.deepEqual([launched[1]!.version, kills], [2, [{ version: 1, names: ['jobs'], killedAfterMs: 1000 }]])
   })
 
-  it('Y40: a stop waits for a process that is just being launched, and nothing starts after the close', async () => {
+  it('Y39: a stop waits for a process that is just being launched, and nothing starts after the close', async () => {
     workers.start(committed(1))
     await Promise.resolve()
     const closed = workers.close()
@@ -143,7 +143,7 @@ describe('the workers of one application', () => {
     assert.deepEqual([launched.length, workers.isActive, reports[0]!.state], [1, false, 'stopped'])
   })
 
-  it('Y40: a worker that kept crashing before its peer started still does, unless it no longer runs here', async () => {
+  it('Y39: a worker that kept crashing before its peer started still does, unless it no longer runs here', async () => {
     workers = open({ names: ['clock'], crashes: 3, reason: '' })
     workers.start(committed(1))
     assert.equal(crashingAt, undefined)

@@ -67,7 +67,7 @@ describe('scripts over ssh', () => {
     }
   })
 
-  it('Y44: a dialogue holds no byte back that looks like the start of a marker', async () => {
+  it('Y40: a dialogue holds no byte back that looks like the start of a marker', async () => {
     const { stream, ended } = new Ssh('noisy').connect('echoing', 'cat')
     stream.write('a@')
     assert.equal(String((await once(stream, 'data'))[0]), 'a@')

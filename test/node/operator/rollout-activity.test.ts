@@ -50,7 +50,7 @@ describe('what a peer is doing during a roll-out', () => {
     ])
   })
 
-  it('Y40: a release is not done until its workers have started, and a worker is not mistaken for the web process', () => {
+  it('Y39: a release is not done until its workers have started, and a worker is not mistaken for the web process', () => {
     const describe = (record: Partial<ObjectRecord>, worker: Partial<WorkerReport>, more: Partial<PeerStatus> = {}) => {
       const status = statusOf({ ...UPGRADED, ...record }, UPGRADED)
       const workers = { IntSet: [{ name: 'jobs', version: 2, state: 'running', ...worker }] }

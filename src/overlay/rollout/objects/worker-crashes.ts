@@ -1,5 +1,5 @@
 /**
- * Lets the workers that keep crashing count against their version (SPEC Y40). The object's record then has `crashes`, on which the
+ * Lets the workers that keep crashing count against their version (SPEC Y39). The object's record then has `crashes`, on which the
  * canaries and guards of every release halt. The object keeps serving, and is neither restarted nor counted as down.
  */
 import { decodeVersion } from '../../../upgrade/module-names.ts'

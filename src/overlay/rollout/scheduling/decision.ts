@@ -52,7 +52,7 @@ export class Decision {
   awaitsOutage = false
   /** This is undefined until the object has to take turns with independent hosts. */
   pace: Pace | undefined
-  /** Why the object must not leave its current directory now (Y44, Y45). */
+  /** Why the object must not leave its current directory now (Y40, Y41). */
   #dataUse: Reason | undefined
   /** This is undefined until only the assets of the target are in the way. */
   #assetWait: AssetWait | undefined
@@ -70,7 +70,7 @@ export class Decision {
 
   /** Delays the next attempt after a failure that was not the version's fault. */
   postpone(obstacle: string, now: number): void {
-    // The driver decides how long a process that it has found after the stop holds the next attempt back (Y45).
+    // The driver decides how long a process that it has found after the stop holds the next attempt back (Y41).
     if (this.#dataUse?.kind === 'database') return
     this.#notBefore = now + shortened(TRY_AGAIN_MS)
     this.#obstacle = obstacle

@@ -11,7 +11,7 @@ const [FIRST, SECOND] = ['1', '2'].map((digit) => digit.repeat(64)) as [string, 
 const toAssets = (files: Record<string, string>) =>
   Object.entries(files).map(([path, text]) => ({ paths: [path], contents: [Buffer.from(text)] }))
 
-describe('Y77: the paths of assets', () => {
+describe('Y42: the paths of assets', () => {
   it('only the visible files below a named directory have one, unless they were behind a symlink', () => {
     const assets = { directories: { '/_next/static/': '.next/static', '/': 'public' }, symlinks: ['public/linked'] }
     assert.deepEqual(listAssetPaths(assets, '.next/static/a/b.js'), ['/_next/static/a/b.js'])
@@ -27,7 +27,7 @@ describe('Y77: the paths of assets', () => {
   })
 })
 
-describe('Y77: the store of assets', () => {
+describe('Y42: the store of assets', () => {
   let top: string
   let store: AssetStore
   const open = (name = 'Shop') => new AssetStore(join(top, name))

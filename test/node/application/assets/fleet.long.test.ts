@@ -1,4 +1,4 @@
-/** SPEC Y77 and S56 on real peers. The tests follow one application, so each depends on those before it. */
+/** SPEC Y42 and S56 on real peers. The tests follow one application, so each depends on those before it. */
 import assert from 'node:assert/strict'
 import { existsSync, readdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { trySandbox } from '../../../../node/host/sandbox.ts'

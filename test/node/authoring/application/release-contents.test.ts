@@ -45,7 +45,7 @@ include: [out/lib]\nexclude: ['*.map', /docs]`,
     assert.deepEqual(await shipped(), ['.gitignore', 'new file.js', 'out/lib/a.js', 'src/docs/a.md'])
   })
 
-  it('Y77: a directory of assets must be shipped if it exists, and its symlinks get a note', async () => {
+  it('Y42: a directory of assets must be shipped if it exists, and its symlinks get a note', async () => {
     const settings = `${BASE}assets: { /a/: out, /b/: none }\n`
     app.commit('first', { [FILE]: settings, '.gitignore': 'out\n', 'out/a.js': '' })
     await assert.rejects(build(), { code: 'AssetsNotShipped', message: /:4:1: assets: out is not among the shipped/ })

@@ -76,7 +76,7 @@ describe('the plan of a restart (SPEC X22)', () => {
     assert.deepEqual(group.play(new RestartPlan(group.status, { ...WISH, only: 'peer-b' })), ['b'])
   })
 
-  it('Y40: the next member waits for the workers, and a worker that begins to crash ends the procedure', () => {
+  it('Y39: the next member waits for the workers, and a worker that begins to crash ends the procedure', () => {
     const group = new Group()
     const report = (state: WorkerReport['state'], fault?: string): void => {
       group.peers[0]!.workers = { Db: [{ name: 'jobs', version: 1, state, ...(fault && { fault }) }] }

@@ -40,7 +40,7 @@ describe('tasks, on a practice fleet', function () {
     const environment = () => (way === 'over ssh' ? fleet.overSsh() : {})
     const run = (script: string) => fleet.start([...UPSTART, 'run', '--', 'sh', '-c', script], environment())
 
-    it(`Y44: a task has the environment of the version, and its pipes and its exit code pass unchanged (${way})`, async () => {
+    it(`Y40: a task has the environment of the version, and its pipes and its exit code pass unchanged (${way})`, async () => {
       const task = run('echo $MODE $UPSTART_VERSION $PWD $(ls data | head -1) >&2; cat; exit 255')
       const input = randomBytes(3_000_000)
       await task.finish(255, input)
@@ -48,7 +48,7 @@ describe('tasks, on a practice fleet', function () {
       assert.equal(task.errors, 'live 1 /application/files/object desk.db\n')
     })
 
-    it(`Y44: signals reach a task that does not read its input (${way})`, async () => {
+    it(`Y40: signals reach a task that does not read its input (${way})`, async () => {
       const task = run(`trap 'echo caught' USR2; echo ready; while :; do sleep 0.1; done`)
       task.child.stdin.on('error', () => undefined).write(Buffer.alloc(5_000_000))
       await task.untilPrinted('ready')
@@ -58,7 +58,7 @@ describe('tasks, on a practice fleet', function () {
       assert.equal(await task.code, 143)
     })
 
-    it(`Y44: in a terminal, a task gets one of the same size, and Ctrl-C is its own (${way})`, async function () {
+    it(`Y40: in a terminal, a task gets one of the same size, and Ctrl-C is its own (${way})`, async function () {
       if (findProgram('script') === null) return this.skip() // lacks: script
       const inner = `trap 'exit 7' INT; echo $TERM $(stty size); printf '?@'; read line; echo "got $line"; sleep 600`
       const line = quoteWords([...UPSTART, 'run', '--', 'sh', '-c', inner])
@@ -77,7 +77,7 @@ describe('tasks, on a practice fleet', function () {
     })
   }
 
-  it('Y44: on the host itself it needs no option, and history has its exit code but not its arguments', async () => {
+  it('Y40: on the host itself it needs no option, and history has its exit code but not its arguments', async () => {
     const host = new Repository(`${fleet.directory}/etc`).write({
       'peer.yaml': `data: ${fleet.data}\nroot: root.json\n`
     })
@@ -97,7 +97,7 @@ describe('tasks, on a practice fleet', function () {
     assert.match(missing.errors, /no-such-program, which is missing/)
   })
 
-  it('Y44: a release waits for a task that outlives a restart, and keeps every row', async () => {
+  it('Y40: a release waits for a task that outlives a restart, and keeps every row', async () => {
     const task = await fleet.run('node', 'write.cjs').untilPrinted('.')
     await fleet.upstart('restart Desk')
     await fleet.release()
@@ -108,7 +108,7 @@ describe('tasks, on a practice fleet', function () {
     assert.deepEqual(await fleet.ask(), { version: fleet.version, rows: committed })
   })
 
-  it('Y44: a rollback waits too, and the problem has a command that ends the task', async () => {
+  it('Y40: a rollback waits too, and the problem has a command that ends the task', async () => {
     const task = await fleet.run(...stubborn('mark-of-undo')).untilPrinted('ready')
     await fleet.upstart('undo Desk')
     fleet.version += 1
@@ -124,7 +124,7 @@ describe('tasks, on a practice fleet', function () {
     await fleet.untilServes()
   })
 
-  it('Y44: a task that begins during a switch runs in the new version', async () => {
+  it('Y40: a task that begins during a switch runs in the new version', async () => {
     await fleet.release({ slow: '' })
     const migrating = await fleet.untilMigrating()
     const task = await fleet.run('sh', '-c', 'echo $UPSTART_VERSION').untilPrinted('waiting: Desk is switching')
@@ -133,7 +133,7 @@ describe('tasks, on a practice fleet', function () {
     await fleet.untilServes()
   })
 
-  it('Y45: a write from outside during the migration makes the old version serve again, and is kept', async () => {
+  it('Y41: a write from outside during the migration makes the old version serve again, and is kept', async () => {
     const [database, before] = [await fleet.findDatabase(), await fleet.ask()]
     await fleet.release({ slow: '' })
     const migrating = await fleet.untilMigrating()
@@ -145,7 +145,7 @@ describe('tasks, on a practice fleet', function () {
     assert.equal((await fleet.ask()).rows, before.rows + written.length)
   })
 
-  it('Y44: a return to the earlier data waits for a task', async () => {
+  it('Y40: a return to the earlier data waits for a task', async () => {
     const task = await fleet.run('sh', '-c', 'echo ready; cat').untilPrinted('ready')
     await fleet.upstart('undo Desk --restore-data --yes')
     fleet.version += 1
@@ -154,7 +154,7 @@ describe('tasks, on a practice fleet', function () {
     await fleet.untilServes()
   })
 
-  it('Y45: a release waits while another process has the database open, and keeps every row', async () => {
+  it('Y41: a release waits while another process has the database open, and keeps every row', async () => {
     const [database, { rows }] = [await fleet.findDatabase(), await fleet.ask()]
     const holder = await fleet.start([process.execPath, 'write.cjs', database]).untilPrinted('.')
     const worker = await fleet.findWorker()
@@ -169,7 +169,7 @@ describe('tasks, on a practice fleet', function () {
   })
 
   for (const [index, override] of ['for one release', 'for good'].entries())
-    it(`Y45: the operator can override that wait ${override}`, async () => {
+    it(`Y41: the operator can override that wait ${override}`, async () => {
       const holder = await fleet.start([process.execPath, 'write.cjs', await fleet.findDatabase()]).untilPrinted('.')
       await fleet.release()
       await fleet.untilWaits('database')
@@ -178,7 +178,7 @@ describe('tasks, on a practice fleet', function () {
       holder.child.kill()
     })
 
-  it('Y44: a task whose command is killed, or whose connection falls silent, leaves no process', async () => {
+  it('Y40: a task whose command is killed, or whose connection falls silent, leaves no process', async () => {
     const killed = await fleet.run(...stubborn('mark-of-kill')).untilPrinted('ready')
     const link = await linkLocally(fleet.data)
     const ready = Promise.withResolvers<void>()
@@ -194,7 +194,7 @@ describe('tasks, on a practice fleet', function () {
     await until('no task is listed', async () => (await listTasks()).length === 0, BOUND_MS)
   })
 
-  it('Y44: a task dies with its peer, holds no later release back, and is in the history', async () => {
+  it('Y40: a task dies with its peer, holds no later release back, and is in the history', async () => {
     const task = await fleet.run(...stubborn('mark-of-crash')).untilPrinted('ready')
     await fleet.release()
     await fleet.untilWaits('task')
@@ -207,7 +207,7 @@ describe('tasks, on a practice fleet', function () {
     assert.ok((await fleet.tasksInHistory()).some(({ text }) => text.endsWith('was cut off when its peer died')))
   })
 
-  it('Y44: --host is needed only if the hosts have separate data', async () => {
+  it('Y40: --host is needed only if the hosts have separate data', async () => {
     const page = new Repository(fleet.app.path('page')).write({
       'upstart-service.yaml': 'name: Page\ncommand: node page.cjs\nhosts: each\noverlap: true\n',
       'page.cjs': `require('node:http').createServer((_, response) => response.end()).listen(process.env.PORT)`
@@ -225,7 +225,7 @@ describe('tasks, on a practice fleet', function () {
     await fleet.start([...UPSTART, 'run', '--', 'test', '-f', 'page.cjs'], {}, page.directory).finish()
   })
 
-  it('Y44: a task keeps its code while a restart with "overlap" moves the service to another directory', async () => {
+  it('Y40: a task keeps its code while a restart with "overlap" moves the service to another directory', async () => {
     const words = ['run', 'Page', '--host', fleet.host, '--', 'sh', '-c', 'echo ready; cat; test -f page.cjs']
     const task = await fleet.start([...UPSTART, ...words]).untilPrinted('ready')
     const list = (): string[] => globSync(`${fleet.data}/objects/Page/*/files`)
@@ -240,7 +240,7 @@ describe('tasks, on a practice fleet', function () {
     await until('the old directory is removed', () => list().length === 1, BOUND_MS)
   })
 
-  it('Y44: the removal of its service ends a task, and so does the stop of its peer', async () => {
+  it('Y40: the removal of its service ends a task, and so does the stop of its peer', async () => {
     const start = (service: string) =>
       fleet
         .start([...UPSTART, 'run', service, '--host', fleet.host, '--', 'sh', '-c', 'echo ready; cat'])

@@ -1,4 +1,4 @@
-/** Finds real processes that have a SQLite database open (SPEC Y45). */
+/** Finds real processes that have a SQLite database open (SPEC Y41). */
 import assert from 'node:assert/strict'
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -45,7 +45,7 @@ describe('the holders of a database', function () {
   const find = async (own?: number) =>
     (await Databases.find(directory, ['storage/'])).findHolders((pid) => pid === own, false)
 
-  it('Y45: readers, other files and processes of the peer do not count', async () => {
+  it('Y41: readers, other files and processes of the peer do not count', async () => {
     await Promise.all([open(`<${DATABASE}`), open('<>storage/upload')])
     assert.deepEqual(await find(), { holders: [], masked: [] })
     const own = await open(`<>${DATABASE}`)
@@ -54,13 +54,13 @@ describe('the holders of a database', function () {
     assert.deepEqual((await find(own.pid)).holders, [{ ...other, database: DATABASE }])
   })
 
-  it('Y45: an open database counts even if it is not among the data yet', async () => {
+  it('Y41: an open database counts even if it is not among the data yet', async () => {
     copyFileSync(join(directory, DATABASE), join(directory, 'cache.db'))
     const holder = await open('<>cache.db')
     assert.deepEqual((await find()).holders, [{ ...holder, database: 'cache.db' }])
   })
 
-  it('Y45: a peer that is not root finds the processes of root, and names those that have a lock', async function () {
+  it('Y41: a peer that is not root finds the processes of root, and names those that have a lock', async function () {
     if (process.getuid!() !== 0) return this.skip() // lacks: root
     chownSync(join(directory, DATABASE), NOBODY.uid, NOBODY.gid)
     const findAsPeer = async () => {
@@ -75,7 +75,7 @@ db.exec('PRAGMA journal_mode = WAL; SELECT * FROM rows'); console.log(); process
     assert.deepEqual(await findAsPeer(), [{ ...locker, database: DATABASE }])
   })
 
-  it('Y45: a commit changes the stamp of a database, and a read does not', async () => {
+  it('Y41: a commit changes the stamp of a database, and a read does not', async () => {
     const execute = (sql: string): void => {
       using database = new DatabaseSync(join(directory, DATABASE))
       database.exec(sql)

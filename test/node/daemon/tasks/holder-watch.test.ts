@@ -1,4 +1,4 @@
-/** Tests what an upgrade concludes from the scans for holders of its databases (SPEC Y45). */
+/** Tests what an upgrade concludes from the scans for holders of its databases (SPEC Y41). */
 import assert from 'node:assert/strict'
 import type { Finding } from '../../../../node/daemon/tasks/database-holders.ts'
 import { HolderWatch } from '../../../../node/daemon/tasks/holder-watch.ts'
@@ -16,14 +16,14 @@ function create(ignored: string[] = []) {
 }
 
 describe('the watch for holders of a database', () => {
-  it('Y45: an ignored program does not excuse another one', async () => {
+  it('Y41: an ignored program does not excuse another one', async () => {
     const { host, watch } = create(['a-long-backup-tool'])
     host.finding.holders = [BACKUP, SHELL]
     await watch.search()
     assert.deepEqual(watch.holders, [SHELL])
   })
 
-  it('Y45: a write after the stop holds the next attempt back, unless an ignored program has the database open', async () => {
+  it('Y41: a write after the stop holds the next attempt back, unless an ignored program has the database open', async () => {
     for (const isExcused of [false, true]) {
       const { host, watch } = create([BACKUP.name])
       host.finding.holders = isExcused ? [BACKUP] : []
@@ -37,7 +37,7 @@ describe('the watch for holders of a database', () => {
     }
   })
 
-  it('Y45: a process that is found after the stop holds the next attempt back even if it exits at once', async () => {
+  it('Y41: a process that is found after the stop holds the next attempt back even if it exits at once', async () => {
     const { host, watch } = create()
     host.finding.holders = [SHELL]
     await watch.checkStopped()
@@ -47,7 +47,7 @@ describe('the watch for holders of a database', () => {
     assert.deepEqual(watch.holders, [GONE])
   })
 
-  it('Y45: a holder that only a stop reveals is assumed to remain while the service hides it', async () => {
+  it('Y41: a holder that only a stop reveals is assumed to remain while the service hides it', async () => {
     const { host, watch } = create()
     host.finding = { holders: [UNSEEN], masked: [] }
     await watch.checkStopped()
@@ -59,7 +59,7 @@ describe('the watch for holders of a database', () => {
     assert.deepEqual(watch.holders, [])
   })
 
-  it('Y45: an override also beats a scan that is in progress', async () => {
+  it('Y41: an override also beats a scan that is in progress', async () => {
     const { host, watch } = create()
     host.finding.holders = [SHELL]
     const scan = watch.poll()

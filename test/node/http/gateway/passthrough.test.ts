@@ -132,7 +132,7 @@ describe('requests that pass through', () => {
     client.destroy()
   })
 
-  it('Y77 the fallback replaces a 404 once, and the next requests on the connection reach the service again', async () => {
+  it('Y42 the fallback replaces a 404 once, and the next requests on the connection reach the service again', async () => {
     const missing = 'HTTP/1.1 404 Not Found\r\nContent-Length: 7\r\n\r\nmissing'
     const port = await serve(answering([missing, missing, missing, missing, OK], (all) => /(\r\n\r\n|!)$/.test(all)))
     assert.ok(route.by === 'connection')

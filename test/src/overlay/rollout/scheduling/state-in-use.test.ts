@@ -1,4 +1,4 @@
-/** An object does not leave its directory while the driver reports that other processes use the data (SPEC Y44, Y45). */
+/** An object does not leave its directory while the driver reports that other processes use the data (SPEC Y40, Y41). */
 import assert from 'node:assert/strict'
 import type { Schedule } from '../../../../../src/schedule/schedule.ts'
 import { LonePeer, OBJECT } from '../../lone-peer.ts'
@@ -14,7 +14,7 @@ const names = ({ commands }: LonePeer): string[] => commands.map(({ command }) =
 const object = (member: LonePeer) => member.peer.objects.get(OBJECT)!
 
 describe('an upgrade whose data is in use', () => {
-  it('Y44: it waits without asking for the permit', () => {
+  it('Y40: it waits without asking for the permit', () => {
     const member = new LonePeer({ group: 'g' })
     member.installed()
     member.state({ what: 'roster', group: 'g', number: 1, members: ['peer-a', 'peer-b'] })
@@ -26,7 +26,7 @@ describe('an upgrade whose data is in use', () => {
     assert.deepEqual(names(member), ['copy'])
   })
 
-  it('Y44: a report that arrives during the preparation prevents the stop', () => {
+  it('Y40: a report that arrives during the preparation prevents the stop', () => {
     const member = new LonePeer()
     member.installed()
     member.inject()
@@ -38,7 +38,7 @@ describe('an upgrade whose data is in use', () => {
     assert.deepEqual(names(member), ['drain'])
   })
 
-  it('Y45: after a holder has made the old version serve again, the upgrade goes on as soon as the holder has gone', () => {
+  it('Y41: after a holder has made the old version serve again, the upgrade goes on as soon as the holder has gone', () => {
     const member = new LonePeer()
     member.installed()
     member.inject()
