@@ -44,6 +44,7 @@ const LAYERS = {
     'node/keys',
     'node/network',
     'node/bundles',
+    'node/application/assets',
     'node/calls',
     'node/host',
     'node/server',
