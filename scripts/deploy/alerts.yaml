@@ -66,6 +66,22 @@ groups:
           summary: 'A service is down during a long migration or first start'
           description: 'upstart status shows the host, and the command that stops the migration if it hangs.'
 
+      - alert: UpstartSharedMigrationRuns
+        expr: max by (job) (upstart_problems{kind="migration-running"}) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The migration of a shared database is still running'
+          description: 'upstart status shows the host, and the command that ends the migration if it hangs.'
+
+      - alert: UpstartOldCodeFails
+        expr: max by (job) (upstart_problems{kind="old-code-fails"}) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: 'The old code fails on the new schema of a shared database'
+          description: 'upstart status shows the command that hastens the roll-out, or that replaces the release.'
+
       - alert: UpstartUpgradeStuck
         expr: upstart_object_phase{phase!~"idle|fetching|waiting"} == 1
         for: 1h

@@ -153,9 +153,17 @@ const OWN_ALERTS: Readonly<Record<string, string>> = {
   disk: 'UpstartDisk'
 }
 
+/** These problems are about a version, but are no symptom of its health. */
+const PROBLEM_ALERTS: Readonly<Record<string, string>> = {
+  'long-migration': 'UpstartLongMigration',
+  'migration-running': 'UpstartSharedMigrationRuns',
+  'old-code-fails': 'UpstartOldCodeFails'
+}
+
 /** Returns the alerts that must fire for the one concern in a status. The list is never empty. */
 function alertsFor({ concerns, fleetProblems }: Status): string[] {
-  if (fleetProblems![0]!.kind === 'long-migration') return ['UpstartLongMigration']
+  const ofProblem = PROBLEM_ALERTS[fleetProblems![0]!.kind]
+  if (ofProblem !== undefined) return [ofProblem]
   const { kind, grade } = concerns![0]!
   const own = OWN_ALERTS[kind]
   if (grade === 'bad') return [own ?? 'UpstartFault']
