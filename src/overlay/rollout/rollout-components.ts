@@ -178,16 +178,17 @@ export class ObjectHost {
     return this.context.group === null || this.isPermitNeedless ? null : 1
   }
 
-  /** Whether a turn gets no permit because a member is unreachable, while no other member is in a planned stop. */
-  isHeldByOfflineMember(object: string): boolean {
+  /** Whether only offline members keep a restart from its permit. Of two members that wait to restart, the lower id goes first. */
+  isHeldOnlyByOfflineMembers(object: string): boolean {
     const others = this.otherMembers(object)
     const isOffline = ({ peer }: OtherMember): boolean => this.#membership.neighbours.isUnreachable(peer)
-    const isInTurn = (other: OtherMember): boolean => {
-      const { annex, record } = other
+    const isInTheWay = (other: OtherMember): boolean => {
+      const { peer, annex, record } = other
       if (isOffline(other)) return explainsAbsence(annex.turn, this.context.unixTime())
-      return record?.permit?.holding === true || hasBegun(annex.turn)
+      if (this.permit.isDown(peer) || record?.permit?.holding === true) return true
+      return hasBegun(annex.turn) || (annex.turn?.order !== undefined && peer < this.self)
     }
-    return others.some(isOffline) && !others.some(isInTurn)
+    return others.some(isOffline) && !others.some(isInTheWay)
   }
 
   /** Whether this peer knows other peers, but belongs to no group. */

@@ -24,6 +24,8 @@ import { type Claim, conditionOf, hookOf, needsRepair, type Work } from './outag
 
 /** An order lapses unless its hooks begin within this time, so that nothing restarts long after the operator has interrupted the command. */
 const LAPSE_MS = 300_000
+/** A restart without a permit is published for this long first, so that two members do not begin at the same moment. */
+const NOTICE_MS = 1_000
 const NEVER = Number.POSITIVE_INFINITY
 const REMOVED = 'the service has been removed'
 const UNORDERED = { purpose: 'restart', lapsesAt: NEVER } as const
@@ -41,6 +43,8 @@ interface TurnRequest extends Partial<Omit<LocalRequest, 'purpose'>> {
   readonly order?: OrderMark
   readonly incarnation?: number
   lapsesAt: number
+  /** When the other members have had the time to learn that this request waits. */
+  noticedAt?: number
   /** The version whose check has passed for this request. */
   checked?: number
   reason?: string | undefined
@@ -183,7 +187,9 @@ export class TurnRequests {
     this.wish = undefined
     const request = this.#first
     if (request !== undefined && this.#active === undefined) request.reason = this.#offer(request, now)
-    return Math.min(...this.#requests.map((one) => (one === this.#active?.request ? NEVER : one.lapsesAt)))
+    const waiting = this.#requests.filter((one) => one !== this.#active?.request)
+    const notices = waiting.flatMap(({ noticedAt = now }) => (noticedAt > now ? noticedAt : []))
+    return Math.min(...waiting.map(({ lapsesAt }) => lapsesAt), ...notices)
   }
 
   /** A restart goes before a local request, because it may be a repair. An order goes first, because it lapses soon. */
@@ -194,6 +200,7 @@ export class TurnRequests {
 
   /** Begins the work of a request, or returns what it is waiting for. */
   #offer(request: TurnRequest, now: number): string | undefined {
+    if (this.#mayPassOfflineMembers(request)) request.noticedAt ??= now + NOTICE_MS
     const [{ outage }, claim] = [this.#host, this.#claimOf(request, now)]
     const obstacle = outage.findObstacle(claim, now)?.sentence ?? this.#prepare(request, claim)
     if (obstacle !== undefined) return obstacle
@@ -238,17 +245,18 @@ export class TurnRequests {
       (request.hasManagedUnit === true && !objects.some(({ server }) => server?.isUnit)) ||
       [...this.#objects.values()].some(awaitsUnit)
     const isAlwaysCounted = hasUnseenUnit && isPeerOnly !== true && (kind === 'maintenance' || kind === 'reboot')
-    const limit = this.#passesOfflineMember(request) ? null : this.#host.turnLimit
+    const isNoticed = now >= (request.noticedAt ?? NEVER)
+    const mayPass = isNoticed && this.#mayPassOfflineMembers(request)
+    const limit = mayPass && this.#host.isHeldOnlyByOfflineMembers(request.object!) ? null : this.#host.turnLimit
     return { id, kind, objects, limit, isRepair, isForced, isAlwaysCounted }
   }
 
   /** An offline host does not hold back the ordered restart of an application, unless it would hold back its release (S53). */
-  #passesOfflineMember({ order }: TurnRequest): boolean {
+  #mayPassOfflineMembers({ order }: TurnRequest): boolean {
     if (order === undefined) return false
     const newest = this.#host.log.schema.versions(order.object).at(-1)?.upgrade
     if (newest === undefined || !isApplicationVersion(newest)) return false
-    if (newest.schedule.constraints.some(({ kind }) => kind === 'rolling')) return false
-    return this.#host.isHeldByOfflineMember(order.object)
+    return !newest.schedule.constraints.some(({ kind }) => kind === 'rolling')
   }
 
   #workOf(request: TurnRequest, now: number): Work {

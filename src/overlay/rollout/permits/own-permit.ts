@@ -181,6 +181,11 @@ export class OwnPermit {
     return repair === 'none' ? view : { ...view, down: (peer) => view.down(peer, repair) }
   }
 
+  /** Whether a member counts as down (P8). */
+  isDown(peer: string): boolean {
+    return this.#permitView?.down(peer) !== undefined
+  }
+
   /** Whether a member is known to be more than merely unready: it cannot be reached, has no process, or has failed. */
   hasFailed(peer: string): boolean {
     const { conditions = {}, unreadiness } = this.#view.annexes.get(peer)?.annex ?? {}

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { rolling } from '../../../../src/schedule/dsl.ts'
 import { encodeRestartOrder } from '../../../../src/statements/restart-order.ts'
-import { ServiceHosts } from './service-hosts.ts'
+import { HOSTS, ServiceHosts } from './service-hosts.ts'
 
 describe('an ordered restart while another host is offline (SPEC S53)', () => {
   type Version = Parameters<ServiceHosts['ship']>[1]
@@ -15,15 +15,31 @@ describe('an ordered restart while another host is offline (SPEC S53)', () => {
 
   function restartWithoutOther(hosts: ServiceHosts): string | undefined {
     hosts.network.remove('peer-b')
-    const { incarnation } = hosts.network.driver('peer-a').record!
-    const flags = { isReload: false, unlessLeader: false, onlyIfDown: false, isLast: true }
-    hosts.state({
-      what: 'retry',
-      target: encodeRestartOrder('Shop', { run: 1, incarnation, ...flags }),
-      peer: 'peer-a'
-    })
+    order(hosts, 'peer-a')
     hosts.settle()
-    return hosts.network.annex('peer-a', 'peer-a')?.restarts?.[0]?.outcome
+    return outcomeOf(hosts, 'peer-a')
+  }
+
+  function order({ network }: ServiceHosts, peer: string): void {
+    const { incarnation } = network.driver(peer).record!
+    const flags = { isReload: false, unlessLeader: false, onlyIfDown: false, isLast: true }
+    network
+      .driver(peer)
+      .state({ what: 'retry', target: encodeRestartOrder('Shop', { run: 1, incarnation, ...flags }), peer })
+  }
+
+  const outcomeOf = ({ network }: ServiceHosts, peer: string) => network.annex(peer, peer)?.restarts?.[0]?.outcome
+
+  /** Returns two hosts that run Shop, and whose third member is known to be offline. */
+  function loseThirdHost(): ServiceHosts {
+    const hosts = new ServiceHosts()
+    hosts.network.add('peer-c', undefined, { group: 'g' })
+    for (const host of HOSTS) hosts.network.join(host, 'peer-c')
+    hosts.state({ what: 'roster', group: 'g', number: 2, members: [...HOSTS, 'peer-c'] })
+    hosts.ship('Shop')
+    hosts.network.remove('peer-c')
+    hosts.settle()
+    return hosts
   }
 
   it('S53: an application restarts, at its first version and at a later one', () => {
@@ -37,6 +53,35 @@ describe('an ordered restart while another host is offline (SPEC S53)', () => {
     hosts.network.step('peer-b', { type: 'turn', request })
     hosts.settle()
     assert.equal(restartWithoutOther(hosts), undefined)
+  })
+
+  it('S53: two hosts that get their orders at the same moment restart one after the other', () => {
+    const hosts = loseThirdHost()
+    let mostInTurn = 0
+    hosts.network.onStep = () => {
+      const inTurn = HOSTS.filter((host) => hosts.network.peer(host).outage !== undefined)
+      mostInTurn = Math.max(mostInTurn, inTurn.length)
+    }
+    for (const host of HOSTS) order(hosts, host)
+    hosts.network.run(120_000)
+    assert.deepEqual([mostInTurn, ...HOSTS.map((host) => outcomeOf(hosts, host))], [1, 'done', 'done'])
+  })
+
+  it('S53: an application waits while it is down on a reachable host', () => {
+    const hosts = loseThirdHost()
+    const other = hosts.network.driver('peer-b')
+    // The host never completes the start of the application.
+    other.answerNext = () => undefined
+    hosts.network.restart('peer-b')
+    hosts.settle()
+    assert.equal(hosts.record('peer-b', 'Shop').serving, false)
+    order(hosts, 'peer-a')
+    hosts.settle()
+    assert.equal(outcomeOf(hosts, 'peer-a'), undefined)
+    Reflect.deleteProperty(other, 'answerNext')
+    while (other.commands.length > 0) other.answerNext()
+    hosts.settle()
+    assert.equal(outcomeOf(hosts, 'peer-a'), 'done')
   })
 
   it('S53: a class waits for the permit, and so does an application with "rolling"', () => {
