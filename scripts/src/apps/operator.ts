@@ -65,18 +65,17 @@ export class Operator {
     this.#file = new ServiceFile(this.project.path('upstart-service.yaml'))
     this.driver.complete(this.#file, this.project)
     const port = await freePort()
-    await this.fleet.start(['sandbox=bwrap', `proxy=${SERVICE}=127.0.0.1:${port}`, ...this.#provideSecrets()])
+    await this.fleet.start(['sandbox=bwrap', `proxy=${SERVICE}=127.0.0.1:${port}`])
+    await this.#sendSecrets()
     return port
   }
 
-  /** @returns the settings that the peer needs for them */
-  #provideSecrets(): string[] {
-    const secrets = Object.entries(this.project.secrets)
-    if (secrets.length === 0) return []
+  async #sendSecrets(): Promise<void> {
+    const lines = Object.entries(this.project.secrets).map(([name, value]) => `${name}=${value}\n`)
+    if (lines.length === 0) return
     const file = this.project.path('../secrets.env')
-    writeFileSync(file, secrets.map(([name, value]) => `${name}=${value}\n`).join(''), { mode: 0o600 })
-    this.#file!.set('secrets', { file, names: secrets.map(([name]) => name) })
-    return [`allow=${file}`]
+    writeFileSync(file, lines.join(''), { mode: 0o600 })
+    await this.fleet.run('secrets', file)
   }
 
   async startClient(port: number): Promise<void> {

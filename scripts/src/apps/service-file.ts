@@ -18,10 +18,10 @@ export class ServiceFile {
     this.#settings = structuredClone(this.#generated)
   }
 
-  /** The keys that differ from the generated file. No tool can know where a host keeps its secrets, so that key is left out. */
+  /** The keys that differ from the generated file. */
   get edits(): string[] {
     const keys = Object.keys({ ...this.#generated, ...this.#settings })
-    return keys.filter((key) => key !== 'secrets' && !isDeepStrictEqual(this.#generated[key], this.#settings[key]))
+    return keys.filter((key) => !isDeepStrictEqual(this.#generated[key], this.#settings[key]))
   }
 
   get text(): string {

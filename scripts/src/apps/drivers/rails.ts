@@ -67,7 +67,6 @@ export const rails: Driver = {
     project.replace('config/routes.rb', 'resources :notes', `resources :notes\n  ${routes}`)
     project.write({ 'app/models/note.rb': NOTE, 'lib/tasks/import.rake': IMPORT_TASK })
     project.secrets['RAILS_MASTER_KEY'] = project.read('config/master.key')
-    project.secrets['SECRET_KEY_BASE'] = crypto.randomUUID()
     return label(project, 'first')
   },
 
