@@ -12,6 +12,7 @@ import type { ServiceFile } from '../../authoring/application/service-file.ts'
 import { type FleetContext, peerOfHost } from '../../fleet/context-file.ts'
 import type { SecretsHost, SecretsState, WantedSecrets } from '../../fleet/secrets-host.ts'
 import { forEachConcurrently } from '../../fleet/ticket-survey.ts'
+import { listAwaitedRuns } from '../../operator/migration-runs.ts'
 import { findFailure, isSwitching } from '../../operator/peer-status.ts'
 import type { PeerStatus, Status } from '../../operator/status.ts'
 import { findRemovedName } from '../../operator/upgrade-end.ts'
@@ -328,8 +329,14 @@ class SecretsChange {
 
   /** A host does not try a version again by itself once it has failed there, as it does if a listed name is missing. */
   #adviseOnRelease(): Remedy {
-    const { newest, object } = this.#plan.history
+    const { newest, object, fleet } = this.#plan.history
     if (newest === undefined) return advise('proceed', '', upstart`deploy ${this.#steps.options.service ?? []}`)
+    const failedRun = listAwaitedRuns(fleet.status).find(({ run }) => run.object === object && run.state === 'failed')
+    if (failedRun !== undefined) {
+      const { version } = failedRun.upgrade
+      const when = `if "migrateOnce" of version ${version} has failed because of its secrets`
+      return [option('retry', when, step('run it again', upstart`migrate-again ${version}`))]
+    }
     const hasFailed = ({ peer }: Target): boolean => findFailure(peer?.objects[object], newest.version) !== undefined
     if (![...this.#results.keys()].some(hasFailed)) return []
     const when = `if version ${newest.version} has failed because of its secrets`
