@@ -95,6 +95,8 @@ export const WAIT_KINDS = {
   task: { ...PASSING, isFirm: true },
   /** A process outside of the peer has one of the service's SQLite databases open. */
   database: { ...PASSING, isFirm: true },
+  /** The version serves, but its workers wait until the earlier ones have finished their jobs. */
+  workers: { ...PASSING, isFirm: true },
   /** The peer rehearses the upgrade on a copy of its data. */
   rehearsal: PASSING,
   /** Other peers rehearse a version that no peer runs yet. */

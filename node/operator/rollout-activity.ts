@@ -135,6 +135,8 @@ export class Activities {
     if (isCatchingUp(record)) return { state: 'active', text: `waiting for ${object} to be ready` }
     if (isStayingReady(record)) return { state: 'active', text: 'serving, but has to stay ready', until }
     if (isPlacedElsewhere(record)) return { state: 'done', text: 'does not host this service' }
+    if (version >= wanted && serving && record.why?.kind === 'workers')
+      return { state: 'active', text: 'serving, while its old workers finish their jobs' }
     if (version >= wanted && serving && hasWorker(peer, object, 'starting'))
       return { state: 'active', text: 'serving, while its workers start' }
     if (version >= wanted) return serving ? { state: 'done', text: 'serving' } : { state: 'active', text: 'starting' }

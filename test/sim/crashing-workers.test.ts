@@ -29,6 +29,23 @@ describe('a worker that keeps crashing', () => {
     tills.untilCurrent(2, tills.now + 10 * MINUTE_MS)
   })
 
+  it('Y39: cannot escape the soak by waiting for a long job of the old worker', () => {
+    const tills = new Tills(5)
+    const [canary] = tills.rank(2) as [Machine]
+    const publish = (more: { awaitsEarlier?: true }): void => {
+      const workers = { Thingv1: [{ name: 'jobs', version: 2, state: 'starting' as const, ...more }] }
+      canary.onEvent({ type: 'annex', fields: { workers } })
+      report(canary, 2, undefined)
+    }
+    tills.untilCurrent(2, releasedAt(3), [canary])
+    publish({ awaitsEarlier: true })
+    tills.advance(tills.now + 10 * MINUTE_MS)
+    publish({})
+    tills.advance(tills.now + MINUTE_MS / 2)
+    assert.equal(tills.listTries(2).length, 1)
+    tills.untilCurrent(2, tills.now + 3 * MINUTE_MS)
+  })
+
   it('Y39: does not halt the correction, even if a report arrives late', () => {
     const tills = new Tills(5, [{}, { replaces: 1 }])
     const canary = breakCanary(tills)

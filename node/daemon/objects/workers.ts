@@ -176,9 +176,11 @@ export class Workers {
     if (this.#installed === undefined) return
     const { committed, workers } = this.#installed
     const { version } = committed
+    const hasEarlier = this.#active.some((one) => one !== this.#installed)
     const reports = workers.map(({ name, state, restarts, fault }) => ({
       name,
       state,
+      ...(hasEarlier && state === 'starting' && { awaitsEarlier: true as const }),
       version,
       ...(restarts > 0 && { restarts: roundToStep(restarts) }),
       ...(fault !== undefined && { fault: truncateText(fault) })

@@ -6,7 +6,7 @@ import type { StatementSet } from '../../statements/statement-set.ts'
 import type { ClassUpgrade } from '../../upgrade/manifest.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { hasLeft, isWrittenOff, type PeerRecord } from '../protocol/record.ts'
-import { statusIn } from '../protocol/version-status.ts'
+import { statusInCohort } from '../protocol/version-status.ts'
 import type { NamedSets } from './named-sets.ts'
 import { type PinListener, Ranking, type Records } from './ranking.ts'
 import { findIndependent } from './reachable-panel.ts'
@@ -107,7 +107,7 @@ export class PanelRanking extends Ranking {
   }
 
   protected candidateOf(record: PeerRecord, place: number): Candidate {
-    const { state, reason } = statusIn(record, this.#subject!.object, this.#subject!.entry)
+    const { state, reason } = statusInCohort(record, this.#subject!.object, this.#subject!.entry)
     return { peer: record.peer, place, state, reason }
   }
 

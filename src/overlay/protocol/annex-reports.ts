@@ -147,6 +147,8 @@ const workerSchema = z.object({
   name: workerNameSchema,
   /** It is `starting` until it has stayed up after a planned start, and `restarting` while it waits after an exit. */
   state: z.enum(['starting', 'running', 'restarting', 'crashing', 'stopping', 'stopped']),
+  /** Set while it is `starting`, but has no process because earlier workers are finishing their jobs. */
+  awaitsEarlier: z.literal(true).optional(),
   /** The version whose code it runs. */
   version: versionSchema,
   /** How often it has exited by itself since that version or its peer started. The count is published in steps. */

@@ -29,6 +29,14 @@ export function statusIn(
   return { state: isStarting ? heard : 'sick', reason: found.reason }
 }
 
+/** A cohort also waits for a member's workers. A guard does not, because that member already serves requests. */
+export function statusInCohort(record: Shows, object: string, entry: Entry): ReturnType<typeof statusIn> {
+  const status = statusIn(record, object, entry)
+  const { version, why } = record.objects[object]!
+  const awaitsWorkers = status.state === 'runs' && version === entry.version && why?.kind === 'workers'
+  return awaitsWorkers ? { state: 'waits', reason: 'its old workers are finishing their jobs' } : status
+}
+
 /** Whether the peer has verified the bundle, and its object is waiting for the upgrade, is upgrading, or has upgraded. */
 export function isReadyFor(record: Shows, object: string, entry: Entry): boolean {
   const { state } = statusIn(record, object, entry)

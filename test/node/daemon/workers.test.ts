@@ -125,9 +125,11 @@ describe('the workers of one application', () => {
     workers.start(committed(1))
     workers.start(committed(2))
     await until('the old worker is told to stop', () => launched[0]!.command.graceMs === 1000)
-    assert.deepEqual([launched.length, await workers.pids(), reports[0]!.state], [1, [7], 'starting'])
+    assert.deepEqual([launched.length, await workers.pids()], [1, [7]])
+    assert.deepEqual(reports, [{ name: 'jobs', version: 2, state: 'starting', awaitsEarlier: true }])
     launched[0]!.command.exit(null)
     await untilLaunched(2)
+    assert.equal(reports[0]!.awaitsEarlier, undefined)
     assert.deepEqual([launched[1]!.version, kills], [2, [{ version: 1, names: ['jobs'], killedAfterMs: 1000 }]])
   })
 

@@ -59,6 +59,8 @@ describe('what a peer is doing during a roll-out', () => {
     }
     const crashing = { state: 'crashing', fault: 'no queue' } as const
     assert.equal(describe({}, { state: 'starting' }), 'active | serving, while its workers start')
+    const waiting = describe({ why: { kind: 'workers', peers: [] } }, { state: 'starting', awaitsEarlier: true })
+    assert.equal(waiting, 'active | serving, while its old workers finish their jobs')
     assert.equal(describe({ crashes: 2 }, crashing), 'failed | a worker keeps crashing')
     assert.equal(describe({}, { ...crashing, version: 1 }), 'done | serving')
     const health = { IntSet: { version: 2, restarts: 2 } }

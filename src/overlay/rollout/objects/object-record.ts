@@ -6,7 +6,7 @@ import { type ObjectState, targetOf } from '../../protocol/lifecycle.ts'
 import { MAX_AWAITED, type ObjectRecord } from '../../protocol/record.ts'
 import { CRASHES_FOR_KILL } from '../../protocol/recorded-kill.ts'
 import type { ObjectTraffic } from '../traffic/own-traffic.ts'
-import { findCrashingWorkers } from './worker-crashes.ts'
+import { awaitsEarlierWorkers, findCrashingWorkers } from './worker-crashes.ts'
 
 /** Most records share these arrays, so they must never be modified. */
 const NO_FAILURES: ObjectRecord['failed'] = []
@@ -14,6 +14,7 @@ const NO_PEERS: string[] = []
 
 interface RecordOwner {
   readonly state: ObjectState
+  readonly host: { readonly context: { readonly annex: AnnexFields } }
   readonly isServing: boolean
   readonly traffic: ObjectTraffic | undefined
   pastOf(version: number): readonly number[]
@@ -62,7 +63,8 @@ export function recordOf(
     const { kind, peers, statement } = said
     record.why = { kind, peers: peers === undefined ? NO_PEERS : [...peers] }
     if (statement !== undefined) record.why.statement = statement
-  }
+  } else if (phase.name === 'idle' && awaitsEarlierWorkers(owner.state, owner.host.context.annex))
+    record.why = { kind: 'workers', peers: NO_PEERS }
   if (record.why?.kind === 'killed') record.crashes = CRASHES_FOR_KILL
   else if (crashes > 0) record.crashes = crashes
   else if (workers !== undefined) record.crashes = workers.crashes

@@ -3,6 +3,7 @@
  * canaries and guards of every release halt. The object keeps serving, and is neither restarted nor counted as down.
  */
 import { decodeVersion } from '../../../upgrade/module-names.ts'
+import type { AnnexFields } from '../../protocol/annex.ts'
 import type { EventOf } from '../../protocol/events.ts'
 import type { CrashingWorkers, ObjectState } from '../../protocol/lifecycle.ts'
 import type { FutureSosOwner } from './future-sos.ts'
@@ -10,6 +11,11 @@ import type { FutureSosOwner } from './future-sos.ts'
 /** The crashes of an earlier version must not halt its correction, so they end with the commit. */
 export function findCrashingWorkers({ crashingWorkers, current }: ObjectState): CrashingWorkers | undefined {
   return crashingWorkers?.entry === current?.entry ? crashingWorkers : undefined
+}
+
+/** With `overlap`, a version serves before its workers have run. A soak must not begin until they can show their faults. */
+export function awaitsEarlierWorkers({ current, object }: ObjectState, { workers }: AnnexFields): boolean {
+  return workers?.[object]?.some((one) => one.awaitsEarlier === true && one.version === current?.version) === true
 }
 
 /** The crashes are durable, because a restart of the peer must not let the roll-out continue. */
