@@ -55,7 +55,9 @@ function listNeededFiles(line: string): { path: string; isRun: boolean }[] {
 /** @throws Refusal if a command starts a file of the application that the hosts would not have, or could not run */
 function checkCommands({ settings, directory, placeOf }: ServiceFile, files: readonly FoundFile[]): void {
   const lines = [
-    ...(['command', 'migrate', 'revert', 'health'] as const).map((key) => [key, settings[key] ?? ''] as const),
+    ...(['command', 'migrate', 'migrateOnce', 'revert', 'health'] as const).map(
+      (key) => [key, settings[key] ?? ''] as const
+    ),
     ...listWorkers(settings).map(({ command }) => ['workers', command] as const)
   ]
   for (const [key, line] of lines)

@@ -230,6 +230,8 @@ include: [out/lib]\nexclude: ['*.map', /docs]`,
       app.write({ [FILE]: BASE.replace('node server.js', command) })
       await assert.rejects(build(), { name: 'Usage', message })
     }
+    app.write({ [FILE]: `${BASE.replace('node server.js', 'serve')}migrateOnce: ./run.sh` })
+    await assert.rejects(build(), { name: 'Usage', message: /migrateOnce: run.sh is not executable/ })
   })
 
   it('a build that fails, or whose program is missing, has one cause and one fix', async () => {
