@@ -19,7 +19,7 @@ export interface PanelHosts {
 }
 
 const [HAS_TRIED, IS_AT_WORK, IS_WAITING] = [0, 1, 2]
-const PREPARING: ReadonlySet<string | undefined> = new Set(['rehearsal', 'assets'])
+const PREPARING: ReadonlySet<string | undefined> = new Set(['rehearsal', 'assets', 'migrateOnce'])
 
 /** Returns the upgrade of an object if its hosts are independent. */
 export function findIndependent(log: UpgradeLog, { entry, object }: Judged): ClassUpgrade | undefined {
