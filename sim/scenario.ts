@@ -83,6 +83,8 @@ export interface MigrationPlan {
   ending: 'succeeds' | 'fails' | 'hangs'
   /** The peer that the operator chooses, if it is reachable. @default the host of the previous run */
   node?: number
+  /** The peer that the signer of a competing release chooses. Each of the two releases is then sent to its own host. */
+  rivalNode?: number
 }
 
 /** The functions of custom schedules, keyed by module name. They must be pure, so that a run is reproducible from its seed. */
@@ -172,8 +174,8 @@ export type Action = { atMs: number } & (
 )
 
 /** A fault, or another event that the fleet does not control. In a `crash`, the machine loses power, and unsynced writes are lost. */
-export type Fault = { atMs: number } & (
-  | { what: 'crash'; node: number; downMs: number }
+export type Fault = { atMs: number } /** With `isClean`, the peer shuts down first. */ & (
+  | { what: 'crash'; node: number; downMs: number; isClean?: true }
   /** The operator backs up the machine's data directory, whether or not the peer is running. */
   | { what: 'copy'; node: number }
   /** The machine stops, and then restarts from the latest backup of its data directory. */

@@ -408,9 +408,10 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
     fix: 'Deploy a correction, or restore a backup.'
   },
   NoMigratingHost: {
-    meaning: 'No reachable host of the service can run `migrateOnce`, or the chosen one cannot. Nothing was signed.',
+    meaning:
+      'No reachable host of the service can run `migrateOnce`, or the chosen one cannot, or the host of the previous run is unreachable. Nothing was signed.',
     retry: 'yes, once a host is reachable',
-    fix: 'Bring a host back, or choose another one.'
+    fix: 'Bring the host back, or choose another one with `--migrate-on`.'
   },
   OldCodeFails: {
     meaning: 'The rollback would restore code whose requests have failed on the migrated database. Nothing was sent.',

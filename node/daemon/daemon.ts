@@ -353,6 +353,7 @@ class Daemon implements StartedPeer {
     const { metrics, calls, stopObjects, listeners, adoptions } = this.#parts
     // The caller of `start` reports its failure.
     await Promise.allSettled([this.#starting])
+    if (this.#isBooted) loop.post({ type: 'stopping' })
     settings.close()
     joining.close()
     annex.close()

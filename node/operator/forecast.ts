@@ -22,6 +22,7 @@ const FAULTS: ReadonlyMap<string, Forecast['outcome']> = new Map([
   ['killed', 'waits for you'],
   ['migration-failed', 'waits for you'],
   ['migration-unknown', 'waits for you'],
+  ['migration-hand-over', 'waits for you'],
   ['rolled-back', 'rolled back'],
   ['rehearsal-finding', 'rolled back'],
   ['rehearsal-incomplete', 'waits for you'],
@@ -255,9 +256,10 @@ function findAilingGroup(
   return first === undefined ? [] : [describeProblem(status, first.fault)]
 }
 
-/** A host that comes back may know the outcome of its run. */
+/** A host that comes back may know the outcome of its run, or hand over. */
 const isRunOutOfReach = ({ peers }: Status, { kind, peers: ids }: Obstacle): boolean =>
-  kind === 'migration-unknown' && peers.some(({ peer, missed }) => missed && ids.includes(peer))
+  ['migration-unknown', 'migration-hand-over'].includes(kind) &&
+  peers.some(({ peer, missed }) => missed && ids.includes(peer))
 
 const isPlanned = ({ peers, at }: Status, { kind, peers: ids }: Obstacle): boolean =>
   kind === 'unreachable' && ids.every((id) => peers.some((one) => one.peer === id && isAwayAsPlanned(one, at)))

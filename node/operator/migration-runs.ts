@@ -3,7 +3,7 @@
 import type { Peer } from '../../src/overlay/peer.ts'
 import { crashesOf } from '../../src/overlay/protocol/recorded-kill.ts'
 import type { RunState } from '../../src/overlay/protocol/run-facts.ts'
-import type { Run, RunLedger } from '../../src/overlay/rollout/runs/run-ledger.ts'
+import type { Run } from '../../src/overlay/rollout/runs/run-ledger.ts'
 import type { Entry } from '../../src/upgrade/manifest.ts'
 import { isGone } from './peer-status.ts'
 import type { RunStatus } from './run-status.ts'
@@ -22,11 +22,13 @@ const STATES: Readonly<Record<RunState, RunStatus['state']>> = {
   failed: 'failed',
   succeeded: 'succeeded'
 }
-const FORGOTTEN = 'its peer has restarted or was restored, and cannot tell whether it has already run the command'
+const FORGOTTEN =
+  'its peer has restarted, and no other peer could confirm that its data was not restored, so it may already have run the command'
 
 const timeOf = ({ at }: { at: number }): string => new Date(1000 * at).toISOString()
 
-function describeRun(ledger: RunLedger, run: Run): RunStatus {
+function describeRun(asked: Peer, run: Run): RunStatus {
+  const ledger = asked.runs!
   const { id, object, peer, entry } = run
   const fact = ledger.factOf(run)
   const isOpen = ledger.open.includes(run)
@@ -35,32 +37,33 @@ function describeRun(ledger: RunLedger, run: Run): RunStatus {
   const state = !isOverridden ? known : known === 'pending' ? 'skipped' : 'unknown'
   const reason = fact?.state === 'forgotten' ? FORGOTTEN : fact?.reason
   const waitsFor = state === 'pending' ? ledger.listBlockers(run).map((one) => one.id) : []
+  const handOvers = state === 'pending' ? (asked.annexOf(peer).runs?.handOvers ?? []) : []
+  const awaitsHandOver = handOvers.filter((one) => one.run === id).map(({ from }) => from)
   return {
     ...{ id, object, version: entry.version, peer, state },
     ...(fact !== undefined && { since: timeOf(fact) }),
     ...(reason !== undefined && { reason }),
-    ...(waitsFor.length > 0 && { waitsFor })
+    ...(waitsFor.length > 0 && { waitsFor }),
+    ...(awaitsHandOver.length > 0 && { awaitsHandOver })
   }
 }
 
 /** Describes the run that decides whether a release may start. */
-export function describeRunOf(
-  { runs: ledger }: Peer,
-  entry: Entry
-): Pick<LoggedUpgrade, 'migrateOnce' | 'awaitsRunOf'> {
+export function describeRunOf(peer: Peer, entry: Entry): Pick<LoggedUpgrade, 'migrateOnce' | 'awaitsRunOf'> {
+  const ledger = peer.runs
   const needed = entry.manifest.classes.flatMap((upgrade) => ledger?.findNeeded({ upgrade, entry }) ?? [])[0]
   if (ledger === undefined || needed === undefined) return {}
   const success = ledger.findSuccess(needed)
   if (needed !== entry) return success === undefined ? { awaitsRunOf: needed.version } : {}
-  if (success === undefined) return { migrateOnce: describeRun(ledger, ledger.runsOf(entry.hash).at(-1)!) }
-  return { migrateOnce: { ...describeRun(ledger, success), version: entry.version } }
+  if (success === undefined) return { migrateOnce: describeRun(peer, ledger.runsOf(entry.hash).at(-1)!) }
+  return { migrateOnce: { ...describeRun(peer, success), version: entry.version } }
 }
 
 /** A command that a peer is running is listed even if its run is overridden or its service is removed, so that it can be stopped. */
 export function describeRuns(peer: Peer): Pick<Status, 'migrationRuns'> {
   const { runs: ledger, removed } = peer
   if (ledger === undefined || ledger.isEmpty) return {}
-  const open = ledger.open.filter(({ object }) => !removed.has(object)).map((run) => describeRun(ledger, run))
+  const open = ledger.open.filter(({ object }) => !removed.has(object)).map((run) => describeRun(peer, run))
   const live = [...new Set([peer.id, ...peer.view.all().map(({ record }) => record.peer)])]
     .flatMap((one) => peer.annexOf(one).runs?.live ?? [])
     .flatMap((one): RunStatus[] => {
@@ -69,11 +72,15 @@ export function describeRuns(peer: Peer): Pick<Status, 'migrationRuns'> {
       const { id, object, entry } = run
       return [{ id, object, version: entry.version, peer: run.peer, state: 'running', since: timeOf(one) }]
     })
-  return { migrationRuns: { open, ...(live.length > 0 && { overridden: live }), broken: ledger.broken } }
+  const custodians = Object.fromEntries(ledger.objects.map((object) => [object, ledger.listCustodians(object)]))
+  return { migrationRuns: { open, ...(live.length > 0 && { overridden: live }), custodians, broken: ledger.broken } }
 }
 
 /** Returns the peer of a run, unless it is out of reach. */
-export function findReachableHost({ peers }: Pick<Known, 'peers'>, { peer }: RunStatus): PeerStatus | undefined {
+export function findReachableHost(
+  { peers }: Pick<Known, 'peers'>,
+  { peer }: Pick<RunStatus, 'peer'>
+): PeerStatus | undefined {
   return peers.find((one) => one.peer === peer && !one.missed && !isGone(one))
 }
 
@@ -99,10 +106,17 @@ export function findUnknownRun(status: Known, run: RunStatus): RunStatus | undef
   return [...awaited, run].find((one) => isUnknown(status, one))
 }
 
+/** Lists the unreachable hosts whose hand-over a run needs. An unknown run comes first, because its remedy settles both. */
+export function listMissingHandOvers(status: Known, run: RunStatus): string[] {
+  if (findUnknownRun(status, run) !== undefined) return []
+  return run.awaitsHandOver?.filter((peer) => findReachableHost(status, { peer }) === undefined) ?? []
+}
+
 /** Whether no host will start a release until an operator acts. */
 export function isRunHalted(status: Known, { migrateOnce: run }: LoggedUpgrade): boolean {
   if (run === undefined) return false
-  return ['failed', 'stopped', 'skipped'].includes(run.state) || findUnknownRun(status, run) !== undefined
+  if (['failed', 'stopped', 'skipped'].includes(run.state)) return true
+  return findUnknownRun(status, run) !== undefined || listMissingHandOvers(status, run).length > 0
 }
 
 /** Lists the runs that hosts are waiting for. A release that all hosts skip needs no run. */

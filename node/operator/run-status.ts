@@ -20,6 +20,8 @@ export interface RunStatus {
   reason?: string
   /** The ids of the runs that have to be over before this one can begin. It is omitted if there are none. */
   waitsFor?: string[]
+  /** The hosts of earlier runs that have yet to confirm that they know no competing release. It is omitted if there are none. */
+  awaitsHandOver?: string[]
 }
 
 export interface MigrationsStatus {
@@ -27,6 +29,8 @@ export interface MigrationsStatus {
   open: RunStatus[]
   /** The runs that count as over, although their peers say that the command is still running. It is omitted if there are none. */
   overridden?: RunStatus[]
+  /** For each object, the hosts whose hand-over the run of the next release needs. */
+  custodians: Record<string, string[]>
   /** For each object, the newest version whose code has failed on the schema of a later release. */
   broken: Record<string, number>
 }

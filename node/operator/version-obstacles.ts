@@ -255,7 +255,17 @@ function findUnfinished(status: Status, pending: readonly Installation[]): Obsta
 }
 
 /** The kinds of problems that stop the roll-out of the version in their subject. */
-const STOPPING = new Set(['halted', 'blocked', 'postponed', 'lost-bundle', 'task', 'open-database', 'migration-failed', 'migration-unknown'])
+const STOPPING = new Set([
+  'halted',
+  'blocked',
+  'postponed',
+  'lost-bundle',
+  'task',
+  'open-database',
+  'migration-failed',
+  'migration-unknown',
+  'migration-hand-over'
+])
 const FAILURES = new Set(['rolled-back', 'rehearsal-finding', 'rehearsal-incomplete'])
 
 /** @param members the members of the groups whose permits the installations need */

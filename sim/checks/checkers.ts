@@ -368,6 +368,7 @@ export class Checkers implements MachineObserver {
 
   onRestored(machine: ObservedMachine): void {
     this.servers?.onRestored(machine)
+    this.migrations?.onRestored(machine)
     if ((this.#downObjects.get(machine.index)?.size ?? 0) > 0) this.#restored.add(machine.index)
   }
 

@@ -4,11 +4,12 @@
  */
 
 import { BEGUN, type ObjectState } from '../../src/overlay/protocol/lifecycle.ts'
+import type { RunHost } from '../../src/schedule/schedule.ts'
 import type { RunOrder } from '../../src/statements/statement.ts'
 import type { Entry } from '../../src/upgrade/manifest.ts'
 import { findRunHost, runIdOf } from '../../src/upgrade/migrate-once.ts'
 import { decodeVersion } from '../../src/upgrade/module-names.ts'
-import type { ObservedMachine } from '../machine/observer.ts'
+import { hasStored, type ObservedMachine } from '../machine/observer.ts'
 import type { SigningWorld } from '../machine/simulated-signatures.ts'
 import { objectOfClass } from '../names.ts'
 import type { Rule } from './violations.ts'
@@ -16,6 +17,8 @@ import type { Rule } from './violations.ts'
 interface Reporter {
   violation(rule: Rule, machine: ObservedMachine, text: string): void
 }
+
+const hostOf = ({ manifest }: Entry): RunHost | undefined => findRunHost(manifest.classes[0]!)
 
 export class MigrationChecker {
   readonly #world: SigningWorld
@@ -25,6 +28,8 @@ export class MigrationChecker {
   readonly #begun = new Set<string>()
   readonly #unended = new Map<string, Entry>()
   readonly #succeeded: Entry[] = []
+  /** The releases that the host of some run has lacked after a restore. */
+  readonly #lost = new Set<Entry>()
 
   constructor(world: SigningWorld, reporter: Reporter) {
     this.#world = world
@@ -38,8 +43,7 @@ export class MigrationChecker {
   onBegin(machine: ObservedMachine, run: string, entry: Entry): void {
     const report = (text: string): void =>
       this.#reporter.violation('M81', machine, `it runs "migrateOnce" of version ${entry.version}, ${text}`)
-    const named =
-      this.#orders.get(run) ?? (run === runIdOf(entry) ? findRunHost(entry.manifest.classes[0]!) : undefined)
+    const named = this.#orders.get(run) ?? (run === runIdOf(entry) ? hostOf(entry) : undefined)
     if (named?.peer !== machine.id) report('although no order names it')
     if (this.#begun.has(run)) report('although that run has begun before')
     for (const [other, { version }] of this.#unended)
@@ -53,7 +57,36 @@ export class MigrationChecker {
   #mayOverlap(run: string, other: string, entry: Entry): boolean {
     const overridden = [...this.#orders.values()].flatMap(({ overrides }) => overrides)
     if (overridden.includes(run) || overridden.includes(other)) return true
-    return this.#orders.has(other) || (this.#orders.has(run) && !this.#leadsTo(this.#unended.get(other)!, entry))
+    const rival = this.#unended.get(other)!
+    if (this.#orders.has(other)) return true
+    if (this.#leadsTo(rival, entry)) return false
+    return this.#orders.has(run) || (!this.#leadsTo(entry, rival) && this.#lacksArbiter(entry, rival))
+  }
+
+  /**
+   * Whether no host can choose between two branches of a fork. An operator has then moved the runs away from the host of the last
+   * common run, or a restore has erased that host's choice, or there is no such run.
+   */
+  #lacksArbiter(a: Entry, b: Entry): boolean {
+    const [left, right] = [this.#listReleases(a), this.#listReleases(b)]
+    const common = left.find((one) => right.includes(one))
+    if (common === undefined) return hostOf(a)!.peer !== hostOf(b)!.peer
+    const since = [...left, ...right].filter(({ version }) => version >= common.version)
+    const ordered = new Set([...this.#orders.values()].map(({ target }) => target))
+    if (since.some(({ hash }) => ordered.has(hash))) return true
+    return since.some((one) => one !== common && (hostOf(one)!.takesOver === true || this.#lost.has(one)))
+  }
+
+  /** Lists an entry and its ancestors, newest first, as far as they have runs. */
+  #listReleases(entry: Entry | undefined): Entry[] {
+    if (entry === undefined) return []
+    return [...(hostOf(entry) === undefined ? [] : [entry]), ...this.#listReleases(this.#world.entryOf(entry.parent))]
+  }
+
+  onRestored(machine: ObservedMachine): void {
+    const entries = [...this.#world.entries, ...this.#world.rivals]
+    if (!entries.some((one) => hostOf(one)?.peer === machine.id)) return
+    for (const one of entries) if (!hasStored(machine, one)) this.#lost.add(one)
   }
 
   onExit(run: string, hasSucceeded: boolean): void {

@@ -19,7 +19,19 @@ interface FaultyFleet extends Fleet {
 
 /** When faults stop, clock skew is reduced to this limit, which is small enough for schedules to tolerate. */
 const MAX_SKEW_MS = 120_000
+const SHUTDOWN_MS = 200
 const HOSTILE_ENTRY = { schedule: immediateSchedule, pieces: 1, future: true, past: true }
+
+function shutDown({ kernel, machines }: FaultyFleet, { node, downMs }: Extract<Fault, { what: 'crash' }>): void {
+  const machine = machines[node]!
+  const { process } = machine
+  machine.step({ type: 'stopping' })
+  kernel.after(SHUTDOWN_MS, EventKind.cluster, 0, 0, () => {
+    if (!machine.up || machine.process !== process) return
+    machine.crash()
+    kernel.after(downMs, EventKind.restart, node)
+  })
+}
 
 /** @param index the fault's index in the scenario, which an ongoing fault needs in order to reschedule itself */
 export function applyFault(fleet: FaultyFleet, fault: Fault, index: number): void {
@@ -27,6 +39,7 @@ export function applyFault(fleet: FaultyFleet, fault: Fault, index: number): voi
   switch (fault.what) {
     case 'crash':
       if (!machines[fault.node]!.up) return
+      if (fault.isClean === true) return shutDown(fleet, fault)
       machines[fault.node]!.crash()
       kernel.after(fault.downMs, EventKind.restart, fault.node)
       return

@@ -31,7 +31,11 @@ export interface Fleet {
   readonly power: PowerCuts | undefined
   /** Undefined if no release has a `migrateOnce`. */
   readonly migrations:
-    | { chooseHost(node?: number): RunHost; onRelease(entry: Entry, plan: MigrationPlan): void }
+    | {
+        nameHost(node?: number): RunHost
+        nameRivalHost(node?: number): RunHost
+        onRelease(entry: Entry, plan: MigrationPlan): void
+      }
     | undefined
   /** Undefined if the scenario has no restarts and no maintenance. */
   readonly turns: { whyNotDone(machine: Machine): string | undefined } | undefined

@@ -45,6 +45,8 @@ export class Migrations {
   readonly #directives = new Map<string, { bytes: Uint8Array; root: number }>()
   readonly #stopped = new Map<string, string>()
   #previous: Machine | undefined
+  /** The host of the previous run as the signer of the newest release has seen it, and so as the signer of its rival does. */
+  #beforeRelease: Machine | undefined
 
   constructor(fleet: Fleet, checker: MigrationChecker, random: Generator) {
     this.#fleet = fleet
@@ -54,13 +56,28 @@ export class Migrations {
   }
 
   /** At least one machine must be up. @param node the peer that the operator prefers to the host of the previous run */
-  chooseHost(node?: number): RunHost {
+  nameHost(node?: number): RunHost {
+    this.#beforeRelease = this.#previous
+    this.#previous = this.#choose(node, this.#previous)
+    return this.#name(this.#previous)
+  }
+
+  nameRivalHost(node?: number): RunHost {
+    return this.#name(this.#choose(node, this.#beforeRelease))
+  }
+
+  /** The operator orders a takeover only from a host that is down, so the peers have to cope with a partition by themselves. */
+  #name({ id, init }: Machine): RunHost {
+    const takesOver = this.#beforeRelease?.up === false
+    return { kind: 'migrateOnce', peer: id, startId: init.annex!.startId!, ...(takesOver && { takesOver }) }
+  }
+
+  #choose(node: number | undefined, previous: Machine | undefined): Machine {
     const { machines } = this.#fleet
     const up = machines.filter((one) => one.up)
     const staying = up.filter(({ peer }) => peer!.leaving === undefined)
-    const preferred = [machines[node ?? -1], this.#previous].find((one) => one !== undefined && staying.includes(one))
-    this.#previous = preferred ?? this.#random.pick(staying.length > 0 ? staying : up)
-    return { kind: 'migrateOnce', peer: this.#previous.id, startId: this.#previous.init.annex!.startId! }
+    const preferred = [machines[node ?? -1], previous].find((one) => one !== undefined && staying.includes(one))
+    return preferred ?? this.#random.pick(staying.length > 0 ? staying : up)
   }
 
   onRelease(entry: Entry, plan: MigrationPlan): void {
@@ -105,7 +122,10 @@ export class Migrations {
       .filter(({ version }) => targets.has(version))
       .flatMap((entry) => ledger.findNeeded({ entry, upgrade: entry.manifest.classes[0]! }) ?? [])
     const stuck = awaited.findLast((entry) => this.#needsOrder(ledger, entry))
-    if (stuck !== undefined) this.#orderRun(machine, ledger, stuck)
+    if (stuck === undefined) return
+    const unknown = ledger.open.filter((run) => this.#isUnknown(ledger, run)).map(({ id }) => id)
+    const elsewhere = this.#random.chance(0.5) ? this.#random.below(this.#fleet.machines.length) : undefined
+    this.orderRun(machine, stuck, this.#choose(elsewhere, this.#previous), unknown)
   }
 
   /** Returns whether the peer has all directives that are still valid, so that its status reflects them. */
@@ -139,13 +159,20 @@ export class Migrations {
     const run = ledger.runsOf(entry.hash).at(-1)
     if (run === undefined || !ledger.isOnChain(run) || ledger.hasSucceeded(entry)) return false
     if (ledger.open.some((one) => ledger.stateOf(one) === 'running' && !this.#isUnknown(ledger, one))) return false
+    if (this.#lacksHandOver(run)) return true
     return !ledger.open.includes(run) || [run, ...ledger.listBlockers(run)].some((one) => this.#isUnknown(ledger, one))
   }
 
-  #orderRun(machine: Machine, ledger: RunLedger, { hash: target }: Entry): void {
-    const overrides = ledger.open.filter((run) => this.#isUnknown(ledger, run)).map(({ id }) => id)
-    const elsewhere = this.#random.chance(0.5) ? this.#random.below(this.#fleet.machines.length) : undefined
-    const { peer, startId } = this.chooseHost(elsewhere)
+  #lacksHandOver({ id, peer }: Run): boolean {
+    const { machines } = this.#fleet
+    const handOvers = machines[indexOfPeer(peer)]!.peer?.annexOf?.(peer).runs?.handOvers ?? []
+    return handOvers.some(({ run, from }) => run === id && !machines[indexOfPeer(from)]!.up)
+  }
+
+  /** Sends `migrate-again` to a machine. */
+  orderRun(machine: Machine, { hash: target }: Entry, host: Machine, overrides: string[]): void {
+    this.#previous = host
+    const { peer, startId } = this.#name(host)
     const order = { target, peer, startId, overrides }
     this.#send(machine, { what: 'migrate-again', ...order }, (hash) => this.#checker.onOrder(runIdOf({ hash }), order))
     this.counts.ordered += 1

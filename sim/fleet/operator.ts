@@ -7,7 +7,6 @@ import type { Effect } from '../../src/overlay/protocol/events.ts'
 import type { Generator } from '../../src/prng.ts'
 import type { Statement, StatementBody } from '../../src/statements/statement.ts'
 import type { Entry } from '../../src/upgrade/manifest.ts'
-import { findRunHost } from '../../src/upgrade/migrate-once.ts'
 import { finishTarget } from '../../src/upgrade/server.ts'
 import { formatElapsed } from '../format.ts'
 import { listedPeer, membersOf } from '../inventory.ts'
@@ -116,7 +115,8 @@ export class Operator {
       action.what !== 'upgrade' || (!machine.corrupts && this.#isNamed(machine, action.from))
     const up = machines.filter((machine) => machine.up && isSource(machine))
     if (up.length === 0) return
-    const machine = this.#random.pick(up)
+    const { node, rivalNode } = (action.what === 'upgrade' && action.migrateOnce) || {}
+    const machine = this.#pick(up, rivalNode === undefined ? undefined : node)
     const topic = action.what === 'upgrade' ? 'entry' : action.what === 'rotate' ? 'root' : 'statement'
     if (action.what === 'upgrade') this.#storeBundle(machine, progress.made as Entry)
     machine.step({ type: 'inject', request: index, topic, bytes: progress.made.bytes })
@@ -125,7 +125,11 @@ export class Operator {
     // Do not fork if a later upgrade already exists. The later upgrade was created without knowledge of the rival, so it would
     // not resolve the fork.
     const isNewest = this.#fleet.world.entries.at(-1) === progress.made
-    if (isNewest && elsewhere.length > 0) this.#makeRival(this.#random.pick(elsewhere), action, progress)
+    if (isNewest && elsewhere.length > 0) this.#makeRival(this.#pick(elsewhere, rivalNode), action, progress)
+  }
+
+  #pick(machines: readonly Machine[], preferred: number | undefined): Machine {
+    return machines.find(({ index }) => index === preferred) ?? this.#random.pick(machines)
   }
 
   #isNamed({ index }: Machine, from: UpgradeAction['from']): boolean {
@@ -140,8 +144,7 @@ export class Operator {
   #makeRival(machine: Machine, action: UpgradeAction, progress: Progress): void {
     const { world, scenario } = this.#fleet
     const schedule = atVersion(action.schedule, world.entries.length)
-    // Both signers take the host of the previous run.
-    const runHost = (progress.made as Entry).manifest.classes.map(findRunHost)[0]
+    const runHost = action.migrateOnce && this.#fleet.migrations!.nameRivalHost(action.migrateOnce.rivalNode)
     const rival = world.makeRival({ ...action, schedule, runHost, lineages: scenario.lineages, replaces: undefined })
     if (action.migrateOnce !== undefined) this.#fleet.migrations!.onRelease(rival, action.migrateOnce)
     progress.rival = { entry: rival, answered: false, untilMs: this.#fleet.kernel.now + RIVAL_MS }
@@ -353,7 +356,7 @@ export class Operator {
       schedule: atVersion(schedule, world.entries.length + 1),
       lineages: scenario.lineages,
       replaces: this.#replacedBy(action),
-      runHost: action.migrateOnce && this.#fleet.migrations!.chooseHost(action.migrateOnce.node)
+      runHost: action.migrateOnce && this.#fleet.migrations!.nameHost(action.migrateOnce.node)
     })
     if (action.migrateOnce !== undefined) this.#fleet.migrations!.onRelease(entry, action.migrateOnce)
     const { version } = entry

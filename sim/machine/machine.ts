@@ -429,7 +429,8 @@ export class Machine implements ObservedMachine, HostContext {
     }
     // Each process gets a different seed.
     this.init.seed += 1
-    if (this.init.annex?.startId !== undefined) this.init.annex = { ...this.init.annex, startId: `${this.process}` }
+    if (this.init.annex?.startId !== undefined)
+      this.init.annex = { ...this.init.annex, startId: `${this.index}-${this.process}` }
     try {
       this.peer = this.#context.makePeer(this.init, this.#context.authority, this.disk)
     } catch (error) {

@@ -5,6 +5,7 @@
 import type { Components } from '../../src/overlay/components.ts'
 import type { CensusReading } from '../../src/overlay/gossip/census.ts'
 import type { View } from '../../src/overlay/gossip/view.ts'
+import type { AnnexFields } from '../../src/overlay/protocol/annex.ts'
 import type { Authority, Effect, Event, Topic } from '../../src/overlay/protocol/events.ts'
 import type { PeerInit } from '../../src/overlay/protocol/peer-defaults.ts'
 import type { ObjectRecord, PeerRecord } from '../../src/overlay/protocol/record.ts'
@@ -19,6 +20,7 @@ export interface SimulatedPeer {
   judge?(topic: Topic, bytes: Uint8Array): 'accept' | 'ignore' | 'reject'
   readonly view: { readonly size: number; all?(): Iterable<{ readonly record: PeerRecord }>; fill?: View['fill'] }
   readonly runs?: RunLedger | undefined
+  annexOf?(peer: string): AnnexFields
   readonly leaving?: string | undefined
   readonly log?: { readonly head: { readonly version: number } }
   /** The object status that the peer's next record will contain. */

@@ -1,4 +1,4 @@
-/** Gives the upgrades of some random scenarios a `migrateOnce`, and aims crashes, partitions and restores at its hosts (SPEC M11). */
+/** Gives the upgrades of some random scenarios a `migrateOnce`, and aims crashes, restarts, partitions and restores at its hosts (SPEC M11). */
 import { Generator } from '../../src/prng.ts'
 import type { Action, Fault, MigrationPlan, Scenario } from '../scenario.ts'
 
@@ -25,25 +25,42 @@ export function withMigrations(scenario: Scenario): Scenario {
       'hangs'
     ])
     aimed.push(...drawMishap(random, node, peers, action.atMs).filter(({ atMs }) => atMs < untilMs))
-    return { ...action, migrateOnce: { durationMs: random.pick([50, 3000, 30_000]), ending, node } }
+    const plan: MigrationPlan = { durationMs: random.pick([50, 3000, 30_000]), ending, node }
+    if (action.rival !== true) return { ...action, migrateOnce: plan }
+    // The two releases can both begin only if their hosts do not hear of each other.
+    const cutMs = action.atMs - 1
+    if (cutMs < untilMs && random.chance(0.7)) aimed.push(...isolate(node, peers, cutMs, random.pick([5000, 60_000])))
+    return { ...action, migrateOnce: { ...plan, rivalNode: random.below(peers) } }
   }
   return { ...scenario, actions: actions.map(toMigrating), faults: [...faults, ...aimed] }
+}
+
+const isolate = (node: number, peers: number, atMs: number, forMs: number): Fault[] => [
+  { atMs, what: 'partition', cells: Array.from({ length: peers }, (_, one) => Number(one === node)) },
+  { atMs: atMs + forMs, what: 'heal' }
+]
+
+/** Half of the clean restarts are followed by the return to a backup from while the peer was down. */
+function drawRestart(random: Generator, node: number, atMs: number): Fault[] {
+  const restart: Fault = { atMs, what: 'crash', node, downMs: 2000, isClean: true }
+  if (random.chance(0.5)) return [restart]
+  const restore: Fault = { atMs: atMs + random.between(2500, 30_000), what: 'restore', node, downMs: 5 }
+  return [restart, { atMs: atMs + 1000, what: 'copy', node }, restore]
 }
 
 /** Draws what happens to the host of a run around the time of its release. */
 function drawMishap(random: Generator, node: number, peers: number, releasedMs: number): Fault[] {
   const atMs = releasedMs + random.below(random.pick([2000, 30_000]))
   const downMs = random.pick([5, 5000, 60_000])
-  switch (random.pick(['none', 'none', 'crash', 'partition', 'restore'] as const)) {
+  switch (random.pick(['none', 'none', 'crash', 'restart', 'partition', 'restore'] as const)) {
     case 'none':
       return []
     case 'crash':
       return [{ atMs, what: 'crash', node, downMs }]
+    case 'restart':
+      return drawRestart(random, node, atMs)
     case 'partition':
-      return [
-        { atMs, what: 'partition', cells: Array.from({ length: peers }, (_, one) => Number(one === node)) },
-        { atMs: atMs + downMs, what: 'heal' }
-      ]
+      return isolate(node, peers, atMs, downMs)
     case 'restore':
       return [
         { atMs: random.between(Math.max(1000, releasedMs - 5000), atMs), what: 'copy', node },

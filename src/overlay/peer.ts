@@ -356,11 +356,9 @@ export class Peer {
       case 'data-use':
         return this.#onObjectEvent(event)
       case 'schedule-answer':
-        this.#context.report('objectEvent')
-        return this.#host.customSchedules.onAnswer(event, this.now)
       case 'migrated':
-        this.#context.report('objectEvent')
-        return this.#host.runs?.onEnded(event)
+      case 'stopping':
+        return this.#onHostEvent(event)
       case 'clock':
         return this.#onClock(event)
       case 'adopt':
@@ -417,6 +415,13 @@ export class Peer {
       default:
         event satisfies never
     }
+  }
+
+  #onHostEvent(event: EventOf<'schedule-answer' | 'migrated' | 'stopping'>): void {
+    this.#context.report('objectEvent')
+    if (event.type === 'schedule-answer') this.#host.customSchedules.onAnswer(event, this.now)
+    else if (event.type === 'migrated') this.#host.runs?.onEnded(event)
+    else this.#host.runs?.onStopping()
   }
 
   #onTurnRequest(event: EventOf<'turn' | 'forced-restart' | 'deleted-files'>): void {

@@ -291,8 +291,10 @@ export const startIdSchema = z.string().regex(/^[\w-]{1,16}$/)
 const runHostSchema = z.strictObject({
   kind: z.literal('migrateOnce'),
   peer: peerIdSchema,
-  /** The process of that peer that the signer has seen. Only that process can know that the run has not begun yet. */
-  startId: startIdSchema
+  /** The process of that peer that the signer has seen. Only it and its successors can know that the run has not begun yet. */
+  startId: startIdSchema,
+  /** Whether the operator has ordered the run without a hand-over from the hosts of the earlier runs. */
+  takesOver: z.literal(true).optional()
 })
 
 export type RunHost = z.infer<typeof runHostSchema>

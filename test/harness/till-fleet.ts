@@ -88,10 +88,10 @@ export class TillFleet {
     this.#app.commit(`Release ${release}`, files)
   }
 
-  /** The peer gets no time to say goodbye, as when the plug is pulled. */
-  async switchOff(till: Till): Promise<void> {
+  /** By default, the peer gets no time to say goodbye, as when the plug is pulled. */
+  async switchOff(till: Till, signal: 'SIGKILL' | 'SIGTERM' = 'SIGKILL'): Promise<void> {
     till.isOn = false
-    await this.#live.processes.stop(till.daemon, 'SIGKILL')
+    await this.#live.processes.stop(till.daemon, signal)
   }
 
   async switchOn(till: Till): Promise<void> {

@@ -6,8 +6,9 @@ import { Simulator } from '../../sim/fleet/simulator.ts'
 import type { Machine } from '../../sim/machine/machine.ts'
 import { type Action, immediateSchedule, type MigrationPlan, scenario, type UpgradeAction } from '../../sim/scenario.ts'
 import { RunLedger } from '../../src/overlay/rollout/runs/run-ledger.ts'
+import { Succession } from '../../src/overlay/rollout/runs/succession.ts'
 import { independentSchedule } from '../../src/upgrade/independent-hosts.ts'
-import { findRunHost } from '../../src/upgrade/migrate-once.ts'
+import { findRunHost, runIdOf } from '../../src/upgrade/migrate-once.ts'
 import type { LineageVersion } from '../../src/upgrade/version-schema.ts'
 
 const MINUTE_MS = 60_000
@@ -62,6 +63,16 @@ class Shop {
     return this.pass(4 * MINUTE_MS)
   }
 
+  /** Shuts a host down cleanly, and starts it again after `meanwhile`. */
+  restart(host: Machine, meanwhile?: () => void): this {
+    host.step({ type: 'stopping' })
+    this.pass(500)
+    host.crash()
+    meanwhile?.()
+    host.boot()
+    return this.pass(10_000)
+  }
+
   isolate(node: number | undefined): void {
     const cells = Int32Array.from(this.hosts, ({ index }) => Number(index === node))
     this.simulator.network.partition(node === undefined ? undefined : cells)
@@ -98,6 +109,17 @@ describe('migrateOnce on simulated hosts', function () {
       assert.deepEqual(shop.at(RELEASED + 60 * MINUTE_MS + 45_000).versions.toSorted(), [1, 1, 2])
       assert.deepEqual(shop.pass(3 * MINUTE_MS).versions, [2, 2, 2])
     }
+  })
+
+  it('L42: the host whose turn has started the run is the canary, if a task holds the first one back', () => {
+    const releasing = () => new Shop(release(RELEASED, {}, { schedule: independentSchedule() }))
+    const canary = releasing()
+      .at(RELEASED + 30_000)
+      .versions.indexOf(2)
+    const shop = releasing().at(RELEASED - 1000)
+    shop.hosts[canary]!.step({ type: 'data-use', object: 'Thingv1', reason: { kind: 'task', sentence: 'a task runs' } })
+    while (shop.begun < 2 && shop.simulator.kernel.now < 60 * MINUTE_MS) shop.pass(10_000)
+    assert.deepEqual(shop.pass(30_000).versions.toSorted(), [1, 1, 2])
   })
 
   it('L41: a late host learns of the success without the host that ran the command', () => {
@@ -151,6 +173,50 @@ describe('migrateOnce on simulated hosts', function () {
     const shop = new Shop(release(RELEASED, { durationMs: MINUTE_MS }, { rival: true }), resolution)
     assert.deepEqual(shop.at(RELEASED + 4 * MINUTE_MS).versions, [3, 3, 3])
     assert.equal(shop.simulator.world.rivals.length, 1)
+  })
+
+  /** Two signers release version 2 on the two sides of a partition. The first host, which had the previous run, is alone. */
+  function forkApart(node: number, rivalNode: number): Shop {
+    const shop = new Shop(release(RELEASED, { durationMs: MINUTE_MS, node, rivalNode }, { rival: true }))
+    shop.at(RELEASED - 1000).isolate(node === 0 || rivalNode === 0 ? 0 : node)
+    return shop
+  }
+
+  it('L40: of two releases on the two sides of a partition, only the one that the previous host knows has its run', () => {
+    for (const [node, rivalNode] of [
+      [0, 1],
+      [1, 0],
+      [1, 2]
+    ] as const) {
+      const shop = forkApart(node, rivalNode).at(RELEASED + 5 * MINUTE_MS)
+      assert.deepEqual([shop.simulator.world.rivals.length, shop.begun], [1, 2])
+    }
+  })
+
+  it('L40: the hosts of two competing first releases hear of each other before either begins', () => {
+    const shop = new Shop(release(2000, { durationMs: MINUTE_MS, rivalNode: 1 }, { rival: true })).at(5 * MINUTE_MS)
+    assert.deepEqual([shop.simulator.world.rivals.length, shop.begun], [1, 0])
+  })
+
+  it('L40: a run on another host waits for the hand-over, until the previous host is back or the operator orders it', () => {
+    for (const ending of ['returns', 'is gone'] as const) {
+      const shop = new Shop(release(RELEASED, { node: 1, rivalNode: 1 })).at(RELEASED - 1000)
+      const [previous, named] = shop.hosts
+      shop.isolate(0)
+      assert.equal(shop.pass(5 * MINUTE_MS).begun, 1)
+      assert.partialDeepStrictEqual(named.peer!.annexOf!(named.id).runs!.handOvers, [{ from: previous.id }])
+      if (ending === 'returns') shop.isolate(undefined)
+      else previous.crash()
+      shop.attend()
+      assert.deepEqual([shop.begun, shop.versions[2]], [2, 2])
+      assert.equal(shop.simulator.migrations!.counts.ordered, Number(ending === 'is gone'))
+    }
+  })
+
+  it('L40: after the operator has moved the runs away from an offline host, no release waits for that host', () => {
+    const shop = new Shop(release(RELEASED, { node: 1 }), release(RELEASED + MINUTE_MS, { node: 2 }))
+    shop.at(RELEASED - 5000).hosts[0].crash()
+    assert.deepEqual([shop.pass(3 * MINUTE_MS).begun, shop.versions.slice(1)], [3, [3, 3]])
   })
 
   for (const ending of ['fails', 'hangs'] as const)
@@ -222,6 +288,80 @@ describe('migrateOnce on simulated hosts', function () {
     assert.deepEqual([shop.pass(MINUTE_MS).begun, shop.versions], [2, [2, 2, 2]])
   })
 
+  const DUE = 5 * MINUTE_MS
+  const scheduled = (): Shop =>
+    new Shop(release(RELEASED, {}, { schedule: MANUAL }), { atMs: DUE, what: 'approve', upgrade: 1 }).at(
+      RELEASED + 5000
+    )
+
+  it('L43: a run outlasts clean restarts of all hosts, one after another', () => {
+    const shop = scheduled()
+    for (const host of [...shop.hosts, ...shop.hosts]) shop.restart(host)
+    assert.deepEqual([shop.at(DUE + MINUTE_MS).begun, shop.versions], [2, [2, 2, 2]])
+  })
+
+  it('L43: a peer that is shutting down leaves its run to the next process', () => {
+    const shop = scheduled().at(DUE - 1000)
+    shop.hosts[0].step({ type: 'stopping' })
+    assert.equal(shop.pass(20_000).begun, 1)
+    shop.hosts[0].crash()
+    shop.hosts[0].boot()
+    assert.deepEqual([shop.pass(MINUTE_MS).begun, shop.versions], [2, [2, 2, 2]])
+  })
+
+  for (const others of ['restart', 'stay down'] as const)
+    it(`L43: a clean restart leaves the run unknown if the other hosts ${others}`, () => {
+      const shop = scheduled()
+      const [named, ...rest] = shop.hosts
+      shop.restart(named, () => {
+        for (const host of rest) host.crash()
+        if (others === 'restart') for (const host of rest) host.boot()
+      })
+      assert.deepEqual([shop.at(DUE + MINUTE_MS).begun, shop.stateOf(2, named)], [1, 'forgotten'])
+    })
+
+  /** The host is copied during a clean restart, begins the run while it is cut off, and is then restored from that copy. */
+  function restoreWill(): Shop {
+    const later = { when: { kind: 'after', delayMs: MINUTE_MS }, constraints: [] } satisfies UpgradeAction['schedule']
+    const shop = new Shop(release(RELEASED, { durationMs: MINUTE_MS }, { schedule: later })).at(RELEASED + 5000)
+    const [named] = shop.hosts
+    shop.restart(named, () => named.backUp()).isolate(0)
+    assert.equal(shop.at(RELEASED + 100_000).begun, 2)
+    named.restore()
+    shop.isolate(undefined)
+    named.boot()
+    return shop
+  }
+
+  it('L43: a backup from a clean restart does not let the host run the command again', () => {
+    const shop = restoreWill().pass(5 * MINUTE_MS)
+    assert.deepEqual([shop.begun, shop.stateOf(2)], [2, 'forgotten'])
+  })
+
+  it('L44: a host lists its command for as long as it runs, even after the operator has overridden the run', () => {
+    const shop = new Shop(release(RELEASED, { durationMs: 100_000 })).at(RELEASED + 5000)
+    const [named, , other] = shop.hosts
+    const entry = shop.simulator.world.entries[1]!
+    const listLive = () => other.peer!.annexOf!(named.id).runs!.live?.map(({ run }) => run)
+    shop.simulator.migrations!.orderRun(other, entry, other, [runIdOf(entry)])
+    assert.deepEqual([shop.pass(MINUTE_MS).begun, listLive()], [3, [runIdOf(entry)]])
+    shop.pass(MINUTE_MS)
+    assert.equal(listLive(), undefined)
+  })
+
+  it('L45: a worker of the old code counts against the new schema only if it begins to crash after the beginning of a run that has not failed', () => {
+    for (const [crashesMs, ending, broken] of [
+      [RELEASED + 5000, 'hangs', { Thingv1: 1 }],
+      [RELEASED - 5000, 'hangs', {}],
+      [RELEASED + 20_000, 'fails', {}]
+    ] as const) {
+      const shop = new Shop(release(RELEASED, { ending })).at(crashesMs)
+      const crashing = { names: ['jobs'], crashes: 3, reason: 'no such column' }
+      shop.hosts[1].step({ type: 'workers', object: 'Thingv1', version: 1, crashing })
+      assert.deepEqual([shop.at(RELEASED + 30_000).begun, shop.hosts[2].peer!.runs!.broken], [2, broken])
+    }
+  })
+
   describe('with a planted defect', () => {
     function findBrokenRules({ simulator }: Shop): string[] {
       simulator.advance(5 * MINUTE_MS)
@@ -231,6 +371,16 @@ describe('migrateOnce on simulated hosts', function () {
     it('M81: the checker notices a run that does not wait for an earlier one', () => {
       mock.method(RunLedger.prototype, 'listBlockers', () => [])
       assert.deepEqual(findBrokenRules(new Shop(release(RELEASED), release(RELEASED + 5000, { node: 1 }))), ['M81'])
+    })
+
+    it('M81: the checker notices the run of a fork that begins without a hand-over', () => {
+      mock.method(RunLedger.prototype, 'listCustodians', () => [])
+      assert.deepEqual(findBrokenRules(forkApart(0, 1)), ['M81'])
+    })
+
+    it('M81: the checker notices a host that takes a will without asking its witness', () => {
+      mock.method(Succession.prototype, 'claim', () => 'entitled')
+      assert.deepEqual(findBrokenRules(restoreWill()), ['M81'])
     })
 
     it('M81: the checker notices a restored host that keeps its `startId`', () => {

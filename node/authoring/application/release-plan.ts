@@ -13,7 +13,7 @@ import {
   type ObjectCommand,
   type UpgradeDefinition
 } from '../../../src/upgrade/define.ts'
-import { chooseRunHost } from '../../operator/run-hosts.ts'
+import { nameRunHost } from '../../operator/run-hosts.ts'
 import { toCommandWords } from '../../os/shell-line.ts'
 import { type FoundFile, isFile } from '../pack/file-trees.ts'
 import type { BuildOutput } from './build-command.ts'
@@ -152,7 +152,7 @@ export async function planRelease(
   checkPeerReleases(hosts)
   checkPeerFeatures(service, hosts)
   const { migrateOnce, data } = settings
-  const runHost = migrateOnce && chooseRunHost(fleet.status, history.object, hosts.peers, options.migratingPeer)
+  const runHost = migrateOnce && nameRunHost(fleet.status, history.object, hosts.peers, options.migratingPeer)
   // A rehearsal never reaches the shared database, so without `data` it would have nothing to work on.
   const rehearse = migrateOnce !== undefined && data.length === 0 ? 'none' : settings.rehearse
   const given = await readAdapters(service, options, history)

@@ -77,7 +77,8 @@ export async function orderRun(
     })
   const wanted = node === undefined ? undefined : await findPeer(node, ask)
   const host = chooseRunHost({ log: [upgrade] }, object, listHosted(status, object), wanted)
-  if (run.state === 'pending' && unknown.length === 0 && host.peer === run.peer)
+  const isOnItsWay = run.state === 'pending' && unknown.length === 0 && run.awaitsHandOver === undefined
+  if (isOnItsWay && host.peer === run.peer)
     return settle('migrate-again', { already: `"migrateOnce" of version ${version} is already waiting to begin` })
   const used = status.directives?.filter(({ isLapsed }) => !isLapsed).length ?? 0
   if (unknown.length === 0 && used >= MAX_DIRECTIVES - RESERVED_DIRECTIVES)

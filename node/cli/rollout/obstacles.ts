@@ -195,7 +195,9 @@ export async function findObstacles(
       return []
     case 'migrate-again': {
       const found = await findOnTheWay(source, status, command.target)
-      return found.filter(({ kind }) => kind !== 'migration-failed' && kind !== 'migration-unknown')
+      return found.filter(
+        ({ kind }) => !['migration-failed', 'migration-unknown', 'migration-hand-over'].includes(kind)
+      )
     }
     case 'abort':
     case 'retire':

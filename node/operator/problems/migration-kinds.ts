@@ -8,6 +8,7 @@ import {
   findUnknownRun,
   isOldCodeCrashing,
   listAwaitedRuns,
+  listMissingHandOvers,
   listRunning
 } from '../migration-runs.ts'
 import { hostOf, seeOutput } from '../peer-remedies.ts'
@@ -127,6 +128,23 @@ export const MIGRATION_KINDS = {
       peers: ['PEER'],
       detail: 'its peer has restarted'
     }
+  }),
+
+  'migration-hand-over': derivedKind({
+    title: '"migrateOnce" waits for the unreachable host of the previous run',
+    concern: 'failed',
+    find: ({ status }) =>
+      listAwaitedRuns(status).flatMap(({ run }) => {
+        const [{ object, version }, peers] = [run, listMissingHandOvers(status, run)]
+        return peers.length === 0 ? [] : [{ subject: { object, version }, severity: 'bad', facts: {}, peers }]
+      }),
+    text: ({ subject: { object, version } }, { status, peers }) =>
+      `"migrateOnce" of ${object} ${version} does not begin, because the previous one ran on ${namesIn(status, peers)}, which cannot be reached and may be running that of another deploy`,
+    remedy: ({ subject: { version } }, { status, peers: [peer] }) => [
+      option('repair', 'if you can', step('bring the peer back', null, hostOf(status, peer!))),
+      option('proceed', 'if nobody else is deploying', step('run it anyway', upstart`migrate-again ${version!}`))
+    ],
+    example: { subject: { object: 'Cart', version: 2 }, severity: 'bad', facts: {}, peers: ['PEER'] }
   }),
 
   'migration-running': derivedKind({

@@ -63,7 +63,7 @@ function withAbsentMembers(remedy: Remedy, { subject }: Pick<Problem, 'subject'>
 
 /** Such failures are a problem of their own, whose fix is to go forward. */
 function failsOnNewSchema(status: Known, object: string, { peer, symptom }: Pick<Case, 'peer' | 'symptom'>): boolean {
-  if (status.migrationRuns === undefined) return false
+  if (status.migrationRuns?.broken[object] === undefined) return false
   const host = status.peers.find((one) => one.peer === peer)!
   return (
     isOldCodeCrashing(status, host, object) || (OF_CALLS.has(symptom) && host.oldCodeFailures?.[object] !== undefined)

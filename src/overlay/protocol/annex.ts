@@ -13,7 +13,7 @@ import { directiveKindSchema, MAX_DIRECTIVE_BYTES, MAX_DIRECTIVES } from '../../
 import { MAX_ACCEPTANCE_BYTES, MAX_ACCEPTANCES } from '../../upgrade/peer-rehearsal.ts'
 import { patchReportSchema, reportFields } from './annex-reports.ts'
 import { addressesSchema, byObjectSchema, lenient } from './record.ts'
-import { runFactsSchema } from './run-facts.ts'
+import { claimSchema, MAX_SUCCESSORS, runFactsSchema, successorSchema } from './run-facts.ts'
 import { fitTraffic, trafficSchema } from './traffic-report.ts'
 import { conditionSchema, MAX_RESTART_RESULTS, restartResultSchema, turnSchema, unreadinessSchema } from './turn.ts'
 
@@ -57,7 +57,10 @@ const safetyFields = {
   /** The removed objects that the record no longer lists, but whose processes may not have ended yet (SPEC L30). */
   removing: lenient(z.array(nameSchema)),
   /** What the peer knows about the runs of `migrateOnce` (SPEC L41). */
-  runs: lenient(runFactsSchema)
+  runs: lenient(runFactsSchema),
+  /** The claim with which a restarted peer keeps its runs, and the claims of other peers that it has witnessed (SPEC L43). */
+  claim: lenient(claimSchema),
+  successors: lenient(z.array(successorSchema).max(MAX_SUCCESSORS))
 }
 
 /** The fields that say who the peer is, how it is reached, and what its release can do. Like the safety fields, they are never omitted. */

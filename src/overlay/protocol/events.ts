@@ -329,6 +329,8 @@ export type Event =
     }
   /** The command of a `migrate-once` effect and all of its descendants have exited, or the command could not start. */
   | { type: 'migrated'; run: string; outcome: RunOutcome; reason: string }
+  /** The process has begun a clean shutdown. */
+  | { type: 'stopping' }
   /** A future SO of the running object broke a rule and no longer serves (V10). */
   | { type: 'quarantined'; object: string; version: number; reason: string }
   /** The workers of a version that keep crashing have changed. `crashing` is undefined if there are none. */

@@ -1,11 +1,14 @@
 /** What a peer publishes in its annex about the runs of `migrateOnce` (SPEC L41). Every peer repeats the facts that it has learned. */
 import { z } from 'zod'
-import { countSchema, versionSchema } from '../../names.ts'
+import { countSchema, peerIdSchema, versionSchema } from '../../names.ts'
+import { startIdSchema } from '../../schedule/schedule.ts'
 import { runIdSchema } from '../../statements/statement.ts'
 import { byObjectSchema } from './record.ts'
 
 export const MAX_RUN_FACTS = 40
 export const MAX_RUN_REASON = 300
+export const MAX_HAND_OVERS = 4
+export const MAX_SUCCESSORS = 4
 
 /**
  * The states of a run. A later state in this list supersedes an earlier one, so facts can be merged in any order.
@@ -46,8 +49,21 @@ export const runFactsSchema = z.object({
   live: z
     .array(runFactSchema.pick({ run: true, at: true }))
     .max(MAX_RUN_FACTS)
+    .optional(),
+  /** The runs that name this peer and lack a hand-over, each with a peer that owes one. */
+  handOvers: z
+    .array(z.object({ run: runIdSchema, from: peerIdSchema }))
+    .max(MAX_HAND_OVERS)
     .optional()
 })
+
+/** A process asks to take over the runs of its predecessor (SPEC L43). Both fields are the ids of processes. */
+export const claimSchema = z.object({ predecessor: startIdSchema, witness: startIdSchema })
+
+/** A witness confirms which process of a peer has been the first to make such a claim. */
+export const successorSchema = z.object({ peer: peerIdSchema, predecessor: startIdSchema, startId: startIdSchema })
+
+export type Successor = z.infer<typeof successorSchema>
 
 export type RunFact = Readonly<z.infer<typeof runFactSchema>>
 
@@ -55,4 +71,5 @@ export interface RunFacts {
   readonly facts: RunFact[]
   readonly broken: Record<string, number>
   readonly live?: Pick<RunFact, 'run' | 'at'>[] | undefined
+  readonly handOvers?: { run: string; from: string }[] | undefined
 }

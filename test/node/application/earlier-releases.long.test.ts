@@ -79,6 +79,8 @@ describe('applications and release 0.5.0', function () {
   it('U35: a new key is refused before anything is signed', async () => {
     commit('b', 'stopsWithin: 1m\n')
     assert.match(await site.upstart('deploy desk', 1), /"stopsWithin" needs upstart-peer 0\.6\.0/)
+    commit('b', 'migrateOnce: node migrate.cjs\n')
+    assert.match(await site.upstart('deploy desk', 1), /"migrateOnce" needs upstart-peer 0\.6\.0/)
     assert.equal((await site.client.status()).head.version, 1)
   })
 

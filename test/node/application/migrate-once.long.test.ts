@@ -1,10 +1,14 @@
 /**
- * `migrateOnce` on three real peers (SPEC L40 to L45). A directory outside of the service stands for the shared database. Each test
- * depends on those before it.
+ * `migrateOnce` on three real peers (SPEC L40 to L45). Two of them have a sandbox, if the machine provides one, and the address of the
+ * database is a secret. Each test depends on those before it.
  */
 import assert from 'node:assert/strict'
-import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { once } from 'node:events'
+import { writeFileSync } from 'node:fs'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
 import type { Status } from '../../../node/index.ts'
 import { NO_SANDBOX, until } from '../../harness/fleet.ts'
 import { type Till, TillFleet } from '../../harness/till-fleet.ts'
@@ -12,45 +16,67 @@ import { Traffic } from '../daemon/rehearsal/site.ts'
 
 const BOUND_MS = 300_000
 
-const migration = (release: number, column: string): string => `const fs = require('node:fs')
-const at = (name) => process.env.DATABASE + '/' + name
-fs.appendFileSync(at('runs'), '${release} ' + process.env.UPSTART_PEER + '\\n')
-if (fs.existsSync(at('locked'))) {
-  console.log('applying migration ${release}')
-  console.error('Error: the table is locked')
-  process.exit(1)
-}
-const finish = () => (fs.existsSync(at('slow')) ? setTimeout(finish, 50) : fs.writeFileSync(at('column'), '${column}'))
-finish()
+const migration = (release: number, column: string): string => `
+const query = new URLSearchParams({ release: ${release}, peer: process.env.UPSTART_PEER, column: '${column}' })
+console.log('applying migration ${release}')
+fetch(process.env.DATABASE_URL + '/migrate?' + query).then(({ ok }) => {
+  if (!ok) console.error('Error: the table is locked')
+  process.exit(ok ? 0 : 1)
+})
 `
 
-const server = (release: number, column: string): string => `const fs = require('node:fs')
-require('node:http').createServer((request, response) => {
-  if (request.url === '/orders' && fs.readFileSync(process.env.DATABASE + '/column', 'utf8') !== '${column}') response.statusCode = 500
+const server = (release: number, column: string): string => `
+const readColumn = async () => (await fetch(process.env.DATABASE_URL + '/column')).text()
+require('node:http').createServer(async (request, response) => {
+  if (request.url === '/orders' && (await readColumn()) !== '${column}') response.statusCode = 500
   response.end('${release}')
 }).listen(process.env.PORT)
 `
 
+/** Stands for a database server, whose schema is the name of one column. */
+class Database {
+  readonly runs: { release: number; peer: string }[] = []
+  /** While this is `slow`, a migration waits. */
+  mode: 'fast' | 'slow' | 'locked' = 'fast'
+  #column = ''
+  readonly server = createServer(async (request, response) => {
+    const { pathname, searchParams } = new URL(request.url!, 'http://database')
+    if (pathname === '/column') return response.end(this.#column)
+    this.runs.push({ release: Number(searchParams.get('release')), peer: searchParams.get('peer')! })
+    if (this.mode === 'locked') return response.writeHead(423).end()
+    while (this.mode === 'slow' && !response.destroyed) await delay(50)
+    if (!response.destroyed) this.#column = searchParams.get('column')!
+    return response.end()
+  })
+}
+
 describe('migrateOnce on real peers', function () {
   this.timeout(900_000)
   let fleet: TillFleet
-  let database: string
+  let secrets: string
+  const database = new Database()
   let [first, second, third] = [] as Till[] as [Till, Till, Till]
 
   before(async () => {
     fleet = new TillFleet()
-    database = join(fleet.directory, 'database')
-    mkdirSync(database)
-    writeFileSync(join(database, 'runs'), '')
-    await fleet.start([NO_SANDBOX, NO_SANDBOX, NO_SANDBOX], { UPSTART_TEST_SPEED: '5' })
+    await once(database.server.listen(0, '127.0.0.1'), 'listening')
+    const { port } = database.server.address() as AddressInfo
+    secrets = join(fleet.directory, 'till.env')
+    writeFileSync(secrets, `DATABASE_URL=http://127.0.0.1:${port}\n`, { mode: 0o600 })
+    const allowed = ['--allow', 'network', '--allow', secrets]
+    await fleet.start([allowed, allowed, NO_SANDBOX], { UPSTART_TEST_SPEED: '5' })
     ;[first, second, third] = fleet.tills as [Till, Till, Till]
   })
-  after(() => fleet.close())
+  after(async () => {
+    await fleet.close()
+    database.server.close().closeAllConnections()
+  })
 
   function commit(release: number, { column = 'total', soak = '1s' } = {}): void {
     const settings = [
       'name: Till\ncommand: node server.cjs\nhosts: each\nmigrateOnce: node migrate.cjs',
-      `variables: { DATABASE: ${database} }\nschedule: { canary: { count: 1, soak: ${soak} } }\n`
+      `secrets: { file: ${secrets}, names: [DATABASE_URL] }\nneeds: { network: true }`,
+      `schedule: { canary: { count: 1, soak: ${soak} } }\n`
     ]
     fleet.commitFiles(release, {
       'upstart-service.yaml': settings.join('\n'),
@@ -67,12 +93,10 @@ describe('migrateOnce on real peers', function () {
 
   /** Returns the hosts that have begun the migration of a release. */
   const listRuns = (release: number): Till[] =>
-    readFileSync(join(database, 'runs'), 'utf8')
-      .split('\n')
-      .flatMap((line) => fleet.tills.filter(({ daemon }) => line === `${release} ${daemon.peer}`))
+    database.runs
+      .filter((run) => run.release === release)
+      .map(({ peer }) => fleet.tills.find(({ daemon }) => daemon.peer === peer)!)
   const namesOf = (tills: Till[]): string[] => tills.map(({ name }) => name)
-  const setFlag = (name: string): void => writeFileSync(join(database, name), '')
-  const clearFlag = (name: string): void => rmSync(join(database, name))
 
   async function untilProblem(kind: string): Promise<NonNullable<Status['fleetProblems']>[number]> {
     const find = async () => (await fleet.status()).fleetProblems!.find((one) => one.kind === kind)
@@ -89,9 +113,9 @@ describe('migrateOnce on real peers', function () {
     for (const till of fleet.online) await fleet.untilServes(till, release)
   }
 
-  /** Deploys a release whose run goes on until the flag `slow` is cleared. */
+  /** Deploys a release whose run goes on until the database is fast again. */
   async function deploySlow(release: number): Promise<void> {
-    setFlag('slow')
+    database.mode = 'slow'
     commit(release)
     await sign(6, 'deploy', '--for', '1ms')
     await until('the run has begun', () => listRuns(release).length === 1, BOUND_MS)
@@ -106,7 +130,7 @@ describe('migrateOnce on real peers', function () {
   })
 
   it('L44: a failure halts the roll-out with its cause, and only migrate-again runs the command again', async () => {
-    setFlag('locked')
+    database.mode = 'locked'
     commit(2)
     const out = await sign(5, 'deploy', '--undo-on-failure')
     assert.match(out, /"migrateOnce" of Till 2 has failed on till-2/)
@@ -114,7 +138,7 @@ describe('migrateOnce on real peers', function () {
     assert.match(out, /upstart migrate-again 2/)
     assert.match(await sign(3, 'retry', '2'), /upstart migrate-again 2/)
     for (const till of fleet.tills) assert.ok(await fleet.serves(till, 1))
-    clearFlag('locked')
+    database.mode = 'fast'
     await sign(0, 'migrate-again', '2')
     await untilServed(2)
     assert.deepEqual(namesOf(listRuns(2)), [second.name, second.name])
@@ -127,7 +151,7 @@ describe('migrateOnce on real peers', function () {
     assert.match(await sign(3, 'migrate-again', '3'), /is still running on till-2/)
     await fleet.switchOff(second)
     assert.match((await untilProblem('migration-unknown')).fix, /upstart migrate-again 3/)
-    clearFlag('slow')
+    database.mode = 'fast'
     await fleet.switchOn(second)
     const isInterrupted = async () => (await fleet.status()).log[2]!.migrateOnce!.state === 'unknown'
     await until('the host has reported the interruption', isInterrupted, BOUND_MS)
@@ -147,7 +171,7 @@ describe('migrateOnce on real peers', function () {
     assert.deepEqual(listRuns(5), [])
     await sign(0, 'stop-migration', '4')
     await until('the next run has begun', () => listRuns(5).length === 1, BOUND_MS)
-    clearFlag('slow')
+    database.mode = 'fast'
     await untilServed(5)
     assert.deepEqual(namesOf([...listRuns(4), ...listRuns(5)]), [first.name, first.name])
   })
@@ -157,24 +181,35 @@ describe('migrateOnce on real peers', function () {
     await fleet.switchOn(third)
     await fleet.untilServes(third, 5)
     assert.equal(listRuns(5).length, 1)
+  })
+
+  it('L40: only the operator moves the runs away from an unreachable host', async () => {
+    const isMissed = async () => (await fleet.status()).peers.some(({ name, missed }) => name === first.name && missed)
+    await until('the host is missed', isMissed, BOUND_MS)
+    commit(6)
+    assert.match(await sign(1, 'deploy'), /ran on till-1.*cannot be reached[\s\S]*upstart deploy --migrate-on till-2/)
+    await sign(0, 'deploy', '--migrate-on', second.name)
+    assert.deepEqual(namesOf(listRuns(6)), [second.name])
     await fleet.switchOn(first)
-    const isWhole = async () => (await fleet.upstart('wait', '5')).code === 0
+    const isWhole = async () => (await fleet.upstart('wait', '6')).code === 0
     await until('all hosts are back', isWhole, BOUND_MS)
   })
 
-  it('L43: a host that has restarted since the release does not begin the run without an order', async () => {
+  it('L43: a run that has not begun is unknown after a crash of its host, but outlasts a clean restart', async () => {
     await sign(0, 'pause')
-    commit(6)
+    commit(7)
     await sign(5, 'deploy', '--migrate-on', third.name)
     await fleet.switchOff(third)
     await fleet.switchOn(third)
-    await sign(0, 'resume')
-    const isUnknown = async () => (await fleet.status()).log[5]!.migrateOnce!.state === 'unknown'
+    const isUnknown = async () => (await fleet.status()).log[6]!.migrateOnce!.state === 'unknown'
     await until('the host has declared the run unknown', isUnknown, BOUND_MS)
-    assert.deepEqual(listRuns(6), [])
-    await sign(0, 'migrate-again', '6', '--node', third.name)
-    await untilServed(6)
-    assert.deepEqual(namesOf(listRuns(6)), [third.name])
+    await sign(0, 'migrate-again', '7', '--node', third.name)
+    await fleet.switchOff(third, 'SIGTERM')
+    await fleet.switchOn(third)
+    assert.deepEqual(listRuns(7), [])
+    await sign(0, 'resume')
+    await untilServed(7)
+    assert.deepEqual(namesOf(listRuns(7)), [third.name])
   })
 
   it('L45: failures of the old code are reported, nothing rolls back by itself, and undo needs --force', async () => {
@@ -183,22 +218,22 @@ describe('migrateOnce on real peers', function () {
         () => Promise.all(fleet.tills.map(async ({ port }) => (await fetch(`http://127.0.0.1:${port}/orders`)).text())),
         100
       )
-      commit(7, { column: 'sum', soak: '1h' })
-      const out = await sign(5, 'deploy', '--undo-on-failure')
+      commit(8, { column: 'sum', soak: '1h' })
+      const out = await sign(5, 'deploy', '--undo-on-failure', '--migrate-on', first.name)
       assert.match(out, /requests to the old code fail on the new schema/)
-      assert.match(out, /upstart hasten 7/)
+      assert.match(out, /upstart hasten 8/)
       const { head, fleetProblems } = await fleet.status()
-      assert.equal(head.version, 7)
+      assert.equal(head.version, 8)
       assert.ok(!fleetProblems!.some(({ kind }) => kind === 'unhealthy'))
-      await sign(0, 'hasten', '7')
-      await untilServed(7)
+      await sign(0, 'hasten', '8')
+      await untilServed(8)
     }
     // The canary may have left the old code before its failures were noticed.
     const baselines = (await fleet.status()).peers.map(({ traffic }) => traffic!['Till']?.baseline?.failed ?? 0)
     assert.ok(baselines.filter((failed) => failed === 0).length >= 2, `failures in the baselines: ${baselines}`)
     assert.match(await sign(1, 'undo'), /the old code has failed on the new schema[\s\S]*--force/)
     assert.match(await sign(0, 'undo', '--force'), /the database keeps its schema/)
-    await untilServed(6)
-    assert.deepEqual([listRuns(6).length, listRuns(7).length], [1, 1])
+    await untilServed(7)
+    assert.deepEqual(namesOf([...listRuns(7), ...listRuns(8)]), [third.name, first.name])
   })
 })

@@ -4,11 +4,12 @@ import { checkOldCode } from '../../../node/cli/authoring/undo-schema.ts'
 import { orderRun, orderStop } from '../../../node/cli/rollout/migration-orders.ts'
 import { forecast } from '../../../node/operator/forecast.ts'
 import { assess } from '../../../node/operator/problems/assessment.ts'
-import { chooseRunHost } from '../../../node/operator/run-hosts.ts'
+import { nameRunHost } from '../../../node/operator/run-hosts.ts'
 import type { RunStatus } from '../../../node/operator/run-status.ts'
 import type { Status } from '../../../node/operator/status.ts'
 import { isFaulty, leaveVersion } from '../../../node/operator/version-remedies.ts'
 import { formatRemedy } from '../../../src/remedy.ts'
+import { MAX_DIRECTIVES } from '../../../src/statements/statement.ts'
 import { FakeFleet, MEMBERS } from '../cli/fake-fleet.ts'
 
 const [ASKED, NAMED] = MEMBERS as [string, string]
@@ -33,7 +34,8 @@ function statusWith(...runs: Partial<RunStatus>[]): Status {
     return { ...one, head, name: `web-${at + 1}`, startId: `start-${at + 1}`, objects: { IntSet: record } }
   })
   const open = all.filter(({ state }) => ['pending', 'running', 'unknown'].includes(state))
-  return { ...status, head, peers, pauses: [], log: [...status.log, ...releases], migrationRuns: { open, broken: {} } }
+  const migrationRuns = { open, custodians: { IntSet: [all.at(-1)!.peer] }, broken: {} }
+  return { ...status, head, peers, pauses: [], log: [...status.log, ...releases], migrationRuns }
 }
 
 function withoutNamed(status: Status): Status {
@@ -74,6 +76,15 @@ describe('the runs of migrateOnce in the status', () => {
     assert.deepEqual([outcome, mayRecover], ['waits for you', true])
   })
 
+  it('L40: a missing hand-over needs the operator only while its host is unreachable', async () => {
+    const status = statusWith({ peer: ASKED, awaitsHandOver: [NAMED] })
+    assert.equal(predict(status).state, 'moving')
+    const { outcome, text, remedy, mayRecover } = predict(withoutNamed(status))
+    assert.deepEqual([outcome, mayRecover], ['waits for you', true])
+    assert.match(`${text} ${formatRemedy(remedy)}`, /the previous one ran on web-2.*upstart migrate-again 2/)
+    assert.partialDeepStrictEqual(await order(status, 2), { what: 'migrate-again', peer: ASKED, overrides: [] })
+  })
+
   it('L45: failing old code waits for the operator only until the roll-out is hastened, and rules out a plain undo', () => {
     const status = statusWith({ state: 'succeeded' })
     status.peers[0]!.oldCodeFailures = { IntSet: { version: 1, calls: 10, failed: 9 } }
@@ -104,11 +115,24 @@ describe('the runs of migrateOnce in the status', () => {
 })
 
 describe('the host of a run', () => {
-  const choose = (status: Status, wanted?: string) => chooseRunHost(status, 'IntSet', status.peers, wanted)
+  const choose = (status: Status, wanted?: string) => nameRunHost(status, 'IntSet', status.peers, wanted)
 
   it('L40: is that of the previous run while it is reachable', () => {
     assert.deepEqual(choose(statusWith({ state: 'succeeded' })), { peer: NAMED, startId: 'start-2' })
-    assert.equal(choose(withoutNamed(statusWith({ state: 'succeeded' }))).peer, ASKED)
+    assert.deepEqual(choose(statusWith({ state: 'succeeded' }), ASKED), { peer: ASKED, startId: 'start-1' })
+  })
+
+  it('L40: takes over from an unreachable host only if the operator has chosen it, or has removed that host', () => {
+    const status = withoutNamed(statusWith({ state: 'succeeded' }))
+    const takeover = { peer: ASKED, startId: 'start-1', takesOver: true }
+    assert.throws(() => choose(status), { code: 'NoMigratingHost', message: /web-2.*deploy --migrate-on web-1/ })
+    assert.deepEqual(choose(status, ASKED), takeover)
+    status.peers[1]!.gone = true
+    assert.deepEqual(choose(status), takeover)
+  })
+
+  it('L40: is another host without a takeover if the release has to wait for an unknown run anyway', () => {
+    assert.deepEqual(choose(withoutNamed(statusWith({ state: 'running' }))), { peer: ASKED, startId: 'start-1' })
   })
 
   it('L40: is never replaced silently if the operator has chosen it', () => {
@@ -128,6 +152,15 @@ describe('migrate-again', () => {
     status.migrationRuns!.overridden = [{ ...status.log[1]!.migrateOnce!, id: idOf(9), peer: NAMED, state: 'running' }]
     assert.match(JSON.stringify(await order(status, 2)), /is still running on web-2/)
     assert.partialDeepStrictEqual(await orderStop('2', async () => status, MAKING), { run: idOf(9) })
+  })
+
+  it('L44: keeps half of the directives of a fleet for unknown runs', async () => {
+    const withUsed = (state: RunStatus['state'], length: number) =>
+      ({ ...statusWith({ state }), directives: Array.from({ length }, () => ({ isLapsed: false })) }) as Status
+    const half = MAX_DIRECTIVES / 2
+    assert.ok('what' in (await order(withUsed('failed', half - 1), 2)))
+    assert.match(JSON.stringify(await order(withUsed('failed', half), 2)), /keeps the others for runs whose outcome/)
+    assert.ok('what' in (await order(withUsed('unknown', half), 2)))
   })
 
   it('L44: repeats the run of the release that a rollback restores', async () => {

@@ -5,9 +5,14 @@
  * Two runs never overlap, because a run begins only when all runs before it are over, and because only the named peer can declare a
  * run over. An operator's directive is the one exception. A beginning is durable before the command starts (E1), and nothing
  * returns a run to a state from which it can begin. A disk may have been restored in a way that nothing detects, so only the process
- * that an order names can be sure that its run has not begun (L43).
+ * that an order names, or its confirmed successor, can be sure that its run has not begun (L43).
+ *
+ * A peer cannot wait for the run of a fork that it has not heard of. So a run also needs a *hand-over* from the host of the previous
+ * run: a record whose head is that release or a later one. No peer ever has the heads of two competing releases, because its head
+ * stops before a fork that it knows, and a peer begins no run that is not on its chain.
  */
 
+import { getOrInsert } from '../../../caches.ts'
 import { peersInReason, shortenAtWord } from '../../../format.ts'
 import type { Reason } from '../../../schedule/verdict.ts'
 import { findRunHost } from '../../../upgrade/migrate-once.ts'
@@ -22,10 +27,11 @@ import type { EventOf } from '../../protocol/events.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
 import { isWrittenOff, type ObjectRecord, type PeerRecord } from '../../protocol/record.ts'
 import { crashesOf } from '../../protocol/recorded-kill.ts'
-import { MAX_RUN_REASON, type RunFacts, type RunState } from '../../protocol/run-facts.ts'
+import { MAX_HAND_OVERS, MAX_RUN_REASON, type RunFacts, type RunState } from '../../protocol/run-facts.ts'
 import type { Directives } from '../documents/directives.ts'
 import { findPause, forbidden } from '../objects/target.ts'
 import { compareRuns, isUnbegun, type Run, RunLedger } from './run-ledger.ts'
+import { RUN_WILL, Succession } from './succession.ts'
 
 export const RUN_FACTS = 'run-facts'
 
@@ -34,6 +40,8 @@ const NEVER = Number.POSITIVE_INFINITY
 const ALIVE_MS = 10_000
 /** The number of such hosts that are dialled at a time. */
 const MAX_DIALLED = 2
+/** How long a run waits for the neighbours to accept its release. One that does not may be about to report a fork. */
+const HEARING_MS = 10_000
 
 /** The parts of the peer that its runs depend on. */
 interface RunsHost extends Pick<PeerContext, 'self' | 'log' | 'statements' | 'removed' | 'outbox'> {
@@ -71,6 +79,11 @@ export class MigrationRuns {
   readonly #view: View
   readonly #membership: Membership
   readonly #ledger: RunLedger
+  readonly #succession: Succession
+  /** When this process first considered each of its runs that have not begun. */
+  readonly #noticedAt = new Map<string, number>()
+  #handOvers: NonNullable<RunFacts['handOvers']> = []
+  #isStopping = false
   /** The runs whose commands this process has started and has not seen exit, and whether each has been told to stop. */
   readonly #live = new Map<string, { run: Run; at: number; isStopping: boolean }>()
   /** For each object, its version if that has been seen without crashes on the schema of a later release. */
@@ -87,6 +100,7 @@ export class MigrationRuns {
     this.#view = view
     this.#membership = membership
     this.#ledger = new RunLedger(host.log, snapshot.get(RUN_FACTS) as RunFacts | undefined)
+    this.#succession = new Succession(host.context, view, membership, snapshot.get(RUN_WILL))
   }
 
   get ledger(): RunLedger {
@@ -132,9 +146,12 @@ export class MigrationRuns {
     const { revision } = ledger
     this.#watchCrashes()
     this.#stopIfOrdered()
+    const awaited = JSON.stringify(this.#handOvers)
+    this.#handOvers = []
     let next = NEVER
-    for (const run of ledger.open.filter(({ peer }) => peer === this.#host.self))
-      if (ledger.open.includes(run)) next = Math.min(next, this.#advanceOwn(run, now))
+    for (const run of this.#listOwn()) if (ledger.open.includes(run)) next = Math.min(next, this.#advanceOwn(run, now))
+    if (JSON.stringify(this.#handOvers) !== awaited) this.#publishedRevision = -1
+    next = Math.min(next, this.#succession.advance(now))
     this.#commit()
     // The waits of the objects describe the facts.
     return ledger.revision === revision ? next : now
@@ -147,12 +164,23 @@ export class MigrationRuns {
     if (live !== undefined) this.#record(live.run, outcome, reason)
   }
 
+  /** A run that began now would be interrupted at once, so it is left to the next process. */
+  onStopping(): void {
+    this.#isStopping = true
+    if (!this.ledger.isEmpty) this.#succession.bequeath(this.#listOwn().map(({ startId }) => startId))
+  }
+
+  #listOwn(): Run[] {
+    return this.#ledger.open.filter(({ peer }) => peer === this.#host.self)
+  }
+
   /** Old code that begins to crash on the new schema counts like old code whose requests fail. A worker may be all that fails. */
   #watchCrashes(): void {
     for (const hosted of this.#host.context.hosted) {
       const { object, current } = hosted.state
       if (current === null || this.#ledger.findNewestBegun(object) <= current.version) continue
       if (crashesOf(hosted.record()) === undefined) this.#sound.set(object, current.version)
+      else if (this.#ledger.hasNewestFailed(object)) this.#sound.delete(object)
       else if (this.#sound.get(object) === current.version) this.#ledger.learnBroken(object, current.version)
     }
   }
@@ -160,18 +188,44 @@ export class MigrationRuns {
   #advanceOwn(run: Run, now: number): number {
     const state = this.#ledger.stateOf(run)
     if (state === 'running' && !this.#live.has(run.id)) this.#record(run, 'interrupted', 'its peer has restarted')
-    if (!isUnbegun(state)) return NEVER
-    if (run.startId !== this.#host.context.annex.startId) this.#record(run, 'forgotten')
+    if (!isUnbegun(state) || this.#isStopping) return NEVER
+    const standing = this.#succession.claim(run.startId, now)
+    if (standing === 'claiming') return NEVER
+    if (standing === 'refused') this.#record(run, 'forgotten')
     else if (!this.#isUnwanted(run)) return this.#beginIfDue(run, now)
     else if (!this.#ledger.wouldCoverOpen(run)) this.#record(run, 'renounced')
     return NEVER
   }
 
   #beginIfDue(run: Run, now: number): number {
+    const agreedAt = this.#awaitAgreement(run, now)
     const dueAt = this.#findDueTime(run, now)
-    if (dueAt > now) return dueAt
-    this.#beginOrAsk(run)
-    return NEVER
+    if (dueAt > now) return agreedAt > now ? Math.min(dueAt, agreedAt) : dueAt
+    if (this.#ledger.listBlockers(run).length > 0) this.#record(run, 'asked')
+    else if (agreedAt <= now && this.#canRun(run)) this.#begin(run)
+    return agreedAt > now ? agreedAt : NEVER
+  }
+
+  /** Returns `now` if no competing release can have a run, as far as this peer can find out, and otherwise when to look again. */
+  #awaitAgreement(run: Run, now: number): number {
+    if (run.sequence > 0) return now
+    const custodians = run.takesOver ? [] : this.#ledger.listCustodians(run.object, run.entry)
+    const owing = custodians.filter((peer) => !this.#hasAccepted(peer, run))
+    this.#handOvers.push(...owing.map((from) => ({ run: run.id, from })))
+    const heardAt = getOrInsert(this.#noticedAt, run.id, () => now) + HEARING_MS
+    if (owing.length > 0) return Math.min(...owing.map((peer) => this.#membership.checkOn(peer, 0, now)))
+    // A first run has no predecessor, and the host of the previous run may have lost a competing release in a restore.
+    const { context } = this.#host
+    const isUnheard = context.neighbours.some((peer) => context.isConnected(peer) && !this.#hasAccepted(peer, run))
+    return isUnheard ? Math.max(now, heardAt) : now
+  }
+
+  /** Whether a peer has durably taken the release of a run into its chain. */
+  #hasAccepted(peer: string, { entry }: Run): boolean {
+    const { log, self } = this.#host
+    if (peer === self) return true
+    const head = log.get(this.#view.get(peer)?.head.hash ?? '')
+    return head !== undefined && this.#ledger.leadsTo(entry, head)
   }
 
   /**
@@ -221,9 +275,7 @@ export class MigrationRuns {
     return findPause(target, { statements, self: peer, labels, fleetTime }, now) === undefined
   }
 
-  #beginOrAsk(run: Run): void {
-    if (this.#ledger.listBlockers(run).length > 0) return this.#record(run, 'asked')
-    if (!this.#canRun(run)) return
+  #begin(run: Run): void {
     const { id, object, entry } = run
     this.#live.set(id, { run, at: this.#unixSeconds(), isStopping: false })
     this.#record(run, 'running')
@@ -255,6 +307,7 @@ export class MigrationRuns {
 
   #record({ id }: Run, state: RunState, reason = ''): void {
     const at = this.#unixSeconds()
+    if (!isUnbegun(state)) this.#noticedAt.delete(id)
     this.#ledger.learn({ run: id, state, at, ...(reason !== '' && { reason: shortenAtWord(reason, MAX_RUN_REASON) }) })
   }
 
@@ -265,8 +318,10 @@ export class MigrationRuns {
     if (ledger.revision === this.#publishedRevision) return
     this.#publishedRevision = ledger.revision
     const live = [...this.#live.values()].map(({ run, at }) => ({ run: run.id, at }))
-    const runs = { ...ledger.published, ...(live.length > 0 && { live }) }
-    const isNews = runs.facts.length > 0 && JSON.stringify(runs) !== JSON.stringify(context.annex.runs)
-    if (isNews) context.annex = changedFields(context.annex, { runs })
+    const handOvers = this.#handOvers.slice(-MAX_HAND_OVERS)
+    const facts = { ...ledger.published, ...(live.length > 0 && { live }), ...(handOvers.length > 0 && { handOvers }) }
+    const runs = facts.facts.length + handOvers.length > 0 ? facts : undefined
+    if (JSON.stringify(runs) !== JSON.stringify(context.annex.runs))
+      context.annex = changedFields(context.annex, { runs })
   }
 }

@@ -26,6 +26,8 @@ export interface Run {
   readonly startId: string
   /** The sequence number of the operator's directive, or 0 if the entry itself has ordered the run. */
   readonly sequence: number
+  /** Whether an operator has ordered the run without a hand-over. */
+  readonly takesOver: boolean
 }
 
 const BEGUN: ReadonlySet<RunState | undefined> = new Set(['running', 'interrupted', 'stopped', 'failed', 'succeeded'])
@@ -73,7 +75,8 @@ export class RunLedger {
       const first = order && signed.find(({ entry }) => entry.hash === order.target)
       if (order === undefined || first === undefined) continue
       const { peer, startId, overrides } = order
-      ordered.push({ ...first, id: runIdOf(directive), peer, startId, sequence: directive.body.sequence })
+      const { sequence } = directive.body
+      ordered.push({ ...first, id: runIdOf(directive), peer, startId, sequence, takesOver: true })
       for (const id of overrides) this.#overridden.add(id)
     }
     const all = [...signed, ...ordered].sort(compareRuns)
@@ -87,9 +90,9 @@ export class RunLedger {
   #findSigned(entry: Entry): Run | undefined {
     const upgrade = entry.manifest.classes.find(findRunHost)
     if (upgrade === undefined) return undefined
-    const { peer, startId } = findRunHost(upgrade)!
+    const { peer, startId, takesOver = false } = findRunHost(upgrade)!
     const object = this.#log.schemaOf(entry.hash).find(upgrade.to, entry.version)?.object ?? upgrade.to
-    return { id: runIdOf(entry), object, entry, peer, startId, sequence: 0 }
+    return { id: runIdOf(entry), object, entry, peer, startId, sequence: 0, takesOver }
   }
 
   /** Returns the runs of a release, oldest first. */
@@ -146,7 +149,7 @@ export class RunLedger {
     const [own] = this.runsOf(entry.hash)
     if (own === undefined) return undefined
     const isProof = ([run, state]: [Run, RunState]): boolean =>
-      state === 'succeeded' && run.object === own.object && this.#leadsTo(entry, run.entry)
+      state === 'succeeded' && run.object === own.object && this.leadsTo(entry, run.entry)
     const proofs = this.#listKnown().filter(isProof)
     return proofs
       .map(([run]) => run)
@@ -160,11 +163,40 @@ export class RunLedger {
     return Math.max(0, ...begun.map(([run]) => run.entry.version))
   }
 
+  /** Whether the newest run that has begun has failed. Its cause, such as a database that is down, may also make the old code fail. */
+  hasNewestFailed(object: string): boolean {
+    const begun = this.#listKnown().filter(([run, state]) => run.object === object && BEGUN.has(state))
+    return begun.sort(([a], [b]) => compareRuns(a, b)).at(-1)?.[1] === 'failed'
+  }
+
   /** Returns the runs that have to be over before this one may begin. */
   listBlockers(run: Run): Run[] {
     const blocks = (other: Run): boolean =>
       compareRuns(other, run) < 0 || !this.isOnChain(other) || !isUnbegun(this.stateOf(other))
     return this.open.filter((other) => other !== run && other.object === run.object && blocks(other))
+  }
+
+  /**
+   * Returns the peers on which a competing release could have its run: that of the last run that has had its hand-over, and those of
+   * all runs since then, on any branch of a fork.
+   * @param release the release that needs their hand-over. @default the next release
+   */
+  listCustodians(object: string, release?: Entry): string[] {
+    const isEarlier = ({ entry }: Run): boolean => release === undefined || !this.leadsTo(release, entry)
+    const earlier = [...this.#runs.values()].filter((run) => run.object === object && isEarlier(run))
+    const settled = earlier.filter((run) => run.takesOver || BEGUN.has(this.stateOf(run)))
+    const last = earlier.findLast(
+      (run) => this.isOnChain(run) && settled.some(({ entry }) => this.leadsTo(run.entry, entry))
+    )
+    const isSince = (run: Run): boolean =>
+      last === undefined || (run.entry === last.entry ? run === last : run.entry.version >= last.entry.version)
+    const since = earlier.filter((run) => isSince(run) && !this.#overridden.has(run.id))
+    return [...new Set(since.map(({ peer }) => peer))]
+  }
+
+  /** The objects that have runs. */
+  get objects(): string[] {
+    return [...new Set([...this.#runs.values()].map(({ object }) => object))]
   }
 
   isOnChain({ entry }: Run): boolean {
@@ -240,11 +272,11 @@ export class RunLedger {
     if (later.object !== run.object || later.entry === run.entry) return false
     const isAwaited = BEGUN.has(state) || (state === 'renounced' && later.peer === run.peer)
     if (state !== 'succeeded' && !(isAwaited && run.sequence === 0)) return false
-    return this.#leadsTo(run.entry, later.entry) || this.#isReplacedBy(run.entry, later.entry)
+    return this.leadsTo(run.entry, later.entry) || this.#isReplacedBy(run.entry, later.entry)
   }
 
   /** Whether an entry is `later` or one of its ancestors. The answer never changes, even if a fork retracts the chain. */
-  #leadsTo(entry: Entry, later: Entry): boolean {
+  leadsTo(entry: Entry, later: Entry): boolean {
     for (let one: Entry | undefined = later; one !== undefined; one = this.#log.get(one.parent)) {
       if (one.version <= entry.version) return one === entry
       if (this.#log.at(one.version) === one) return this.#log.at(entry.version) === entry

@@ -203,11 +203,13 @@ export class ObjectTraffic {
   /** Tells the fleet when the calls begin or cease to fail on the schema of a later release. */
   #publishOldCode(now: number): void {
     const [{ object, current }, { annex }] = [this.#owner.state, this.#context]
-    const failing = this.#history.oldCode?.failing
+    const { failing, windows = [] } = this.#history.oldCode ?? {}
+    const ledger = this.#runs?.ledger
+    const isFailingNow = failing !== undefined && windows[0]!.failed > 0
+    if (isFailingNow && ledger?.hasNewestFailed(object) === false) ledger.learnBroken(object, current!.version)
     const { [object]: published, ...others } = annex.oldCodeFailures ?? {}
     if ((failing === undefined) === (published === undefined)) return
     const all = failing === undefined ? others : { ...others, [object]: { version: current!.version, ...failing } }
-    if (failing !== undefined) this.#runs!.ledger.learnBroken(object, current!.version)
     this.#store(now)
     this.#context.annex = changedFields(annex, { oldCodeFailures: Object.keys(all).length > 0 ? all : undefined })
   }
