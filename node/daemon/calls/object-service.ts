@@ -9,7 +9,7 @@ import type { Value } from '../../../src/versions/author-api.ts'
 import { ABANDONED_MS, hangError, isCancellation } from '../../calls/call-counter.ts'
 import type { CallSignal } from '../../encoding/call.ts'
 import type { Encoded } from '../../encoding/encoded-value.ts'
-import type { HostCall, ObjectProcess, Stopped } from '../../host-protocol/host.ts'
+import type { HostCall, ObjectProcess, Outward, Stopped } from '../../host-protocol/host.ts'
 import { type SlotHolder, SlotPool } from '../../network/slot-pool.ts'
 import type { PassedRequests } from './passed-requests.ts'
 import type { FindAsset } from './release-assets.ts'
@@ -164,6 +164,8 @@ export interface ObjectServiceInit {
   served?: Pick<ServedCalls, 'counterOf'>
   /** @default an application's 404 is always passed on */
   findAsset?: FindAsset
+  /** @default nothing is logged */
+  outward?(object: string): Pick<Outward, 'log'>
 }
 
 /** The downtime and the aborted calls that upgrades have caused for an object. */
@@ -200,7 +202,8 @@ export class ObjectService {
     this.#object = object
     this.#init = init
     this.#gate = new CallQueue(object)
-    this.#assets = new TunnelledAssets(object, init.findAsset ?? (() => undefined))
+    const log: Outward['log'] = (message, fields) => init.outward?.(object).log(message, fields)
+    this.#assets = new TunnelledAssets(object, init.findAsset ?? (() => undefined), log)
   }
 
   /** The process that is currently accepting calls, if any. */

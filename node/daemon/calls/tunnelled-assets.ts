@@ -2,10 +2,11 @@
  * Replaces an application's 404 with an asset, for a request that another peer's listener has sent as calls (SPEC Y42). That peer
  * need not have the files, and the 404 is never counted.
  */
+import { errorMessage } from '../../../src/error-codes.ts'
 import { HTTP_METHOD } from '../../../src/http-method.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
 import { Encoded } from '../../encoding/encoded-value.ts'
-import type { HostCall } from '../../host-protocol/host.ts'
+import type { HostCall, Outward } from '../../host-protocol/host.ts'
 import type { Answer, HttpTunnels, Step } from '../../http1/tunnel.ts'
 import type { FindAsset } from './release-assets.ts'
 import { fieldsOf, isHeaders } from './tunnelled-requests.ts'
@@ -18,12 +19,14 @@ const stepOf = ({ args }: HostCall) => fieldsOf((args.value as unknown[])[0]) as
 export class TunnelledAssets {
   readonly #object: string
   readonly #find: FindAsset
+  readonly #log: Outward['log']
   /** This is undefined until the first asset is sent. */
   #tunnels: HttpTunnels | undefined
 
-  constructor(object: string, find: FindAsset) {
+  constructor(object: string, find: FindAsset, log: Outward['log']) {
     this.#object = object
     this.#find = find
+    this.#log = log
   }
 
   /** Whether a call reads more of an asset. It needs no process, so it also works while the application is stopped. */
@@ -51,12 +54,15 @@ export class TunnelledAssets {
     if (status !== 404) return result
     const { id } = stepOf(call)
     const cancel = { ...call, callId: `${call.callId}.cancel`, args: Encoded.of([{ step: 'cancel', id } as Value]) }
-    // If this call fails, the application's process drops the unread body after a timeout.
-    if (more === true) send(cancel).catch(() => undefined)
+    if (more === true) send(cancel).catch(this.#onCancelFailed)
     const { HttpTunnels } = await import('../../http1/tunnel.ts')
     this.#tunnels ??= new HttpTunnels(peer, this.#answer)
     return await this.read(call)
   }
+
+  /** The asset is sent anyway, and the application's process drops the unread body after a timeout. */
+  readonly #onCancelFailed = (error: unknown): void =>
+    this.#log('a response that an asset has replaced could not be discarded', { reason: errorMessage(error) })
 
   readonly #answer: Answer = async (request) =>
     (await this.#find(this.#object, request.method, request.target)?.(request)) ?? {

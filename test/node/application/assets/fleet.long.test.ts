@@ -50,6 +50,7 @@ describe('the assets of an application', function () {
       daemons[host] = await site.start(host, ['--proxy', `Shop=127.0.0.1:${ports[host]}`, ...label])
     }
     await site.until('the peers know each other', ({ peers }) => peers.length === HOSTS.length)
+    await site.upstart('roster --group g')
     app = new Repository(site.at('shop')).write({
       'server.cjs': SERVER,
       'private.txt': 'private',
@@ -90,8 +91,10 @@ describe('the assets of an application', function () {
   }
   const getEverywhere = (name: string) => Promise.all(HOSTS.map((host) => get(host, name)))
   const everywhere = (text: string | number) => HOSTS.map(() => text)
-  const untilGets = (host: Host, name: string, expected: string | number) =>
-    until(`${host} responds to ${name}`, async () => (await get(host, name).catch(String)) === expected, BOUND_MS)
+  function untilGets(host: Host, name: string, expected: string | number): Promise<void> {
+    const ask = () => get(host, name).catch(String)
+    return until(`${host} responds to ${name}`, async () => (await ask()) === expected, BOUND_MS, ask)
+  }
 
   it('the peer sends what the application lacks, also through another peer, and counts no failure', async () => {
     await untilGets('edge', 'style.css', 'one')

@@ -1,10 +1,15 @@
 /** Tests requests that are passed through to a service byte for byte, using a fake peer (SPEC Y8, Y9). */
 import assert from 'node:assert/strict'
+import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
+import { mkdtempSync, writeFileSync } from 'node:fs'
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { setTimeout as delay } from 'node:timers/promises'
 import { pino } from 'pino'
+import { sendAsset } from '../../../../node/application/assets/asset-response.ts'
 import { RequestWatch } from '../../../../node/calls/request-watch.ts'
 import type { CallingPeer } from '../../../../node/http/gateway/calls.ts'
 import { type Gateway, openGateway } from '../../../../node/http/gateway/gateway.ts'
@@ -13,6 +18,7 @@ import { connectionPair } from '../../../../node/http1/connection.ts'
 import { RequestConnection } from '../../../../node/http1/request-connection.ts'
 import { CallError } from '../../../../src/errors.ts'
 import { until } from '../../../harness/fleet.ts'
+import { removeDirectory } from '../../../harness/removal.ts'
 import { callingPeer } from './calling-peer.ts'
 
 const HOST = 'Host: localhost\r\n'
@@ -154,6 +160,26 @@ describe('requests that pass through', () => {
     assert.equal(await ask('/old.js HTTP/1.1\r\nContent-Length: 1', 'missing', '!'), missing)
     assert.equal(await ask('/old.js HTTP/1.1', 'ok'), OK)
     assert.deepEqual([outcomes, running.size], [Array(5).fill('ok'), 0])
+  })
+
+  it('Y42 a large file replaces a large 404, for GET and for HEAD', async () => {
+    const directory = mkdtempSync(join(tmpdir(), 'upstart-asset-'))
+    closing.push(() => removeDirectory(directory))
+    const [file, contents] = [join(directory, 'large.bin'), randomBytes(3_000_000)]
+    writeFileSync(file, contents)
+    const missing = `HTTP/1.1 404 Not Found\r\nContent-Length: 200000\r\n\r\n${' '.repeat(200_000)}`
+    const port = await serve(answering([missing, missing, missing]))
+    assert.ok(route.by === 'connection')
+    route.service.findFallback = () => {
+      const [near, far] = connectionPair()
+      new RequestConnection(far, async (request, respond) => await respond(await sendAsset(file, request)))
+      return { connect: async () => near }
+    }
+    for (const method of ['GET', 'HEAD', 'GET']) {
+      const response = await fetch(`http://127.0.0.1:${port}/large.bin`, { method })
+      assert.equal(response.headers.get('content-length'), String(contents.length))
+      assert.equal(contents.equals(await response.bytes()), method === 'GET')
+    }
   })
 
   it('Y8 a client that half-closes its connection gets its response, even with HTTP/1.0 and no Host header', async () => {
