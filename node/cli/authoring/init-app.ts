@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { formatCommand, upstart } from '../../../src/remedy.ts'
 import type { Values } from '../../authoring/application/guess/findings.ts'
-import { type GuessedService, guessService } from '../../authoring/application/guess/service-guess.ts'
+import { type GuessedService, guessService, SECRETS_SOURCE } from '../../authoring/application/guess/service-guess.ts'
 import { findServiceFile, SERVICE_FILE } from '../../authoring/application/service-file.ts'
 import { writeWhole } from '../../files/whole-file.ts'
 import { unreadable, unwritable } from '../../os/system-errors.ts'
@@ -30,6 +30,13 @@ async function guessAndAsk(directory: string, given: Values, terminal: Terminal)
   if (!guessed.missing.includes('hosts')) return guessed
   const answer = await terminal.ask?.('does one host run the service, or each host with its own data (one/each)', '')
   return answer === 'one' || answer === 'each' ? guessService(directory, { ...given, hosts: answer }) : guessed
+}
+
+function listNextCommands(named: string | undefined, guesses: GuessedService['guesses']): string[] {
+  const deploy = upstart`deploy ${named === undefined ? [] : [named]}`
+  const send = upstart`secrets ${SECRETS_SOURCE} ${named === undefined ? [] : ['--service', named]}`
+  const hasSecrets = guesses.some(({ key }) => key === 'secrets')
+  return (hasSecrets ? [send, deploy] : [deploy]).map((one) => formatCommand(one))
 }
 
 export async function initApp(named: string | undefined, options: ServiceOptions, terminal: Terminal): Promise<Answer> {
@@ -63,7 +70,7 @@ export async function initApp(named: string | undefined, options: ServiceOptions
     ...noteLines(notes),
     ...(missing.length === 0 ? [] : [`fill in ${missing.map((key) => `"${key}"`).join(' and ')} before you deploy`])
   ]
-  const next = [formatCommand(upstart`deploy ${named === undefined ? [] : [named]}`)]
+  const next = listNextCommands(named, guesses)
   return {
     json: {
       directory,

@@ -4,7 +4,6 @@
  */
 import { basename } from 'node:path'
 import { nameSchema } from '../../../../src/names.ts'
-import { formatCommand, upstart } from '../../../../src/remedy.ts'
 import { applicationSchema } from '../../../../src/upgrade/application.ts'
 import { ApplicationPaths } from '../../../../src/upgrade/application-paths.ts'
 import { noteEnvironmentFiles } from './environment-files.ts'
@@ -39,6 +38,9 @@ export interface GuessedService {
   missing: Key[]
   notes: string[]
 }
+
+/** The file on the user's machine that is suggested for the secrets. */
+export const SECRETS_SOURCE = 'production.env'
 
 /** The files that list packages which no guessed `build` installs, unless they belong to the chosen framework. */
 const OTHER_MANIFESTS = ['Gemfile', 'go.mod', 'Cargo.toml', 'composer.json', 'pom.xml', 'build.gradle', 'mix.exs']
@@ -82,12 +84,9 @@ function findSecrets(findings: readonly Findings[], service = 'service'): Findin
   const names = [...new Set(found.flatMap((one) => one.names))]
   if (names.length === 0) return {}
   const file = `/etc/upstart-peer/${service.replaceAll(/(?<=[a-z\d])(?=[A-Z])/g, '-').toLowerCase()}.env`
-  const send = formatCommand(upstart`secrets production.env`)
   return {
     guesses: guessed(found[0]!.source, { secrets: { file, names } }),
-    notes: [
-      `set ${names.join(' and ')} in production.env, keep that file out of git, and send it to the hosts with "${send}"`
-    ]
+    notes: [`set ${names.join(' and ')} in ${SECRETS_SOURCE}, and keep that file out of git`]
   }
 }
 

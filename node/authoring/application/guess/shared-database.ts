@@ -43,6 +43,7 @@ export function findSharedKeys(configured: readonly Findings[], { migrate, data 
     secrets: { source, names: named.length === 0 ? [USUAL_VARIABLE] : named },
     notes: [
       `${describe(servers[0]!)}. That database is not copied, rehearsed or rolled back`,
+      'the service needs the network to reach it, so add each host with "--set allow=network"',
       ...noteIf(
         isAssumed,
         'if production uses SQLite instead, remove the service file, and run "init" again with --writes FILE'

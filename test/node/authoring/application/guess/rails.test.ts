@@ -51,7 +51,7 @@ describe('init --app in a Rails project', () => {
     assert.ok(build!.startsWith(`export ${exported.join(' ')} && bundle install && `), build!)
     assert.match(build!, /assets:precompile$/)
     assert.deepEqual(guess(RAILS).assets, { '/assets/': 'public/assets' })
-    assert.match(notes, /set RAILS_MASTER_KEY .* "upstart secrets production.env"/)
+    assert.match(notes, /set RAILS_MASTER_KEY .*in production.env/)
     assert.doesNotMatch(notes, /force_ssl/)
   })
 

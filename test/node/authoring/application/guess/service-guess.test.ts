@@ -30,6 +30,14 @@ describe('upstart init --app', () => {
     assert.match(out, /note: add node_modules to .gitignore/)
   })
 
+  it('it says how to prepare the hosts for a database server before it says to deploy', async () => {
+    const manifest = '{ "name": "shop", "dependencies": { "pg": "8" } }'
+    app.write({ ...SHOP, 'package.json': manifest, '.gitignore': 'node_modules' })
+    const { next, notes } = JSON.parse((await run('--json')).out)
+    assert.deepEqual(next, ['upstart secrets production.env', 'upstart deploy'])
+    assert.match(notes.join('\n'), /--set allow=network/)
+  })
+
   it('it leaves open what it cannot know, and never overwrites the file', async () => {
     const { missing } = JSON.parse((await run('--json')).out)
     assert.deepEqual(missing, ['command', 'hosts'])
