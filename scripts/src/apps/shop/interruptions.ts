@@ -56,7 +56,7 @@ async function applyRemedy(shop: Shop, victim: Victim, release: string, { movesR
   await waitFor('no migration is running', async () => !(await shop.isMigrating()))
   await shop.fleet.run(...order)
   if (movesRun) {
-    await waitFor('the other hosts go on', async () => (await shop.listReleases()).includes(release))
+    await waitFor('the other hosts go on', async () => (await shop.listReleases())[0] === release)
     await victim.restore()
   }
   return { runsUnordered, order: order.join(' ') }
@@ -69,7 +69,8 @@ async function interrupt(shop: Shop, victim: Victim, fault: Fault, moment: Momen
   await shop.awaitRelease(release)
   checkExit(await shop.fleet.attempt('wait', await shop.readNewestVersion(), '--for', '5m'), 0)
   const runs = await shop.countRuns(release)
-  const succeededAt = (await shop.listSteps(release, 'end')).at(-1) ?? Number.POSITIVE_INFINITY
+  // A host that is cut off completes its run, and may start the release before the operator has ordered another run.
+  const succeededAt = (await shop.listSteps(release, 'end')).at(fault === 'partition' ? 0 : -1)!
   const early = shop.customers.since(began).filter((one) => one.release === release && one.at < succeededAt).length
   const { lost } = await shop.countLost()
   const isOffered = deployed.code === WAITS_FOR_OPERATOR && deployed.output.includes('upstart migrate-again')
