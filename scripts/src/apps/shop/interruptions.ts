@@ -51,7 +51,9 @@ async function applyRemedy(shop: Shop, victim: Victim, release: string, { movesR
   }
   const runsUnordered = await shop.countRuns(release)
   if ((await readRunState(shop)) === 'succeeded') return { runsUnordered, order: undefined }
-  const order = ['migrate-again', version, ...(movesRun ? ['--node', victim.bystander] : [])]
+  const order = ['migrate-again', version]
+  const { output } = await shop.fleet.attempt('status')
+  if (!output.includes(`upstart ${order.join(' ')}`)) throw new Error('"status" does not offer the remedy')
   // The remedy asks the operator to check this first.
   await waitFor('no migration is running', async () => !(await shop.isMigrating()))
   await shop.fleet.run(...order)

@@ -13,8 +13,6 @@ const portOf = (address: string): string => /\/tcp\/(\d+)/.exec(address)![1]!
 
 export class Victim {
   readonly name: string
-  /** A host that stays well. */
-  readonly bystander: string
   readonly #shop: Shop
   readonly #hasOwnNetwork: boolean
   #hasOwnGroup = false
@@ -24,7 +22,6 @@ export class Victim {
     this.#shop = shop
     this.#hasOwnNetwork = hasOwnNetwork
     // Commands connect to the first host.
-    this.bystander = hosts[0]!.name
     this.name = hosts.at(-1)!.name
   }
 
