@@ -153,6 +153,11 @@ function usageError(error: unknown, program: Command, args: readonly string[]): 
       fix: `put it after the command: upstart ${early} …`,
       cause: error
     })
+  if (named?.name === 'run' && error.code === 'commander.unknownOption' && !args.includes('--'))
+    return new Refusal('Usage', text, {
+      fix: 'write the command after "--", as in "upstart run -- ls -l"',
+      cause: error
+    })
   const help = `see "upstart ${named === undefined ? 'help' : `${named.name} --help`}"`
   // A new user has never seen a root file, because the context file normally supplies it.
   if (missing === rootOption().flags)

@@ -161,7 +161,9 @@ export class Activities {
         ? { state: 'done', text: 'hosts no service' }
         : this.of(peer, object, wanted?.version ?? 0)
     const text = peer.leaving === true ? `${activity.text}; it is leaving the fleet` : activity.text
-    if (activity.state === 'failed' || (peer.faults ?? []).length === 0) return { ...activity, text }
+    // The activity already names a wait for a task or for a database, and neither is a fault of the host.
+    const hasFault = peer.faults?.some(({ kind }) => kind !== 'task' && kind !== 'open-database') === true
+    if (activity.state === 'failed' || !hasFault) return { ...activity, text }
     return { state: 'failed', text: `${text}; its host has a problem` }
   }
 

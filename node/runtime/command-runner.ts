@@ -45,7 +45,7 @@ export async function startCommand(request: CommandRequest, daemon: IpcChannel):
 
   const env = { ...basicEnvironment(directory, tmpdir()), ...environment }
   const obstacle = explainUnrunnable(words[0]!, directory, env['PATH']!)
-  if (obstacle !== undefined) throw new Refusal('NotRunnable', `the command runs ${words[0]}, ${obstacle}`)
+  if (obstacle !== undefined) throw refuseProgram(words[0]!, obstacle)
   nameLoopback()
   const running = await AttachedProcess.start({
     words,
@@ -62,6 +62,14 @@ export async function startCommand(request: CommandRequest, daemon: IpcChannel):
     resize: (size) => running.resize(size),
     signal: (name) => running.signal(name)
   }
+}
+
+/** ssh would pass a quoted line to a shell, so users expect that here too. */
+function refuseProgram(program: string, obstacle: string): Refusal {
+  if (!program.includes(' ')) return new Refusal('NotRunnable', `the command runs ${program}, ${obstacle}`)
+  return new Refusal('NotRunnable', `"${program}" is not a program`, {
+    fix: 'pass its words without the quotes, or put "sh -c" in front of a shell line'
+  })
 }
 
 /** The daemon limits the time for a start, but a large application may take longer than that to install. */

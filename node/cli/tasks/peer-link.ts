@@ -38,7 +38,7 @@ export async function linkLocally(directory: string): Promise<PeerLink> {
       throw new Refusal('Usage', `${data} belongs to another account`, { fix: 'run the command with sudo', cause })
     if (!hasCode(cause, 'ENOENT', 'ECONNREFUSED')) return unreadable(data, 'correct --data')(cause)
     throw new Refusal('Unreachable', `no peer that runs an application is listening in ${data}`, {
-      fix: 'start the peer, and check that it runs the service and has been restarted since its last update',
+      fix: 'deploy the application first, and check that its peer runs and has been restarted since its last update',
       cause
     })
   })

@@ -67,6 +67,12 @@ describe('what a peer is doing during a roll-out', () => {
     assert.equal(describe({ crashes: 2 }, crashing, { health }), 'failed | keeps crashing')
   })
 
+  it('Y40: a long wait for a task is no problem of the host', () => {
+    const status = statusOf(waits('task', 'waits for task 4'), UPGRADED)
+    const peer = Object.assign(status.peers[0]!, { faults: [{ kind: 'task' }] })
+    assert.equal(new Activities(status).inFleet(peer, 'IntSet').text, 'waits for task 4')
+  })
+
   it('a server is not done until it has stayed ready', () => {
     const staying = { ...UPGRADED, ...waits('minReady', 'has to stay ready for 1m, until 2030-01-01T12:00:30Z') }
     assert.deepEqual(shown(statusOf(staying, waits('permit', 'has 1 of the 2 grants', FIRST))), [

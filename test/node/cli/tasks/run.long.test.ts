@@ -91,10 +91,14 @@ describe('tasks, on a practice fleet', function () {
 
   it('a wrong command line, service or program has one cause', async () => {
     assert.match(await fleet.upstart('run python3 manage.py', 2), /no command to run; write it after "--"/)
+    assert.match(await fleet.upstart('run ls -l', 2), /unknown option '-l'; write the command after "--"/)
     assert.match(await fleet.upstart('tasks Deks', 1), /no application from a service file named Deks.*Desk/)
     const missing = fleet.run('no-such-program')
     await missing.finish(127)
     assert.match(missing.errors, /no-such-program, which is missing/)
+    const quoted = fleet.run('ls -l')
+    await quoted.finish(127)
+    assert.match(quoted.errors, /"ls -l" is not a program; .*"sh -c"/)
   })
 
   it('Y40: a release waits for a task that outlives a restart, and keeps every row', async () => {
