@@ -10,19 +10,34 @@ const HOSTS = ['web-1', 'web-2']
 const FILE = '/etc/upstart-peer/shop.env'
 /** Every value of the secret begins with this, and nothing else does. */
 const MARK = 'hunter'
+const WORKER = 'sleep 902'
 
 const FILES = {
   'upstart-service.yaml': `name: Shop
 command: node server.cjs
+workers: { jobs: ${WORKER} }
+data: [shop.db]
 hosts: each
 secrets: { file: ${FILE}, names: [KEY] }
 `,
   'server.cjs': `const { KEY, PORT } = process.env
 if (KEY.endsWith('faulty')) process.exit(1)
+globalThis.database = new (require('node:sqlite').DatabaseSync)('shop.db')
+database.exec('PRAGMA journal_mode = WAL; CREATE TABLE IF NOT EXISTS orders (item)')
 console.log('listening')
 require('node:http').createServer((_, response) => response.end(KEY)).listen(PORT)
 `
 }
+
+/** It opens the live database, as `sudo sqlite3` would, and commits a row once the file /run/commit exists. */
+const HOLDER = `import glob, os, sqlite3, time
+[path] = glob.glob('/var/lib/upstart-peer/**/shop.db', recursive=True)
+database = sqlite3.connect(path)
+database.execute('SELECT * FROM orders').fetchall()
+open('/run/opened', 'w').close()
+while not os.path.exists('/run/commit'): time.sleep(0.1)
+with database: database.execute("INSERT INTO orders VALUES ('late')")
+`
 
 const setKey = (value: string): string => `echo KEY=${MARK}-${value} > production.env`
 /** Keeps the output in the file `said`, and in the file `all`. */
@@ -52,6 +67,7 @@ export class ApplicationRun {
     await this.#changeSecrets()
     await this.#runTasks()
     await this.#cutConnection()
+    await this.#holdDatabase()
     await this.#loseHost()
     return this.#checks.conclude(this.#order)
   }
@@ -60,13 +76,16 @@ export class ApplicationRun {
     return this.#hosts.logs()
   }
 
-  /** Runs commands, and then checks the secret that the application has on each of the first hosts. */
+  /** Runs commands, and then checks the secret that the application and its worker have on each of the first hosts. */
   async #step(title: string, commands: readonly string[], values: readonly string[]): Promise<void> {
     await this.#hosts.type(title, commands)
     const asked = this.#hosts.machines.slice(0, values.length)
     const found = await Promise.all(asked.map((one) => one.run('curl --silent --max-time 60 127.0.0.1:8080')))
-    const isExpected = values.every((value, at) => found[at] === `${MARK}-${value}`)
-    this.#checks.note(isExpected, `${title}: the application has the secret ${found.join(' and ')}`)
+    const readWorker = `grep -z ^KEY= /proc/$(pgrep -fx '${WORKER}')/environ | tr -d '\\0' | cut -d = -f 2`
+    const ofWorkers = await Promise.all(asked.map((one) => one.run(readWorker)))
+    const isExpected = [found, ofWorkers].every((all) => values.every((value, at) => all[at] === `${MARK}-${value}`))
+    const text = `the application has the secret ${found.join(' and ')}, and its worker ${ofWorkers.join(' and ')}`
+    this.#checks.note(isExpected, `${title}: ${text}`)
   }
 
   async #setUp(): Promise<void> {
@@ -125,6 +144,8 @@ export class ApplicationRun {
       said('got hello')
     ])
     this.#checks.note(true, 'Tasks: 3 MB pass through a pipe unchanged, and so do a terminal and the exit codes')
+    const account = await this.#hosts.machines[0]!.run('systemd-run --quiet --pipe --wait upstart run -- id -un')
+    this.#checks.note(account === 'upstart-peer', `A task from a unit on the host runs as ${account}`)
   }
 
   /** The host's end of the connection dies, and the command ignores the signals that ask it to stop. */
@@ -140,6 +161,30 @@ export class ApplicationRun {
     await waitFor('the end of the task', async () => (await count()) === 0)
     await this.#hosts.type('No task is left', [prints('upstart tasks --host web-1 --json', '"tasks":[]')])
     this.#checks.note(true, 'A cut connection: the task has left no process and no lock')
+  }
+
+  /** The peer cannot see the descriptors of another account. */
+  async #holdDatabase(): Promise<void> {
+    const machine = this.#hosts.machines[0]!
+    await writeFile(join(machine.disk, 'root/holder.py'), HOLDER)
+    await machine.run(
+      'systemd-run python3 /root/holder.py',
+      "timeout 60 sh -c 'until test -e /run/opened; do sleep 0.1; done'"
+    )
+    const isHeld = "upstart tasks --host web-1 | grep '(python3) has shop.db open'"
+    await this.#hosts.type('A database that root has open', [
+      "printf 'schedule: immediately\\nrehearse: none\\n' >> upstart-service.yaml",
+      "echo '// Version 2' >> server.cjs",
+      exitsWith(6, 'upstart deploy --for 1s'),
+      `for _ in $(seq 60); do ${isHeld} && break; sleep 1; done; ${isHeld}`
+    ])
+    await machine.run('touch /run/commit')
+    const list = `import sqlite3; print(*sqlite3.connect("shop.db").execute("SELECT * FROM orders").fetchone())`
+    await this.#hosts.type('The database is closed', [
+      'upstart wait --for 3m',
+      prints(`upstart run --host web-1 -- python3 -c '${list}'`, 'late')
+    ])
+    this.#checks.note(true, 'A database that root has open: the release has waited, and has kept its row')
   }
 
   async #loseHost(): Promise<void> {
