@@ -51,7 +51,10 @@ export function formatEvidence(all: readonly Evidence[], room: number): string[]
 /** Summarizes the checks on this machine. They do not run programs and servers, which is not worth a remark. */
 export function summarizeChecks({ manifest, chains, types, hints, oldClients }: CheckedUpgrade): Evidence {
   const evidence: Required<Evidence> = { checked: [], unchecked: [], urgent: [], notes: [] }
-  if (manifest.classes.some(findRunHost)) evidence.unchecked.push('the database, which is not copied or rehearsed')
+  const [runHost] = manifest.classes.flatMap((one) => findRunHost(one) ?? [])
+  if (runHost !== undefined) evidence.unchecked.push('the database, which is not copied or rehearsed')
+  if (runHost?.takesOver === true)
+    evidence.unchecked.push('whether the unreachable host of the previous "migrateOnce" runs that of another deploy')
   for (const { className, compared, methods, gaps, findings } of chains) {
     if (manifest.classes.some((one) => one.to === className && decodeVersion(one).isProgram)) continue
     const specified = manifest.checked?.classes.includes(className) === true ? ', and its specification' : ''

@@ -11,7 +11,10 @@ import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Status } from '../../../node/index.ts'
 import { NO_SANDBOX, until } from '../../harness/fleet.ts'
+import { Repository } from '../../harness/repository.ts'
 import { type Till, TillFleet } from '../../harness/till-fleet.ts'
+import { ContextFleet } from '../cli/context-fleet.ts'
+import { inProcess } from '../cli/in-process.ts'
 import { Traffic } from '../daemon/rehearsal/site.ts'
 
 const BOUND_MS = 300_000
@@ -188,7 +191,7 @@ describe('migrateOnce on real peers', function () {
     await until('the host is missed', isMissed, BOUND_MS)
     commit(6)
     assert.match(await sign(1, 'deploy'), /ran on till-1.*cannot be reached[\s\S]*upstart deploy --migrate-on till-2/)
-    await sign(0, 'deploy', '--migrate-on', second.name)
+    assert.match(await sign(0, 'deploy', '--migrate-on', second.name), /not checked: .*the unreachable host/s)
     assert.deepEqual(namesOf(listRuns(6)), [second.name])
     await fleet.switchOn(first)
     const isWhole = async () => (await fleet.upstart('wait', '6')).code === 0
@@ -235,5 +238,31 @@ describe('migrateOnce on real peers', function () {
     assert.match(await sign(0, 'undo', '--force'), /the database keeps its schema/)
     await untilServed(7)
     assert.deepEqual(namesOf([...listRuns(7), ...listRuns(8)]), [third.name, first.name])
+  })
+})
+
+describe('migrateOnce with a second signature', function () {
+  this.timeout(300_000)
+
+  it('L43: deploy says that a restart of the chosen host voids the signatures', async () => {
+    const fleet = await ContextFleet.create()
+    const cache = process.env['XDG_CACHE_HOME']
+    process.env['XDG_CACHE_HOME'] = fleet.path('cache')
+    try {
+      await fleet.start('a')
+      await fleet.upstart('keygen anna')
+      await fleet.upstart('root rotate --release 2:anna.pub,.upstart/release.pub --sign .upstart/root -o next.json')
+      await fleet.upstart('inject next.json')
+      const app = new Repository(fleet.path('till'))
+      const settings = 'name: Till\ncommand: serve\nhosts: each\nmigrateOnce: migrate\n'
+      app.commit('Release 1', { 'upstart-service.yaml': settings, 'notes.txt': '' })
+      const { code, out, error } = await inProcess(app.directory, ['deploy'], 'upstart')
+      assert.equal(code, 5, error + out)
+      assert.match(error + out, /if the host of "migrateOnce" restarts before the release is sent/)
+    } finally {
+      if (cache === undefined) delete process.env['XDG_CACHE_HOME']
+      else process.env['XDG_CACHE_HOME'] = cache
+      await fleet.close()
+    }
   })
 })
