@@ -41,13 +41,15 @@ const REMARK = anyOf(
 /** The peer's own lines about a failure, which the cause of a halt repeats. */
 const OF_PEER = anyOf(
   /^(?:start|health|the migration|the installation) failed$|^the program ended: /,
-  /^\s*Error: .*\b(?:exited with code \d|was killed by SIG|did not become healthy within )/
+  /^\s*Error: .*\b(?:exited with code \d|was killed by SIG|did not become healthy within )/,
+  /^\s*\[cause\]: Error: the program responded to |^\s*\.\.\. \d+ lines matching cause stack trace/
 )
 
 const FRAME = anyOf(/^\s|^[\])}]*$/, /:\d+:in [`']/, /^goroutine \d+ \[|^created by |^[\w./*()[\]-]+\(.*\)$/)
 const LIBRARY = /\bnode:|node_modules\/|-packages\/|\/gems\/|\/lib\/(?:python3|ruby\/)|<frozen |<internal:/
 const PYTHON_FRAME = /^\s+File ".*", line \d+/
 const LOG_RECORD = /^.{0,16}\d\d[T ]\d\d:\d\d:\d\d/
+const TIME_OF_DAY = /\d\d:\d\d:\d\d(?:[.,]\d+)?/
 
 /** How many lines after a statement may still belong to its message. */
 const MESSAGE_LINES = 4
@@ -112,6 +114,13 @@ function withoutNoise(lines: readonly string[]): string[] {
   })
 }
 
+/** Keeps the last of equal lines. A program prints its error again for each health check, and in each of its processes. */
+function withoutRepeats(lines: readonly string[]): string[] {
+  const keys = lines.map((line) => line.replace(TIME_OF_DAY, ''))
+  const lastAt = new Map(keys.map((key, at) => [key, at]))
+  return lines.filter((_, at) => lastAt.get(keys[at]!) === at)
+}
+
 /** Drops the log of what the program did before the line `first`. Other lines there may be a part of the error. */
 const withoutEarlierRecords = (lines: readonly string[], first: number): string[] =>
   lines.slice(lines.slice(0, first).findLastIndex((line) => LOG_RECORD.test(line)) + 1)
@@ -128,7 +137,7 @@ export function hasError(output: readonly string[]): boolean {
  */
 export function excerptCause(output: readonly string[], most: number): string[] {
   const all = output.flatMap((one) => one.split('\n')).map(plain)
-  const lines = withoutNoise(all)
+  const lines = withoutRepeats(withoutNoise(all))
   // The frames of libraries may be all that marks a line as an exception, so the search includes them.
   const statement = all[findStatement(all)]
   const error = statement === undefined ? lines.findLastIndex(mentionsError) : lines.lastIndexOf(statement)

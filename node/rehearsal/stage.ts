@@ -24,7 +24,6 @@ import type { Leg } from './report.ts'
 export const CONVERSION = 'conversion of all entries'
 /** The maximum number of output lines that a failure includes. */
 const MAX_SAID = 1000
-const MAX_LISTED = 8
 
 export interface Run {
   version: VersionPlan
@@ -130,11 +129,10 @@ export class Stage {
       this.outwardCalls += 1
       return isolated.call(one)
     }
-    const served = version.links.map((link) => link.version)
     const steps: Record<TrialStep, string> = {
       import: 'import of the new code',
       migration: MIGRATION,
-      start: `start of versions ${served.length > MAX_LISTED ? `${served[0]} to ${served.at(-1)}` : served.join(', ')}`,
+      start: `start of version ${currentOf(version).version}`,
       health: 'health probe'
     }
     await this.#withTrial({ version, directory, from }, { ...isolated, call }, steps, async (trial) => {

@@ -152,6 +152,13 @@ describe('the cause in the output of a program', () => {
     assert.equal(hasError(later), false)
   })
 
+  it('has each line once, also if only its time differs', () => {
+    const failure = (second: number) => [`12:00:0${second}.5 TypeError: no titel`, '    at show (notes.js:3:1)']
+    const ofPeer = ['  ... 5 lines matching cause stack trace ...', '  [cause]: Error: the program responded to GET /']
+    assert.deepEqual(excerptCause([...[1, 2, 3].flatMap(failure), ...ofPeer], 10), failure(3))
+    assert.deepEqual(excerptCause(times(30, 'waiting for the storage'), 10), ['waiting for the storage'])
+  })
+
   it('is the end of the output if no line mentions an error', () => {
     const lines = Array.from({ length: 30 }, (_, at) => `step ${at}`)
     assert.deepEqual(excerptCause(lines, 10), lines.slice(20))

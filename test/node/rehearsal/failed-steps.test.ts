@@ -123,7 +123,7 @@ describe("a failed step in a peer's rehearsal", () => {
   it('counts as skipped if the process was killed from outside', async () => {
     const report = await rehearse({ starts: { 2: () => Promise.reject(new Interrupted('it was killed')) } })
     assert.deepEqual(halts(report), [])
-    assert.match(report.skipped[0]!, /^the stored data, .* in the step "start of versions 2/)
+    assert.match(report.skipped[0]!, /^the stored data, .* in the step "start of version 2/)
     assert.equal(report.obstacle, 'space')
   })
 

@@ -212,7 +212,7 @@ describe('upstart rehearse', function () {
       `seq -f 'line %g' 30 >&2; echo 'cannot open /etc/passwd.d: Permission denied' >&2; exit 3`
     )
     const { out } = await upstart('rehearse', source.path, '--sandbox', 'none')
-    assert.match(out, /FAILED: start of versions 1: .*\n +line 1\n(.*\n)+ +line 30\n/)
+    assert.match(out, /FAILED: start of version 1: .*\n +line 1\n(.*\n)+ +line 30\n/)
     const said = [
       "Error: ENOENT: no such file or directory, open '/etc/hostname'",
       'getaddrinfo EAI_AGAIN db',
