@@ -36,6 +36,8 @@ const CALLS_SOCKET = 'calls.sock'
 /** The request that tells an early-started program that its state is now ready. */
 const START_REQUEST = { method: 'POST', path: '/start', headers: {} }
 const [FIRST_PAUSE_MS, MAX_PAUSE_MS] = [5, 100]
+/** Nothing announces that a program listens. A refused connection costs little, so it is retried after this share of the time so far. */
+const REFUSED_SHARE = 1 / 32
 /** The timeout of the health command. It is slightly shorter than the host's timeout, so that the command's output can be reported. */
 const HEALTH_MS = 4_500
 /**
@@ -280,7 +282,8 @@ class ProgramObject implements HostedObject {
   /** @throws Error if the program exits or does not become healthy in time. If it exited, the message includes its last output. */
   async #waitUntilHealthy(program: ProgramProcess): Promise<void> {
     const { startMs, slowStartFix } = this.#supervision
-    const end = performance.now() + startMs
+    const began = performance.now()
+    const end = began + startMs
     for (let pauseMs = FIRST_PAUSE_MS; ; pauseMs = Math.min(2 * pauseMs, MAX_PAUSE_MS)) {
       try {
         return await this.health()
@@ -299,7 +302,9 @@ class ProgramObject implements HostedObject {
           const text = `the program did not become healthy within ${startMs / 1000} s${fix}: ${(cause as Error).message}${this.#portHint()}`
           throw cause instanceof NotStarted ? new NotStarted(text) : new Error(text, { cause })
         }
-        await delay(pauseMs)
+        const isRefused = hasCode((cause as Error).cause, 'ECONNREFUSED', 'ENOENT')
+        const briefMs = Math.max(FIRST_PAUSE_MS, (performance.now() - began) * REFUSED_SHARE)
+        await delay(isRefused ? Math.min(pauseMs, briefMs) : pauseMs)
       }
     }
   }
