@@ -1,20 +1,28 @@
 /** The transform function of an application's release (SPEC Y30, Y31). */
 import { setTimeout as delay } from 'node:timers/promises'
 import { ApplicationPaths } from '../../src/upgrade/application-paths.ts'
-import type { InPlaceContext, InPlaceOutcome, InPlaceTransform } from '../../src/versions/in-place-transform.ts'
+import type {
+  InPlaceContext,
+  InPlaceOutcome,
+  InPlaceTransform,
+  MigrateTrial
+} from '../../src/versions/in-place-transform.ts'
 import { shownPath } from '../files/byte-paths.ts'
 import { checkEarly } from '../library/program/early-check.ts'
 import { listPaths } from '../library/program/installation-plan.ts'
-import { runDataCommand } from './application-commands.ts'
+import { NOT_RUN, runDataCommand } from './application-commands.ts'
 import { readMigration, recordHop } from './application-record.ts'
 import { type ApplicationCode, FreshDirectory } from './fresh-directory.ts'
 import { isKept } from './kept-files.ts'
+import { findDoubt, tryMigrate } from './noop-migrate.ts'
 import { listColumns } from './sqlite-columns.ts'
 import { DRAFT_MS, StrayFinder, type Survey } from './stray-files.ts'
 import { FormerData } from './unlisted-paths.ts'
 
 /** While the old version is serving, the search for stray files is repeated at most this often. */
 const RECHECK_MS = 5_000
+
+const GETS_FORMER_DATA = 'it may need files that are no longer in "data"'
 
 /** Installs a version on the data of any earlier version, and runs `migrate`. Only the data is copied. */
 export class ApplicationUpgrade implements InPlaceTransform {
@@ -61,8 +69,25 @@ export class ApplicationUpgrade implements InPlaceTransform {
     this.#refuseStrays(this.#listLost(this.#finder.survey()).filter((path) => earlier.has(path)))
   }
 
+  async tryMigrate(): Promise<MigrateTrial> {
+    this.#fresh.takeOver(this.#paths)
+    this.#former.lend(this.#fresh.leftover)
+    if (this.#former.isLending) return { doubt: GETS_FORMER_DATA }
+    return await tryMigrate(this.#code, { ...this.#context, version: this.#context.to })
+  }
+
+  /** Decides whether a trial still stands for the final data, and logs the decision. */
+  #maySkipMigrate(trial: MigrateTrial): boolean {
+    const { directory, log } = this.#context
+    const readColumns = () => listColumns(directory, this.#code.application.data, log)
+    const doubt = this.#former.isLending ? GETS_FORMER_DATA : findDoubt(trial, readColumns)
+    if (doubt === undefined) log('"migrate" is skipped, because it had nothing to do on a copy of the data')
+    else log(`"migrate" runs while requests wait, because ${doubt}`)
+    return doubt === undefined
+  }
+
   /** @throws Refusal StrayFiles */
-  async run(): Promise<InPlaceOutcome> {
+  async run(trial?: MigrateTrial): Promise<InPlaceOutcome> {
     if (this.#checkedAt === undefined) await this.prepare()
     this.#fresh.takeOver(this.#paths)
     const { directory, original, from, reached = from, to, log, mayOverlap } = this.#context
@@ -75,7 +100,9 @@ export class ApplicationUpgrade implements InPlaceTransform {
       if (mayOverlap !== true) this.#refuseStrays(this.#listLost(survey))
     }
     const context = { ...this.#context, version: to, meanwhile }
-    const { isDataChanged, period } = await runDataCommand('migrate', this.#code, context)
+    const isSkipped = trial !== undefined && this.#maySkipMigrate(trial)
+    if (isSkipped) meanwhile()
+    const { isDataChanged, period } = isSkipped ? NOT_RUN : await runDataCommand('migrate', this.#code, context)
     // The old version may still be writing drafts. The peer searches its directory again after it has exited.
     if (mayOverlap === true) await this.#refuseLastingStrays(survey!)
     this.#former.checkDropped(survey!, isDataChanged)

@@ -117,17 +117,22 @@ export class ChangeWatch {
     }
   }
 
-  /** Waits until a write can no longer get the timestamp that a file already has. A clock that was set back ends the wait. */
   async #waitForTick(): Promise<void> {
     const unhashed = listContents(this.#before).filter(([path]) => !this.#hashes.has(path))
-    const end = performance.now() + MAX_TICK_MS
-    while (unhashed.some(([, status]) => stampOf(status) === undefined)) {
-      if (performance.now() > end) return
-      await delay(5)
-    }
+    if (!(await waitForTick(unhashed.map(([, status]) => status)))) return
     this.#hasReliableStamps = true
     this.#recent = new Set([...this.#before].flatMap(([path, status]) => (stampOf(status) === undefined ? [path] : [])))
   }
+}
+
+/** Waits until a write can no longer get the timestamp that a file already has. Returns false if the clock was set back. */
+export async function waitForTick(files: readonly Stats[]): Promise<boolean> {
+  const end = performance.now() + MAX_TICK_MS
+  while (files.some((status) => stampOf(status) === undefined)) {
+    if (performance.now() > end) return false
+    await delay(5)
+  }
+  return true
 }
 
 const isUntouched = (old: Stats | undefined, now: Stats): boolean =>

@@ -19,6 +19,7 @@ import { sourceOfCache } from '../library/program/python-caches.ts'
 import type { ApplicationCommands } from './application-commands.ts'
 import { type MigrationRecord, type RevertFacts, readMigration, writeMigration } from './application-record.ts'
 import { placeInitialContents } from './initial-contents.ts'
+import { KeptCaches } from './kept-caches.ts'
 import { createDataDirectories, moveData } from './kept-files.ts'
 import { hasContents, type Survey } from './stray-files.ts'
 
@@ -35,6 +36,7 @@ export class FreshDirectory {
   readonly leftover: string
   readonly #code: ApplicationCode
   readonly #context: InPlaceContext
+  readonly #caches: KeptCaches
   /** The fingerprints of the version's files. They are undefined until the directory is filled. */
   #files: ReadonlyMap<string, string> | undefined
   #received: MigrationRecord['received']
@@ -44,6 +46,7 @@ export class FreshDirectory {
     this.leftover = join(context.spare, 'replaced')
     this.#code = code
     this.#context = context
+    this.#caches = new KeptCaches(context)
   }
 
   /** Unpacks and records the version's files, unless that has been done. @param survey what is in the old version's directory */
@@ -54,6 +57,7 @@ export class FreshDirectory {
     await unpack(bundle, packed.archive, this.path)
     const { files, directories } = listShipped(this.path, new Set())
     this.#keepCaches(survey, (path) => survey.intact.has(path) && installed.files.get(path) === files.get(path))
+    await this.#caches.copyTo(this.path, survey.scratch)
     // Data may have begun as a file that a numbered version shipped. A rollback to that version must not ship the file again.
     const seeds = [...installed.dropped, ...installed.files].filter(([path]) => paths.isData(path) && !files.has(path))
     const history = extendHistory(installed.history, packed.sha256)
@@ -106,7 +110,7 @@ export class FreshDirectory {
   ): InPlaceOutcome {
     const { directory, log, guardsStart } = this.#context
     writeMigration(directory, { archive: this.#code.packed.sha256, ...migration, data, received: this.#received })
-    const dropped = scratch.filter((path) => sourceOfCache(path) === undefined)
+    const dropped = scratch.filter((path) => sourceOfCache(path) === undefined && !this.#caches.includes(path))
     if (dropped.length > 0) log(`these scratch files were dropped: ${listPaths(dropped)}`)
     if (data.length === 0) return { isDataChanged, replaced: [], isStateless: true }
     // A peer of release 0.5.0 keeps the earlier data, and waits for an unfinished rehearsal, only if it is told of a change.

@@ -16,7 +16,7 @@ const COLUMNS = `SELECT tables.name AS tableName, columns.name AS columnName
   FROM (SELECT name FROM sqlite_schema WHERE type = 'table' AND rootpage > 0 AND name NOT GLOB 'sqlite_*') AS tables,
     pragma_table_info(tables.name) AS columns`
 
-function isDatabase(file: string): boolean {
+export function isDatabase(file: string): boolean {
   using opened = openReadable(file)
   return readJournalMode(opened.descriptor) !== undefined
 }
@@ -58,6 +58,19 @@ function readColumns(directory: string, path: string, log: Log): string[] | null
 /** @param directory a private copy that no other process is using */
 export const listColumns = (directory: string, data: readonly string[], log: Log): Columns =>
   Object.fromEntries(listDatabases(directory, data).map((path) => [path, readColumns(directory, path, log)]))
+
+/** Rolls back the transactions that a copy of a running service has caught halfway. A database that fails stays unreadable. */
+export function recoverDatabases(directory: string, data: readonly string[], log: Log): void {
+  for (const path of listDatabases(directory, data)) {
+    if (statusOf(join(directory, `${path}-journal`)) === undefined) continue
+    try {
+      using database = new DatabaseSync(join(directory, path))
+      database.exec('SELECT count(*) FROM sqlite_schema')
+    } catch (error) {
+      log(`the copy of ${path} could not be recovered: ${errorMessage(error)}`)
+    }
+  }
+}
 
 /** Compares the databases with the expected columns. `missing` has entries of the form "table.column in database". */
 export function compareColumns(

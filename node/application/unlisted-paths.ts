@@ -34,6 +34,11 @@ export class FormerData {
     this.#former = new ApplicationPaths({ data: readMigration(context.original)?.data ?? [], scratch: [] })
   }
 
+  /** Whether `lend` has found anything. */
+  get isLending(): boolean {
+    return this.#lent.size > 0
+  }
+
   isCopied(path: string): boolean {
     return this.#former.isData(path) || this.#former.containsData(path)
   }

@@ -3,6 +3,7 @@
  * its health. An upgrade, a rehearsal, the trial of an adoption and the authoring tools all use this driver, so a test run of a
  * version takes the same steps as a peer's upgrade.
  */
+import type { MigrateTrial } from '../../src/versions/in-place-transform.ts'
 import type { ObjectProcess, TransformProcess } from '../host-protocol/host.ts'
 
 /** Starts a process and imports its code. */
@@ -67,11 +68,12 @@ export class AttemptDriver implements AsyncDisposable {
   async migrate(
     warm: Warm<TransformProcess>,
     progress: (fraction: number) => void,
-    hasStore = false
+    hasStore = false,
+    trial?: MigrateTrial
   ): Promise<TransformProcess['outcome']> {
     const transform = await this.warmTransform(warm)
     progress(0)
-    await transform.run(progress, hasStore)
+    await transform.run(progress, hasStore, trial)
     this.checkWanted()
     this.#transform = undefined
     return transform.outcome

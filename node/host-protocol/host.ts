@@ -13,7 +13,7 @@ import type { Needs } from '../../src/upgrade/permissions.ts'
 import type { Value } from '../../src/versions/author-api.ts'
 import type { DelegateCall } from '../../src/versions/caller-side-links.ts'
 import type { Count } from '../../src/versions/class-metrics.ts'
-import type { InPlaceContext, InPlaceOutcome } from '../../src/versions/in-place-transform.ts'
+import type { InPlaceContext, InPlaceOutcome, MigrateTrial } from '../../src/versions/in-place-transform.ts'
 import type { Call, CallSignal, Target } from '../encoding/call.ts'
 import type { Encoded } from '../encoding/encoded-value.ts'
 import type { AttachedCommand, Attachment, CommandPlan, HostedCommand } from './command.ts'
@@ -92,6 +92,8 @@ export interface TransformPlan extends ApplicationSetting {
   release?: Required<Pick<InPlaceContext, 'reached' | 'isSkipping'>>
   /** For the rollback of an application. @see InPlaceContext */
   isRevertNeedless?: boolean
+  /** Whether the process only tries `migrate`. Such a process never runs without a sandbox. */
+  isTrial?: boolean
 }
 
 /** The fields of a call that an object's process needs. */
@@ -282,8 +284,11 @@ export interface TransformProcess {
    * Copies the old state, runs the transform function, and fsyncs every file and directory of the output.
    * @param hasStore whether `following` has received all changes to the store.
    * @default false
+   * @param trial what `tryMigrate` has returned in another process
    */
-  run(progress: (fraction: number) => void, hasStore?: boolean): Promise<void>
+  run(progress: (fraction: number) => void, hasStore?: boolean, trial?: MigrateTrial): Promise<void>
+  /** Tries an application's `migrate` on a copy of the serving object's data, instead of `run`. Hosts without processes omit it. */
+  tryMigrate?(): Promise<MigrateTrial>
   kill(): Promise<void>
 }
 

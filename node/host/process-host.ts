@@ -95,6 +95,11 @@ const transformedSchema = z.object({
     .optional()
 })
 
+const trialSchema = z.union([
+  z.strictObject({ columns: z.string().max(64) }),
+  z.strictObject({ doubt: z.string().transform((text) => text.slice(0, MAX_ERROR_LENGTH)) })
+])
+
 const metricNameSchema = z.string().regex(/^[a-z][a-z0-9_]{0,63}$/)
 
 const countsSchema = z
@@ -224,11 +229,13 @@ export class ProcessHost implements ServerHost {
   }
 
   async warmTransform(plan: TransformPlan, log: Log = () => undefined): Promise<TransformProcess> {
-    const { newDirectory, oldDirectory, module, needs } = plan
+    const { newDirectory, oldDirectory, module, needs, isTrial = false } = plan
     const setting = await this.#settingOf(module)
+    if (isTrial && (await resolveSandbox(this.#settings.sandbox)).bwrap === null)
+      throw new Error('this peer has no sandbox')
     await makeDurableDirectory(newDirectory)
     let report: ((fraction: number) => void) | undefined
-    const said = this.#logOf(plan.object, `transform ${plan.object}@${plan.to}`, log)
+    const said = this.#logOf(plan.object, `transform ${plan.object}@${plan.to}${isTrial ? ' (trial)' : ''}`, log)
     // The parent directory is synced at the end, so it must be readable.
     const readable = [dirname(newDirectory), oldDirectory, ...(module === null ? [] : [dirname(module)])]
     const role = ['transform', plan.object, String(plan.to)]
@@ -273,9 +280,12 @@ export class ProcessHost implements ServerHost {
       },
       copyAhead: (progress) => step(progress, 'copy-ahead'),
       copySnapshot: async (isLast) => reasonsSchema.parse(await step(undefined, 'copy-snapshot', isLast)),
-      run: async (progress, hasStore = false) => {
+      tryMigrate: async () => trialSchema.parse(await step(undefined, 'try-migrate')),
+      run: async (progress, hasStore = false, trial) => {
         try {
-          const { unkept, ...result } = transformedSchema.parse(await step(progress, 'transform', hasStore))
+          const { unkept, ...result } = transformedSchema.parse(
+            await step(progress, 'transform', hasStore, trial ?? null)
+          )
           outcome = result.outcome
           if (unkept.length > 0) await this.#completeCopy(plan, module === null || outcome !== undefined, unkept, said)
         } finally {

@@ -9,6 +9,7 @@ import type { ScheduleFacts } from '../../src/schedule/custom-api.ts'
 import type { GroupMember, Value } from '../../src/versions/author-api.ts'
 import type { CallerSideLinks } from '../../src/versions/caller-side-links.ts'
 import type { OutwardCall } from '../../src/versions/chain-interface.ts'
+import type { MigrateTrial } from '../../src/versions/in-place-transform.ts'
 import { Encoded } from '../encoding/encoded-value.ts'
 import { logChangedValues } from '../encoding/value-codec.ts'
 import { countdown } from '../host-protocol/deadlines.ts'
@@ -163,8 +164,9 @@ const conversation: IpcChannel = new IpcChannel(new Socket({ fd: PIPE, readable:
         .follow(changes.value as unknown as StateChanges)
         .catch(rethrowHostFailure),
     'end-ahead': () => warmed().endAhead(),
-    transform: async ([reserveBytes, hasStore]: [number, boolean]) => {
-      const unkept = await warmed().run(reserveBytes, hasStore)
+    'try-migrate': ([reserveBytes]: [number]) => warmed().tryMigrate(reserveBytes),
+    transform: async ([reserveBytes, hasStore, trial]: [number, boolean, MigrateTrial | null]) => {
+      const unkept = await warmed().run(reserveBytes, hasStore, trial ?? undefined)
       return { unkept, outcome: warmed().outcome }
     },
     'start-command': async ([request]: [CommandRequest]) => {

@@ -8,6 +8,7 @@ import { existsSync, readdirSync, realpathSync, statSync } from 'node:fs'
 import { basename, dirname, join, relative, resolve } from 'node:path'
 import { Refusal } from '../../src/errors.ts'
 import { START_EARLY } from '../../src/http-method.ts'
+import { exactDuration } from '../../src/schedule/duration.ts'
 import type { TransformFunction, Value } from '../../src/versions/author-api.ts'
 import { namingEntry } from '../../src/versions/failed-entry.ts'
 import { CONVERT_GRADUALLY, type MakeConversion } from '../../src/versions/gradual-transform.ts'
@@ -15,7 +16,8 @@ import {
   IN_PLACE,
   type InPlaceOutcome,
   type InPlaceTransform,
-  type MakeInPlace
+  type MakeInPlace,
+  type MigrateTrial
 } from '../../src/versions/in-place-transform.ts'
 import { KEEPS_STATE } from '../../src/versions/kept-state.ts'
 import { CHAIN_SPACE, QuarantineMarks, simulationSpace } from '../../src/versions/state-store.ts'
@@ -28,6 +30,7 @@ import { syncNow, syncTree } from '../files/file-sync.ts'
 import { redirectLinks } from '../files/mirror.ts'
 import { emptyDirectory, removeTree, removeTreeSync } from '../files/removed-trees.ts'
 import { checkRoom, checkSpace, INPUT, packagesIn } from '../files/state-files.ts'
+import { within } from '../host-protocol/deadlines.ts'
 import type { TransformPlan } from '../host-protocol/host.ts'
 import { enterStablePaths } from '../host-protocol/stable-paths.ts'
 import { noteDeletions } from '../library/program/installation-record.ts'
@@ -117,6 +120,24 @@ export class Transform {
     return result.compared
   }
 
+  /**
+   * Copies the files of the serving object, and tries an application's `migrate` on them. This is an alternative to `run`.
+   * @throws Error if the command fails, or takes longer than the application may take to start
+   */
+  async tryMigrate(reserveBytes: number): Promise<MigrateTrial> {
+    const { newDirectory, application } = this.#plan
+    const code = this.#inPlace
+    if (code?.tryMigrate === undefined || application === undefined) throw new Error('this version is not a release')
+    await this.#begin(reserveBytes)
+    await code.prepare()
+    await this.#copyFiles('beside')
+    await this.#databases.close()
+    await this.#moveCopyUp()
+    makeDirectories(filesOf(newDirectory, OBJECT))
+    const late = () => new Error(`it took longer than "startsWithin", which is ${exactDuration(application.startMs)}`)
+    return await within(code.tryMigrate(), application.startMs, late)
+  }
+
   /** Whether the transform function can convert the store while the object is serving. */
   get convertsAhead(): boolean {
     return this.#makeConversion !== undefined
@@ -195,7 +216,7 @@ export class Transform {
    * @returns descriptions of the file attributes that could not be preserved
    * @throws Refusal NoSpace, Quarantined or Usage, or any error from the transform function
    */
-  async run(reserveBytes: number, hasStore = false): Promise<string[]> {
+  async run(reserveBytes: number, hasStore = false, trial?: MigrateTrial): Promise<string[]> {
     this.#removeSpool()
     const ahead = this.#ahead
     const unkept = ahead instanceof ConvertedAhead && hasStore ? await this.#completed(ahead) : undefined
@@ -219,16 +240,16 @@ export class Transform {
       if (pass.hasMovedLinks) redirectLinks(newDirectory, [{ from: this.#input, to: newDirectory }])
       await syncTree(newDirectory, INPUT)
     }
-    if (this.#inPlace !== undefined) await this.#runInPlace(this.#inPlace)
+    if (this.#inPlace !== undefined) await this.#runInPlace(this.#inPlace, trial)
     syncNow(dirname(newDirectory))
     return this.#unkeptIn(pass)
   }
 
-  async #runInPlace(code: InPlaceTransform): Promise<void> {
+  async #runInPlace(code: InPlaceTransform, trial: MigrateTrial | undefined): Promise<void> {
     const { newDirectory } = this.#plan
     makeDirectories(filesOf(newDirectory, OBJECT))
     makeDirectories(join(newDirectory, SPARE))
-    this.outcome = await code.run()
+    this.outcome = await code.run(trial)
     // The peer deletes this directory after the downtime.
     move(join(newDirectory, SPARE), this.#input)
     syncNow(filesOf(newDirectory, ''))
@@ -458,6 +479,7 @@ function createInPlace(
     spare: join(newDirectory, SPARE),
     guardsStart: true,
     mayOverlap: plan.application?.overlap !== undefined,
+    caches: plan.application?.caches,
     log: (message, fields = {}) => outward.log(message, fields)
   })
 }

@@ -18,7 +18,9 @@ export const FEATURES = {
   assets: { since: '0.6.0', keys: ['assets'] },
   'time-limits': { since: '0.6.0', keys: ['startsWithin', 'stopsWithin'] },
   workers: { since: '0.6.0', keys: ['workers'] },
-  'migrate-once': { since: '0.6.0', keys: ['migrateOnce'] }
+  'migrate-once': { since: '0.6.0', keys: ['migrateOnce'] },
+  caches: { since: '0.6.0', keys: ['caches'] },
+  'skip-noop-migrate': { since: '0.6.0', keys: ['skipNoopMigrate'] }
 } as const satisfies Record<string, { since: string; keys: readonly (keyof Application)[] }>
 
 export type Feature = keyof typeof FEATURES
@@ -50,7 +52,9 @@ const descriptionSchema = z.object({
   /** The time between SIGTERM and SIGKILL, in milliseconds. */
   stopMs: limitSchema.default(DEFAULT_STOP_MS),
   workers: byWorkerSchema(z.object(workerFields)).optional(),
-  migrateOnce: commandSchema.optional()
+  migrateOnce: commandSchema.optional(),
+  caches: z.array(z.string()).optional(),
+  skipNoopMigrate: z.boolean().optional()
 })
 
 /** The descriptions by the path of the generated module that they belong to. A version's object and its migration both have one. */
@@ -71,7 +75,8 @@ export function listFeatures(fields: DescribedFields): Feature[] {
 
 /** Separates the description from the fields that are compiled into the bundle, which peers of release 0.5.0 read strictly. */
 export function describeApplication(application: Application): { compiled: Application; written: WrittenDescription } {
-  const { startsWithin, stopsWithin, overlap, workers, migrateOnce, assets, assetSymlinks, ...compiled } = application
+  const { startsWithin, stopsWithin, overlap, workers, migrateOnce, assets, assetSymlinks, ...others } = application
+  const { caches, skipNoopMigrate, ...compiled } = others
   const written = {
     requires: listFeatures(application),
     ...(overlap === true && { overlap: { scratch: compiled.scratch } }),
@@ -79,7 +84,9 @@ export function describeApplication(application: Application): { compiled: Appli
     ...(startsWithin !== undefined && { startMs: parseDuration(startsWithin)! }),
     ...(stopsWithin !== undefined && { stopMs: parseDuration(stopsWithin)! }),
     ...(workers !== undefined && { workers }),
-    ...(migrateOnce !== undefined && { migrateOnce })
+    ...(migrateOnce !== undefined && { migrateOnce }),
+    ...(caches !== undefined && { caches }),
+    ...(skipNoopMigrate === true && { skipNoopMigrate })
   }
   return { compiled, written }
 }
@@ -87,7 +94,7 @@ export function describeApplication(application: Application): { compiled: Appli
 /** Reverses `describeApplication`. */
 export const withDescribedFields = (
   compiled: Application,
-  { overlap, startMs, stopMs, workers, migrateOnce, assets }: WrittenDescription
+  { overlap, startMs, stopMs, workers, migrateOnce, assets, caches, skipNoopMigrate }: WrittenDescription
 ): Application => ({
   ...compiled,
   ...(overlap !== undefined && { overlap: true }),
@@ -96,7 +103,9 @@ export const withDescribedFields = (
   ...(startMs !== undefined && { startsWithin: exactDuration(startMs) }),
   ...(stopMs !== undefined && { stopsWithin: exactDuration(stopMs) }),
   ...(workers !== undefined && { workers }),
-  ...(migrateOnce !== undefined && { migrateOnce })
+  ...(migrateOnce !== undefined && { migrateOnce }),
+  ...(caches !== undefined && { caches }),
+  ...(skipNoopMigrate === true && { skipNoopMigrate })
 })
 
 export const encodeDescriptions = (modules: Record<string, WrittenDescription>): Uint8Array =>

@@ -19,10 +19,17 @@ export interface ApplicationFields {
   data: string[]
   /** Patterns, as in .gitignore, for the files that a version may drop. They are added to `DEFAULT_SCRATCH`. */
   scratch?: string[]
+  /** Patterns for the scratch files that a version takes over, because they check their own inputs. It needs peers of release 0.6.0. */
+  caches?: string[]
   /** Environment variables for all commands of the program. The host's secrets take precedence. */
   variables?: Record<string, string>
   /** Converts the data in place, in the new code, before each version first starts. Only a rehearsal limits its time. */
   migrate?: string[]
+  /**
+   * Whether `migrate` is left out if it does nothing on a copy of the data. That is sound only if the command records in the data
+   * what it has applied. It needs peers of release 0.6.0.
+   */
+  skipNoopMigrate?: boolean
   /**
    * Reverses `migrate` before a rollback, on the peers where `migrate` has changed the data. It runs in the newer code, and
    * `UPSTART_PREVIOUS_CODE` names a directory that contains the older code.
@@ -123,6 +130,7 @@ export const applicationSchema = z
   .strictObject({
     data: z.array(dataPathSchema).max(MAX_PATHS),
     scratch: z.array(scratchPatternSchema).max(MAX_PATHS).default([]),
+    caches: z.array(scratchPatternSchema).max(MAX_PATHS).optional(),
     variables: z
       .record(
         variableNameSchema,
@@ -134,6 +142,7 @@ export const applicationSchema = z
       .refine((variables) => Object.keys(variables).length <= MAX_VARIABLES, `at most ${MAX_VARIABLES} variables`)
       .default({}),
     migrate: commandSchema.optional(),
+    skipNoopMigrate: z.boolean().optional(),
     revert: commandSchema.optional(),
     migrateOnce: commandSchema.optional(),
     strict: z.boolean().default(false),
@@ -145,6 +154,10 @@ export const applicationSchema = z
     workers: byWorkerSchema(z.strictObject(workerFields)).optional()
   })
   .refine(({ migrate, revert }) => migrate !== undefined || revert === undefined, '"revert" needs "migrate"')
+  .refine(
+    ({ migrate, skipNoopMigrate }) => migrate !== undefined || skipNoopMigrate !== true,
+    '"skipNoopMigrate" needs "migrate"'
+  )
   .refine(
     ({ overlap, data, migrate }) => overlap !== true || (data.length === 0 && migrate === undefined),
     '"overlap" excludes "data" and "migrate", because two versions cannot share the files of a host'

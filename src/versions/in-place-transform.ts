@@ -29,6 +29,8 @@ export interface InPlaceContext {
   isRevertNeedless?: boolean | undefined
   /** Whether the old version may still be serving when `run` is called (SPEC Y38). */
   mayOverlap?: boolean
+  /** The patterns of the scratch files that the new version takes over. */
+  caches?: readonly string[] | undefined
   log(message: string, fields?: Record<string, Value>): void
 }
 
@@ -41,13 +43,21 @@ export interface InPlaceOutcome {
   replaced: string[]
 }
 
+/**
+ * The result of trying `migrate` on a copy. If the command had nothing to do, `columns` is a hash of the columns of the copy's
+ * databases. Otherwise `doubt` says why the command has to run, as a clause about "it".
+ */
+export type MigrateTrial = { columns: string } | { doubt: string }
+
 export interface InPlaceTransform {
   /** Whether the host has to copy an entry. @param path relative to the object's directory */
   isCopied(path: string): boolean
   /** Does the work that needs no downtime. It is called before each round of the early copy, if there is one. */
   prepare(): Promise<void>
   /** Completes `directory` after the old version has stopped, and syncs whatever it has changed inside that directory. */
-  run(): Promise<InPlaceOutcome>
+  run(trial?: MigrateTrial): Promise<InPlaceOutcome>
+  /** Is called instead of `run` if `directory` will be discarded. The old version is still serving. Only a release has this method. */
+  tryMigrate?(): Promise<MigrateTrial>
 }
 
 /** @throws Error if the transform certainly cannot run on this host */

@@ -17,7 +17,7 @@ import {
 import { isEnvironmentFile, isTemplate, PROGRAM } from '../pack/secrets.ts'
 import { type Checkout, findTop } from './git.ts'
 import { type CommittedFile, findRecordedCommit, Listing, listFiles } from './git-files.ts'
-import type { ServiceFile } from './service-file.ts'
+import { listScratch, type ServiceFile } from './service-file.ts'
 
 /** Python's bytecode differs in every build, and the other files belong to the fleet, not to the application. */
 const NOT_OF_APPLICATION = /^(__pycache__|\.upstart-(saved|initial)|upstart-fleet\.yaml)$/
@@ -105,7 +105,7 @@ export class Selection {
     this.#commit = commit
     this.paths = new ApplicationPaths({
       data: service.settings.data,
-      scratch: [...OF_LOCAL_RUNS, ...service.settings.scratch]
+      scratch: [...OF_LOCAL_RUNS, ...listScratch(service.settings)]
     })
     this.#included = new Set(service.settings.include.flatMap((pattern) => this.#expand(pattern)))
   }

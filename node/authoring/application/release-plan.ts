@@ -33,7 +33,7 @@ import {
   listArchitectures,
   scheduleRelease
 } from './release-hosts.ts'
-import { listWorkers, type ServiceFile } from './service-file.ts'
+import { listScratch, listWorkers, type ServiceFile } from './service-file.ts'
 import { listReplacedSymlinks } from './shipped-assets.ts'
 
 /** What applies to one release only. */
@@ -81,7 +81,7 @@ function describeProgram(
   strict: boolean
 ): ObjectCommand {
   const { command, health, healthPath, port, secrets, writesWithin, failureStatuses, assets } = settings
-  const { data, scratch, variables, migrate, migrateOnce, revert, startsWithin, stopsWithin } = settings
+  const { data, caches, variables, migrate, migrateOnce, revert, startsWithin, stopsWithin } = settings
   const workers = listWorkers(settings).map(({ name, ...one }) => [name, { ...one, command: toWords(one.command) }])
   return {
     command: toWords(command),
@@ -95,7 +95,7 @@ function describeProgram(
     ...(failureStatuses !== undefined && { failureStatuses }),
     application: {
       data: data.map((path) => markDirectory(directory, path)),
-      scratch,
+      scratch: listScratch(settings),
       variables,
       strict,
       ...(settings.overlap === true && { overlap: true }),
@@ -104,6 +104,8 @@ function describeProgram(
       ...(stopsWithin !== undefined && { stopsWithin }),
       ...(settings.workers !== undefined && { workers: Object.fromEntries(workers) }),
       ...(migrate !== undefined && { migrate: toWords(migrate) }),
+      ...(settings.skipNoopMigrate === true && { skipNoopMigrate: true }),
+      ...(caches !== undefined && { caches }),
       ...(migrateOnce !== undefined && { migrateOnce: toWords(migrateOnce) }),
       ...(revert !== undefined && { revert: toWords(revert) })
     }

@@ -49,6 +49,7 @@ const SYNONYMS: Readonly<Record<string, string>> = {
   undo: 'revert',
   volumes: 'data',
   static: 'assets',
+  cache: 'caches',
   asset_path: 'assets',
   ignore: 'exclude',
   files: 'include',
@@ -152,6 +153,11 @@ const application = applicationSchema.shape
 const COPY_INSIDE = 'let "build" copy it into that directory'
 const DATA_OUTSIDE = 'let the service keep its data below its working directory, and write a relative path'
 
+/** A cache is a scratch file too, so it is neither shipped nor taken for a stray file. */
+export function listScratch({ scratch, caches = [] }: { scratch: string[]; caches?: string[] | undefined }): string[] {
+  return [...scratch, ...caches]
+}
+
 export const serviceSchema = mapping({
   name: z
     .string({ error: orMissing('write the name of the service, such as "name: Shop"') })
@@ -185,9 +191,17 @@ export const serviceSchema = mapping({
   scratch: list(application.scratch.unwrap().element).describe(
     'Patterns for caches and logs that a release may drop, in addition to the usual ones.'
   ),
+  caches: list(application.scratch.unwrap().element)
+    // Without a pattern, the release must not need a newer peer.
+    .transform((all) => (all.length === 0 ? undefined : all))
+    .optional()
+    .describe('Patterns for caches that check their own inputs, such as that of Bootsnap. A release keeps them.'),
   migrate: line('python3 manage.py migrate')
     .optional()
     .describe('A shell line that converts the files in `data` before a release starts.'),
+  skipNoopMigrate: application.skipNoopMigrate.describe(
+    'Whether `migrate` is left out if it does nothing on a copy. The command must record in `data` what it has applied.'
+  ),
   revert: line('./bin/revert').optional().describe('A shell line that reverses `migrate` before a rollback.'),
   migrateOnce: line('python3 manage.py migrate')
     .optional()
@@ -240,6 +254,14 @@ export const serviceSchema = mapping({
   .refine(({ migrate, revert }) => migrate !== undefined || revert === undefined, {
     path: ['revert'],
     error: 'there is no "migrate" to reverse; add that key, or remove this one'
+  })
+  .refine(({ migrate, skipNoopMigrate }) => migrate !== undefined || skipNoopMigrate !== true, {
+    path: ['skipNoopMigrate'],
+    error: 'there is no "migrate" to skip; add that key, or remove this one'
+  })
+  .refine((settings) => listScratch(settings).length <= MAX_PATHS, {
+    path: ['caches'],
+    error: `this key and "scratch" have more than ${MAX_PATHS} patterns together; combine some of them`
   })
   .superRefine(({ assets = {}, data }, context) => {
     const paths = new ApplicationPaths({ data, scratch: [] })
@@ -322,10 +344,12 @@ function checkScalars({ document, placeOfNode, sourceOf }: YamlFile): void {
 
 /** The keys whose values stay as they are written, although YAML would read 3.10 or true as another type. */
 const TEXT_KEYS = new Set(
-  'name command workers build include exclude data scratch migrate migrateOnce revert variables health'.split(' ')
+  'name command workers build include exclude data scratch caches migrate migrateOnce revert variables health'.split(
+    ' '
+  )
 )
 
-const PATH_KEYS = ['include', 'exclude', 'data', 'scratch']
+const PATH_KEYS = ['include', 'exclude', 'data', 'scratch', 'caches']
 
 /** Turns a single value into a list if it is clearly one entry despite its spaces, because it is quoted or that path exists. */
 function listSinglePaths({ document, values, sourceOf }: YamlFile, directory: string): Record<string, string[]> {

@@ -440,6 +440,7 @@ export class ObjectSupervisor {
       directoryOf: (one) => this.directoryOf(object, one),
       warmProcess: (versions, ahead) => this.#warmProcess(hosted, attempt, versions, ahead ? 'ahead' : 'proving'),
       warmTransform: (from) => this.#plans.warmTransform(object, attempt, version, from),
+      tryMigrate: (from, signal) => this.#plans.tryMigrate(object, { attempt, version }, from, signal),
       log: (message, fields) => outward(object).log(message, fields),
       progress: (fraction) => progress?.(object, fraction),
       copyLost: () => post({ type: 'copy-lost', object, attempt }),
@@ -478,6 +479,9 @@ export class ObjectSupervisor {
     const versions = { past, current: version, future: future.filter((one) => one > version) }
     const attempt = this.#attempt(hosted, command)
     await this.#overlaps.consider(hosted.name, attempt.number, version, hosted.service.running)
+    const old = hosted.service.running
+    const hasTasks = (this.#init.stateUsers?.tasks.of(hosted.name).length ?? 0) > 0
+    if (old !== undefined && !hasTasks) await attempt.tryMigrate?.(old, future)
     const catchUp = () => attempt.warm(hosted.service.running, versions, future)
     let leftMs = await catchUp()
     const overlaps = await this.#overlaps.allowsUpgrade(hosted.name, attempt.number, hosted.service.running)

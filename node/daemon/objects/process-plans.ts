@@ -1,7 +1,10 @@
 /** Turns a version of an object into the plan for a hosted process, and asks the host to start that process and load its code. */
 
 import { CallError } from '../../../src/errors.ts'
+import { decodeVersion } from '../../../src/upgrade/module-names.ts'
 import type { Schema } from '../../../src/upgrade/version-schema.ts'
+import type { MigrateTrial } from '../../../src/versions/in-place-transform.ts'
+import { readDescription } from '../../bundles/description-file.ts'
 import { type BundlePath, chainLinks, commandVersion, copyPlan, transformPlan } from '../../host/chain-plan.ts'
 import type { HostedCommand } from '../../host-protocol/command.ts'
 import {
@@ -10,6 +13,7 @@ import {
   type ObjectPlan,
   type ObjectProcess,
   type Outward,
+  type TransformPlan,
   type TransformProcess
 } from '../../host-protocol/host.ts'
 import type { AttemptDirectories } from './attempt-directories.ts'
@@ -66,13 +70,36 @@ export class ProcessPlans {
   }
 
   async warmTransform(object: string, attempt: number, version: number, from: OldState): Promise<TransformProcess> {
-    const { host, peer, group, outward, schema, bundlePath } = this.#init
+    const { host, outward } = this.#init
+    const plan = await this.#planTransform(object, attempt, version, from)
+    return await host.warmTransform(plan, (message, fields) => outward(object).log(message, fields))
+  }
+
+  /** Returns undefined unless the version is a release with `skipNoopMigrate`. */
+  async tryMigrate(
+    object: string,
+    { attempt, version }: { attempt: number; version: number },
+    from: OldState,
+    signal: AbortSignal
+  ): Promise<MigrateTrial | undefined> {
+    const { host, outward, schema } = this.#init
+    const upgrade = schema(object, version).at(object, version)?.upgrade
+    if (upgrade === undefined || decodeVersion(upgrade).kind !== 'release') return undefined
+    const plan = await this.#planTransform(object, attempt, version, from)
+    if (plan.module === null || readDescription(plan.module)?.skipNoopMigrate !== true) return undefined
+    const { runMigrateTrial } = await import('./migrate-trial.ts')
+    const log: Outward['log'] = (message, fields) => outward(object).log(message, { ...fields, trial: true })
+    return await runMigrateTrial({ host, plan, signal, log })
+  }
+
+  async #planTransform(object: string, attempt: number, version: number, from: OldState): Promise<TransformPlan> {
+    const { peer, group, schema, bundlePath } = this.#init
     const schemas = { old: schema(object, from.version), new: schema(object, version) }
     const steps =
       from.version === version
         ? copyPlan(schemas.old, object, from)
         : await transformPlan(schemas, object, { ...from, to: version }, bundlePath)
-    const plan = {
+    return {
       object,
       peer,
       group,
@@ -81,7 +108,6 @@ export class ProcessPlans {
       oldDirectory: this.#directories.pathOf(object, from.attempt),
       newDirectory: this.#directories.pathOf(object, attempt)
     }
-    return await host.warmTransform(plan, (message, fields) => outward(object).log(message, fields))
   }
 
   prepareWorkers(object: string): WorkersInit {

@@ -7,6 +7,7 @@ import { dirname, join } from 'node:path'
 import type { RefusalName } from '../../../src/errors.ts'
 import type { Done } from '../../../src/overlay/protocol/events.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
+import type { MigrateTrial } from '../../../src/versions/in-place-transform.ts'
 import { AttemptDriver, importAll } from '../../attempt/attempt-driver.ts'
 import { emptyDirectory } from '../../files/removed-trees.ts'
 import { checkRoom, checkSpace } from '../../files/state-files.ts'
@@ -72,6 +73,8 @@ export interface UpgradeAttemptInit {
   /** @param ahead whether the old version is still serving */
   warmProcess(versions: Versions, ahead: boolean): Promise<ObjectProcess>
   warmTransform(from: OldState): Promise<TransformProcess>
+  /** Tries an application's `migrate` on a copy. It returns undefined if the version does not ask for that. */
+  tryMigrate?(from: OldState, signal: AbortSignal): Promise<MigrateTrial | undefined>
   log(message: string, fields: Record<string, Value>): void
   progress(fraction: number): void
   /** Called when a copy that was waiting for its upgrade has stopped tracking the object. */
@@ -89,7 +92,8 @@ export interface UpgradeAttemptInit {
 export type Assessment = Pick<Done, 'keepsProcess' | 'isReadyUnproven' | 'hookFailure'>
 
 /** The interface through which the supervisor uses an attempt. `server-attempt.ts` contains the other implementation. */
-export type Attempt = Omit<UpgradeAttempt, 'prove' | 'overlap'> & {
+export type Attempt = Omit<UpgradeAttempt, 'prove' | 'overlap' | 'tryMigrate'> & {
+  tryMigrate?: UpgradeAttempt['tryMigrate']
   /** For a server, it resolves with the reason if the previous version had to be killed in this step. */
   prove(versions: Versions): Promise<unknown>
   /** Stops the processes that the attempt needed only before its commit. */
@@ -114,6 +118,9 @@ export class UpgradeAttempt {
   readonly #driver = new AttemptDriver()
   /** The most recent `copy` or `overlap`. It is tracked here because the object's command queue does not wait for it. */
   #copying: Promise<unknown> = Promise.resolve()
+  /** The trial of `migrate`. It holds only until tasks may run again, because a task could reverse a migration. */
+  #trial: MigrateTrial | undefined
+  readonly #interrupted = new AbortController()
 
   constructor(init: UpgradeAttemptInit) {
     this.number = init.number
@@ -131,6 +138,7 @@ export class UpgradeAttempt {
 
   /** Copies the state, and keeps the copy up to date until `warm` is called. Kills any process that an earlier `warm` started. */
   async copy(old: Running | undefined, future: readonly number[]): Promise<void> {
+    this.#trial = undefined
     this.#copying = (async () => {
       await this.#driver.discardProcess()
       if (old !== undefined) await this.#copyState(old, future)
@@ -150,6 +158,15 @@ export class UpgradeAttempt {
       log('the copy of the state no longer tracks changes to its object', { reason: error.message })
       copyLost()
     })
+  }
+
+  /** Finds out whether `migrate` can stay out of the downtime. No task may start between this call and `transform`. */
+  async tryMigrate({ attempt, version, process }: Running, future: readonly number[]): Promise<void> {
+    // The object cannot restart until this command returns.
+    const died = new AbortController()
+    void process.ended.then(() => died.abort())
+    const signal = AbortSignal.any([died.signal, this.#interrupted.signal])
+    this.#trial = await this.#init.tryMigrate?.({ attempt, version, future }, signal)
   }
 
   /**
@@ -272,7 +289,7 @@ export class UpgradeAttempt {
     const { isHandWritten = false } = await this.#driver.warmTransform(warm)
     const [, outcome] = await Promise.all([
       isHandWritten ? this.#init.beforeMigration?.(from) : undefined,
-      this.#driver.migrate(warm, this.#init.progress, this.#state.name === 'caught up')
+      this.#driver.migrate(warm, this.#init.progress, this.#state.name === 'caught up', this.#trial)
     ])
     if (outcome === undefined || outcome.isDataChanged || outcome.replaced.length > 0) return
     if (outcome.isStateless === true || this.#init.isStartHarmless?.(from) === true)
@@ -304,6 +321,7 @@ export class UpgradeAttempt {
 
   /** Kills the process of the transform function immediately, which unblocks any command that is waiting for it. */
   interrupt(): void {
+    this.#interrupted.abort()
     this.#endCopy()
     this.#state = { name: 'empty' }
     this.#driver.interrupt()

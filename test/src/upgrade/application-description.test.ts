@@ -40,6 +40,14 @@ describe('the description of an application', () => {
     assert.throws(() => application({ overlap: true, data: ['media/'] }), /excludes/)
   })
 
+  it('Y30, Y31: "caches" and "skipNoopMigrate" require their features, and are not compiled', () => {
+    const given = application({ migrate: ['true'], skipNoopMigrate: true, caches: ['/tmp/cache'] })
+    const { compiled, written } = describeApplication(given)
+    assert.deepEqual(written.requires, ['caches', 'skip-noop-migrate'])
+    assert.deepEqual(compiled, application({ migrate: ['true'] }))
+    assert.deepEqual(withDescribedFields(compiled, written), given)
+  })
+
   it('Y34: an unknown field is ignored and passed on, but an unknown feature is refused', () => {
     assert.deepEqual(read({ later: 1 }), { requires: [], later: 1 })
     checkFeatures(withDefaults(read({ later: 1, requires: ['time-limits'] })))

@@ -151,6 +151,8 @@ schedule: { canary: { count: 1, soak: 10m } }
       /remove/
     ],
     ['a lone reverse migration', `${MINIMAL}revert: x`, /revert: there is no "migrate"/, /add that key/],
+    ['nothing to skip', `${MINIMAL}skipNoopMigrate: true`, /:4:1: skipNoopMigrate: there is no "migrate"/, /add that/],
+    ['a cache outside of the application', `${MINIMAL}caches: [../cache]`, /:4:\d+: caches: /, /./],
     ['a path as the health command', `${MINIMAL}health: /up`, /health: this key takes a command/, /healthPath/],
     ['a misspelt schedule', `${MINIMAL}schedule: manul`, /:4:1: schedule: there is no condition/, /mean manual/],
     ['invalid YAML', `${MINIMAL}build: echo a: b`, /^upstart-service.yaml:4:\d+: /, /quotes/],

@@ -10,7 +10,9 @@ import { Transform } from '../../../../node/runtime/transform.ts'
 import { ObjectState } from '../../../../node/sqlite/object-state.ts'
 import { FIRST_INSTALLATION } from '../../../../src/http-method.ts'
 import type { ApplicationFields } from '../../../../src/upgrade/application.ts'
+import { describeApplication, withDefaults } from '../../../../src/upgrade/application-description.ts'
 import { objectProgramSchema } from '../../../../src/upgrade/program.ts'
+import type { MigrateTrial } from '../../../../src/versions/in-place-transform.ts'
 
 export type Files = Record<string, string | Uint8Array>
 export type Version = Awaited<ReturnType<Site['version']>>
@@ -80,14 +82,18 @@ export class Site {
   }
 
   /** @param beforeStop runs after the early copy, as the old version's last work */
-  upgrade(to: Version, beforeStop?: () => void) {
-    return this.#transform(to.Class.upgrade, this.#number(to), beforeStop)
+  upgrade(to: Version, beforeStop?: () => void, trial?: MigrateTrial) {
+    return this.#transform(to.Class.upgrade, to, beforeStop, trial)
+  }
+
+  tryMigrate(to: Version): Promise<MigrateTrial> {
+    return this.#createTransform(to.Class.upgrade, to, this.#versions.length + 1, this.#newPath()).tryMigrate(0)
   }
 
   rollBack(from: Version, to: Version, isNumbered = false) {
     const restored = this.#versions.lastIndexOf(to) + 1
     const code = rollbackTo(isNumbered ? {} : to.Class, from.program, [to.bundle, to.packed.archive], restored)
-    return this.#transform(code, this.#number(to))
+    return this.#transform(code, to)
   }
 
   /** Gives a version the next number. */
@@ -95,15 +101,20 @@ export class Site {
     return this.#versions.push(version)
   }
 
-  async #transform(code: () => never, to: number, beforeStop?: () => void) {
-    const newDirectory = this.#newPath()
-    const facts = { release: this.#held, isRevertNeedless: this.isRevertNeedless }
+  #createTransform(code: () => never, { program }: Version, to: number, newDirectory: string): Transform {
+    const application = withDefaults(describeApplication(program.application).written)
+    const facts = { release: this.#held, isRevertNeedless: this.isRevertNeedless, application }
     const versions = { from: to - 1, to, skipped: [], carried: [], futures: [], ...facts }
     const plan = { ...versions, object: 'App', peer: 'peer', group: null, module: '', oldDirectory: this.#attempt }
-    const transform = new Transform({ ...plan, newDirectory }, { log: this.#log, progress: () => undefined }, code)
+    return new Transform({ ...plan, newDirectory }, { log: this.#log, progress: () => undefined }, code)
+  }
+
+  async #transform(code: () => never, version: Version, beforeStop?: () => void, trial?: MigrateTrial) {
+    const [to, newDirectory] = [this.#number(version), this.#newPath()]
+    const transform = this.#createTransform(code, version, to, newDirectory)
     await transform.copyAhead(0)
     beforeStop?.()
-    await transform.run(0)
+    await transform.run(0, false, trial)
     this.#attempt = newDirectory
     this.#held = { reached: to, isSkipping: false }
     return transform.outcome!
