@@ -4,6 +4,7 @@ import { type Findings, guessed } from './findings.ts'
 import type { Project } from './project.ts'
 
 const SETTINGS = 'alembic.ini'
+const MIGRATE = 'python3 -m alembic upgrade head'
 const REVERT = `python3 -m alembic downgrade "$(cd "$UPSTART_PREVIOUS_CODE" && python3 -m alembic heads | cut -d ' ' -f 1)"`
 
 export function findAlembicDatabase(project: Project): Findings {
@@ -14,5 +15,5 @@ export function findAlembicDatabase(project: Project): Findings {
 
 export function findAlembicMigration(project: Project): Findings {
   if (!project.has(SETTINGS)) return {}
-  return { guesses: guessed(SETTINGS, { migrate: 'python3 -m alembic upgrade head' }), revert: REVERT }
+  return { guesses: guessed(SETTINGS, { migrate: MIGRATE }), revert: REVERT, recording: [MIGRATE] }
 }

@@ -7,6 +7,7 @@ import { type Database, type Findings, guessed, noteIf } from './findings.ts'
 import type { Project } from './project.ts'
 import type { Value } from './python-values.ts'
 
+const MIGRATE = 'python3 manage.py migrate'
 /** Migrates each Django application back to the last migration that the older code has. */
 const REVERT = `for d in */migrations; do m=$({ echo zero; ls "$UPSTART_PREVIOUS_CODE/$d" | grep '^[0-9].*py$'; } | tail -n 1); python3 manage.py migrate "$(dirname "$d")" "$(basename "$m" .py)" || exit; done`
 const SECRET = /SECRET|KEY|PASSWORD|TOKEN/
@@ -115,10 +116,11 @@ export class Django {
       guesses: guessed('manage.py', {
         command: `python3 -m gunicorn --bind 127.0.0.1:$PORT ${wsgi}`,
         variables: this.#variables,
-        migrate: 'python3 manage.py migrate'
+        migrate: MIGRATE
       }),
       secrets: { source: this.#source, names: [...settings.required] },
       revert: REVERT,
+      recording: [MIGRATE, `${MIGRATE} --noinput`, `${MIGRATE} --no-input`],
       notes: [
         ...noteIf(isDebugging, `${this.#source} turns DEBUG on, so error pages show clients the code and the settings`),
         ...noteIf(

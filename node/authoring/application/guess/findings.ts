@@ -12,7 +12,9 @@ export interface Values {
   exclude?: string[] | undefined
   data?: string[] | undefined
   scratch?: string[] | undefined
+  caches?: string[] | undefined
   migrate?: string | undefined
+  skipNoopMigrate?: boolean | undefined
   migrateOnce?: string | undefined
   overlap?: boolean | undefined
   assets?: Record<string, string> | undefined
@@ -50,6 +52,8 @@ export interface Findings {
   secrets?: { source: string; names: string[] }
   /** The reverse of the guessed `migrate`. */
   revert?: string | undefined
+  /** The lines of migration tools that record in the database what they have applied. */
+  recording?: string[]
 }
 
 /** A kind of project. Its data is read first, then its commands, and then the build that provides what those commands need. */
@@ -75,7 +79,9 @@ export const KEYS: readonly Key[] = [
   'exclude',
   'data',
   'scratch',
+  'caches',
   'migrate',
+  'skipNoopMigrate',
   'migrateOnce',
   'overlap',
   'assets',

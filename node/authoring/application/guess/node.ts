@@ -62,8 +62,10 @@ export class NodeProject implements Framework {
     const isForProduction = (script: string | undefined): boolean =>
       script !== undefined && !DEVELOPMENT_MIGRATION.test(script)
     const name = MIGRATION_SCRIPTS.find((one) => isForProduction(node.script(one)))
-    if (name !== undefined) return { guesses: guessed(SOURCE, { migrate: this.forHosts(`npm run ${name}`) }) }
-    if (tool?.migrate !== undefined) return { guesses: guessed(tool.source, { migrate: this.forHosts(tool.migrate) }) }
+    const recording = tool?.migrate === undefined ? [] : [this.forHosts(tool.migrate)]
+    if (name !== undefined)
+      return { guesses: guessed(SOURCE, { migrate: this.forHosts(`npm run ${name}`) }), recording }
+    if (tool?.migrate !== undefined) return { guesses: guessed(tool.source, { migrate: recording[0] }), recording }
     if (tool !== undefined)
       return {
         notes: [`${tool.source} has no migrations yet, so nothing creates the tables. Generate them, and add "migrate"`]

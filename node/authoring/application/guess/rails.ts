@@ -29,6 +29,7 @@ const PACKS = [
   ['config/vite.json', 'public/vite']
 ] as const
 const ASSETS = 'public/assets'
+const [MIGRATE, PREPARE] = ['bin/rails db:migrate', 'bin/rails db:prepare']
 
 export const isRails = (project: Project): boolean => project.has('Gemfile') && project.has('config/application.rb')
 
@@ -46,6 +47,7 @@ function findServer(project: Project, hasWorkers: boolean): Findings {
         command: 'bin/rails server --binding 127.0.0.1 --port $PORT',
         variables: { RAILS_ENV: 'production', ...Object.fromEntries(enabled.map((name) => [name, '1'])) }
       }),
+      ...guessed('Gemfile', { caches: hasGem(project, 'bootsnap') ? ['/tmp/cache/bootsnap*'] : undefined }),
       ...guessed('config/routes.rb', { healthPath: health && `/${health}` })
     ],
     notes: [
@@ -62,8 +64,12 @@ function findMigration(project: Project, databases: number): Findings {
   if (!project.has('config/database.yml')) return {}
   const major = Number.parseInt(readLockedGems(project).get('railties') ?? '', 10)
   // Only db:prepare loads the schemas of the databases that have no migrations, such as those of Solid Queue and Solid Cache.
-  const migrate = major < 6 ? 'bin/rails db:migrate' : 'bin/rails db:prepare'
-  return { guesses: guessed('config/database.yml', { migrate }), revert: databases === 1 ? REVERT : undefined }
+  const migrate = major < 6 ? MIGRATE : PREPARE
+  return {
+    guesses: guessed('config/database.yml', { migrate }),
+    revert: databases === 1 ? REVERT : undefined,
+    recording: [MIGRATE, PREPARE]
+  }
 }
 
 function findSecrets(project: Project): Findings {

@@ -100,6 +100,13 @@ function noteReplacedMigration(findings: readonly Findings[], written: Key): str
 const explainNoMigration = (line: string): string =>
   `it is not known which database the migration is for. List a SQLite file in "data", and add "migrate: ${line}". For a database server, name that key "migrateOnce"`
 
+/** A script or the Procfile's `release` may do more than migrate, so the line has to be that of a known tool. */
+function findSkippable(commands: readonly Findings[]): Findings {
+  const chosen = combine(commands).find(({ key }) => key === 'migrate')
+  const isRecording = commands.some(({ recording = [] }) => recording.some((line) => line === chosen?.value))
+  return isRecording ? { guesses: guessed(chosen!.source, { skipNoopMigrate: true }) } : {}
+}
+
 /** The key that runs a migration, by the kind of its database. */
 const MIGRATION_KEYS = { file: 'migrate', server: 'migrateOnce' } as const
 
@@ -145,6 +152,7 @@ export function guessService(directory: string, given: Values): GuessedService {
     ...commands,
     named,
     shared,
+    migrated === 'file' ? findSkippable(commands) : {},
     given.command === undefined ? findVendorProgram(project, node, chosen.command) : {},
     findSecrets([...commands, shared], chosen.name),
     ...framework.findBuild({ ...chosen, migrate: migrated && migrate })

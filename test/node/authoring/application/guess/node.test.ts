@@ -145,6 +145,13 @@ describe('init --app in a Next.js project', () => {
     assert.ok(exclude.includes('.next/cache'))
   })
 
+  it('a script may be skipped only if it is the line of the migration tool', () => {
+    const isSkippable = (migrate: string) =>
+      guessLocked({ ...WITH_DRIZZLE, scripts: { ...NEXT.scripts, migrate } }, DRIZZLE).skipNoopMigrate
+    assert.equal(isSkippable('drizzle-kit migrate'), true)
+    assert.equal(isSkippable('node migrate.js'), undefined)
+  })
+
   it('it copies no URL of a database server into the file', () => {
     const { variables, migrate, notes } = guessLocked(WITH_DRIZZLE, {
       ...DRIZZLE,

@@ -150,6 +150,13 @@ TIME_ZONE = env('ZONE', default='UTC')`
     assert.doesNotMatch(notes, /DEBUG/)
   })
 
+  it('only the line of the migration tool itself may be skipped', () => {
+    const isSkippable = (line: string) => guess({ ...DJANGO, Procfile: `release: ${line}` }).skipNoopMigrate
+    assert.equal(guess(DJANGO).skipNoopMigrate, true)
+    assert.equal(isSkippable('python manage.py migrate --noinput'), true)
+    assert.equal(isSkippable('python manage.py migrate && python manage.py clearsessions'), undefined)
+  })
+
   it('it says if the release process of the Procfile takes the place of the migration', () => {
     const { migrate, notes } = guess({ ...DJANGO, Procfile: 'release: python manage.py clearsessions' })
     assert.equal(migrate, 'python3 manage.py clearsessions')

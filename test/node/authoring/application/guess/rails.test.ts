@@ -55,6 +55,12 @@ describe('init --app in a Rails project', () => {
     assert.doesNotMatch(notes, /force_ssl/)
   })
 
+  it('it keeps the cache of Bootsnap, and lets the peer skip a migration that has nothing to do', () => {
+    assert.deepEqual([guess(RAILS).caches, guess(RAILS).skipNoopMigrate], [undefined, true])
+    assert.deepEqual(guess({ ...RAILS, Gemfile: `${RAILS.Gemfile}gem 'bootsnap'\n` }).caches, ['/tmp/cache/bootsnap*'])
+    assert.equal(withDatabase('adapter: postgresql').skipNoopMigrate, undefined)
+  })
+
   it('it finds the databases, the job runner and the health path of Rails 8', () => {
     const one = (name: string): string => `${name}:\n  <<: *shared\n  database: var/${name}.sqlite3`
     const { data, variables, healthPath, notes, reverse } = guess({
