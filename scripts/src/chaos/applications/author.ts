@@ -75,7 +75,7 @@ export class Author {
   }
 
   #describe({ databases, dropped }: Edition): object {
-    const { migrates, isRehearsed, hasWorker } = this.#habits
+    const { migrates, isRehearsed, hasWorker, skipsNoopMigrate } = this.#habits
     const run = (command: string): string => `node --no-warnings main.mjs ${command}`
     return {
       name: this.#application,
@@ -85,7 +85,7 @@ export class Author {
       data: databases,
       // Without the companion files of a database, a late host would halt before it had to decide anything.
       ...(dropped.length > 0 && { scratch: dropped.map((name) => `${name}*`) }),
-      ...(migrates !== 'start' && { migrate: run('migrate') }),
+      ...(migrates !== 'start' && { migrate: run('migrate'), skipNoopMigrate: skipsNoopMigrate }),
       ...(migrates === 'with-revert' && { revert: run('revert') }),
       // Under the default constraints, an offline host or one without Mail would hold up the releases on the others.
       schedule: {

@@ -18,6 +18,8 @@ export interface Habits {
   isRehearsed: boolean
   /** Whether a worker writes rows too. @default false */
   hasWorker?: boolean
+  /** Whether the service file has `skipNoopMigrate`, if it has `migrate`. @default false */
+  skipsNoopMigrate?: boolean
 }
 
 /**
@@ -178,7 +180,17 @@ export function drawApplicationEpisode(seed: number): ApplicationEpisode {
   const steps: Step[] = []
   for (let left = random.between(4, 6); left > 0; left--)
     steps.push({ ...drawDeed(random, mix, steps), isAwaited: random.chance(0.85) })
-  return withWorkers({ seed, habits, steps })
+  return withSkipping(withWorkers({ seed, habits, steps }))
+}
+
+/** This draw has a generator of its own too. */
+function withSkipping(episode: ApplicationEpisode): ApplicationEpisode {
+  if (!new Generator(episode.seed, 66).chance(0.5)) return episode
+  const { Shelf, Mail } = episode.habits
+  return {
+    ...episode,
+    habits: { Shelf: { ...Shelf, skipsNoopMigrate: true }, Mail: { ...Mail, skipsNoopMigrate: true } }
+  }
 }
 
 /** The draws come from a generator of their own, so that every seed keeps its other steps. */

@@ -22,6 +22,8 @@ export interface Listing {
   format: number
   /** Whether the code works on data of this format. */
   isWritable: boolean
+  /** Whether the data lacks a migration of that code. */
+  isUnmigrated?: boolean
   rows: string[]
 }
 
@@ -78,6 +80,8 @@ export class RowLedger {
       const text = `${place} lacks ${lost.length} of ${owed.length} acknowledged rows, such as ${lost[0]}`
       return { law: 1, kind: 'rows are lost', text }
     }
+    if (listing.isUnmigrated === true)
+      return { law: 1, kind: 'rows are unusable', text: `${place} runs on data that lacks one of its migrations` }
     if (listing.isWritable || !irreversible.has(listing.format)) return undefined
     return {
       law: 1,

@@ -13,7 +13,9 @@ function respond(database, { method, url }) {
   if (method === 'GET') {
     const listRows = (table) => database.prepare(`SELECT '${table}/' || key AS row FROM ${table} ORDER BY key`).all()
     const rows = listTables(database).flatMap(listRows)
-    return { edition: edition.number, format: readFormat(database), isWritable, rows: rows.map(({ row }) => row) }
+    const format = readFormat(database)
+    const isUnmigrated = format < edition.format || edition.tables.some((one) => !listTables(database).includes(one))
+    return { edition: edition.number, format, isWritable, isUnmigrated, rows: rows.map(({ row }) => row) }
   }
   if (!isWritable) throw new Error('the data has a newer format')
   database.exec('BEGIN IMMEDIATE')
