@@ -6,6 +6,7 @@ import { join } from 'node:path'
 import type { ClassUpgrade } from '../../src/upgrade/manifest.ts'
 import { decodeVersion } from '../../src/upgrade/module-names.ts'
 import { findServer } from '../../src/upgrade/server.ts'
+import { findSharedCode } from '../../src/upgrade/shared-code.ts'
 import { findWay, locateHeld } from '../../src/upgrade/skipping.ts'
 import type { Schema } from '../../src/upgrade/version-schema.ts'
 import type { CommandPlan } from '../host-protocol/command.ts'
@@ -14,14 +15,23 @@ import type { LinkPlan, TransformPlan } from '../host-protocol/host.ts'
 /** Returns the directory of an unpacked bundle, which is verified before its code runs (SPEC D10). */
 export type BundlePath = (sha256: string) => Promise<string>
 
+/** Returns the directory of a version's bundle, once the bundles that hold the rest of its files are verified too. */
+export async function codePath(schema: Schema, object: string, version: number, path: BundlePath): Promise<string> {
+  const { upgrade, entry } = known(schema, object, version)
+  const { files } = findSharedCode(upgrade)
+  for (const { entry: earlier } of files.length === 0 ? [] : schema.versions(object))
+    if (files.includes(earlier.hash)) await path(earlier.manifest.bundle.sha256)
+  return await path(entry.manifest.bundle.sha256)
+}
+
 export async function currentLink(
   schema: Schema,
   object: string,
   version: number,
   path: BundlePath
 ): Promise<LinkPlan> {
-  const { upgrade, className, entry } = known(schema, object, version)
-  const module = join(await path(entry.manifest.bundle.sha256), upgrade.object)
+  const { upgrade, className } = known(schema, object, version)
+  const module = join(await codePath(schema, object, version, path), upgrade.object)
   return { version, className, role: 'current', module, interface: upgrade.interface, intercepts: [] }
 }
 
@@ -88,7 +98,7 @@ export async function transformPlan(
   const way = findWay(schemas.new, object, target, { version, entry: known(schemas.old, object, version).entry.hash })
   if (way === undefined) throw new Error(`${object}: version ${to} has no migration from version ${version}`)
   const { transform } = way
-  const module = transform === null ? null : join(await path(target.entry.manifest.bundle.sha256), transform)
+  const module = transform === null ? null : join(await codePath(schemas.new, object, to, path), transform)
   // A past simulation object keeps its state only if its code is unchanged. After a fork, a different upgrade may supply the
   // code (SPEC R3).
   const isSame = (past: number) => schemas.old.next(object, past)?.entry === schemas.new.next(object, past)?.entry

@@ -64,6 +64,9 @@ function evaluateConstraint(
     // This comes after everything else, because the run begins when a host waits for nothing but it (`rollout/runs`).
     case 'migrateOnce':
       return { go: true, progress }
+    // A peer evaluates the schedule only when it has those bundles (`bundles/needed-bundles.ts`).
+    case 'sharesCode':
+      return { go: true, progress }
     case 'unknown':
       return wait('unknown', progress, describeUnknown([constraint])!)
   }

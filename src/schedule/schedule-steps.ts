@@ -47,7 +47,9 @@ export function stepsOf({ when, constraints }: Schedule, classes: readonly strin
   const steps = stepsIn(when, classes)
   const isFirst = steps.every(({ cohort }) => cohort === null)
   const text = isFirst ? 'all peers' : 'all other peers'
-  return [...steps, { kind: 'rest', text, constraints: constraints.map(constraintText), cohort: null, soakMs: 0 }]
+  // Where a release stores its files is no step of its roll-out.
+  const shown = constraints.filter(({ kind }) => kind !== 'sharesCode')
+  return [...steps, { kind: 'rest', text, constraints: shown.map(constraintText), cohort: null, soakMs: 0 }]
 }
 
 export const formatStep = ({ text, constraints = [] }: Pick<ScheduleStep, 'text' | 'constraints'>): string =>
@@ -205,6 +207,8 @@ function constraintText(constraint: Constraint): string {
       return 'only on the hosts that "upstart undo --restore-data" has covered'
     case 'migrateOnce':
       return 'only after "migrateOnce" has succeeded'
+    case 'sharesCode':
+      return 'only with the code of the earlier versions that it refers to'
     case 'unknown':
       return `a constraint from a later release: ${constraint.strategy}`
   }

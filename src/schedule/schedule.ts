@@ -3,7 +3,7 @@
  * the simulator evaluate the same data with `conditions.ts` and `constraints.ts`.
  */
 import { z } from 'zod'
-import { nameSchema, pathSchema, peerIdSchema, versionSchema } from '../names.ts'
+import { hashSchema, nameSchema, pathSchema, peerIdSchema, versionSchema } from '../names.ts'
 import { type UnitConstraint, unitConstraintSchema } from './unit-constraint.ts'
 import { windowError } from './window.ts'
 
@@ -83,6 +83,7 @@ export type Constraint =
   /** Marks a rollback that returns to the kept data of version `to`. A peer with newer data waits for a directive (SPEC L31). */
   | { kind: 'restore'; to: number }
   | RunHost
+  | SharedCode
   | Unknown
 
 export const RECIPE_FIELDS = ['timeouts', 'variables', 'afterAbort'] as const
@@ -299,6 +300,19 @@ const runHostSchema = z.strictObject({
 
 export type RunHost = z.infer<typeof runHostSchema>
 
+const sharedEntriesSchema = z.array(hashSchema).max(16).readonly()
+
+/** The constraint with which a release names the earlier entries whose bundles it needs (SPEC U36). */
+const sharedCodeSchema = z.strictObject({
+  kind: z.literal('sharesCode'),
+  /** Their bundles hold some of its files. */
+  files: sharedEntriesSchema,
+  /** Their bundles hold the files that its rollback restores. */
+  rollback: sharedEntriesSchema
+})
+
+export type SharedCode = z.infer<typeof sharedCodeSchema>
+
 export const constraintSchema: z.ZodType<Constraint> = z.discriminatedUnion(
   'kind',
   [
@@ -348,7 +362,8 @@ export const constraintSchema: z.ZodType<Constraint> = z.discriminatedUnion(
     unitConstraintSchema,
     z.strictObject({ kind: z.literal('downgrade'), to: versionSchema }),
     z.strictObject({ kind: z.literal('restore'), to: versionSchema }),
-    runHostSchema
+    runHostSchema,
+    sharedCodeSchema
   ],
   unknownKind('constraint')
 )

@@ -412,7 +412,9 @@ function checkKind(name: string, input: ClassInput): void {
   const { object, server, undo, transform, schedule } = input
   if ((object === undefined) === (server === undefined))
     refuse('it needs exactly one of "object" and "server"', 'write "server" if clients connect to the program directly')
-  const marker = schedule?.constraints.find((one) => isOfRecipe(one) || ['downgrade', 'restore'].includes(one.kind))
+  const marker = schedule?.constraints.find(
+    (one) => isOfRecipe(one) || ['downgrade', 'restore', 'sharesCode'].includes(one.kind)
+  )
   if (marker !== undefined) refuse(`only "pack" writes the constraint "${marker.kind}"`, 'remove it from the schedule')
   const namesHost = schedule !== undefined && findRunHost({ schedule }) !== undefined
   if (namesHost !== (applicationOf(input)?.migrateOnce !== undefined))

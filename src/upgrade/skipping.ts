@@ -9,6 +9,7 @@ import { memoize } from '../caches.ts'
 import type { Entry } from './manifest.ts'
 import { decodeMigration, decodeVersion } from './module-names.ts'
 import { findRestore } from './restore.ts'
+import { findSharedCode } from './shared-code.ts'
 import type { LineageVersion, Schema, Step } from './version-schema.ts'
 
 export interface HeldVersion {
@@ -109,9 +110,9 @@ export function locateHeld(schema: Schema, lineage: string, held: number, target
 /** The newest release can still be rolled back, and peers that are behind then install the release before it. */
 const CURRENT_RELEASES = 2
 
-/** Returns the entries that every peer skips, whatever version it runs. Only their adapters can still be of use. */
+/** Returns the entries that every peer skips, whatever version it runs, and that hold no files of another. Only their adapters can still be of use. */
 export const listSuperseded = memoize((schema: Schema): ReadonlySet<Entry> => {
-  const [superseded, inUse] = [new Set<Entry>(), new Set<Entry>()]
+  const [superseded, inUse] = [new Set<Entry>(), new Set<string>()]
   for (const versions of schema.lineages.values()) {
     let laterReleases = 0
     for (const { upgrade, entry } of versions.toReversed()) {
@@ -119,12 +120,12 @@ export const listSuperseded = memoize((schema: Schema): ReadonlySet<Entry> => {
       const changesData = runsRevert || findRestore(upgrade) !== undefined
       const isSkipped = isOfApplication && !changesData && laterReleases >= CURRENT_RELEASES
       if (isSkipped) superseded.add(entry)
-      else inUse.add(entry)
+      else for (const hash of [entry.hash, ...findSharedCode(upgrade).files]) inUse.add(hash)
       if (schema.replaced.has(entry.hash)) continue
       const isAppendedRevert = changesData && entry.manifest.replaces === undefined
       if (kind === 'release') laterReleases += 1
       else if (!isOfApplication || isAppendedRevert) laterReleases = 0
     }
   }
-  return new Set([...superseded].filter((entry) => !inUse.has(entry)))
+  return new Set([...superseded].filter((entry) => !inUse.has(entry.hash)))
 })

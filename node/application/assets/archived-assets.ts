@@ -2,7 +2,7 @@
  * Reads the assets of a release from the archive in its bundle (SPEC Y42). The directory of the running service is never read,
  * because the service keeps its data there and can change any file.
  */
-import { createReadStream, existsSync } from 'node:fs'
+import { existsSync } from 'node:fs'
 import { readdir } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { pipe } from 'it-pipe'
@@ -15,6 +15,7 @@ import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
 import { archiveOf, isRestoredArchive } from '../../../src/upgrade/module-names.ts'
 import { type Chunks, findText, toEntries } from '../../bundles/archive-stages.ts'
 import { streamRollback } from '../../bundles/rollback-code.ts'
+import { openArchive } from '../../library/program/archived-files.ts'
 import { listAssetPaths } from './asset-paths.ts'
 
 export interface ArchivedAsset {
@@ -23,8 +24,6 @@ export interface ArchivedAsset {
   /** The contents are skipped unless they are read before the next file. */
   contents: Chunks
 }
-
-const READ_BYTES = 2 ** 20
 
 async function* selectAssets(archive: Chunks, assets: AssetsDescription): AsyncGenerator<ArchivedAsset> {
   for await (const { header, contents } of toEntries(archive)) {
@@ -36,10 +35,10 @@ async function* selectAssets(archive: Chunks, assets: AssetsDescription): AsyncG
 /** Returns undefined if the version is no application, and so has no archive. */
 async function findArchive(module: string, className: string): Promise<string | undefined> {
   const bundle = dirname(module)
-  const own = join(bundle, archiveOf(basename(module)))
-  if (existsSync(own)) return own
+  const own = archiveOf(basename(module))
+  if (existsSync(join(bundle, own))) return own
   const restored = (await readdir(bundle, { recursive: true })).find((path) => isRestoredArchive(className, path))
-  return restored && join(bundle, restored)
+  return restored?.replace(/\.origin$/, '')
 }
 
 /** Yields the assets of a release or a rollback. @param module the absolute path of its module in the unpacked bundle */
@@ -49,11 +48,16 @@ export async function* readAssets(
   assets: AssetsDescription
 ): AsyncGenerator<ArchivedAsset> {
   const archive = await findArchive(module, className)
-  if (archive !== undefined) yield* selectAssets(createReadStream(archive, { highWaterMark: READ_BYTES }), assets)
+  if (archive === undefined) return
+  const archived = await openArchive(dirname(module), { archive })
+  for (const file of archived.files) {
+    const paths = file.type === 'file' ? listAssetPaths(assets, file.path) : []
+    if (paths.length > 0) yield { paths, contents: archived.read(file) }
+  }
 }
 
 /**
- * Yields the assets of the release that a bundle's rollback restores. A host that is new, or that has skipped that release, has no
+ * Yields the assets of the release that a bundle's rollback contains. A host that is new, or that has skipped that release, has no
  * other copy of them.
  * @param bundle the directory of the unpacked bundle
  * @param rollback the class in the manifest of its rollback

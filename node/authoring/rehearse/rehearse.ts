@@ -257,14 +257,9 @@ class ObjectRehearsal {
   async #planRollback(upgraded: Rehearsal): Promise<Step | undefined> {
     const { found, code, unpacked } = this.#task
     const { object, to, newStateBytes } = upgraded
-    const { hash, content } = this.#upgrade
+    const { hash } = this.#upgrade
     const into = join(code, 'rollback')
-    const rollback = await unpackRollback(
-      found.log.get(hash)!,
-      await this.#path(content.bundle.sha256),
-      this.#schema,
-      into
-    )
+    const rollback = await unpackRollback(found.log.get(hash)!, this.#path, this.#schema, into)
     if (rollback === undefined || rollback.schema.at(object, rollback.version) === undefined) {
       upgraded.noRollback = NO_ROLLBACK
       return undefined

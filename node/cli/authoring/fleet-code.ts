@@ -2,6 +2,7 @@
 import { getOrInsert } from '../../../src/caches.ts'
 import { Refusal, toRefusal } from '../../../src/errors.ts'
 import type { Remedy } from '../../../src/remedy.ts'
+import { listSharedEntries } from '../../../src/upgrade/shared-code.ts'
 import type { RemoteUpgrade } from '../../authoring/application/packed-release.ts'
 import { listOtherHolders, listOtherReachable } from '../../operator/code-holders.ts'
 import { adviseOnLostCode } from '../../operator/lost-code.ts'
@@ -36,9 +37,24 @@ export class FleetCode implements AsyncDisposable {
     }
     // The status says nothing about the bundles on the branches of a fork.
     const isDisputed = this.#status.log.every(({ hash }) => hash !== envelope.hash)
-    const isLost = async (): Promise<boolean> =>
-      isDisputed ? (await this.#readPiece(envelope, 0)) instanceof Refusal : await this.isLost(envelope.hash)
+    const isLost = async (): Promise<boolean> => {
+      const lacksOwn = isDisputed
+        ? (await this.#readPiece(envelope, 0)) instanceof Refusal
+        : await this.isLost(envelope.hash)
+      return lacksOwn || (await this.#lacksShared(envelope))
+    }
     return { envelope, piece, isLost }
+  }
+
+  /** Whether a bundle is lost without which no peer installs this version. */
+  async #lacksShared({ content: { version, classes } }: Signed): Promise<boolean> {
+    const { log } = this.#status
+    for (const upgrade of classes) {
+      const isNewest = !log.slice(version).some((later) => later.classes.some(({ name }) => name === upgrade.to))
+      for (const hash of listSharedEntries(upgrade, isNewest))
+        if (log.some((one) => one.hash === hash) && (await this.isLost(hash))) return true
+    }
+    return false
   }
 
   /** Whether neither the records of the reachable peers nor the peers that were asked show the bundle of a version. */

@@ -15,6 +15,7 @@ import {
   findWrittenDescription
 } from '../../../src/upgrade/application-description.ts'
 import { decodeVersion } from '../../../src/upgrade/module-names.ts'
+import { findSharedCode } from '../../../src/upgrade/shared-code.ts'
 import type { LineageVersion } from '../../../src/upgrade/version-schema.ts'
 import { readRequestedPath } from '../../application/assets/asset-paths.ts'
 import { AssetStore } from '../../application/assets/asset-store.ts'
@@ -207,9 +208,19 @@ export class ReleaseAssets {
     const assets = this.#describe(one)
     if (assets === undefined) return
     if (assets === null) return await store.add(entryOf(one), [])
+    // The arrival of each bundle leads here again.
+    const isHere = (sha256: string): boolean => this.#init.bundles.textIn(sha256, DESCRIPTION_FILE) !== undefined
+    if (!this.#listShared(one).every(isHere)) return
     const { readAssets } = await import('../../application/assets/archived-assets.ts')
+    for (const sha256 of this.#listShared(one)) await this.#init.loop.bundles.codeOf(sha256)
     const module = join(await this.#init.loop.bundles.codeOf(bundleOf(one)), one.upgrade.object)
     await store.add(entryOf(one), readAssets(module, one.className, assets))
+  }
+
+  /** Returns the other bundles that hold files of a version. */
+  #listShared({ upgrade }: LineageVersion): string[] {
+    const { log } = this.#init.core
+    return findSharedCode(upgrade).files.flatMap((hash) => log.get(hash)?.manifest.bundle.sha256 ?? [])
   }
 
   /** Takes a release that this host has missed from the rollback of a later one. */
@@ -221,7 +232,8 @@ export class ReleaseAssets {
     const { classes } = completedRollback(text, { hash: entryOf(later), content: later.entry.manifest })
     const rollback = classes.find(({ from }) => from === later.className)
     const restored = rollback && missing.find(({ version }) => version === decodeVersion(rollback).repeats)
-    if (restored === undefined) return
+    // A release that the rollback only refers to arrives in its own bundle.
+    if (restored === undefined || findSharedCode(rollback!).files.length > 0) return
     const { readRestoredAssets } = await import('../../application/assets/archived-assets.ts')
     await store.add(entryOf(restored), readRestoredAssets(await loop.bundles.codeOf(bundleOf(later)), rollback!))
   }

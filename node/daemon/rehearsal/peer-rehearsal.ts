@@ -294,8 +294,7 @@ async function planVersions(
   const old = await planVersion(schema, object, running, bundlePath)
   const upgraded = { past: pastOf(version), current: version, future: [] }
   const next = await planVersion(schema, object, upgraded, bundlePath, { version: from.version, future })
-  const unpacked = await bundlePath(entry.manifest.bundle.sha256)
-  const found = rollbackDirectory && (await unpackRollback(entry, unpacked, schema, rollbackDirectory))
+  const found = rollbackDirectory && (await unpackRollback(entry, bundlePath, schema, rollbackDirectory))
   if (!found || found.schema.at(object, found.version) === undefined) return { old, next, rollback: undefined }
   const pathOf: BundlePath = async (sha256) => (sha256 === found.bundle ? rollbackDirectory : await bundlePath(sha256))
   const oldest = upgraded.past[0] ?? version

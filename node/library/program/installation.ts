@@ -25,6 +25,7 @@ import { partsOf, readPart } from '../../files/file-contents.ts'
 import { syncNow, syncOne } from '../../files/file-sync.ts'
 import { HeldFile } from '../../files/held-directory.ts'
 import { removeFile, removeIfEmpty, removeTree } from '../../files/removed-trees.ts'
+import { type ArchivedFiles, listOf, locateArchive, openArchive } from './archived-files.ts'
 import {
   describeInstallation,
   type Installation,
@@ -43,6 +44,8 @@ export interface PackedFiles {
   trees: readonly string[]
   /** The other archives in the bundle that hold the contents of some of this archive's files. */
   lenders?: readonly string[]
+  /** The list next to the archive. Whoever copies a module takes along the files that it names. */
+  list?: string
 }
 
 /**
@@ -117,8 +120,10 @@ async function beginUnpacking(
 
 /** Unpacks an archive of the bundle into an existing directory, without syncing the files. */
 export async function unpack(bundle: string, archive: string, directory: string): Promise<void> {
+  const located = locateArchive(bundle, archive)
+  if (existsSync(listOf(located))) return writeListed(await openArchive(bundle, { archive }), directory)
   const extract = tarExtract()
-  const reading = pipeline(createReadStream(join(bundle, archive)), extract)
+  const reading = pipeline(createReadStream(located), extract)
   // An error also terminates the loop, and is reported by the final `await`.
   reading.catch(() => undefined)
   const made = new Set([directory])
@@ -141,6 +146,15 @@ export async function unpack(bundle: string, archive: string, directory: string)
     entry.resume()
   }
   await reading
+}
+
+function writeListed(archive: ArchivedFiles, directory: string): void {
+  for (const file of archive.files) {
+    const path = join(directory, file.path)
+    if (file.type === 'directory') makeDirectory(path, file.mode | 0o700)
+    else if (file.type === 'symlink') symlinkSync(file.target!, path)
+    else archive.write(file, path)
+  }
 }
 
 /** Creates a directory if it is missing, and sets its permissions regardless of the umask. */

@@ -1,6 +1,6 @@
 /**
  * Computes the bundles that a peer needs for itself (SPEC B1). The peer needs the bundles of the versions that it runs or will
- * install. It also needs the bundles with the simulation objects that it hosts or may need for its own calls. A `subtype` link has no
+ * install, and those that hold some of their files. It also needs the bundles with the simulation objects that it hosts or may need for its own calls. A `subtype` link has no
  * code, so it needs no bundle.
  *
  * No bundle is kept for clients outside the fleet. Such a client can call an old version only while the called peer hosts the
@@ -13,8 +13,9 @@ import { type ClassUpgrade, type Entry, MAX_REPLACED } from '../../upgrade/manif
 import { decodeVersion } from '../../upgrade/module-names.ts'
 import { missingPermissions, NETWORK, OUTSIDE_NETWORK } from '../../upgrade/permissions.ts'
 import { findServer } from '../../upgrade/server.ts'
+import { listSharedEntries } from '../../upgrade/shared-code.ts'
 import { listStops } from '../../upgrade/skipping.ts'
-import type { LineageVersion } from '../../upgrade/version-schema.ts'
+import type { LineageVersion, Schema } from '../../upgrade/version-schema.ts'
 import type { ObjectState } from '../protocol/lifecycle.ts'
 import type { ObjectView, PeerContext } from '../protocol/peer-context.ts'
 import type { PieceTransfer } from './transfer.ts'
@@ -72,7 +73,10 @@ export function neededBundles(logged: Logged, objects: Iterable<NeedingObject>):
     needed.set(sha256, Math.min(needed.get(sha256) ?? Number.POSITIVE_INFINITY, base + entry.version))
   }
   // New peers install the newest version, so every peer stores it for them.
-  add(findNewestEntry(logged), OTHERS)
+  const newestEntry = findNewestEntry(logged)
+  add(newestEntry, OTHERS)
+  for (const upgrade of newestEntry?.manifest.classes ?? [])
+    for (const hash of listSharedEntries(upgrade, true)) add(log.get(hash), OTHERS)
   for (const object of objects) {
     const { current, futures, simulated, handedOver } = object.state
     const lineage = object.state.object
@@ -87,6 +91,7 @@ export function neededBundles(logged: Logged, objects: Iterable<NeedingObject>):
     if (handedOver !== undefined) add(log.get(handedOver.entry), OTHERS)
     for (const version of futures) add(log.get(simulated?.[version] ?? ''), OTHERS)
     const schema = log.schemaOf(current.entry)
+    for (const one of listShared(schema, lineage, current.version, log)) add(one.entry, OTHERS)
     const past = bringingPast(schema.versions(lineage), object.pastOf(current.version), hasPastCode)
     for (const one of past) add(one.entry, OTHERS)
     for (const { className, version } of callsOf(schema.at(lineage, current.version))) {
@@ -146,7 +151,22 @@ export function upgradePath(object: NeedingObject, target: LineageVersion, log: 
   const versions = schema.versions(lineage)
   const stops = current === null ? NONE : listStops(schema, lineage, current, target.version)
   const past = bringingPast(versions, object.pastOf(target.version), hasPastCode)
-  return versions.filter((one) => one.version === target.version || stops.includes(one) || past.includes(one))
+  const shared = [target, ...stops].flatMap(({ version }) => listShared(schema, lineage, version, log))
+  const needed = [...stops, ...past, ...shared]
+  return versions.filter((one) => one.version === target.version || needed.includes(one))
+}
+
+/** Returns the earlier versions whose bundles hold the files of a version, and those of its rollback while that can be used. */
+export function listShared(
+  schema: Schema,
+  lineage: string,
+  version: number,
+  log: UpgradeLog
+): readonly LineageVersion[] {
+  const own = schema.at(lineage, version)
+  if (own === undefined) return NONE
+  const hashes = listSharedEntries(own.upgrade, log.schema.versions(lineage).at(-1)?.entry === own.entry)
+  return hashes.length === 0 ? NONE : schema.versions(lineage).filter(({ entry }) => hashes.includes(entry.hash))
 }
 
 /**

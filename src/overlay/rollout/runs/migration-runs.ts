@@ -18,7 +18,7 @@ import type { Reason } from '../../../schedule/verdict.ts'
 import { findRunHost } from '../../../upgrade/migrate-once.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import { shortened } from '../../../waiting-times.ts'
-import { refusedPermission } from '../../bundles/needed-bundles.ts'
+import { listShared, refusedPermission } from '../../bundles/needed-bundles.ts'
 import type { PieceTransfer } from '../../bundles/transfer.ts'
 import type { View } from '../../gossip/view.ts'
 import type { Membership } from '../../membership/membership.ts'
@@ -288,7 +288,9 @@ export class MigrationRuns {
     if ([...this.#live.values()].some(({ run }) => run.object === object)) return false
     // A directive that this peer lacks may order another run.
     if (directives?.isBehind === true || context.duplicates !== undefined) return false
-    if (departure.isRequested || outage.isHostAtWork || !pieces.isReady(entry.manifest.bundle.sha256)) return false
+    if (departure.isRequested || outage.isHostAtWork) return false
+    const code = [entry, ...listShared(log.schema, object, entry.version, log).map((one) => one.entry)]
+    if (!code.every(({ manifest }) => pieces.isReady(manifest.bundle.sha256))) return false
     return refusedPermission(log.schema.at(object, entry.version)!, context.allowed) === undefined
   }
 

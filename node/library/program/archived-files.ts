@@ -1,0 +1,137 @@
+/**
+ * Reads the files of a program from the bundles that hold them (SPEC U36). Next to an archive `X.program.tar`, a bundle may have:
+ *   X.program.tar.list     all files of the release. Some of them may be in the archives of earlier bundles.
+ *   X.program.tar.origin   in a rollback, instead of the archive: the directory of an earlier bundle that has it
+ * Both name an earlier bundle by its hash, and the list has the hash of each file, so the signature covers every byte.
+ */
+import { createHash } from 'node:crypto'
+import { createReadStream, existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import { toEntries } from '../../bundles/archive-stages.ts'
+import { partsOf, readPart } from '../../files/file-contents.ts'
+import { HeldFile } from '../../files/held-directory.ts'
+
+export const listOf = (archive: string): string => `${archive}.list`
+export const originOf = (archive: string): string => `${archive}.origin`
+
+export interface ListedFile {
+  path: string
+  type: 'file' | 'directory' | 'symlink'
+  mode: number
+  bytes: number
+  sha256?: string
+  target?: string
+  /** The number of the version whose archive has the contents of a regular file, and their position in that archive. */
+  storedIn?: number
+  offset?: number
+}
+
+export interface FileList {
+  /** The archives by the number of their version. The one without `bundle` is next to the list. */
+  archives: Record<number, { bundle?: string; archive: string }>
+  /** Each directory comes before its entries. */
+  files: readonly ListedFile[]
+}
+
+type Row =
+  | [path: string, mode: number, target?: string]
+  | [path: string, mode: number, bytes: number, sha256: string, storedIn: number, offset: number]
+
+function toRow({ path, type, mode, bytes, sha256, target, storedIn, offset }: ListedFile): Row {
+  if (type === 'file') return [path, mode, bytes, sha256!, storedIn!, offset!]
+  return type === 'symlink' ? [path, mode, target!] : [path, mode]
+}
+
+function fromRow(row: Row): ListedFile {
+  const [path, mode] = row
+  if (row.length === 6)
+    return { path, type: 'file', mode, bytes: row[2], sha256: row[3], storedIn: row[4], offset: row[5] }
+  const [, , target] = row
+  if (target === undefined) return { path, type: 'directory', mode, bytes: 0 }
+  return { path, type: 'symlink', mode, bytes: 0, target }
+}
+
+/** The row of an unchanged file stays the same, so peers download only the pieces of a list that have changed. */
+export const encodeList = ({ archives, files }: FileList): Uint8Array =>
+  Buffer.from(JSON.stringify({ archives, files: files.map(toRow) }))
+
+/** @param text a part of a verified bundle */
+export function decodeList(text: string): FileList {
+  const { archives, files } = JSON.parse(text) as Pick<FileList, 'archives'> & { files: Row[] }
+  return { archives, files: files.map(fromRow) }
+}
+
+/** Finds another unpacked bundle. Bundles are named by their hashes, and are next to each other. */
+function findBundle(from: string, sha256: string): string {
+  for (let at = from; ; at = dirname(at)) {
+    if (existsSync(join(at, sha256))) return join(at, sha256)
+    if (dirname(at) === at) throw new Error(`the files of this version are in bundle ${sha256}, which is missing`)
+  }
+}
+
+/** Returns the absolute path of an archive, which a rollback may leave in the bundle of the version that it restores. */
+export function locateArchive(bundle: string, archive: string): string {
+  const path = join(bundle, archive)
+  if (!existsSync(originOf(path))) return path
+  const origin = JSON.parse(readFileSync(originOf(path), 'utf8')) as { bundle: string; archive: string }
+  return join(findBundle(bundle, origin.bundle), origin.archive)
+}
+
+/** Lists an archive that has no list. */
+async function scanArchive(path: string): Promise<ListedFile[]> {
+  const files: ListedFile[] = []
+  for await (const { header, contents } of toEntries(createReadStream(path, { highWaterMark: 2 ** 20 }))) {
+    const { name, type, mode, size = 0, linkname, byteOffset } = header
+    const named = { path: name.replace(/\/$/, ''), mode: mode!, bytes: size }
+    if (type === 'directory') files.push({ ...named, type })
+    else if (type === 'symlink') files.push({ ...named, type, target: linkname! })
+    else {
+      const digest = createHash('sha256')
+      for await (const chunk of contents) digest.update(chunk)
+      files.push({ ...named, type: 'file', sha256: digest.digest('hex'), storedIn: 0, offset: byteOffset })
+    }
+  }
+  return files
+}
+
+export class ArchivedFiles {
+  readonly files: readonly ListedFile[]
+  /** The absolute path of each archive. */
+  readonly #archives: ReadonlyMap<number, string>
+
+  constructor(files: readonly ListedFile[], archives: ReadonlyMap<number, string>) {
+    this.files = files
+    this.#archives = archives
+  }
+
+  /** Yields the contents of a regular file. @throws Error after the last chunk if they do not have the listed hash */
+  *read({ path, bytes, sha256, storedIn, offset }: ListedFile): Generator<Uint8Array> {
+    const archive = this.#archives.get(storedIn!)!
+    using source = new HeldFile(archive)
+    const digest = createHash('sha256')
+    for (const part of partsOf(bytes, offset)) {
+      const chunk = readPart(source.descriptor, part, Buffer.allocUnsafe(part.end - part.at))
+      digest.update(chunk)
+      yield chunk
+    }
+    if (digest.digest('hex') !== sha256) throw new Error(`the contents of ${path} in ${archive} are damaged`)
+  }
+
+  /** Writes a regular file without syncing it. @throws Error if the contents are damaged. The caller must then discard the file. */
+  write(file: ListedFile, path: string): void {
+    using target = new HeldFile(path, 'w', file.mode)
+    for (const chunk of this.read(file)) writeFileSync(target.descriptor, chunk)
+  }
+}
+
+/** Opens the archive of an application, whichever release has packed it. @param bundle the directory that contains its module */
+export async function openArchive(bundle: string, { archive }: { archive: string }): Promise<ArchivedFiles> {
+  const path = locateArchive(bundle, archive)
+  if (!existsSync(listOf(path))) return new ArchivedFiles(await scanArchive(path), new Map([[0, path]]))
+  const { archives, files } = decodeList(readFileSync(listOf(path), 'utf8'))
+  const paths = Object.entries(archives).map(([version, one]): [number, string] => [
+    Number(version),
+    one.bundle === undefined ? path : join(findBundle(dirname(path), one.bundle), one.archive)
+  ])
+  return new ArchivedFiles(files, new Map(paths))
+}
