@@ -5,6 +5,7 @@
 import { existsSync } from 'node:fs'
 import { readdir } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
+import { text as readText } from 'node:stream/consumers'
 import { pipe } from 'it-pipe'
 import {
   type AssetsDescription,
@@ -15,7 +16,7 @@ import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
 import { archiveOf, isRestoredArchive } from '../../../src/upgrade/module-names.ts'
 import { type Chunks, findText, toEntries } from '../../bundles/archive-stages.ts'
 import { streamRollback } from '../../bundles/rollback-code.ts'
-import { openArchive } from '../../library/program/archived-files.ts'
+import { followOrigin, openArchive } from '../../library/program/archived-files.ts'
 import { listAssetPaths } from './asset-paths.ts'
 
 export interface ArchivedAsset {
@@ -48,8 +49,11 @@ export async function* readAssets(
   assets: AssetsDescription
 ): AsyncGenerator<ArchivedAsset> {
   const archive = await findArchive(module, className)
-  if (archive === undefined) return
-  const archived = await openArchive(dirname(module), { archive })
+  if (archive !== undefined) yield* readArchived(join(dirname(module), archive), assets)
+}
+
+async function* readArchived(path: string, assets: AssetsDescription): AsyncGenerator<ArchivedAsset> {
+  const archived = await openArchive(dirname(path), { archive: basename(path) })
   for (const file of archived.files) {
     const paths = file.type === 'file' ? listAssetPaths(assets, file.path) : []
     if (paths.length > 0) yield { paths, contents: archived.read(file) }
@@ -57,7 +61,7 @@ export async function* readAssets(
 }
 
 /**
- * Yields the assets of the release that a bundle's rollback contains. A host that is new, or that has skipped that release, has no
+ * Yields the assets of the release that a bundle's rollback restores. A host that is new, or that has skipped that release, has no
  * other copy of them.
  * @param bundle the directory of the unpacked bundle
  * @param rollback the class in the manifest of its rollback
@@ -66,6 +70,9 @@ export async function* readRestoredAssets(bundle: string, rollback: ClassUpgrade
   const text = await pipe(streamRollback(bundle), toEntries, findText(DESCRIPTION_FILE))
   const assets = text === undefined ? undefined : findWrittenDescription(text, rollback.object)?.assets
   if (assets === undefined) return
-  for await (const { header, contents } of toEntries(streamRollback(bundle)))
-    if (isRestoredArchive(rollback.to, header.name)) return yield* selectAssets(contents, assets)
+  for await (const { header, contents } of toEntries(streamRollback(bundle))) {
+    if (!isRestoredArchive(rollback.to, header.name)) continue
+    if (header.name.endsWith('.tar')) return yield* selectAssets(contents, assets)
+    return yield* readArchived(followOrigin(bundle, await readText(contents)), assets)
+  }
 }

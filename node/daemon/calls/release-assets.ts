@@ -208,19 +208,21 @@ export class ReleaseAssets {
     const assets = this.#describe(one)
     if (assets === undefined) return
     if (assets === null) return await store.add(entryOf(one), [])
-    // The arrival of each bundle leads here again.
-    const isHere = (sha256: string): boolean => this.#init.bundles.textIn(sha256, DESCRIPTION_FILE) !== undefined
-    if (!this.#listShared(one).every(isHere)) return
+    if (!(await this.#hasShared(one.upgrade))) return
     const { readAssets } = await import('../../application/assets/archived-assets.ts')
-    for (const sha256 of this.#listShared(one)) await this.#init.loop.bundles.codeOf(sha256)
     const module = join(await this.#init.loop.bundles.codeOf(bundleOf(one)), one.upgrade.object)
     await store.add(entryOf(one), readAssets(module, one.className, assets))
   }
 
-  /** Returns the other bundles that hold files of a version. */
-  #listShared({ upgrade }: LineageVersion): string[] {
-    const { log } = this.#init.core
-    return findSharedCode(upgrade).files.flatMap((hash) => log.get(hash)?.manifest.bundle.sha256 ?? [])
+  /** Whether the other bundles that hold files of a version are here and intact. The arrival of a bundle causes another update. */
+  async #hasShared(upgrade: LineageVersion['upgrade']): Promise<boolean> {
+    const { core, bundles, loop } = this.#init
+    for (const hash of findSharedCode(upgrade).files) {
+      const sha256 = core.log.get(hash)?.manifest.bundle.sha256
+      if (sha256 === undefined || bundles.textIn(sha256, DESCRIPTION_FILE) === undefined) return false
+      await loop.bundles.codeOf(sha256)
+    }
+    return true
   }
 
   /** Takes a release that this host has missed from the rollback of a later one. */
@@ -232,8 +234,7 @@ export class ReleaseAssets {
     const { classes } = completedRollback(text, { hash: entryOf(later), content: later.entry.manifest })
     const rollback = classes.find(({ from }) => from === later.className)
     const restored = rollback && missing.find(({ version }) => version === decodeVersion(rollback).repeats)
-    // A release that the rollback only refers to arrives in its own bundle.
-    if (restored === undefined || findSharedCode(rollback!).files.length > 0) return
+    if (restored === undefined || !(await this.#hasShared(rollback!))) return
     const { readRestoredAssets } = await import('../../application/assets/archived-assets.ts')
     await store.add(entryOf(restored), readRestoredAssets(await loop.bundles.codeOf(bundleOf(later)), rollback!))
   }

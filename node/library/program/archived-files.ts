@@ -7,7 +7,8 @@
 import { createHash } from 'node:crypto'
 import { createReadStream, existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { toEntries } from '../../bundles/archive-stages.ts'
+import { pipeline } from 'node:stream/promises'
+import { type Header, extract as tarExtract } from 'tar-stream'
 import { partsOf, readPart } from '../../files/file-contents.ts'
 import { HeldFile } from '../../files/held-directory.ts'
 
@@ -73,24 +74,35 @@ function findBundle(from: string, sha256: string): string {
 export function locateArchive(bundle: string, archive: string): string {
   const path = join(bundle, archive)
   if (!existsSync(originOf(path))) return path
-  const origin = JSON.parse(readFileSync(originOf(path), 'utf8')) as { bundle: string; archive: string }
-  return join(findBundle(bundle, origin.bundle), origin.archive)
+  return followOrigin(bundle, readFileSync(originOf(path), 'utf8'))
+}
+
+/** Returns the absolute path of the archive that an origin file names. @param from a directory in any unpacked bundle */
+export function followOrigin(from: string, text: string): string {
+  const { bundle, archive } = JSON.parse(text) as { bundle: string; archive: string }
+  return join(findBundle(from, bundle), archive)
 }
 
 /** Lists an archive that has no list. */
 async function scanArchive(path: string): Promise<ListedFile[]> {
   const files: ListedFile[] = []
-  for await (const { header, contents } of toEntries(createReadStream(path, { highWaterMark: 2 ** 20 }))) {
-    const { name, type, mode, size = 0, linkname, byteOffset } = header
+  const extract = tarExtract()
+  const reading = pipeline(createReadStream(path, { highWaterMark: 2 ** 20 }), extract)
+  // An error also terminates the loop, and is reported by the final `await`.
+  reading.catch(() => undefined)
+  for await (const entry of extract) {
+    const { name, type, mode, size = 0, linkname, byteOffset } = entry.header as Header & { byteOffset: number }
     const named = { path: name.replace(/\/$/, ''), mode: mode!, bytes: size }
     if (type === 'directory') files.push({ ...named, type })
     else if (type === 'symlink') files.push({ ...named, type, target: linkname! })
     else {
       const digest = createHash('sha256')
-      for await (const chunk of contents) digest.update(chunk)
+      for await (const chunk of entry as AsyncIterable<Uint8Array>) digest.update(chunk)
       files.push({ ...named, type: 'file', sha256: digest.digest('hex'), storedIn: 0, offset: byteOffset })
     }
+    entry.resume()
   }
+  await reading
   return files
 }
 
