@@ -1,114 +1,108 @@
 /**
- * `scripts/bench deploy` releases one-line changes of a large application from a service file, to a practice fleet. It reports
- * what each peer downloads, and compares the time of `deploy`, without a rehearsal or a soak, with `tar c . | sha256sum`.
+ * `scripts/bench deploy` releases one-line changes of a tiny and of a large application, each on a practice fleet of one peer, in
+ * alternating rounds. It prints the medians, and their ratios next to the targets. The applications have no build and no traffic.
  */
-import { execFile } from 'node:child_process'
-import { randomBytes } from 'node:crypto'
-import { once } from 'node:events'
-import { mkdtemp, readFile } from 'node:fs/promises'
-import { type AddressInfo, connect, createServer } from 'node:net'
+import { mkdtemp } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { parseArgs, promisify } from 'node:util'
-import { parse } from 'yaml'
-import type { Status } from '../../../node/operator/status.ts'
+import { parseArgs } from 'node:util'
 import { aligned } from '../../../sim/runs/statistics.ts'
 import { removeDirectory } from '../../../test/harness/removal.ts'
-import { Repository } from '../../../test/harness/repository.ts'
+import { BenchApplication, type Deployed } from './deploy/application.ts'
+import { PlainService } from './deploy/plain-service.ts'
 
 const { values } = parseArgs({
   options: {
-    mb: { type: 'string', default: '150' },
-    files: { type: 'string', default: '8000' },
-    peers: { type: 'string', default: '2' },
-    rounds: { type: 'string', default: '3' }
+    mb: { type: 'string', default: '376' },
+    files: { type: 'string', default: '13585' },
+    /** A directory, such as a real node_modules, that is shipped instead of generated packages. */
+    packages: { type: 'string' },
+    rounds: { type: 'string', default: '3' },
+    /** The number of releases after which the disk is measured. */
+    releases: { type: 'string', default: '10' }
   }
-})
-const [bytes, fileCount] = [Number(values.mb) * 1e6, Number(values.files)]
-const UPSTART = join(import.meta.dirname, '../../../node/bin/upstart.js')
-const SERVICE = `name: Large
-command: node src/server.js
-include: [node_modules]
-hosts: each
-rehearse: none
-schedule: { when: immediately, constraints: [] }
-`
-const server = (release: number): Record<string, string> => ({
-  'src/server.js': `require('node:http').createServer((_, response) => response.end('${release}')).listen(process.env.PORT)\n`
 })
 
-/** As in real packages, most files are small, and a few large ones have most of the bytes. */
-function writePackages(app: Repository): void {
-  const weights = Array.from({ length: fileCount }, (_, at) => 1 / (((at * 7919) % fileCount) + 1))
-  const total = weights.reduce((sum, weight) => sum + weight)
-  for (const [at, weight] of weights.entries()) {
-    const text = randomBytes(Math.ceil((bytes * weight) / total / 2)).toString('hex')
-    app.write({ [`node_modules/package-${Math.floor(at / 20)}/lib/file-${at}.js`]: text })
-  }
+const [MIB, rounds] = [2 ** 20, Number(values.rounds)]
+
+function median(numbers: readonly number[]): number {
+  const sorted = numbers.toSorted((a, b) => a - b)
+  return (sorted[(sorted.length - 1) >> 1]! + sorted[sorted.length >> 1]!) / 2
 }
 
-/** Passes the connections of the command to a peer, and counts the bytes in each direction. */
-async function countTraffic(address: string) {
-  const port = Number(address.split('/')[4])
-  const counts = { up: 0, down: 0 }
-  const relay = createServer((client) => {
-    const peer = connect(port, '127.0.0.1')
-    for (const [from, to, direction] of [[client, peer, 'up'] as const, [peer, client, 'down'] as const]) {
-      from.setNoDelay().pipe(to)
-      from.on('data', (chunk) => {
-        counts[direction] += chunk.length
-      })
-      from.on('error', () => to.destroy())
-    }
+const medianOf = (runs: readonly Deployed[], figure: keyof Deployed): number => median(runs.map((one) => one[figure]))
+
+async function repeat<Name extends string, Result>(works: Record<Name, () => Promise<Result>>) {
+  const names = Object.keys(works) as Name[]
+  const results = Object.fromEntries(names.map((name) => [name, [] as Result[]])) as Record<Name, Result[]>
+  for (let round = 0; round < rounds; round++) for (const name of names) results[name].push(await works[name]())
+  return results
+}
+
+async function measureReleases(directory: string): Promise<string> {
+  await using tiny = await BenchApplication.start(join(directory, 'tiny'))
+  await using large = await BenchApplication.start(join(directory, 'large'))
+  await using plain = new PlainService(tiny.directory, join(directory, 'plain'))
+  if (values.packages === undefined) large.generatePackages(Number(values.mb) * MIB, Number(values.files))
+  else await large.copyPackages(values.packages)
+  await tiny.release()
+  const first = await large.release()
+  // The second release on a host writes its spare directory.
+  for (const one of [tiny, large]) await one.release()
+  const rehearsed = await repeat({ tiny: () => tiny.release(), large: () => large.release() })
+  for (const one of [tiny, large]) one.omitRehearsal()
+  await plain.release()
+  const bare = await repeat({
+    tiny: () => tiny.release(),
+    plain: () => plain.release(),
+    large: () => large.release(),
+    fresh: () => large.releaseFromFreshCheckout(),
+    hashing: () => large.hash()
   })
-  await once(relay.listen(0, '127.0.0.1').unref(), 'listening')
-  return { counts, address: address.replace(`/tcp/${port}/`, `/tcp/${(relay.address() as AddressInfo).port}/`) }
+  while (large.releases < Number(values.releases)) await large.release()
+  const disk = await large.measureDisk()
+  const undone = await large.undo()
+
+  const row = (what: string, runs: readonly Deployed[]): string[] => {
+    const memory = medianOf(runs, 'memoryBytes')
+    return [what, `${medianOf(runs, 'seconds').toFixed(2)} s`, memory === 0 ? '' : `${(memory / MIB).toFixed(0)} MiB`]
+  }
+  const figures = [
+    ['', 'time', 'memory'],
+    row('large, first release', [first]),
+    row('tiny, defaults', rehearsed.tiny),
+    row('large, defaults', rehearsed.large),
+    row('tiny, no rehearsal', bare.tiny),
+    row('large, no rehearsal', bare.large),
+    row('large, no rehearsal, fresh checkout', bare.fresh),
+    row('large, undo', [undone]),
+    row('tiny, rsync and a restart', bare.plain),
+    row('large, tar c . | sha256sum', bare.hashing)
+  ]
+  const time = (runs: readonly Deployed[]): number => medianOf(runs, 'seconds')
+  const memory = medianOf(rehearsed.large, 'memoryBytes') / medianOf(rehearsed.tiny, 'memoryBytes')
+  const freshLimit = 2 + (2 * time(bare.hashing)) / time(bare.tiny)
+  const ratios: [what: string, ratio: number, target: number][] = [
+    ['large against tiny, with the defaults', time(rehearsed.large) / time(rehearsed.tiny), 2],
+    ['the same without a rehearsal', time(bare.large) / time(bare.tiny), 2],
+    ['the same from a fresh checkout', time(bare.fresh) / time(bare.tiny), freshLimit],
+    ['tiny without a rehearsal, against rsync and a restart', time(bare.tiny) / time(bare.plain), 12],
+    ['memory of deploy, large against tiny', memory, 2],
+    [`the peer's disk after ${large.releases} releases, against the application`, disk.peer / disk.application, 3.5]
+  ]
+  const verdicts = ratios.map(([what, ratio, target]) => [
+    what,
+    ratio.toFixed(2),
+    target.toFixed(2),
+    ratio <= target ? 'met' : 'MISSED'
+  ])
+  const title = `the large application has ${(disk.application / MIB).toFixed(0)} MiB; sandbox: ${await large.readSandbox()}`
+  return [title, aligned(figures), aligned([['', 'ratio', 'at most', ''], ...verdicts])].join('\n\n')
 }
 
 const directory = await mkdtemp(join(tmpdir(), 'upstart-bench-'))
-const app = new Repository(join(directory, 'app'))
-const run = (cwd: string, program: string, ...args: string[]) => promisify(execFile)(program, args, { cwd })
-const upstart = async (cwd: string, ...args: string[]) =>
-  JSON.parse((await run(cwd, process.execPath, UPSTART, ...args, '--json')).stdout)
-
-async function timed(work: () => Promise<unknown>): Promise<number> {
-  const began = performance.now()
-  await work()
-  return (performance.now() - began) / 1000
-}
-
-const share = (count: number): string => `${((100 * count) / bytes).toFixed(1)}%`
-
-await upstart(directory, 'fleet', 'new', 'bench', '--local', values.peers)
 try {
-  const { hosts } = parse(await readFile(join(directory, 'upstart-fleet.yaml'), 'utf8')) as {
-    hosts: { address: string }[]
-  }
-  const { counts, address } = await countTraffic(hosts[0]!.address)
-  const readSent = async (): Promise<number> => {
-    let sum = 0
-    for (const host of hosts)
-      sum += ((await upstart(directory, 'status', '--peer', host.address)) as Status).bundles.sentBytes
-    return sum
-  }
-  writePackages(app)
-  app.write({ 'upstart-service.yaml': SERVICE, '.gitignore': 'node_modules\n' })
-  const rows = [
-    ['release', 'to the first peer', 'to each other peer', 'to the command', 'deploy', 'tar | sha256sum', 'ratio']
-  ]
-  for (let [release, sent] = [1, 0]; release <= Number(values.rounds) + 1; release++) {
-    app.commit(`Release ${release}`, server(release))
-    Object.assign(counts, { up: 0, down: 0 })
-    const baseline = await timed(() => run(app.directory, 'sh', '-c', 'tar c . | sha256sum'))
-    const seconds = await timed(() => upstart(app.directory, 'deploy', '--peer', address))
-    const before = sent
-    sent = await readSent()
-    const others = hosts.length > 1 ? share((sent - before) / (hosts.length - 1)) : ''
-    const times = [`${seconds.toFixed(1)} s`, `${baseline.toFixed(2)} s`, (seconds / baseline).toFixed(1)]
-    rows.push([release === 1 ? 'first' : 'one line', share(counts.up), others, share(counts.down), ...times])
-  }
-  console.log(`${values.mb} MB in ${fileCount} files, ${hosts.length} peers on this machine\n${aligned(rows)}`)
+  console.log(await measureReleases(directory))
 } finally {
-  await upstart(directory, 'fleet', 'stop')
   removeDirectory(directory)
 }

@@ -1,0 +1,132 @@
+/** An application with a practice fleet of its own, for `scripts/bench deploy`. */
+import { execFile } from 'node:child_process'
+import { randomBytes } from 'node:crypto'
+import { mkdirSync, readFileSync, rmSync } from 'node:fs'
+import { join } from 'node:path'
+import { promisify } from 'node:util'
+import type { Status } from '../../../../node/operator/status.ts'
+import { Repository } from '../../../../test/harness/repository.ts'
+
+export interface Deployed {
+  seconds: number
+  /** The peak memory of the command, or 0 if it was not measured. */
+  memoryBytes: number
+}
+
+const UPSTART = join(import.meta.dirname, '../../../../node/bin/upstart.js')
+const SERVICE = 'name: Notes\ncommand: node server.js\ndata: [notes.db]\nhosts: one\n'
+const server = (release: number): string => `const db = new (require('node:sqlite').DatabaseSync)('notes.db')
+db.exec('PRAGMA journal_mode=WAL; CREATE TABLE IF NOT EXISTS notes (text)')
+require('node:http').createServer((_, response) => response.end('ok')).listen(process.env.PORT, '127.0.0.1')
+// release ${release}
+`
+
+export const run = promisify(execFile)
+
+export async function timed(work: () => Promise<unknown>): Promise<Deployed> {
+  const began = performance.now()
+  await work()
+  return { seconds: (performance.now() - began) / 1000, memoryBytes: 0 }
+}
+
+export class BenchApplication implements AsyncDisposable {
+  releases = 0
+  readonly #top: string
+  readonly #app: Repository
+  #settings = SERVICE
+
+  private constructor(top: string) {
+    this.#top = top
+    this.#app = new Repository(join(top, 'app')).write({ '.gitignore': 'node_modules\nnotes.db*\n' })
+  }
+
+  static async start(top: string): Promise<BenchApplication> {
+    mkdirSync(top)
+    const started = new BenchApplication(top)
+    await started.#upstart(top, 'fleet', 'new', 'bench', '--local', '1')
+    return started
+  }
+
+  get directory(): string {
+    return this.#app.directory
+  }
+
+  /** As in real packages, most files are small, and a few large ones have most of the bytes. */
+  generatePackages(bytes: number, fileCount: number): void {
+    const weights = Array.from({ length: fileCount }, (_, at) => 1 / (((at * 7919) % fileCount) + 1))
+    const total = weights.reduce((sum, weight) => sum + weight)
+    for (const [at, weight] of weights.entries()) {
+      const text = randomBytes(Math.ceil((bytes * weight) / total / 2)).toString('hex')
+      this.#app.write({ [`node_modules/package-${Math.floor(at / 20)}/lib/file-${at}.js`]: text })
+    }
+    this.#settings += 'include: [node_modules]\n'
+  }
+
+  async copyPackages(from: string): Promise<void> {
+    await run('cp', ['-a', from, this.#app.path('node_modules')])
+    this.#settings += 'include: [node_modules]\n'
+  }
+
+  omitRehearsal(): void {
+    this.#settings += 'rehearse: none\n'
+  }
+
+  /** Changes one line, and deploys it. */
+  async release(): Promise<Deployed> {
+    this.#commit()
+    return await this.#upstart(this.directory, 'deploy')
+  }
+
+  /** The copy has other inodes and another path, so nothing is cached for it. */
+  async releaseFromFreshCheckout(): Promise<Deployed> {
+    this.#commit()
+    const copy = join(this.#top, `checkout-${this.releases}`)
+    await run('cp', ['-a', this.directory, copy])
+    // The peer's syncs would otherwise wait for the copy.
+    await run('sync', ['--file-system', copy])
+    return await this.#upstart(copy, 'deploy').finally(() => rmSync(copy, { recursive: true }))
+  }
+
+  async undo(): Promise<Deployed> {
+    const sent = await this.#upstart(this.directory, 'undo')
+    const { seconds } = await this.#upstart(this.directory, 'wait')
+    return { ...sent, seconds: sent.seconds + seconds }
+  }
+
+  hash(): Promise<Deployed> {
+    return timed(() => run('sh', ['-c', 'tar c . | sha256sum'], { cwd: this.directory }))
+  }
+
+  /** Returns the allocated bytes. */
+  async measureDisk(): Promise<{ peer: number; application: number }> {
+    // `du` fails if the peer removes a file meanwhile, but its sum is right all the same.
+    const measure = async (path: string): Promise<number> =>
+      Number.parseInt((await run('sh', ['-c', 'du -sB1 --exclude .git "$0" | cut -f1', path])).stdout, 10)
+    return { peer: await measure(join(this.#top, '.upstart')), application: await measure(this.directory) }
+  }
+
+  async readSandbox(): Promise<string> {
+    const { stdout } = await run(process.execPath, [UPSTART, 'status', '--json'], { cwd: this.#top })
+    return (JSON.parse(stdout) as Status).peers.some(({ isUnconfined }) => isUnconfined) ? 'no' : 'yes'
+  }
+
+  #commit(): void {
+    this.releases += 1
+    this.#app.commit(`Release ${this.releases}`, {
+      'upstart-service.yaml': this.#settings,
+      'server.js': server(this.releases)
+    })
+  }
+
+  async #upstart(cwd: string, ...args: string[]): Promise<Deployed> {
+    const report = join(this.#top, 'memory')
+    const env = { ...process.env, XDG_CACHE_HOME: join(this.#top, 'cache') }
+    const words = ['-f', '%M', '-o', report, process.execPath, UPSTART, ...args]
+    const { seconds } = await timed(() => run('/usr/bin/time', words, { cwd, env }))
+    return { seconds, memoryBytes: 1024 * Number(readFileSync(report, 'utf8')) }
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.#upstart(this.#top, 'fleet', 'stop')
+  }
+}
