@@ -1,7 +1,7 @@
 /** Lists, inspects and signals the processes of this host. Most functions read Linux's /proc. */
 
 import { execFile } from 'node:child_process'
-import { accessSync, constants, readdirSync, readFileSync, readlinkSync, statSync } from 'node:fs'
+import { accessSync, constants, readdirSync, readFileSync, readlinkSync, statSync, writeFileSync } from 'node:fs'
 import { delimiter, join } from 'node:path'
 import { promisify } from 'node:util'
 import { hasCode, unlessCode } from '../../src/error-codes.ts'
@@ -207,4 +207,9 @@ export function recentIds(since: TaskCounts | undefined): (pid: number) => boole
   if (since === undefined || now === undefined) return () => true
   const highest = Number(unlessUnreadable(() => readFileSync('/proc/sys/kernel/pid_max', 'latin1')))
   return highest === 0 ? () => true : idsSince(since, now.started, highest)
+}
+
+/** Makes a process and its children the kernel's first choice if memory runs out. */
+export function offerToOomKiller(pid: number): void {
+  unlessCode(() => writeFileSync(`/proc/${pid}/oom_score_adj`, '1000'), undefined, 'ENOENT', 'EACCES', 'EPERM', 'EROFS')
 }

@@ -164,7 +164,12 @@ const conversation: IpcChannel = new IpcChannel(new Socket({ fd: PIPE, readable:
         .follow(changes.value as unknown as StateChanges)
         .catch(rethrowHostFailure),
     'end-ahead': () => warmed().endAhead(),
-    'try-migrate': ([reserveBytes]: [number]) => warmed().tryMigrate(reserveBytes),
+    'try-migrate': async ([reserveBytes]: [number]) => {
+      const { offerToOomKiller } = await import('../os/processes.ts')
+      // The host may lack the memory for both the trial and the version that is serving.
+      offerToOomKiller(process.pid)
+      return await warmed().tryMigrate(reserveBytes)
+    },
     transform: async ([reserveBytes, hasStore, trial]: [number, boolean, MigrateTrial | null]) => {
       const unkept = await warmed().run(reserveBytes, hasStore, trial ?? undefined)
       return { unkept, outcome: warmed().outcome }

@@ -1,12 +1,13 @@
 /** The daemon's handle on the process of a rehearsal (`rehearsal-main.ts`), and the cleanup after that process. */
 import { type ChildProcess, fork } from 'node:child_process'
 import { once } from 'node:events'
-import { existsSync, writeFileSync } from 'node:fs'
+import { existsSync } from 'node:fs'
 import { setPriority } from 'node:os'
 import { extname, join } from 'node:path'
 import { unlessCode } from '../../../src/error-codes.ts'
 import { removeGradually } from '../../files/gradual-removal.ts'
 import { endSurvivors, ProcessRecords } from '../../host/orphans.ts'
+import { offerToOomKiller } from '../../os/processes.ts'
 import { lowerSessionPriority } from '../../os/session-priority.ts'
 import type { RehearsalReport } from '../../rehearsal/report.ts'
 import { LOADING } from '../../startup/loading.ts'
@@ -80,11 +81,6 @@ async function lowerPriority(pid: number): Promise<void> {
   // The call is refused if the peer itself already runs at a lower priority.
   unlessCode(() => setPriority(pid, NICENESS), undefined, 'ERR_SYSTEM_ERROR')
   await lowerSessionPriority(pid, NICENESS)
-}
-
-/** Makes a process and its children the kernel's first choice if memory runs out. */
-function offerToOomKiller(pid: number): void {
-  unlessCode(() => writeFileSync(`/proc/${pid}/oom_score_adj`, '1000'), undefined, 'ENOENT', 'EACCES', 'EPERM', 'EROFS')
 }
 
 /** Kills the processes of a rehearsal, and deletes its copies. Once `urgent` has aborted, their space is freed at once. */

@@ -9,7 +9,7 @@ import { trySandbox } from '../../../node/host/sandbox.ts'
 import { until } from '../../harness/fleet.ts'
 import { freePort } from '../../harness/free-port.ts'
 import { Repository } from '../../harness/repository.ts'
-import { Site } from '../daemon/rehearsal/site.ts'
+import { BOUND_MS, Site } from '../daemon/rehearsal/site.ts'
 
 const SETTINGS = `name: Desk
 command: node server.cjs
@@ -73,7 +73,8 @@ describe('a migration that may have nothing to do', function () {
   const ask = async () => await (await fetch(`http://127.0.0.1:${port}/`)).text()
   const readLog = async () =>
     (await lastLines(outputDirectory(site.at('a')), 'Desk', { last: 1000 })).map(({ by, text }) => `${by}: ${text}`)
-  const untilLogged = (line: RegExp) => until(`${line}`, async () => (await readLog()).some((one) => line.test(one)))
+  const untilLogged = (line: RegExp) =>
+    until(`${line}`, async () => (await readLog()).some((one) => line.test(one)), BOUND_MS)
   const listTrials = () => globSync(site.at('a/objects/Desk/*.trial'))
 
   it('Y30, Y31: a release of code keeps the cache, and runs "migrate" only on a copy without the network', async () => {
@@ -96,14 +97,18 @@ describe('a migration that may have nothing to do', function () {
     assert.deepEqual([await ask(), runs], ['d second a', 3])
   })
 
-  it('Y31: the old version serves during a trial, which an abort ends', async () => {
+  it('Y31: the old version serves during a trial, and neither a crash nor an abort leaves its copy', async () => {
     commit('e', 'third', HANG, 'startsWithin: 1h\n')
-    const deployed = site.upstart('deploy desk', 3)
+    await site.upstart('deploy desk --for 1s', 6)
     await untilLogged(/@5 \(trial\): hanging/)
     assert.equal(await ask(), 'd second a')
+    const [first] = listTrials()
+    const { processes, daemons } = site.fleet
+    await processes.stop(daemons[0]!, 'SIGKILL')
+    await processes.restart(daemons[0]!)
+    await until('the trial begins again', () => listTrials().some((one) => one !== first), BOUND_MS)
     await site.upstart('abort 5')
-    await deployed
-    await until('the copy is removed', () => listTrials().length === 0)
+    await until('both copies are removed', () => listTrials().length === 0, BOUND_MS)
     assert.deepEqual([await ask(), runs], ['d second a', 3])
   })
 })
