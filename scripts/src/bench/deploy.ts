@@ -1,6 +1,7 @@
 /**
  * `scripts/bench deploy` releases one-line changes of a tiny and of a large application, each on a practice fleet of one peer, in
  * alternating rounds. It prints the medians, and their ratios next to the targets. The applications have no build and no traffic.
+ * It then measures how long the clients of a Rails application wait. `--only releases` or `--only rails` runs one of the two parts.
  */
 import { mkdtemp } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -10,6 +11,7 @@ import { aligned } from '../../../sim/runs/statistics.ts'
 import { removeDirectory } from '../../../test/harness/removal.ts'
 import { BenchApplication, type Deployed } from './deploy/application.ts'
 import { PlainService } from './deploy/plain-service.ts'
+import { measureRailsPause } from './deploy/rails-pause.ts'
 
 const { values } = parseArgs({
   options: {
@@ -19,10 +21,16 @@ const { values } = parseArgs({
     packages: { type: 'string' },
     rounds: { type: 'string', default: '3' },
     /** The number of releases after which the disk is measured. */
-    releases: { type: 'string', default: '10' }
+    releases: { type: 'string', default: '10' },
+    only: { type: 'string' },
+    /** These two options apply to Rails. */
+    'no-rehearsal': { type: 'boolean', default: false },
+    keep: { type: 'boolean', default: false }
   }
 })
+if (![undefined, 'releases', 'rails'].includes(values.only)) throw new Error('--only takes "releases" or "rails"')
 
+const RAILS_TARGET = 1.3
 const [MIB, rounds] = [2 ** 20, Number(values.rounds)]
 
 function median(numbers: readonly number[]): number {
@@ -100,9 +108,24 @@ async function measureReleases(directory: string): Promise<string> {
   return [title, aligned(figures), aligned([['', 'ratio', 'at most', ''], ...verdicts])].join('\n\n')
 }
 
+async function measureRails(): Promise<string> {
+  const { code, column } = await measureRailsPause({ rounds, isRehearsed: !values['no-rehearsal'], keeps: values.keep })
+  const changes = [
+    ['a release of code, against a plain restart', code],
+    ['a new column, against stop, migrate and start', column]
+  ] as const
+  const rows = changes.map(([what, { peer, byHand }]) => {
+    const ratio = median(peer) / median(byHand)
+    const waits = [peer, byHand].map((all) => `${all.map(Math.round).join(', ')} ms`)
+    return [what, ...waits, ratio.toFixed(2), RAILS_TARGET.toFixed(2), ratio <= RAILS_TARGET ? 'met' : 'MISSED']
+  })
+  return aligned([['the longest wait in Rails', 'deploy', 'by hand', 'ratio', 'at most', ''], ...rows])
+}
+
 const directory = await mkdtemp(join(tmpdir(), 'upstart-bench-'))
 try {
-  console.log(await measureReleases(directory))
+  if (values.only !== 'rails') console.log(await measureReleases(directory))
+  if (values.only !== 'releases') console.log(await measureRails())
 } finally {
   removeDirectory(directory)
 }
