@@ -10,11 +10,13 @@ import { makeDirectories, move } from '../files/directories.ts'
 import { syncTree } from '../files/file-sync.ts'
 import { unpack } from '../library/program/installation.ts'
 import { listPaths, nextSavedDirectory } from '../library/program/installation-plan.ts'
+import { parentsOf, readRecord, statusOf } from '../library/program/installation-record.ts'
 import { type ApplicationCommands, type CommandOutcome, NOT_RUN, runDataCommand } from './application-commands.ts'
 import { historyOf, type RevertFacts, readMigration } from './application-record.ts'
 import { type ApplicationCode, FreshDirectory } from './fresh-directory.ts'
+import { isKept } from './kept-files.ts'
 import { compareColumns, watchMoved, watchUnknown } from './sqlite-columns.ts'
-import { StrayFinder } from './stray-files.ts'
+import { StrayFinder, type Survey } from './stray-files.ts'
 
 /** The version that a rollback restores. */
 export interface OlderCode {
@@ -25,8 +27,9 @@ export interface OlderCode {
 }
 
 /**
- * Runs `revert` if it is due, and puts the older code on the current data. The whole directory is copied, since `revert` needs the
- * newer code. A host on which `revert` might reverse more than the undone versions fails the rollback, and keeps serving. If the rolled-back version is a correction, the installed code may be that of a faulty version before it.
+ * Runs `revert` if it is due, and puts the older code on the current data. `revert` needs the newer code, so the whole directory is
+ * copied for it. A host on which `revert` might reverse more than the undone versions fails the rollback, and keeps serving. If the
+ * rolled-back version is a correction, the installed code may be that of a faulty version before it.
  */
 export class ApplicationRollback implements InPlaceTransform {
   readonly #newer: ApplicationCommands
@@ -39,6 +42,11 @@ export class ApplicationRollback implements InPlaceTransform {
   readonly #olderDirectory: string
   readonly #isRevertDue: boolean
   readonly #facts: RevertFacts
+  readonly #finder: StrayFinder
+  /** Whether the copy needs only the data and the stray files. */
+  readonly #omitsCode: boolean
+  /** The latest survey of the old directory, and its stray files with their parents. */
+  #surveyed: { survey: Survey; copied: Set<string> } | undefined
   #isPrepared = false
 
   /** @throws Refusal UnknownRevert */
@@ -57,6 +65,8 @@ export class ApplicationRollback implements InPlaceTransform {
     this.#fresh = older.code && new FreshDirectory(older.code, context)
     this.#olderDirectory = this.#fresh?.path ?? join(context.spare, 'code')
     this.#isRevertDue = this.#decideRevert()
+    this.#finder = new StrayFinder(context.original, this.#paths)
+    this.#omitsCode = this.#fresh !== undefined && !this.#isRevertDue && context.announcesLastCopy === true
   }
 
   #decideRevert(): boolean {
@@ -72,18 +82,29 @@ export class ApplicationRollback implements InPlaceTransform {
     )
   }
 
-  isCopied(): boolean {
-    return true
+  isCopied(path: string): boolean {
+    if (!this.#omitsCode || isKept(this.#paths, path) || this.#paths.containsData(path)) return true
+    return (this.#surveyed ?? this.#survey()).copied.has(path)
+  }
+
+  beforeLastCopy(): void {
+    if (this.#omitsCode) this.#survey()
+  }
+
+  #survey(): { survey: Survey; copied: Set<string> } {
+    const survey = this.#finder.survey()
+    const copied = new Set(survey.strays.map(shownPath).flatMap((path) => [path, ...parentsOf(path)]))
+    this.#surveyed = { survey, copied }
+    return this.#surveyed
   }
 
   async prepare(): Promise<void> {
     if (this.#isPrepared) return
     const { archive } = this.#older
     makeDirectories(this.#olderDirectory)
-    if (this.#fresh !== undefined) {
-      const finder = new StrayFinder(this.#context.original, this.#paths)
-      await this.#fresh.fill(finder.installed, finder.survey(), this.#paths)
-    } else if (this.#isRevertDue && archive !== undefined) await unpack(...archive, this.#olderDirectory)
+    if (this.#fresh !== undefined)
+      await this.#fresh.fill(this.#finder.installed, (this.#surveyed ?? this.#survey()).survey, this.#paths)
+    else if (this.#isRevertDue && archive !== undefined) await unpack(...archive, this.#olderDirectory)
     this.#isPrepared = true
   }
 
@@ -92,8 +113,10 @@ export class ApplicationRollback implements InPlaceTransform {
     const { directory } = this.#context
     const outcome = this.#isRevertDue ? await this.#revert() : NOT_RUN
     if (this.#fresh === undefined) return { isDataChanged: outcome.isDataChanged, replaced: [] }
-    const survey = new StrayFinder(directory, this.#paths).survey()
-    await this.#save(survey.strays)
+    const survey = this.#omitsCode ? this.#surveyed!.survey : new StrayFinder(directory, this.#paths).survey()
+    // A version that is still serving may have removed a file since the survey.
+    const isCopied = (path: string): boolean => statusOf(systemPath(`${bytePath(directory)}/${path}`)) !== undefined
+    await this.#save(survey.strays.filter(isCopied))
     this.#fresh.takeOver(this.#paths)
     const facts = this.#isRevertDue ? this.#withoutReverted() : this.#facts
     return this.#fresh.finish(survey, this.#paths, outcome.isDataChanged, facts)
@@ -110,6 +133,7 @@ export class ApplicationRollback implements InPlaceTransform {
    */
   async #revert(): Promise<CommandOutcome> {
     const { directory, from, log } = this.#context
+    if (readRecord(directory).parked !== undefined) throw new Error('the copy lacks the code that "revert" needs')
     const changes = listChangesAfter(historyOf(this.#facts), this.#older.version)
     const [, first] = changes[0]!
     const expected = this.#facts.columnsBefore?.[first] ?? {}

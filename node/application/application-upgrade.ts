@@ -1,5 +1,4 @@
 /** The transform function of an application's release (SPEC Y30, Y31). */
-import { setTimeout as delay } from 'node:timers/promises'
 import { ApplicationPaths } from '../../src/upgrade/application-paths.ts'
 import type {
   InPlaceContext,
@@ -16,7 +15,7 @@ import { type ApplicationCode, FreshDirectory } from './fresh-directory.ts'
 import { isKept } from './kept-files.ts'
 import { findDoubt, tryMigrate } from './noop-migrate.ts'
 import { listColumns } from './sqlite-columns.ts'
-import { DRAFT_MS, StrayFinder, type Survey } from './stray-files.ts'
+import { StrayFinder, type Survey, waitForDrafts } from './stray-files.ts'
 import { FormerData } from './unlisted-paths.ts'
 
 /** While the old version is serving, the search for stray files is repeated at most this often. */
@@ -65,7 +64,7 @@ export class ApplicationUpgrade implements InPlaceTransform {
   async #refuseLastingStrays(survey: Survey): Promise<void> {
     const earlier = new Set(this.#listLost(survey))
     if (earlier.size === 0) return
-    await delay(DRAFT_MS)
+    await waitForDrafts(this.#context.original, [...earlier])
     this.#refuseStrays(this.#listLost(this.#finder.survey()).filter((path) => earlier.has(path)))
   }
 

@@ -2,24 +2,28 @@
  * Runs a program from a service file (SPEC Y30 to Y32). Such an application is an ordinary program with a directory, whose
  * migration and rollback are generated. The peer runs this code, and bundles contain a copy (`compiled-entry.ts`).
  */
+import { existsSync, readdirSync } from 'node:fs'
 import { errorMessage } from '../../src/error-codes.ts'
 import { FIRST_INSTALLATION, START_EARLY } from '../../src/http-method.ts'
 import { ApplicationPaths } from '../../src/upgrade/application-paths.ts'
 import type { ObjectProgram } from '../../src/upgrade/program.ts'
 import type { HostedObject, ObjectContext } from '../../src/versions/author-api.ts'
 import { IN_PLACE, type MakeInPlace } from '../../src/versions/in-place-transform.ts'
-import { makeDirectories } from '../files/directories.ts'
+import { makeDirectories, moveDurably } from '../files/directories.ts'
 import { PACKAGES } from '../files/state-files.ts'
+import type { Seals } from '../host-protocol/code-seals.ts'
 import { installWithoutCache, type PackedFiles } from '../library/program/installation.ts'
-import { installedArchive, isMissing, readRecord, writeRecord } from '../library/program/installation-record.ts'
+import { isMissing, readRecord, writeRecord } from '../library/program/installation-record.ts'
 import { objectOf, type Supervision } from '../library/program/object.ts'
 import { type ApplicationCommands, NOT_RUN, runDataCommand } from './application-commands.ts'
 import { readMigration, recordHop, writeMigration } from './application-record.ts'
 import { ApplicationRollback, type OlderCode } from './application-rollback.ts'
 import { ApplicationUpgrade } from './application-upgrade.ts'
+import { CodeDirectory, findLentCode } from './code-directory.ts'
 import type { ApplicationCode } from './fresh-directory.ts'
 import { placeInitialContents } from './initial-contents.ts'
 import { createDataDirectories } from './kept-files.ts'
+import { unparkState } from './parked-state.ts'
 
 /** The static property that holds an application's code. The rollback of a later version reads it, so it is a released format. */
 const CODE = Symbol.for('upstart-peer.application-code')
@@ -32,15 +36,21 @@ export function applicationOf(
   program: ObjectProgram & ApplicationCommands,
   bundle: string,
   packed: PackedFiles,
-  supervision?: Supervision
+  supervision?: Supervision,
+  seals?: Seals
 ) {
   const { application, environment } = program
-  const code: ApplicationCode = { application, environment, bundle, packed }
+  const code: ApplicationCode = { application, environment, bundle, packed, seals }
+  /** The record of a large application takes a while to read, and the start is part of the downtime. */
+  let installedIn: string | undefined
   return class extends objectOf(program, bundle, undefined, supervision) {
     static [CODE] = code
     /** The transform function that takes the state of any earlier version to this version. */
     static upgrade = inPlace((context) => new ApplicationUpgrade(code, context))
-    static [FIRST_INSTALLATION] = (context: InstallationContext) => installIfMissing(code, context)
+    static [FIRST_INSTALLATION] = async (context: InstallationContext) => {
+      await installIfMissing(code, context)
+      installedIn = context.directory
+    }
     readonly #context: ObjectContext
 
     constructor(context: ObjectContext) {
@@ -50,17 +60,39 @@ export function applicationOf(
 
     override async start(): Promise<void> {
       // Not every host calls `FIRST_INSTALLATION`.
-      await installIfMissing(code, this.#context)
+      if (installedIn !== this.#context.directory) await installIfMissing(code, this.#context)
       await super.start!()
     }
   } as ObjectClass & { upgrade: () => never }
 }
 
-/** Installs the code in an empty directory, without any data. */
-export async function installCode({ application, bundle, packed }: ApplicationCode, directory: string): Promise<void> {
+/** Installs the code unless it is there, and creates the directories of the data. It runs no command of the application. */
+export async function installCode(code: ApplicationCode, directory: string) {
   makeDirectories(directory)
-  await installWithoutCache(bundle, packed, directory, directory + PACKAGES)
-  createDataDirectories(directory, application.data)
+  const installed = await placeCode(code, directory)
+  code.seals?.report(null)
+  createDataDirectories(directory, code.application.data)
+  return installed
+}
+
+/** Returns the outcome if the files had to be merged with others. */
+async function placeCode(code: ApplicationCode, directory: string) {
+  const { bundle, packed, seals } = code
+  const record = readRecord(directory)
+  if (record.sha256 === packed.sha256) return undefined
+  const lent = seals && findLentCode(directory)
+  if (readdirSync(directory).length === 0) {
+    // The directory gets all files at once, so a crash cannot leave some that look like the service's own.
+    const draft = lent ?? directory + PACKAGES
+    const installed = await CodeDirectory.update(draft, code)
+    installed.record({ dropped: new Map(), history: [packed.sha256] })
+    moveDurably(draft, directory)
+    return undefined
+  }
+  const canUnpark = record.parked?.sha256 === packed.sha256 && lent !== undefined && existsSync(lent)
+  if (!canUnpark) return await installWithoutCache(bundle, packed, directory, directory + PACKAGES)
+  await unparkState(directory, code, record)
+  return undefined
 }
 
 /**
@@ -69,17 +101,14 @@ export async function installCode({ application, bundle, packed }: ApplicationCo
  * @throws Error if `migrate` fails, or has been interrupted on adopted data
  */
 async function installIfMissing(code: ApplicationCode, context: InstallationContext): Promise<void> {
-  const { application, bundle, packed } = code
+  const { application, packed } = code
   const { directory, log } = context
-  makeDirectories(directory)
   const earlier = readMigration(directory)
   if (earlier?.unfinished !== undefined)
     throw new Error(`${earlier.unfinished}. The copied data may be partly migrated, so adopt the service again`)
   const isAdopted = earlier === undefined && application.data.some((path) => !isMissing(directory, path))
-  const isInstalled = installedArchive(directory) === packed.sha256
-  const installed = isInstalled ? undefined : await installWithoutCache(bundle, packed, directory, directory + PACKAGES)
+  const installed = await installCode(code, directory)
   for (const message of installed?.messages ?? []) log(message)
-  createDataDirectories(directory, application.data)
   if (earlier?.archive === packed.sha256) return
   const data = [...new Set([...(earlier?.data ?? []), ...application.data])]
   const received = placeInitialContents(directory, new ApplicationPaths({ data, scratch: [] }), earlier, log)

@@ -1,5 +1,5 @@
 /**
- * The directory into which an upgrade or a rollback unpacks its version while the old version is still serving (SPEC Y30). The data
+ * The directory into which an upgrade or a rollback installs its version while the old version is still serving (SPEC Y30). The data
  * moves there during the downtime, so nothing of the old code can stay behind.
  *
  * It belongs to the attempt, so the peer discards it after a failure or a crash.
@@ -9,25 +9,25 @@ import { dirname, join } from 'node:path'
 import { unlessCode } from '../../src/error-codes.ts'
 import type { ApplicationPaths } from '../../src/upgrade/application-paths.ts'
 import type { InPlaceContext, InPlaceOutcome } from '../../src/versions/in-place-transform.ts'
+import { bytePath } from '../files/byte-paths.ts'
 import { makeDirectories, move } from '../files/directories.ts'
-import { copyTimes } from '../files/file-attributes.ts'
-import { syncTree } from '../files/file-sync.ts'
-import { type PackedFiles, unpack } from '../library/program/installation.ts'
-import { extendHistory, listPaths, listShipped } from '../library/program/installation-plan.ts'
-import { type Installed, statusOf, toRecord, writeRecord } from '../library/program/installation-record.ts'
+import { syncAll } from '../files/file-sync.ts'
+import { extendHistory, listPaths } from '../library/program/installation-plan.ts'
+import { type Installed, statusOf } from '../library/program/installation-record.ts'
 import { sourceOfCache } from '../library/program/python-caches.ts'
 import type { ApplicationCommands } from './application-commands.ts'
 import { type MigrationRecord, type RevertFacts, readMigration, writeMigration } from './application-record.ts'
+import { CodeDirectory, findLentCode, type ShippedCode } from './code-directory.ts'
 import { placeInitialContents } from './initial-contents.ts'
 import { KeptCaches } from './kept-caches.ts'
 import { createDataDirectories, moveData } from './kept-files.ts'
 import { hasContents, type Survey } from './stray-files.ts'
 
-export interface ApplicationCode extends ApplicationCommands {
-  /** The directory that contains the archive. */
-  bundle: string
-  packed: PackedFiles
-}
+export interface ApplicationCode extends ApplicationCommands, ShippedCode {}
+
+/** Returns the time for a file that has changed. Some caches compare only whole seconds. */
+const timeAfter = (earlierMs: number | undefined, nowMs: number): number =>
+  Math.floor((earlierMs ?? 0) / 1000) === Math.floor(nowMs / 1000) ? nowMs + 1000 : nowMs
 
 /** The directory in which a version's files wait for the data. */
 export class FreshDirectory {
@@ -37,50 +37,48 @@ export class FreshDirectory {
   readonly #code: ApplicationCode
   readonly #context: InPlaceContext
   readonly #caches: KeptCaches
-  /** The fingerprints of the version's files. They are undefined until the directory is filled. */
-  #files: ReadonlyMap<string, string> | undefined
+  /** What the record says. It is undefined until the directory is filled. */
+  #installed: Pick<Installed, 'files' | 'dropped'> | undefined
   #received: MigrationRecord['received']
 
   constructor(code: ApplicationCode, context: InPlaceContext) {
-    this.path = join(context.spare, 'code')
+    this.path = code.seals === undefined ? join(context.spare, 'code') : findLentCode(context.directory)
     this.leftover = join(context.spare, 'replaced')
     this.#code = code
     this.#context = context
     this.#caches = new KeptCaches(context)
   }
 
-  /** Unpacks and records the version's files, unless that has been done. @param survey what is in the old version's directory */
+  /** Installs and records the version's files, unless that has been done. @param survey what is in the old version's directory */
   async fill(installed: Installed, survey: Survey, paths: ApplicationPaths): Promise<void> {
-    if (this.#files !== undefined) return
-    const { bundle, packed } = this.#code
-    makeDirectories(this.path)
-    await unpack(bundle, packed.archive, this.path)
-    const { files, directories } = listShipped(this.path, new Set())
-    this.#keepCaches(survey, (path) => survey.intact.has(path) && installed.files.get(path) === files.get(path))
-    await this.#caches.copyTo(this.path, survey.scratch)
+    if (this.#installed !== undefined) return
+    const { intact, scratch } = survey
+    const isUnchanged = (path: string, print?: string): boolean =>
+      intact.has(path) && installed.files.get(path) === print
+    // An unchanged file keeps its time. Python would otherwise compile it again, and browsers would download it again.
+    const now = Date.now()
+    const code = await CodeDirectory.update(this.path, this.#code, (path, print) =>
+      isUnchanged(path, print) ? intact.get(path) : timeAfter(intact.get(path), now)
+    )
+    const { files } = code
+    this.#keepCompiled(scratch, (path) => isUnchanged(path, files.get(path)))
+    await this.#caches.copyTo(this.path, scratch)
+    await this.#syncCaches(scratch)
     // Data may have begun as a file that a numbered version shipped. A rollback to that version must not ship the file again.
     const seeds = [...installed.dropped, ...installed.files].filter(([path]) => paths.isData(path) && !files.has(path))
-    const history = extendHistory(installed.history, packed.sha256)
-    writeRecord(this.path, toRecord({ archive: packed.sha256, files, directories, dropped: new Map(seeds), history }))
-    await syncTree(this.path)
-    this.#files = files
+    const dropped = new Map(seeds)
+    code.record({ dropped, history: extendHistory(installed.history, this.#code.packed.sha256) })
+    this.#installed = { files, dropped }
   }
 
   /** Whether the version ships a file exactly as the service has written it, so that replacing the file loses nothing. */
   shipsAlike(path: string): boolean {
-    return hasContents(join(this.#context.original, path), this.#files?.get(path))
+    return hasContents(join(this.#context.original, path), this.#installed?.files.get(path))
   }
 
-  /**
-   * Gives the unchanged files their old modification times, and keeps what Python has compiled from them. Python would otherwise
-   * compile every module again during the downtime, and browsers would download every static file again.
-   */
-  #keepCaches({ intact, scratch }: Survey, isUnchanged: (path: string) => boolean): void {
+  /** Keeps what Python has compiled from the unchanged files. It would otherwise compile them again during the downtime. */
+  #keepCompiled(scratch: readonly string[], isUnchanged: (path: string) => boolean): void {
     const { original } = this.#context
-    for (const path of intact) {
-      const status = isUnchanged(path) ? statusOf(join(original, path)) : undefined
-      if (status !== undefined) copyTimes(status, join(this.path, path))
-    }
     for (const path of scratch) {
       const source = sourceOfCache(path)
       if (source === undefined || !isUnchanged(source)) continue
@@ -91,12 +89,18 @@ export class FreshDirectory {
     }
   }
 
+  /** A cache that a power failure has left empty could keep the application from starting. */
+  async #syncCaches(scratch: readonly string[]): Promise<void> {
+    const copies = scratch.map((path) => [bytePath(join(this.path, path)), statusOf(join(this.path, path))] as const)
+    await syncAll(new Map(copies.flatMap(([path, status]) => (status?.isFile() === true ? [[path, status.dev]] : []))))
+  }
+
   /** Moves the data here from the private copy, adds the initial contents, and takes the place of that copy. */
   takeOver(paths: ApplicationPaths): void {
     const { original, directory, log } = this.#context
     moveData(directory, this.path, paths)
     createDataDirectories(this.path, this.#code.application.data)
-    this.#received = placeInitialContents(this.path, paths, readMigration(original), log)
+    this.#received = placeInitialContents(this.path, paths, readMigration(original), log, this.#installed)
     move(directory, this.leftover)
     move(this.path, directory)
   }

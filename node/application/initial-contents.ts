@@ -13,7 +13,13 @@ import { syncNow } from '../files/file-sync.ts'
 import { HeldFile } from '../files/held-directory.ts'
 import { Draft } from '../files/whole-file.ts'
 import { listPaths } from '../library/program/installation-plan.ts'
-import { isMissing, parentsOf, readInstalled, statusOf } from '../library/program/installation-record.ts'
+import {
+  type Installed,
+  isMissing,
+  parentsOf,
+  readInstalled,
+  statusOf
+} from '../library/program/installation-record.ts'
 import type { MigrationRecord } from './application-record.ts'
 
 /**
@@ -26,9 +32,9 @@ export function placeInitialContents(
   directory: string,
   paths: ApplicationPaths,
   earlier: MigrationRecord | undefined,
-  log: (message: string) => void
+  log: (message: string) => void,
+  { files, dropped }: Pick<Installed, 'files' | 'dropped'> = readInstalled(directory)
 ): MigrationRecord['received'] {
-  const { files, dropped } = readInstalled(directory)
   const offered = [...files.keys()]
     .filter((path) => path.startsWith(`${INITIAL_DIRECTORY}/`))
     .map((path) => path.slice(INITIAL_DIRECTORY.length + 1))

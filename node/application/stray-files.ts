@@ -4,24 +4,29 @@
  */
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
 import { unlessCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import { ApplicationPaths, withoutCompanionSuffix, withoutTrailingSlash } from '../../src/upgrade/application-paths.ts'
 import { bytePath, shownPath, systemPath } from '../files/byte-paths.ts'
 import { formatStamp, stampOf } from '../files/copied-files.ts'
 import { openReadable } from '../files/held-directory.ts'
+import { PARTIAL } from '../files/whole-file.ts'
 import { listPaths } from '../library/program/installation-plan.ts'
 import {
   fingerprint,
   type Installed,
+  listParked,
   parentsOf,
   RECORD,
   readInstalled,
+  readRecord,
   statusOf
 } from '../library/program/installation-record.ts'
 import { isPythonCache } from '../library/program/python-caches.ts'
 import { readJournalMode } from '../sqlite/file-format.ts'
 import { MIGRATION_RECORD, type Period, readMigration } from './application-record.ts'
+import { readStamps, type Stamps } from './file-stamps.ts'
 import { isKept } from './kept-files.ts'
 
 /** All paths are relative to the service's directory. */
@@ -30,8 +35,8 @@ export interface Survey {
   strays: string[]
   /** The scratch files that the service has created or rewritten. */
   scratch: string[]
-  /** The shipped files that are as they were shipped. */
-  intact: Set<string>
+  /** The shipped files that are as they were shipped, with their modification times in milliseconds. */
+  intact: Map<string, number>
 }
 
 /** The length of a finding that a peer publishes. It is not imported, because that would add the schema library to every bundle. */
@@ -41,10 +46,21 @@ const MAX_NAMED = 2
 const MAX_SUGGESTED = 4
 
 /** A stray file of a running service counts only if it still exists after this time, because it may be a draft that is about to be renamed. */
-export const DRAFT_MS = 1_000
+const DRAFT_MS = 1_000
+const POLL_MS = 20
+
+/** Waits until none of these stray files exists any more, or until they have outlived a draft. @param strays byte paths */
+export async function waitForDrafts(directory: string, strays: readonly string[]): Promise<void> {
+  const end = performance.now() + DRAFT_MS
+  const exists = (path: string): boolean => statusOf(systemPath(`${bytePath(directory)}/${path}`)) !== undefined
+  while (strays.some(exists) && performance.now() < end) await delay(POLL_MS)
+}
 
 /** The timestamps of files lag behind the clock by up to this time. */
 const TICK_MS = 10
+
+/** The peer's own records, and the drafts that a crash may have left of them. */
+const RECORDS: ReadonlySet<string> = new Set([RECORD, MIGRATION_RECORD].flatMap((name) => [name, name + PARTIAL]))
 
 const NON_ASCII = /[\x80-\xff]/
 
@@ -57,7 +73,7 @@ export function hasContents(file: string, expected: string | undefined): boolean
   return found !== null && withoutMode(found) === withoutMode(expected)
 }
 
-/** Surveys one directory, which may be in use. A later survey reads only the shipped files that may have changed since. */
+/** Surveys one directory, which may be in use. It reads only the shipped files that may have changed since they were stamped. */
 export class StrayFinder {
   readonly installed: Installed
   readonly #directory: string
@@ -65,21 +81,29 @@ export class StrayFinder {
   /** What the installed version keeps as data. */
   readonly #former: ApplicationPaths
   readonly #migrated: Period | undefined
-  /** The stamps of the files that were intact when they were last read. */
-  readonly #stamps = new Map<string, string>()
+  /** The stamps of the files that were intact when they were installed or last read. */
+  readonly #stamps: Stamps
+  /** The modification times of the shipped files that a parked state lacks. */
+  readonly #parked = new Map<string, number>()
 
   /** @param paths the rules of the version that is to be installed */
   constructor(directory: string, paths: ApplicationPaths) {
     this.#directory = directory
     this.#paths = paths
-    this.installed = readInstalled(directory)
+    const record = readRecord(directory)
+    this.installed = readInstalled(directory, record)
+    this.#stamps = readStamps(record)
+    for (const [path, { print, mtimeMs }] of listParked(record)) {
+      this.installed.files.set(path, print)
+      this.#parked.set(path, mtimeMs)
+    }
     const migration = readMigration(directory)
     this.#former = new ApplicationPaths({ data: migration?.data ?? [], scratch: [] })
     this.#migrated = migration?.migrated
   }
 
   survey(): Survey {
-    const survey: Survey = { strays: [], scratch: [], intact: new Set() }
+    const survey: Survey = { strays: [], scratch: [], intact: new Map(this.#parked) }
     this.#visit(bytePath(this.#directory), '', survey)
     return survey
   }
@@ -90,26 +114,28 @@ export class StrayFinder {
     for (const entry of unlessCode(list, [], 'ENOENT', 'ENOTDIR')) {
       const bytes = prefix + entry.name.toString('latin1')
       const path = NON_ASCII.test(bytes) ? shownPath(bytes) : bytes
-      if (isKept(this.#paths, path) || path === RECORD || path === MIGRATION_RECORD) continue
+      if (isKept(this.#paths, path) || RECORDS.has(path)) continue
       if (entry.isDirectory()) this.#visit(root, `${bytes}/`, survey)
       // Sockets and FIFOs hold no data.
       else if (!entry.isFile() && !entry.isSymbolicLink()) continue
-      else if (this.#isIntact(path)) survey.intact.add(path)
+      else if (this.#noteIfIntact(path, survey)) continue
       else if (this.#mayHoldData(path)) survey.strays.push(bytes)
       else if (this.#paths.isScratch(path) || this.#paths.isGenerated(path)) survey.scratch.push(path)
       else survey.strays.push(bytes)
     }
   }
 
-  #isIntact(path: string): boolean {
+  #noteIfIntact(path: string, { intact }: Survey): boolean {
     const shipped = this.installed.files.get(path)
     const file = `${this.#directory}/${path}`
     const status = shipped === undefined ? undefined : statusOf(file)
     if (status === undefined) return false
-    if (this.#stamps.get(path) === formatStamp(status)) return true
-    const stamp = stampOf(status)
-    if (!hasContents(file, shipped)) return false
-    if (stamp !== undefined) this.#stamps.set(path, stamp)
+    if (this.#stamps.get(path) !== formatStamp(status)) {
+      const stamp = stampOf(status)
+      if (!hasContents(file, shipped)) return false
+      if (stamp !== undefined) this.#stamps.set(path, stamp)
+    }
+    intact.set(path, status.mtimeMs)
     return true
   }
 

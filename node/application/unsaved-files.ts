@@ -1,15 +1,14 @@
 /**
  * Finds what an application without `data` has stored all the same (SPEC Y38). A version that serves while its successor starts can
- * write after the last check for stray files. The peer runs this module in a sandboxed process, because it reads every shipped file.
+ * write after the last check for stray files. The peer runs this module in a sandboxed process, because it reads the application's files.
  */
 
 import { lstatSync } from 'node:fs'
-import { setTimeout as delay } from 'node:timers/promises'
 import { ApplicationPaths } from '../../src/upgrade/application-paths.ts'
 import { bytePath, shownPath, systemPath } from '../files/byte-paths.ts'
 import { filesOf, ObjectState } from '../sqlite/object-state.ts'
 import { listAdapterData } from './statefulness.ts'
-import { DRAFT_MS, StrayFinder } from './stray-files.ts'
+import { StrayFinder, waitForDrafts } from './stray-files.ts'
 
 export interface UnsavedSearch {
   attemptDirectory: string
@@ -33,7 +32,7 @@ export default async function listUnsavedFiles(search: UnsavedSearch): Promise<s
   }
   const strays = finder.survey().strays.filter(isLate)
   if (isRunning) {
-    if (strays.length > 0) await delay(DRAFT_MS)
+    await waitForDrafts(directory, strays)
     return strays.filter(isLate).slice(0, MAX_LISTED).map(shownPath)
   }
   using state = new ObjectState(attemptDirectory)

@@ -11,6 +11,7 @@ import { isPlacedElsewhere } from '../../src/wait-kinds.ts'
 import { type Calls, createCalls } from '../calls/connections.ts'
 import { Router } from '../calls/router.ts'
 import type { Serve } from '../calls/server.ts'
+import { SpareCode } from '../host/spare-code.ts'
 import type { Outward } from '../host-protocol/host.ts'
 import { throttled } from '../host-protocol/log-throttle.ts'
 import type { ClassCounters } from '../http/class-counters.ts'
@@ -186,6 +187,7 @@ function createSupervisor(
     host,
     kept,
     previous: createPreviousStates(options.data, logs.objects, { core, loop }),
+    spareCode: (object) => new SpareCode(join(options.data, 'host'), object),
     orderedCopy: (object, version) => findOrderedCopy(core, object, version),
     isConfined: sandbox.bwrap !== null,
     ports: (object) => ({

@@ -11,6 +11,15 @@ export const bytePath = (text: string): string => Buffer.from(text).toString('la
 /** Converts a byte path to a Buffer for Node's file functions, which would encode a string as UTF-8. */
 export const systemPath = (path: string): Buffer => Buffer.from(path, 'latin1')
 
+const NON_ASCII = /[\x80-\xff]/
+
+/** Converts a byte path to an ordinary string path. Returns undefined if it is not valid UTF-8. */
+export function fromBytePath(path: string): string | undefined {
+  if (!NON_ASCII.test(path)) return path
+  const bytes = systemPath(path)
+  return isUtf8(bytes) ? bytes.toString() : undefined
+}
+
 /** Formats a byte path for display. In a name that is not valid UTF-8, non-ASCII bytes are escaped like `\xe9`. */
 export const shownPath = (path: string): string =>
   path

@@ -41,11 +41,17 @@ export const PACKAGES = '.packed'
 /**
  * Checks that there is room for a copy of the state plus an output of the same size. Reflinks are not assumed, because support
  * for them is not known in advance.
+ * @param isLeftOut whether the copy omits an entry, given its byte path
  * @returns the size of the state in bytes
  * @throws Refusal NoSpace
  */
-export async function checkSpace(oldDirectory: string, newDirectory: string, reserveBytes: number): Promise<number> {
-  const size = await sizeOf(oldDirectory, packagesIn(oldDirectory))
+export async function checkSpace(
+  oldDirectory: string,
+  newDirectory: string,
+  reserveBytes: number,
+  isLeftOut?: (path: string) => boolean
+): Promise<number> {
+  const size = await sizeOf(oldDirectory, packagesIn(oldDirectory), isLeftOut)
   checkRoom(newDirectory, 2 * size, reserveBytes)
   return size
 }
@@ -73,7 +79,7 @@ export function checkRoom(directory: string, bytes: number, reserveBytes: number
  * Returns the disk space used by all files below a directory, in bytes. Files that vanish because the object is still serving
  * are ignored. Unreadable files are ignored too, because the subsequent copy reports them.
  */
-export async function sizeOf(tree: string, except?: string): Promise<number> {
+export async function sizeOf(tree: string, except?: string, isLeftOut?: (path: string) => boolean): Promise<number> {
   const seen = new Set<string>()
   const left = except === undefined ? undefined : bytePath(except)
   // `walk` is synchronous, so it is not used here. The daemon calls this function and must not block on the disk.
@@ -81,7 +87,8 @@ export async function sizeOf(tree: string, except?: string): Promise<number> {
     using directory = open()
     let size = 0
     for (const name of await readdir(directory.at('.'), { encoding: 'latin1' })) {
-      if (directory.pathOf(name) === left) continue
+      const path = directory.pathOf(name)
+      if (path === left || isLeftOut?.(path) === true) continue
       const status = await lstat(directory.at(name)).catch(onCode(undefined, ...UNREADABLE))
       if (status?.isDirectory() === true)
         size += await measure(() => directory.openChild(name)).catch(onCode(0, ...UNREADABLE))

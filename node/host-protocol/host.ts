@@ -45,6 +45,8 @@ export interface ApplicationSetting {
   application?: ApplicationDescription | undefined
   /** Whether the sandbox has the mounts of `stable-paths.ts`. */
   hasStablePaths?: boolean
+  /** The directory of the host's seals (`code-seals.ts`). */
+  sealDirectory?: string
 }
 
 export interface ObjectPlan extends ApplicationSetting {
@@ -88,6 +90,8 @@ export interface TransformPlan extends ApplicationSetting {
   isForServer?: boolean
   /** Whether `oldDirectory` is a kept state, and not that of an attempt (SPEC L31). */
   isRestore?: boolean
+  /** Whether a snapshot of an application leaves out its code, and so is a parked state (SPEC Y43). */
+  omitsCode?: boolean
   /** For a release of an application, where this host stands among the earlier releases. */
   release?: Required<Pick<InPlaceContext, 'reached' | 'isSkipping'>>
   /** For the rollback of an application. @see InPlaceContext */

@@ -54,6 +54,8 @@ export interface HostOptions extends Partial<typeof HOST_DEFAULTS> {
    * @default 'hosted' in `NODE_COMPILE_CACHE` if that is set, otherwise 'compiled' in `directory`
    */
   compiledDirectory?: string
+  /** The seals of the directories of large applications, which sandboxed processes can only read. @default 'seals' in `directory` */
+  sealDirectory?: string
   /** The loopback port for the Node inspector, when a single object is hosted. For development only. @default none */
   inspector?: number
   /** The niceness for the session of each process (see `lowerSessionPriority`). @default the normal priority */

@@ -49,6 +49,7 @@ import type { OutputLine, OutputLog } from './output-log.ts'
 import { type Reach, resolveSandbox } from './sandbox.ts'
 import type { ServerHost, ServerLaunch } from './server-host.ts'
 import { type HeldTemporary, ServerTemporaries } from './server-temporaries.ts'
+import { sealHandlers, sealsIn } from './spare-code.ts'
 import { RootWatch, type VolatileFiles } from './volatile-files.ts'
 
 const MIB = 1024 * 1024
@@ -190,6 +191,7 @@ export class ProcessHost implements ServerHost {
     }
     if (plan.ahead === true && current?.module != null) await this.#tidyCompiled(current.module, log)
     const hosted = await this.#start(role, places, log, {
+      ...this.#sealHandlers(setting),
       outward: ([request, args]) =>
         outward.call({ ...outwardCallSchema.parse(request), args: encodedSchema.parse(args), signal: gone.signal }),
       log: ([message, fields]) => log(String(message), fields),
@@ -225,7 +227,16 @@ export class ProcessHost implements ServerHost {
     const isTaken = [directory, PACKAGE_DIRECTORY, process.execPath, ...allowed].some((path) =>
       isWithin(path, STABLE_ATTEMPT)
     )
-    return { application, hasStablePaths: isConfined && !isTaken }
+    return { application, hasStablePaths: isConfined && !isTaken, sealDirectory: this.#sealDirectory }
+  }
+
+  get #sealDirectory(): string {
+    return this.#settings.sealDirectory ?? sealsIn(this.#settings.directory)
+  }
+
+  /** Only a process that runs the peer's own code for applications may seal a directory. */
+  #sealHandlers({ application }: ApplicationSetting): Handlers {
+    return application === undefined ? {} : sealHandlers(this.#sealDirectory)
   }
 
   async warmTransform(plan: TransformPlan, log: Log = () => undefined): Promise<TransformProcess> {
@@ -240,6 +251,7 @@ export class ProcessHost implements ServerHost {
     const readable = [dirname(newDirectory), oldDirectory, ...(module === null ? [] : [dirname(module)])]
     const role = ['transform', plan.object, String(plan.to)]
     const handlers: Handlers = {
+      ...this.#sealHandlers(setting),
       progress: ([fraction]) => report?.(Number(fraction)),
       log: ([message, fields]) => said(String(message), fields)
     }
@@ -341,6 +353,7 @@ export class ProcessHost implements ServerHost {
     }
     const hosted = await this.#start([role, object, String(version)], places, said, {
       ...outputHandlers(attachment),
+      ...(plan.installs === true && this.#sealHandlers(setting)),
       log: ([message, fields]) => said(String(message), fields)
     })
     const streams = attachment && { terminal: attachment.terminal, isMerged: attachment.isMerged }
@@ -523,8 +536,9 @@ export class ProcessHost implements ServerHost {
     const hasReadOnlyRoot = modules.length > 0 && (await Promise.all(modules.map(readRootMark))).every(Boolean)
     if (this.#closed) throw new Error('the host was closed')
     this.#etc.update()
-    const readable = [settings.compiledDirectory, ...settings.codeDirectories, ...places.readable, ...files]
-    const relocated = files.map((path) => [path, locateSecrets(path)] as const).filter(([path, own]) => own !== path)
+    const own = [settings.compiledDirectory, this.#sealDirectory, ...settings.codeDirectories]
+    const readable = [...own, ...places.readable, ...files]
+    const relocated = files.map((path) => [path, locateSecrets(path)] as const).filter(([path, at]) => at !== path)
     const substitutes = new Map([...(settings.substitutes ?? []), ...relocated])
     const etcDirectory = this.#etc.directory
     const reach = {

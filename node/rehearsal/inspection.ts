@@ -5,6 +5,7 @@
 
 import { getOrInsert } from '../../src/caches.ts'
 import { ChangeWatch } from '../application/change-watch.ts'
+import parkState from '../application/parked-state.ts'
 import { filesOf, ObjectState } from '../sqlite/object-state.ts'
 import type { Outcome } from './coverage.ts'
 import { type FormResult, REHEARSED } from './form-trial.ts'
@@ -60,6 +61,7 @@ const INSPECTIONS = {
   listWritten: (snapshot: string, written: string, reading: Reading, converted: Converted): Written =>
     listWritten(inventoryOf(snapshot, reading), takeInventory(written, reading.data), converted),
   listLaterWrites,
+  parkState,
   readForm(directory: string): FormResult | null {
     using store = new ObjectState(directory)
     return (store.space('object').get(REHEARSED) as unknown as FormResult | undefined) ?? null

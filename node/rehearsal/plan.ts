@@ -18,6 +18,8 @@ export interface RehearsalPlan {
   snapshot: string
   /** An empty directory for at most three more copies at once. The caller deletes it. */
   work: string
+  /** If the snapshot is parked, the directory of the host whose spare code each run borrows (SPEC Y43). */
+  spareCodeIn?: string | undefined
   old: VersionPlan
   next: VersionPlan
   rollback: VersionPlan | undefined

@@ -44,6 +44,7 @@ import { judgeRelease, type Rewrite } from './release-verdict.ts'
 import { explainUnconfirmed, type ListWritten, Replay } from './replay.ts'
 import type { Gap, RehearsalReport } from './report.ts'
 import { hasCurrentRules } from './settings.ts'
+import { SharedCode } from './shared-code.ts'
 import { currentOf, type Run, type Stage } from './stage.ts'
 import { Steps, UNKNOWN_REVERT } from './steps.ts'
 import type { Written } from './written-values.ts'
@@ -96,9 +97,9 @@ class Rehearsal {
     this.#isLegacy = !hasCurrentRules(plan.declared)
     const { release } = plan.declared
     this.#reading = { isLegacy: this.#isLegacy, ...(release && { data: release.data }) }
-    this.#steps = new Steps(plan)
-    this.#stage = this.#steps.stage
     this.#inspector = new Inspector(plan)
+    this.#steps = new Steps(plan, SharedCode.of(plan, this.#inspector))
+    this.#stage = this.#steps.stage
     this.#replay = new Replay(plan, this.#steps, () => this.#checkpoint())
     this.#mask = new OutcomeMask([...new Set([plan.old, plan.next].map((one) => dirname(currentOf(one).module!)))])
   }
@@ -157,7 +158,7 @@ class Rehearsal {
     const comparesWrites = declared.release !== undefined && hasRequests
     if (comparesWrites) await this.#compareData(upgraded.directory, this.#migrated)
     if (noOld === undefined) await this.#confirmLosses()
-    if (!comparesWrites) await this.#inspector[Symbol.asyncDispose]()
+    if (!comparesWrites && this.#plan.spareCodeIn === undefined) await this.#inspector[Symbol.asyncDispose]()
     return (
       unserved ?? (await this.#replay.run(upgraded.directory, restored, comparesWrites ? this.#listWritten : undefined))
     )
@@ -229,10 +230,10 @@ class Rehearsal {
       await this.#checkpoint()
       if (!isKnown && !isMigrationOnly && data !== undefined) isWatched = await this.#watchStart(directory, data)
     }
-    const run = { version, from, directory, migrated, isMigrationOnly }
+    const stopped = async () => (isWatched ? await this.#judgeStart(directory) : undefined)
+    const run = { version, from, directory, migrated, stopped, isMigrationOnly }
     const excuse = after === 'rollback' && this.#hasFailed('upgrade') ? NOT_STARTED : undefined
     const noData = await this.#steps.try(after, () => this.#stage.run({ ...run, leg: legs[after]! }), excuse)
-    if (noData === undefined && isWatched) await this.#judgeStart(directory)
     if (noData === undefined) return { directory, noData, noService }
     await this.#stage.remove(directory)
     const isFailedStart = noService === undefined && this.#hasFailed(after) && this.#stage.step !== MIGRATION

@@ -20,6 +20,7 @@ import { type Inspector, NotInspected } from './inspector.ts'
 import type { RehearsalPlan } from './plan.ts'
 import type { Target } from './player.ts'
 import type { Leg } from './report.ts'
+import type { SharedCode } from './shared-code.ts'
 
 export const CONVERSION = 'conversion of all entries'
 /** The maximum number of output lines that a failure includes. */
@@ -38,6 +39,8 @@ export interface Run {
   migrated?(outcome: Pick<Trial, 'isDataChanged' | 'replacedFiles'>): Promise<void>
   /** Runs while the object is serving. */
   use?(target: Target): Promise<void>
+  /** Is called after a clean stop, before any file of the state is moved. */
+  stopped?(): Promise<void>
 }
 
 export const currentOf = ({ links }: VersionPlan) => links.find(({ role }) => role === 'current')!
@@ -65,12 +68,15 @@ export class Stage {
   /** How often the code has tried to call another object during the current run. */
   outwardCalls = 0
   readonly #plan: StagePlan
+  readonly #code: SharedCode | undefined
   #said: string[] = []
   #directories = 0
   #runs = 0
 
-  constructor(plan: StagePlan) {
+  /** @param code @default each state has its own code */
+  constructor(plan: StagePlan, code?: SharedCode) {
     this.#plan = plan
+    this.#code = code
   }
 
   /** @throws if the rehearsal was stopped */
@@ -122,7 +128,11 @@ export class Stage {
   }
 
   /** Migrates the state if asked to, starts the version, checks its health, and stops it as a peer would. */
-  async run({ version, directory, from, leg, isMigrationOnly, migrated, use }: Run): Promise<void> {
+  run(run: Run): Promise<void> {
+    return this.#code?.lendTo(run, (one) => this.#run(one)) ?? this.#run(run)
+  }
+
+  async #run({ version, directory, from, leg, isMigrationOnly, migrated, use, stopped }: Run): Promise<void> {
     const { signal } = this.#plan
     const isolated = isolatedOutward(this.log)
     const call: Outward['call'] = (one) => {
@@ -140,8 +150,9 @@ export class Stage {
       if (isMigrationOnly !== true) await trial.warm()
       await trial.migrate()
       await migrated?.(trial)
-      if (leg !== undefined)
-        Object.assign(leg, { transformMs: trial.transformMs, newStateBytes: await sizeOf(directory) })
+      if (leg !== undefined) leg.transformMs = trial.transformMs
+      // A peer does not report the size, and would have to look at all code for it.
+      if (leg !== undefined && this.#code === undefined) leg.newStateBytes = await sizeOf(directory)
       if (isMigrationOnly === true) return
       const process = await trial.prove()
       if (leg !== undefined) leg.startMs = trial.startMs
@@ -163,6 +174,7 @@ export class Stage {
       if (process.interrupted === true) throw new Interrupted(`the object's process was killed: ${await process.ended}`)
     })
     await this.remove(join(directory, INPUT))
+    await stopped?.()
   }
 
   /** Tests the round trip of every entry. Returns undefined if the new class has no new form. */

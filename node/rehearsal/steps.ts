@@ -6,6 +6,7 @@ import { excused, type Finding, type Moment } from './findings.ts'
 import { NotInspected } from './inspector.ts'
 import type { RehearsalPlan } from './plan.ts'
 import { emptyLeg, type Leg } from './report.ts'
+import type { SharedCode } from './shared-code.ts'
 import { isHostFailure, Stage } from './stage.ts'
 
 const CALLS_OUTWARD = 'the version called another object, which a rehearsal cannot reach'
@@ -24,9 +25,9 @@ export class Steps {
   oldFailure: Leg['failure'] = null
   readonly #plan: RehearsalPlan
 
-  constructor(plan: RehearsalPlan) {
+  constructor(plan: RehearsalPlan, code?: SharedCode) {
     this.#plan = plan
-    this.stage = new Stage(plan)
+    this.stage = new Stage(plan, code)
   }
 
   /** Runs a step of the old version, whose failure says nothing about the upgrade. Returns why it failed, if it did. */

@@ -219,13 +219,15 @@ logChangedValues(outward.log)
 process.on('exit', () => conversation.finish())
 
 /** Lets the modules of an application run the peer's code, which other objects need not load. */
-async function offerRuntime({ application }: ApplicationSetting): Promise<void> {
+async function offerRuntime({ application, sealDirectory: directory }: ApplicationSetting): Promise<void> {
   if (application === undefined) return
   const runtime = await import('../application/peer-runtime.ts')
-  runtime.offerRuntime(application, () => {
+  const onKilled = (): void => {
     isApplicationKilled = true
     outward.log('the application did not exit within "stopsWithin" after SIGTERM, and was killed', {})
-  })
+  }
+  const report = (seal: unknown): void => conversation.notify('sealed', seal)
+  runtime.offerRuntime(application, onKilled, directory === undefined ? undefined : { directory, report })
 }
 
 /** Logs an error from hosted code with its stack trace. The module that formats errors is loaded when the first error occurs. */

@@ -30,10 +30,12 @@ import { syncNow, syncTree } from '../files/file-sync.ts'
 import { redirectLinks } from '../files/mirror.ts'
 import { emptyDirectory, removeTree, removeTreeSync } from '../files/removed-trees.ts'
 import { checkRoom, checkSpace, INPUT, packagesIn } from '../files/state-files.ts'
+import { writeAtomically } from '../files/whole-file.ts'
+import { LENT_CODE } from '../host-protocol/code-seals.ts'
 import { within } from '../host-protocol/deadlines.ts'
 import type { TransformPlan } from '../host-protocol/host.ts'
 import { enterStablePaths } from '../host-protocol/stable-paths.ts'
-import { noteDeletions } from '../library/program/installation-record.ts'
+import { noteDeletions, RECORD } from '../library/program/installation-record.ts'
 import { lacksSpace, namingFullDisk } from '../os/system-errors.ts'
 import { DatabaseTracker } from '../sqlite/database-tracker.ts'
 import { checkpointDatabases } from '../sqlite/large-databases.ts'
@@ -81,6 +83,8 @@ export class Transform {
   #isFollowing = false
   /** The changes that arrived before the copy was complete. Later changes queue behind them, so that the order is kept. */
   #spool: ChangeSpool | undefined
+  /** What a snapshot leaves out, and the record that makes it a parked state. */
+  #omitted: { code: ReadonlySet<string>; record: string } | undefined
 
   /** @param code the transform function, or null if there is none */
   constructor(plan: TransformPlan, outward: TransformOutward, code: TransformFunction | null) {
@@ -114,10 +118,23 @@ export class Transform {
    * @throws Refusal NoSpace
    */
   async copySnapshot(reserveBytes: number, isLast: boolean): Promise<string[]> {
-    if (this.#copied === undefined) await this.#begin(reserveBytes)
+    if (this.#copied === undefined) {
+      if (this.#plan.omitsCode === true) await this.#findCode()
+      await this.#begin(reserveBytes)
+    }
     const { result } = await this.#copyChanges(isLast ? 'last' : 'beside')
-    if (isLast) await this.#moveCopyUp()
+    if (!isLast) return result.compared
+    await this.#moveCopyUp()
+    const record = join(filesOf(this.#plan.newDirectory, OBJECT), RECORD)
+    if (this.#omitted !== undefined) writeAtomically(record, this.#omitted.record, { isDurable: false })
     return result.compared
+  }
+
+  /** Looks at the code only once, before the object is paused. What the service writes there later is not data. */
+  async #findCode(): Promise<void> {
+    const { CodeSplit } = await import('../application/parked-state.ts')
+    const split = CodeSplit.of(filesOf(this.#plan.oldDirectory, OBJECT))
+    this.#omitted = split && { code: split.code, record: JSON.stringify(split.toRecord()) }
   }
 
   /**
@@ -268,6 +285,7 @@ export class Transform {
   /** Brings the copy fully up to date with the old state. */
   async #copyRest(reserveBytes: number, hasStore: boolean): Promise<Pass> {
     const ahead = this.#ahead
+    this.#inPlace?.beforeLastCopy?.()
     if (ahead instanceof CopiedAhead && hasStore) {
       if (ahead.stores === undefined) ahead.close()
       return await this.#copyFiles('last')
@@ -341,9 +359,9 @@ export class Transform {
   async #begin(reserveBytes: number, isConverted = false): Promise<void> {
     const { oldDirectory, newDirectory } = this.#plan
     makeDirectories(newDirectory)
-    if (readdirSync(newDirectory).length > 0)
+    if (readdirSync(newDirectory).some((name) => name !== LENT_CODE))
       throw new Refusal('Usage', `${newDirectory} is not empty; every attempt needs a fresh directory`)
-    const bytes = await checkSpace(oldDirectory, newDirectory, reserveBytes)
+    const bytes = await checkSpace(oldDirectory, newDirectory, reserveBytes, this.#omittedFrom(oldDirectory))
     const sizeOf = (name: string): number => statSync(join(oldDirectory, name), { throwIfNoEntry: false })?.size ?? 0
     const convertedBytes = isConverted ? sizeOf(STATE_FILE) + sizeOf(`${STATE_FILE}-wal`) : 0
     const progress = new CopyProgress((fraction) => this.#outward.progress(fraction), bytes, convertedBytes)
@@ -370,9 +388,7 @@ export class Transform {
   #newPass(moment: Moment, to: string): Pass {
     const moves = symlinkMoves(this.#plan, to)
     const packages = bytePath(resolve(packagesIn(this.#input)))
-    const own = `${bytePath(resolve(filesOf(this.#input, OBJECT)))}/`
-    const isUnneeded = (path: string): boolean =>
-      this.#inPlace !== undefined && path.startsWith(own) && !this.#inPlace.isCopied(shownPath(path.slice(own.length)))
+    const isUnneeded = this.#omittedFrom(this.#input)
     const { files, progress } = this.#copied!
     const pace = moment === 'last' ? { isLast: true } : { isBesideObject: true, onCopied: progress.onCopied }
     return new Pass({
@@ -384,6 +400,16 @@ export class Transform {
       replacesFiles: true,
       ...pace
     })
+  }
+
+  /** Returns a test for the byte paths below a state, or below its copy, that the new state does not need. */
+  #omittedFrom(state: string): (path: string) => boolean {
+    const lent = bytePath(resolve(state, LENT_CODE))
+    const own = `${bytePath(resolve(filesOf(state, OBJECT)))}/`
+    const isCopied = (path: string): boolean => this.#inPlace?.isCopied(path) ?? this.#omitted?.code.has(path) !== true
+    const isSelective = this.#inPlace !== undefined || this.#omitted !== undefined
+    return (path) =>
+      path === lent || (isSelective && path.startsWith(own) && !isCopied(shownPath(path.slice(own.length))))
   }
 
   async #moveCopyUp(): Promise<void> {
@@ -478,6 +504,7 @@ function createInPlace(
     directory: filesOf(newDirectory, OBJECT),
     spare: join(newDirectory, SPARE),
     guardsStart: true,
+    announcesLastCopy: true,
     mayOverlap: plan.application?.overlap !== undefined,
     caches: plan.application?.caches,
     log: (message, fields = {}) => outward.log(message, fields)

@@ -31,6 +31,8 @@ export interface InPlaceContext {
   mayOverlap?: boolean
   /** The patterns of the scratch files that the new version takes over. */
   caches?: readonly string[] | undefined
+  /** Whether the host calls `beforeLastCopy`. */
+  announcesLastCopy?: true
   log(message: string, fields?: Record<string, Value>): void
 }
 
@@ -54,6 +56,8 @@ export interface InPlaceTransform {
   isCopied(path: string): boolean
   /** Does the work that needs no downtime. It is called before each round of the early copy, if there is one. */
   prepare(): Promise<void>
+  /** Is called before the host asks `isCopied` for the last round of the copy. */
+  beforeLastCopy?(): void
   /** Completes `directory` after the old version has stopped, and syncs whatever it has changed inside that directory. */
   run(trial?: MigrateTrial): Promise<InPlaceOutcome>
   /** Is called instead of `run` if `directory` will be discarded. The old version is still serving. Only a release has this method. */

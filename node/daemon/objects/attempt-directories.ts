@@ -3,12 +3,16 @@
 import { existsSync } from 'node:fs'
 import { readdir } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
+import { errorMessage } from '../../../src/error-codes.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { advise, formatRemedy, ITS_HOST, upstart } from '../../../src/remedy.ts'
 import { spaceOf } from '../../../src/versions/state-store.ts'
 import { makeDirectories, moveDirectory } from '../../files/directories.ts'
 import { removeGradually } from '../../files/gradual-removal.ts'
 import { INPUT } from '../../files/state-files.ts'
+import { parkIn, type SpareCode } from '../../host/spare-code.ts'
+import { LENT_CODE } from '../../host-protocol/code-seals.ts'
+import type { Host, Outward } from '../../host-protocol/host.ts'
 import { filesOf, STATE_FILE } from '../../sqlite/object-state.ts'
 import type { KeptStates } from './kept-states.ts'
 import type { PreviousStates } from './previous-states.ts'
@@ -20,6 +24,10 @@ export interface AttemptDirectoriesInit {
   kept?: KeptStates
   /** Keeps the old state after a migration. @default the state is deleted */
   previous?: PreviousStates
+  /** Returns the spare directory for an object's code. @default no directory is reused */
+  spareCode?(object: string): SpareCode
+  host: Host
+  outward(object: string): Pick<Outward, 'log'>
 }
 
 interface Cleaning {
@@ -75,9 +83,21 @@ export class AttemptDirectories {
     return copyOf(dirname(this.#init.directory), object)
   }
 
+  /** Takes the code of a large application from a directory whose processes have exited, before that directory is removed or kept. */
+  async reclaimCode(object: string, directory: string, isKept = false): Promise<void> {
+    const { spareCode, host, outward } = this.#init
+    const spare = spareCode?.(object)
+    try {
+      await spare?.reclaim(directory, parkIn(host))
+    } catch (error) {
+      if (isKept && spare?.isHalfParked(directory) === true) throw error
+      outward(object).log(`the code in ${directory} could not be kept for reuse`, { reason: errorMessage(error) })
+    }
+  }
+
   /** Removes the other attempts of an object, or moves them to where they are kept. */
   async clean(object: string, { keep, isUsed, isUrgent }: Cleaning): Promise<void> {
-    const { kept, previous } = this.#init
+    const { kept, previous, spareCode } = this.#init
     const directory = join(this.#init.directory, object)
     makeDirectories(directory)
     // Look for attempts that the peer could not abandon because it was killed. Committed attempts no longer have a marker, so
@@ -86,9 +106,16 @@ export class AttemptDirectories {
     for (const attempt of attempts.sort((a, b) => a - b))
       if (attempt !== keep && !isUsed(attempt)) await kept?.keepIfChanged(object, this.pathOf(object, attempt), attempt)
     // Free this copy first, because a state is kept only while the disk has room.
-    await removeGradually(join(directory, String(keep), INPUT), { isUrgent })
-    for (const attempt of attempts)
-      if (attempt < keep && !isUsed(attempt)) await previous?.keepIfMarked(object, this.pathOf(object, attempt))
+    for (const name of [INPUT, LENT_CODE]) await removeGradually(join(directory, String(keep), name), { isUrgent })
+    for (const attempt of attempts.filter((one) => one !== keep && !isUsed(one))) {
+      const path = this.pathOf(object, attempt)
+      const fate = attempt < keep ? previous?.readMark(path) : undefined
+      // A state that was given up is the only copy of some writes, so it stays as it is.
+      if (fate !== 'given up') await this.reclaimCode(object, path, fate === 'kept')
+      if (attempt < keep) await previous?.keepIfMarked(object, path)
+    }
+    const spare = spareCode?.(object)
+    if (spare?.measure(this.pathOf(object, keep)) === undefined) await spare?.discard()
     const names = await readdir(directory)
     const old = names.filter((name) => name !== String(keep) && !isUsed(Number.parseInt(name, 10)))
     for (const name of old) await removeGradually(join(directory, name), { isUrgent })

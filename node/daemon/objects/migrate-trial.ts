@@ -17,6 +17,8 @@ export interface MigrateTrialInit {
   /** Ends the trial early. */
   signal: AbortSignal
   log: Log
+  lendCode(directory: string): Promise<void>
+  reclaimCode(directory: string): Promise<void>
 }
 
 /** Resolves once no process of the trial is left. */
@@ -27,18 +29,23 @@ export async function runMigrateTrial(init: MigrateTrialInit): Promise<MigrateTr
   const trial = await tryIn(directory, init).catch((error) => ({
     doubt: `its trial has failed: ${errorMessage(error)}`
   }))
+  await init.reclaimCode(directory)
   await removeGradually(directory, { isUrgent: () => signal.aborted }).catch((error) =>
     log('the copy for the trial of "migrate" could not be removed', { reason: errorMessage(error) })
   )
   return trial
 }
 
-async function tryIn(newDirectory: string, { host, plan, signal, log }: MigrateTrialInit): Promise<MigrateTrial> {
+async function tryIn(
+  newDirectory: string,
+  { host, plan, signal, log, lendCode }: MigrateTrialInit
+): Promise<MigrateTrial> {
   const files = plan.needs?.files ?? []
   // A read-only mount does not keep a process from using a socket, and one may appear in a directory at any time.
   for (const path of files)
     if (!(await stat(locateSecrets(path))).isFile())
       return { doubt: `a trial could reach other programs through ${path}, which is not a regular file` }
+  await lendCode(newDirectory)
   const transform = await host.warmTransform({ ...plan, newDirectory, needs: { files }, isTrial: true }, log)
   const kill = (): void => void transform.kill()
   signal.addEventListener('abort', kill)

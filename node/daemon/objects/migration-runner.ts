@@ -11,6 +11,7 @@ import { readDescription } from '../../bundles/description-file.ts'
 import { makeDirectories } from '../../files/directories.ts'
 import { removeTree } from '../../files/removed-trees.ts'
 import { commandVersion } from '../../host/chain-plan.ts'
+import { parkIn, SpareCode } from '../../host/spare-code.ts'
 import type { CommandExit, HostedCommand } from '../../host-protocol/command.ts'
 import type { Resources } from '../resources.ts'
 import type { RunningCore } from '../running-core.ts'
@@ -75,7 +76,10 @@ export class MigrationRunner {
       { object, run, ...ending },
       '"migrateOnce" has ended'
     )
+    // The outcome must not wait for the directory, and the upgrade that follows the outcome waits only for a return that has begun.
+    const reclaimed = this.#reclaimCode(object, directory)
     post({ type: 'migrated', run, ...ending })
+    await reclaimed
     await this.#remove(directory)
     this.#runs.delete(run)
   }
@@ -90,6 +94,7 @@ export class MigrationRunner {
     const { migrateOnce: words, stopMs } = withDefaults(readDescription(code.module) ?? { requires: [] })
     if (words === undefined) throw new Error(`the bundle of version ${version} has no such command`)
     makeDirectories(attemptDirectory)
+    await this.#spareOf(object).lend(attemptDirectory)
     signal.throwIfAborted()
     const title = `migrateOnce ${schema.at(object, version)!.className}@${version}`
     const identity = { role: 'once', title, peer: core.id, group: options.group } as const
@@ -97,6 +102,22 @@ export class MigrationRunner {
     // The fields are nested, so that hosted code cannot forge the daemon's log lines.
     const command = await host.startCommand(plan, (message, fields) => logs.objects.info({ object, fields }, message))
     return { command, stopMs }
+  }
+
+  async #reclaimCode(object: string, directory: string): Promise<void> {
+    const { host, logs } = this.#init
+    try {
+      await this.#spareOf(object).reclaim(directory, parkIn(host))
+    } catch (error) {
+      logs.objects.warn(
+        { object, reason: errorMessage(error) },
+        'the code of "migrateOnce" could not be kept for reuse'
+      )
+    }
+  }
+
+  #spareOf(object: string): SpareCode {
+    return new SpareCode(join(this.#init.options.data, 'host'), object)
   }
 
   async #remove(directory: string): Promise<void> {

@@ -68,7 +68,7 @@ const PORT_WAIT_MS = 300_000
 export interface ObjectSupervisorInit
   extends ObjectServiceInit,
     ProcessPlansInit,
-    AttemptDirectoriesInit,
+    Omit<AttemptDirectoriesInit, 'host' | 'outward'>,
     OverlapsInit {
   /** The interval between health checks of a serving object, in milliseconds. @default 10000 */
   healthMs?: number
@@ -437,6 +437,7 @@ export class ObjectSupervisor {
       number: attempt,
       losses: hosted.losses,
       reserveBytes,
+      spareCode: this.#init.spareCode?.(object),
       directoryOf: (one) => this.directoryOf(object, one),
       warmProcess: (versions, ahead) => this.#warmProcess(hosted, attempt, versions, ahead ? 'ahead' : 'proving'),
       warmTransform: (from) => this.#plans.warmTransform(object, attempt, version, from),
@@ -625,6 +626,7 @@ export class ObjectSupervisor {
       await hosted.server?.ports.close()
       await this.#directories.returnAdopted(hosted.name, attempt)
     }
+    await this.#directories.reclaimCode(hosted.name, this.directoryOf(hosted.name, attempt))
     await removeTree(this.directoryOf(hosted.name, attempt))
   }
 
@@ -674,6 +676,7 @@ export class ObjectSupervisor {
     // `upstart discard` may have deleted the directory, and an earlier release may have run since.
     if (existsSync(join(this.#init.directory, name))) await this.#clean(hosted, keep)
     await this.#overlapped.settle(name)
+    await this.#init.spareCode?.(name).discard()
   }
 
   /** Makes a process the current process of its object, sends it the queued calls, and starts monitoring it. */

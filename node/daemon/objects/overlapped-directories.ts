@@ -34,12 +34,12 @@ type OverlappedInit = Pick<ProcessPlansInit, 'host' | 'outward'> &
 
 export class OverlappedDirectories {
   readonly #init: OverlappedInit
-  readonly #directories: Pick<AttemptDirectories, 'pathOf'>
+  readonly #directories: Pick<AttemptDirectories, 'pathOf' | 'reclaimCode'>
   /** The directories that are still in use or are being removed, by path. */
   readonly #pending = new Map<string, { object: string; removed: Promise<void> }>()
   #isClosed = false
 
-  constructor(init: OverlappedInit, directories: Pick<AttemptDirectories, 'pathOf'>) {
+  constructor(init: OverlappedInit, directories: Pick<AttemptDirectories, 'pathOf' | 'reclaimCode'>) {
     this.#init = init
     this.#directories = directories
   }
@@ -120,6 +120,7 @@ export class OverlappedDirectories {
       this.#init.outward(object).log(text, { 'kept in': path })
     }
     this.unmark(object, attempt)
+    await this.#directories.reclaimCode(object, attemptDirectory)
     await removeGradually(attemptDirectory, { isUrgent: () => this.#isClosed })
   }
 

@@ -188,6 +188,12 @@ export class PreviousStates {
     removeFile(`${attemptDirectory}${MARKER}`)
   }
 
+  /** Returns what `keepIfMarked` would do with a state. */
+  readMark(attemptDirectory: string): 'given up' | 'kept' | undefined {
+    if (readMarker(attemptDirectory + GIVEN_UP_MARKER) !== undefined) return 'given up'
+    return readMarker(attemptDirectory + MARKER) === undefined ? undefined : 'kept'
+  }
+
   /** Sets aside a state that a committed version has replaced, if the state was marked. */
   async keepIfMarked(object: string, attemptDirectory: string): Promise<void> {
     const { now, log } = this.#init

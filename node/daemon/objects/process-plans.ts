@@ -16,11 +16,11 @@ import {
   type TransformPlan,
   type TransformProcess
 } from '../../host-protocol/host.ts'
-import type { AttemptDirectories } from './attempt-directories.ts'
+import type { AttemptDirectories, AttemptDirectoriesInit } from './attempt-directories.ts'
 import type { OldState, Versions } from './upgrade-attempt.ts'
 import type { WorkerLaunch, WorkerReports, WorkersInit } from './workers.ts'
 
-export interface ProcessPlansInit {
+export interface ProcessPlansInit extends Pick<AttemptDirectoriesInit, 'spareCode'> {
   host: Host
   peer: string
   group: string | null
@@ -47,9 +47,9 @@ export interface ProcessPlansInit {
 
 export class ProcessPlans {
   readonly #init: ProcessPlansInit
-  readonly #directories: Pick<AttemptDirectories, 'pathOf'>
+  readonly #directories: Pick<AttemptDirectories, 'pathOf' | 'reclaimCode'>
 
-  constructor(init: ProcessPlansInit, directories: Pick<AttemptDirectories, 'pathOf'>) {
+  constructor(init: ProcessPlansInit, directories: Pick<AttemptDirectories, 'pathOf' | 'reclaimCode'>) {
     this.#init = init
     this.#directories = directories
   }
@@ -70,8 +70,11 @@ export class ProcessPlans {
   }
 
   async warmTransform(object: string, attempt: number, version: number, from: OldState): Promise<TransformProcess> {
-    const { host, outward } = this.#init
+    const { host, outward, schema, spareCode } = this.#init
     const plan = await this.#planTransform(object, attempt, version, from)
+    const installs =
+      plan.module !== null && decodeVersion(schema(object, version).at(object, version)!.upgrade).isOfApplication
+    if (installs) await spareCode?.(object).lend(plan.newDirectory)
     return await host.warmTransform(plan, (message, fields) => outward(object).log(message, fields))
   }
 
@@ -89,7 +92,11 @@ export class ProcessPlans {
     if (plan.module === null || readDescription(plan.module)?.skipNoopMigrate !== true) return undefined
     const { runMigrateTrial } = await import('./migrate-trial.ts')
     const log: Outward['log'] = (message, fields) => outward(object).log(message, { ...fields, trial: true })
-    return await runMigrateTrial({ host, plan, signal, log })
+    return await runMigrateTrial({
+      ...{ host, plan, signal, log },
+      lendCode: async (directory) => await this.#init.spareCode?.(object).lend(directory),
+      reclaimCode: (directory) => this.#directories.reclaimCode(object, directory)
+    })
   }
 
   async #planTransform(object: string, attempt: number, version: number, from: OldState): Promise<TransformPlan> {

@@ -63,6 +63,10 @@ class RestoreAttempt extends UpgradeAttempt {
     await super.transform(from)
     // A state loses its name before it is deleted, so one that still has it was complete throughout the copy.
     checkKept(this.#init.keptPath)
+    // The kept state of a large application is parked.
+    const { spareCode, directoryOf } = this.#init
+    if (spareCode?.measure(directoryOf(from.attempt)) !== undefined)
+      await spareCode.lendToParked(directoryOf(this.number))
   }
 }
 

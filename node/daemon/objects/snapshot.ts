@@ -33,6 +33,8 @@ export interface SnapshotInit {
   from: string
   /** A new directory, which gets the layout of an attempt. The caller removes it, also after a failure. */
   to: string
+  /** Whether the snapshot of an application leaves out its code. @default false */
+  omitsCode?: boolean
   /** The longest acceptable pause, in milliseconds. The object resumes after this time in any case. */
   atMostMs: number
   /**
@@ -70,10 +72,10 @@ export const pauseLimitAfter = (failed: number, firstMs: number, longestMs: numb
   Math.min(firstMs * 2 ** Math.max(0, failed - 1), longestMs)
 
 async function trySnapshot(init: SnapshotInit): Promise<{ pauseMs: number }> {
-  const { host, object, from, to, signal, log } = init
+  const { host, object, from, to, signal, log, omitsCode = false } = init
   const versions = { from: 0, to: 0, skipped: [], carried: [], futures: [] }
   const plan = { object, peer: '', group: null, module: null, oldDirectory: from, newDirectory: to, ...versions }
-  const copier = await host.warmTransform(plan, log)
+  const copier = await host.warmTransform({ ...plan, omitsCode }, log)
   const kill = (): void => void copier.kill()
   signal?.addEventListener('abort', kill)
   try {

@@ -11,6 +11,8 @@ import type { MigrateTrial } from '../../../src/versions/in-place-transform.ts'
 import { AttemptDriver, importAll } from '../../attempt/attempt-driver.ts'
 import { emptyDirectory } from '../../files/removed-trees.ts'
 import { checkRoom, checkSpace } from '../../files/state-files.ts'
+import type { SpareCode } from '../../host/spare-code.ts'
+import { LENT_CODE } from '../../host-protocol/code-seals.ts'
 import type { NotStarted, ObjectProcess, TransformProcess } from '../../host-protocol/host.ts'
 import { isAtLimit, lacksSpace, namingFullDisk } from '../../os/system-errors.ts'
 import { STATE_FILE } from '../../sqlite/object-state.ts'
@@ -69,6 +71,7 @@ export interface UpgradeAttemptInit {
   reserveBytes: number
   /** Whether the new state is built from the state of the running object, whose changes a copy can follow. @default true */
   followsObject?: boolean
+  spareCode?: SpareCode | undefined
   directoryOf(attempt: number): string
   /** @param ahead whether the old version is still serving */
   warmProcess(versions: Versions, ahead: boolean): Promise<ObjectProcess>
@@ -186,7 +189,9 @@ export class UpgradeAttempt {
   async #prepareTransform({ attempt, version }: Running, future: readonly number[]): Promise<TransformProcess> {
     const old = this.#init.directoryOf(attempt)
     // Check before the old version stops, so that a lack of space causes no downtime.
-    if (!this.hasTransform) await checkSpace(old, dirname(old), this.#init.reserveBytes)
+    // An early copy makes its own check, and leaves out the code of a large application.
+    const checksItself = this.#strategy !== 'none' && this.#init.spareCode?.measure(old) !== undefined
+    if (!this.hasTransform && !checksItself) await checkSpace(old, dirname(old), this.#init.reserveBytes)
     return await this.#driver.warmTransform(() => this.#init.warmTransform({ attempt, version, future }))
   }
 
@@ -267,7 +272,7 @@ export class UpgradeAttempt {
     this.#state = { name: 'empty' }
     await this.#driver.discardTransform()
     // Empty the directory rather than removing it, because the process of the new version has it open.
-    await emptyDirectory(this.#directory)
+    await emptyDirectory(this.#directory, (name) => name === LENT_CODE)
     this.#init.progress(0)
   }
 

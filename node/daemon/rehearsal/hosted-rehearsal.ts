@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import type { UpgradeLog } from '../../../src/upgrade/log.ts'
 import { Schema } from '../../../src/upgrade/version-schema.ts'
 import { compiledIn } from '../../host/process-host.ts'
+import { SpareCode, sealsIn } from '../../host/spare-code.ts'
 import type { ObjectSupervisor } from '../objects/object-supervisor.ts'
 import { takeSnapshot } from '../objects/snapshot.ts'
 import type { Resources } from '../resources.ts'
@@ -50,8 +51,13 @@ export async function rehearseHosted(
       obstacle: null
     })
   const from = objects.directoryOf(object, running.attempt)
+  const hostDirectory = join(data, 'host')
+  const spare = new SpareCode(hostDirectory, object)
+  const omitsCode = subject.isRelease === true && spare.measure(from) !== undefined
+  if (omitsCode) await spare.untilReturned()
   const rehearsed = await rehearseOnPeer({
     ...order,
+    spareCodeIn: omitsCode ? hostDirectory : undefined,
     peer: core.id,
     group,
     entry,
@@ -65,7 +71,8 @@ export async function rehearseHosted(
       sandbox: sandbox.bwrap === null ? 'none' : 'bwrap',
       allowed: hosted.host.context.allowed ?? [],
       codeDirectories: [join(data, 'bundles')],
-      compiledDirectory: compiledIn(join(data, 'host')),
+      compiledDirectory: compiledIn(hostDirectory),
+      sealDirectory: sealsIn(hostDirectory),
       maxResidentBytes: options.memoryLimitMib * MIB,
       maxProcessors: options.cpuLimit ?? Number.POSITIVE_INFINITY
     },
@@ -75,7 +82,7 @@ export async function rehearseHosted(
     log: (message) => logs.objects.info({ object }, message),
     snapshot: (to, signal, onInstant) =>
       takeSnapshot({
-        ...{ host, data, object, from, to, signal, onInstant },
+        ...{ host, data, object, from, to, signal, onInstant, omitsCode },
         process: running.process,
         findWriters: () => objects.writersOf(object).pids(),
         atMostMs: SHORT_PAUSE_MS,

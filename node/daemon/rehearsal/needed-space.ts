@@ -1,8 +1,10 @@
 /** The disk space that a rehearsal needs. A peer that lacks it says so in its annex, so that `deploy` can warn before it signs. */
+import { join } from 'node:path'
 import { errorMessage } from '../../../src/error-codes.ts'
 import type { DriverFields } from '../../../src/overlay/protocol/annex.ts'
 import type { RehearsalScope } from '../../../src/upgrade/peer-rehearsal.ts'
 import { freeBytes, packagesIn, sizeOf } from '../../files/state-files.ts'
+import { SpareCode } from '../../host/spare-code.ts'
 
 const MIB = 1024 * 1024
 /** The disk space that a rehearsal leaves to the live service. */
@@ -60,10 +62,12 @@ export class SpaceWatch {
     this.#sizes.set(object, size)
     size.dueAt = Number.POSITIVE_INFINITY
     void sizeOf(directory, packagesIn(directory))
-      .then(
-        (bytes) => Object.assign(size, { bytes }),
-        (error: unknown) => this.#warnOnce(error)
-      )
+      .then((bytes) => {
+        // The copies of a large application share one directory of code.
+        const codeBytes = new SpareCode(join(this.#init.data, 'host'), object).measure(directory) ?? 0
+        size.bytes = Math.max(0, bytes - codeBytes)
+      })
+      .catch((error: unknown) => this.#warnOnce(error))
       .finally(() => {
         const now = performance.now()
         size.dueAt = now + Math.min(LONGEST_PAUSE_MS, Math.max(LEAST_PAUSE_MS, PAUSE_FACTOR * (now - begun)))

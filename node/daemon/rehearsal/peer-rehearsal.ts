@@ -56,7 +56,7 @@ const PATIENT = { warmTimeoutMs: 240_000, startTimeoutMs: 240_000, healthTimeout
 
 const NO_SPACE = 'the disk has too little space for the copies'
 
-export interface PeerRehearsalInit {
+export interface PeerRehearsalInit extends Pick<Plan, 'spareCodeIn'> {
   object: string
   peer: string
   group: string | null
@@ -202,7 +202,7 @@ async function compare(
   signal: AbortSignal,
   onStarved: () => void
 ): Promise<Rehearsed> {
-  const { object, peer, group, from, settings, host, limitMs } = init
+  const { object, peer, group, from, settings, host, limitMs, spareCodeIn } = init
   const { scope } = subject
   const { begun, isYielding } = run
   const stopsAt = begun + COMPARING_SHARE * limitMs
@@ -210,8 +210,13 @@ async function compare(
     scope === init.scope ? [] : ['responses and migrations were not tested, because this host has no sandbox']
   if (scope === 'conversions' && settings.hasForm !== true)
     throw new Skipped(null, limits[0] ?? 'the class has no form')
-  const stateBytes = await sizeOf(from.directory, packagesIn(from.directory))
-  if (!hasSpace(host.directory, neededBytes(stateBytes, scope))) throw new Skipped('space', NO_SPACE)
+  const checkSpace = async (state: string, isCopied: boolean): Promise<void> => {
+    const bytes = await sizeOf(state, packagesIn(state))
+    if (!hasSpace(host.directory, neededBytes(bytes, scope) - (isCopied ? bytes : 0)))
+      throw new Skipped('space', NO_SPACE)
+  }
+  // Only the snapshot shows how large a state is without its code.
+  if (spareCodeIn === undefined) await checkSpace(from.directory, false)
 
   // The process imports its code while the snapshot is taken.
   const child = await RehearsalProcess.start(host.directory, isYielding)
@@ -223,6 +228,7 @@ async function compare(
   const [snapshot, work, code] = ['snapshot', 'work', 'rollback'].map((name) => join(host.directory, name)) as Paths
   const versions = await planVersions(init, scope === 'conversions' ? undefined : code)
   const { reads, writes } = await takeSnapshot(init, snapshot, scope === 'all', signal)
+  if (spareCodeIn !== undefined) await checkSpace(snapshot, true)
   makeDirectories(work)
   signal.throwIfAborted()
   const priority = isYielding ? { sessionNiceness: NICENESS } : {}
@@ -235,6 +241,7 @@ async function compare(
       group,
       snapshot,
       work,
+      spareCodeIn,
       ...versions,
       reads,
       writes,

@@ -36,7 +36,20 @@ export interface InstallationRecord {
   saving?: string[]
   /** During an installation, the directories that are being removed because they are no longer shipped. */
   emptying?: string[]
+  /** For an application, the stamps of the files in the order of `files`, and the boot during which they were taken. */
+  stamps?: { boot: string; files: string[] }
+  /** For the parked state of an application, what the other fields omit. */
+  parked?: {
+    sha256: string
+    files: [path: string, fingerprint: string, mtimeMs: number][]
+    /** The shipped files and directories that the service has deleted. */
+    deleted: string[]
+  }
 }
+
+/** Lists the shipped files that a parked state lacks. */
+export const listParked = ({ parked }: InstallationRecord): Map<string, { print: string; mtimeMs: number }> =>
+  new Map(parked?.files.map(([path, print, mtimeMs]) => [path, { print, mtimeMs }]))
 
 /** What was shipped to a directory, taking an interrupted installation into account. */
 export interface Installed {
@@ -68,8 +81,7 @@ export function installedLinks(directory: string): string[] {
   return Object.entries(readRecord(directory).files).flatMap(([path, what]) => (what.startsWith('link ') ? [path] : []))
 }
 
-export function readInstalled(directory: string): Installed {
-  const record = readRecord(directory)
+export function readInstalled(directory: string, record = readRecord(directory)): Installed {
   const archive = record.replacing ?? record.sha256
   const [files, dropped] = [new Map(Object.entries(record.files)), new Map(Object.entries(record.dropped ?? {}))]
   const directories = new Map(
@@ -138,7 +150,7 @@ export function parentsOf(path: string): string[] {
 }
 
 /** Returns the status of a path without following a symlink there, or undefined if the path does not exist. */
-export const statusOf = (path: string): Stats | undefined =>
+export const statusOf = (path: string | Buffer): Stats | undefined =>
   unlessCode(() => lstatSync(path, { throwIfNoEntry: false }), undefined, 'ENOTDIR')
 
 export const isMissing = (directory: string, path: string): boolean => statusOf(join(directory, path)) === undefined

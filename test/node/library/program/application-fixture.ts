@@ -4,7 +4,9 @@ import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSyn
 import { tmpdir } from 'node:os'
 import { dirname, join, relative } from 'node:path'
 import { applicationOf, rollbackTo } from '../../../../node/application/application.ts'
+import parkState from '../../../../node/application/parked-state.ts'
 import { createTreeArchive, findFiles } from '../../../../node/authoring/pack/file-trees.ts'
+import { SpareCode, sealHandlers, sealsIn } from '../../../../node/host/spare-code.ts'
 import { installerOf } from '../../../../node/library/program/installation.ts'
 import { Transform } from '../../../../node/runtime/transform.ts'
 import { ObjectState } from '../../../../node/sqlite/object-state.ts'
@@ -38,6 +40,14 @@ export class Site {
   #made = 0
   readonly #versions: Version[] = []
   #attempt = this.#newPath()
+  /** The directories of the earlier versions, oldest first. */
+  readonly replaced: string[] = []
+  /** It is undefined for a host that reuses no directory, as those of release 0.5.0 do. */
+  readonly spare: SpareCode | undefined
+
+  constructor(reusesCode = false) {
+    this.spare = reusesCode ? new SpareCode(this.root, 'App') : undefined
+  }
 
   get live(): string {
     return join(this.#attempt, 'files/object')
@@ -57,7 +67,10 @@ export class Site {
       ...more
     })
     const program = { ...parsed, application: parsed.application! }
-    return { Class: applicationOf(program, bundle, packed), program, bundle, packed }
+    const directory = sealsIn(this.root)
+    const report = (seal: unknown): void => void Reflect.apply(sealHandlers(directory)['sealed']!, undefined, [[seal]])
+    const Class = applicationOf(program, bundle, packed, undefined, this.spare && { directory, report })
+    return { Class, program, bundle, packed }
   }
 
   async install(version: Version): Promise<void> {
@@ -112,9 +125,17 @@ export class Site {
   async #transform(code: () => never, version: Version, beforeStop?: () => void, trial?: MigrateTrial) {
     const [to, newDirectory] = [this.#number(version), this.#newPath()]
     const transform = this.#createTransform(code, version, to, newDirectory)
-    await transform.copyAhead(0)
-    beforeStop?.()
-    await transform.run(0, false, trial)
+    await this.spare?.lend(newDirectory)
+    try {
+      await transform.copyAhead(0)
+      beforeStop?.()
+      await transform.run(0, false, trial)
+    } catch (error) {
+      await this.spare?.reclaim(newDirectory, parkState)
+      throw error
+    }
+    await this.spare?.reclaim(this.#attempt, parkState)
+    this.replaced.push(this.#attempt)
     this.#attempt = newDirectory
     this.#held = { reached: to, isSkipping: false }
     return transform.outcome!

@@ -1,0 +1,209 @@
+/**
+ * Separates the state of a large application from its code, and joins the two again (SPEC Y43). A parked state has everything except
+ * for the files that are still as they were shipped. The states of a rehearsal and the kept states are parked, so that they can share
+ * one directory of code.
+ *
+ * The record of a parked state says that the missing files have never been installed. Any release of upstart-peer therefore installs
+ * them when it starts the application there.
+ */
+import { chmodSync, existsSync, lstatSync, mkdirSync, readdirSync, type Stats } from 'node:fs'
+import { dirname, join } from 'node:path'
+import { unlessCode } from '../../src/error-codes.ts'
+import { ApplicationPaths } from '../../src/upgrade/application-paths.ts'
+import { bytePath, fromBytePath, systemPath } from '../files/byte-paths.ts'
+import { formatStamp } from '../files/copied-files.ts'
+import { move, moveDurably } from '../files/directories.ts'
+import { syncAll, syncNow } from '../files/file-sync.ts'
+import { removeTreeSync } from '../files/removed-trees.ts'
+import { LENT_CODE, PARKING } from '../host-protocol/code-seals.ts'
+import {
+  fingerprint,
+  type InstallationRecord,
+  isMissing,
+  listParked,
+  RECORD,
+  readRecord,
+  statusOf,
+  writeRecord
+} from '../library/program/installation-record.ts'
+import { readMigration } from './application-record.ts'
+import { CodeDirectory, findLentCode, type ShippedCode } from './code-directory.ts'
+import { readStamps, type Stamps } from './file-stamps.ts'
+
+/** The subdirectory of an attempt in which the parked state is put together. */
+const PARKED = '.parked'
+
+/** Sorts the entries of an application's directory into its code and the rest. The application may be running. */
+export class CodeSplit {
+  /** The outermost entries that hold nothing but code. */
+  readonly code = new Set<string>([RECORD])
+  /** The byte paths of the outermost entries that are not code. */
+  readonly rest: string[] = []
+  /** The shipped directories that the state needs, with their permissions. Each comes after its subdirectories. */
+  readonly mixed = new Map<string, number>()
+  readonly #directory: string
+  readonly #record: InstallationRecord
+  readonly #stamps: Stamps
+  readonly #paths: ApplicationPaths
+  /** The modification times of the files that are code. */
+  readonly #times = new Map<string, number>()
+
+  /** Returns undefined if `CodeDirectory` has not installed the code, or if the state is parked. */
+  static of(directory: string, data?: readonly string[]): CodeSplit | undefined {
+    const record = readRecord(directory)
+    if (record.stamps === undefined) return undefined
+    return new CodeSplit(directory, record, data ?? readMigration(directory)?.data ?? [])
+  }
+
+  private constructor(directory: string, record: InstallationRecord, data: readonly string[]) {
+    this.#directory = directory
+    this.#record = record
+    this.#stamps = readStamps(record)
+    this.#paths = new ApplicationPaths({ data, scratch: [] })
+    this.#visit('')
+  }
+
+  /** Returns whether the directory holds nothing but code. */
+  #visit(prefix: string): boolean {
+    const code: string[] = []
+    const names = unlessCode(() => readdirSync(`${this.#directory}/${prefix}`, 'latin1'), [], 'ENOENT', 'ENOTDIR')
+    for (const bytes of names) {
+      const name = fromBytePath(bytes)
+      const kind = name === undefined ? 'rest' : this.#classify(prefix + name)
+      if (kind === 'code') code.push(prefix + name)
+      if (kind === 'rest') this.rest.push(bytePath(prefix) + bytes)
+    }
+    // The service may create its data at any time.
+    const isPure = code.length === names.length && prefix !== '' && !this.#paths.containsData(prefix.slice(0, -1))
+    if (!isPure) for (const path of code) this.code.add(path)
+    return isPure
+  }
+
+  #classify(path: string): 'code' | 'mixed' | 'rest' {
+    if (path === RECORD) return 'code'
+    const status = this.#paths.isData(path) ? undefined : statusOf(`${this.#directory}/${path}`)
+    if (status === undefined) return 'rest'
+    if (!status.isDirectory()) {
+      if (!this.#isIntact(path, status)) return 'rest'
+      this.#times.set(path, status.mtimeMs)
+      return 'code'
+    }
+    const mode = status.mode & 0o7777
+    if (this.#record.directories?.[path] !== mode) return 'rest'
+    if (this.#visit(`${path}/`)) return 'code'
+    this.mixed.set(path, mode)
+    return 'mixed'
+  }
+
+  #isIntact(path: string, status: Stats): boolean {
+    if (this.#stamps.get(path) === formatStamp(status)) return true
+    if (!Object.hasOwn(this.#record.files, path) || status.nlink !== 1) return false
+    const found = unlessCode(() => fingerprint(`${this.#directory}/${path}`), null, 'ENOENT', 'EACCES')
+    return found === this.#record.files[path]
+  }
+
+  /** Returns the record of the state without its code. */
+  toRecord(): InstallationRecord {
+    const { sha256, files, directories = {}, dropped = {}, history = [] } = this.#record
+    const others = Object.entries(files).filter(([path]) => !this.#times.has(path))
+    const parents = new Set([...this.#times.keys()].map(dirname))
+    const unseen = [...others.map(([path]) => path), ...Object.keys(directories).filter((path) => !parents.has(path))]
+    const parked = {
+      sha256,
+      files: [...this.#times].map(([path, mtimeMs]): [string, string, number] => [path, files[path]!, mtimeMs]),
+      deleted: unseen.filter((path) => isMissing(this.#directory, path))
+    }
+    return { sha256: '', files: Object.fromEntries(others), directories: {}, dropped, history, parked }
+  }
+}
+
+/** Renames an entry, even a directory that the application has made read-only. Both are byte paths. */
+function moveEntry(from: string, to: string): void {
+  const [source, target] = [systemPath(from), systemPath(to)]
+  const status = lstatSync(source)
+  const isLocked = status.isDirectory() && (status.mode & 0o200) === 0
+  if (isLocked) chmodSync(source, status.mode | 0o200)
+  move(source, target)
+  if (isLocked) chmodSync(target, status.mode)
+}
+
+/**
+ * Parks the state of an attempt whose processes have exited, and leaves its code in `LENT_CODE`. Everything that needs space is
+ * written before the state is touched. From then on `PARKING` exists, and a further call completes the work.
+ */
+export default async function parkState(attempt: string): Promise<null> {
+  const [directory, parking, parked] = [join(attempt, 'files/object'), join(attempt, PARKING), join(attempt, PARKED)]
+  const isResumed = statusOf(parking) !== undefined
+  let split: CodeSplit | undefined
+  if (!isResumed) {
+    split = CodeSplit.of(directory)
+    if (split === undefined) return null
+    await prepareParked(parked, directory, split)
+    moveDurably(directory, parking)
+  }
+  if (existsSync(parked)) {
+    split ??= CodeSplit.of(parking, (readMigration(parking) ?? readMigration(parked))?.data)!
+    const [from, to] = [bytePath(parking), bytePath(parked)]
+    for (const path of split.rest) moveEntry(`${from}/${path}`, `${to}/${path}`)
+    await syncDirectories([parked, parking], ['.', ...split.mixed.keys()])
+    moveDurably(parked, directory)
+  }
+  moveDurably(parking, join(attempt, LENT_CODE))
+  return null
+}
+
+async function prepareParked(parked: string, directory: string, split: CodeSplit): Promise<void> {
+  const rootMode = lstatSync(directory).mode | 0o700
+  chmodSync(directory, rootMode)
+  removeTreeSync(parked)
+  for (const [path, mode] of [['.', rootMode] as const, ...[...split.mixed].reverse()]) {
+    mkdirSync(join(parked, path))
+    chmodSync(join(parked, path), mode)
+  }
+  writeRecord(parked, split.toRecord())
+  await syncDirectories([parked], [...split.mixed.keys()])
+  syncNow(dirname(parked))
+}
+
+function syncDirectories(roots: readonly string[], paths: readonly string[]): Promise<void> {
+  const { dev } = lstatSync(roots[0]!)
+  return syncAll(new Map(roots.flatMap((root) => paths.map((path) => [bytePath(join(root, path)), dev] as const))))
+}
+
+/**
+ * Gives a parked state its code back, in the directory that the host has lent. The host lends one only for a private copy, which it
+ * discards after a crash.
+ * @param record that of the state, whose code must be that of `code`
+ */
+export async function unparkState(directory: string, code: ShippedCode, record: InstallationRecord): Promise<void> {
+  const lent = findLentCode(directory)
+  const parked = listParked(record)
+  const installed = await CodeDirectory.update(lent, code, (path) => parked.get(path)?.mtimeMs)
+  const deleted = record.parked!.deleted
+  for (const path of deleted) removeTreeSync(join(lent, path))
+  const merged = mergeInto(bytePath(directory), bytePath(lent))
+  await syncDirectories([lent], [...new Set([...merged, ...deleted.map(dirname)])])
+  removeTreeSync(directory)
+  moveDurably(lent, directory)
+  const { dropped = {}, history = [] } = record
+  installed.record({ dropped: new Map(Object.entries(dropped)), history }, directory)
+}
+
+/** Moves the entries of a directory over those of another one. Returns the directories that both have. */
+function mergeInto(from: string, to: string, below = '.'): string[] {
+  const merged = [below]
+  const { mode } = lstatSync(systemPath(from))
+  chmodSync(systemPath(from), 0o700)
+  for (const bytes of readdirSync(systemPath(from), 'latin1')) {
+    const [source, target] = [`${from}/${bytes}`, `${to}/${bytes}`]
+    const shipped = lstatSync(systemPath(target), { throwIfNoEntry: false })
+    if (shipped?.isDirectory() === true && lstatSync(systemPath(source)).isDirectory())
+      merged.push(...mergeInto(source, target, join(below, fromBytePath(bytes)!)))
+    else {
+      if (shipped !== undefined) removeTreeSync(fromBytePath(target)!)
+      moveEntry(source, target)
+    }
+  }
+  chmodSync(systemPath(to), mode)
+  return merged
+}

@@ -1,0 +1,107 @@
+/** SPEC Y43 on real peers, one with a sandbox if the machine provides one, and one without. Each test depends on those before it. */
+import assert from 'node:assert/strict'
+import { existsSync, globSync, lstatSync } from 'node:fs'
+import { join } from 'node:path'
+import { listPreviousStates } from '../../../node/daemon/objects/previous-states.ts'
+import { NO_SANDBOX, until } from '../../harness/fleet.ts'
+import { TillFleet } from '../../harness/till-fleet.ts'
+
+const BOUND_MS = 300_000
+const BALLAST = 'lib/ballast.txt'
+
+const server = (release: number): string => `const fs = require('node:fs')
+require('node:http').createServer((request, response) => {
+  const [, action, sale] = request.url.split('/')
+  if (action === 'sell') fs.appendFileSync('sales.txt', sale + '\\n', { flush: true })
+  if (action === 'sales') return response.end(fs.existsSync('sales.txt') ? fs.readFileSync('sales.txt') : '')
+  response.end(action === 'release' ? '${release}' : fs.readFileSync('lib/code.txt'))
+}).listen(process.env.PORT)
+`
+
+for (const [name, flags] of [
+  ['the default sandbox', []],
+  ['no sandbox', NO_SANDBOX]
+] as const)
+  describe(`a large application on a peer with ${name}`, function () {
+    this.timeout(900_000)
+    let fleet: TillFleet
+    /** The directories that the ballast has been written to, by their inodes and times of creation. */
+    const copies = new Set<string>()
+    before(async () => {
+      fleet = new TillFleet()
+      await fleet.start([flags], { UPSTART_TEST_SPEED: '5' })
+    })
+    after(() => fleet.close())
+
+    const till = () => fleet.tills[0]!
+    const data = (): string => join(fleet.directory, till().name)
+    const find = (pattern: string): string[] => globSync(pattern, { cwd: data() }).map((path) => join(data(), path))
+
+    async function sign(expected: number, ...args: string[]): Promise<string> {
+      const { code, out, error } = await fleet.sign(...args)
+      assert.equal(code, expected, `${error}${out}${till().daemon.stderr.slice(-20).join('\n')}`)
+      return error + out
+    }
+
+    function deploy(release: number, settings = '', expected = 0): Promise<string> {
+      fleet.commitFiles(release, {
+        'upstart-service.yaml': `name: Till\ncommand: node server.cjs\ndata: [sales.txt]\nhosts: one\n${settings}\n`,
+        'server.cjs': server(release),
+        'lib/code.txt': 'shipped',
+        [BALLAST]: 'ballast\n'.repeat(2 ** 20)
+      })
+      return sign(expected, 'deploy')
+    }
+
+    /** Waits for the cleanup, and checks that the ballast was written only twice, and that nothing is lost. */
+    async function check(release: number): Promise<void> {
+      await fleet.untilServes(till(), release)
+      await until('the peer has cleaned up', () => find('objects/Till/*').length === 1, BOUND_MS)
+      for (const path of find(`{objects/Till/*/files/object,host/spare-code/Till}/${BALLAST}`))
+        copies.add(`${lstatSync(path).ino} ${lstatSync(path).birthtimeMs}`)
+      assert.equal(copies.size, Math.min(release, 2))
+      assert.equal(await (await fetch(`http://127.0.0.1:${till().port}/code`)).text(), 'shipped')
+      assert.deepEqual(await fleet.listLost(till()), [])
+      await fleet.sell(till())
+    }
+
+    it('Y43: releases, their rehearsals and "migrateOnce" share two directories, and kept states have no code', async () => {
+      await deploy(1)
+      await check(1)
+      await deploy(2, 'migrate: touch sales.txt\nskipNoopMigrate: true')
+      await check(2)
+      await deploy(3, `migrate: echo migrated >> sales.txt\nmigrateOnce: test -f ${BALLAST}`)
+      await check(3)
+      const kept = listPreviousStates(data()).map(({ path }) => join(path, 'files/object'))
+      assert.ok(existsSync(join(kept.at(-1)!, 'sales.txt')))
+      assert.deepEqual(
+        kept.filter((path) => existsSync(join(path, BALLAST))),
+        []
+      )
+    })
+
+    it('Y43: a migration that overwrites a shipped file leaves the old version intact', async () => {
+      await deploy(4, 'migrate: echo damaged > lib/code.txt; false', 1)
+      await check(3)
+    })
+
+    it('Y43: a peer that is killed during a migration installs the release afterwards', async () => {
+      const migrate = 'migrate: touch began.tmp; sleep 2\nrehearse: none'
+      const deployed = Promise.allSettled([deploy(5, migrate)])
+      await until('the migration has begun', () => find('objects/Till/*/files/object/began.tmp').length > 0, BOUND_MS)
+      await fleet.switchOff(till())
+      await fleet.switchOn(till())
+      await deployed
+      await check(5)
+    })
+
+    it('Y43: a kept state gets its code back when it is restored', async () => {
+      await deploy(6, 'migrate: echo > sales.txt\nrehearse: none')
+      // The sale after release 5 is in the kept state.
+      await sign(0, 'undo', '--restore-data', '--yes')
+      await fleet.untilServes(till(), 5)
+      assert.deepEqual(await fleet.listLost(till()), [])
+      const [path] = find(`objects/Till/*/files/object/${BALLAST}`)
+      assert.ok(copies.has(`${lstatSync(path!).ino} ${lstatSync(path!).birthtimeMs}`))
+    })
+  })

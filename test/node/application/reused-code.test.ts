@@ -1,0 +1,232 @@
+/** SPEC Y43: a host installs a version by its differences, in a directory in which an application has already run. */
+import assert from 'node:assert/strict'
+import fs, {
+  existsSync,
+  linkSync,
+  lstatSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  utimesSync,
+  writeFileSync
+} from 'node:fs'
+import { syncBuiltinESMExports } from 'node:module'
+import { join, relative } from 'node:path'
+import { mock } from 'node:test'
+import { writeMigration } from '../../../node/application/application-record.ts'
+import { waitForTick } from '../../../node/application/change-watch.ts'
+import { CodeDirectory } from '../../../node/application/code-directory.ts'
+import parkState from '../../../node/application/parked-state.ts'
+import { StrayFinder } from '../../../node/application/stray-files.ts'
+import { formatStamp } from '../../../node/files/copied-files.ts'
+import { sealHandlers, sealsIn } from '../../../node/host/spare-code.ts'
+import { readRecord, writeRecord } from '../../../node/library/program/installation-record.ts'
+import { FIRST_INSTALLATION } from '../../../src/http-method.ts'
+import { ApplicationPaths } from '../../../src/upgrade/application-paths.ts'
+import { type Files, Site, shell, type Version, writeFiles } from '../library/program/application-fixture.ts'
+
+/** With this file, an application is large. */
+const BALLAST = 'lib/ballast'
+const LARGE: Files = { [BALLAST]: Buffer.alloc(8 * 2 ** 20) }
+const DATA = { data: ['db/rows'] }
+
+/** Returns every entry below a directory, without the ballast and the peer's records. */
+function readTree(directory: string): Record<string, string> {
+  const entries = readdirSync(directory, { recursive: true, withFileTypes: true }).map((entry) => {
+    const path = join(entry.parentPath, entry.name)
+    return [relative(directory, path), entry] as const
+  })
+  const listed = entries.filter(([name]) => name !== BALLAST && !/^\.upstart-\w+\.json/.test(name))
+  return Object.fromEntries(
+    listed.map(([name, entry]) => [name, entry.isFile() ? readFileSync(join(directory, name), 'utf8') : 'not a file'])
+  )
+}
+
+class Crash extends Error {}
+
+/** Lets `work` change the disk a number of times, and makes every further change fail. Returns whether it got that far. */
+async function crashAfter(changes: number, work: () => Promise<unknown>): Promise<boolean> {
+  let left = changes
+  for (const name of ['renameSync', 'rmSync', 'mkdirSync', 'writeFileSync', 'chmodSync', 'lutimesSync'] as const) {
+    const original = fs[name]
+    mock.method(fs, name, (...args: unknown[]) => {
+      if (left-- <= 0) throw new Crash()
+      return Reflect.apply(original, fs, args)
+    })
+  }
+  syncBuiltinESMExports()
+  try {
+    await work()
+    return false
+  } catch (error) {
+    if (left >= 0) throw error
+    return true
+  } finally {
+    mock.restoreAll()
+    syncBuiltinESMExports()
+  }
+}
+
+const start = ({ Class }: Version, directory: string): Promise<void> =>
+  Reflect.get(Class, FIRST_INSTALLATION)({ peer: 'peer', group: null, version: 1, directory, log: () => undefined })
+
+describe('the reused directories of a large application', function () {
+  this.timeout(120_000)
+  let site: Site
+  beforeEach(() => {
+    site = new Site(true)
+  })
+  afterEach(() => site.remove())
+
+  const large = (files: Files, more = {}) => site.version({ ...LARGE, ...files }, { ...DATA, ...more })
+  const statusOf = (path: string) => lstatSync(join(site.live, path))
+  const spare = (): string => join(site.root, 'spare-code/App')
+
+  it('Y43: unchanged files stay with their times, and a changed file gets a new time even if it was there before @long', async () => {
+    const [one, two] = [await large({ app: '1', 'old/file': '' }), await large({ app: '2', 'new/file': '' })]
+    await site.install(one)
+    const [ballast, first] = [statusOf(BALLAST), statusOf('app')]
+    site.write({ 'db/rows': 'row' })
+    await site.upgrade(two)
+    const second = statusOf('app')
+    assert.ok(Math.abs(statusOf(BALLAST).mtimeMs - ballast.mtimeMs) < 0.01)
+    await site.rollBack(two, one)
+    assert.equal(formatStamp(statusOf(BALLAST)), formatStamp(ballast))
+    assert.notEqual(Math.floor(second.mtimeMs / 1000), Math.floor(first.mtimeMs / 1000))
+    assert.notEqual(Math.floor(statusOf('app').mtimeMs / 1000), Math.floor(second.mtimeMs / 1000))
+    assert.ok(statusOf('old').mtimeMs > first.mtimeMs)
+    assert.deepEqual(Object.keys(readTree(site.live)).sort(), ['app', 'db', 'db/rows', 'lib', 'old', 'old/file'])
+    assert.deepEqual(
+      site.replaced.map((one) => readTree(join(one, 'files/object'))),
+      Array(2).fill({ db: 'not a file', 'db/rows': 'row' })
+    )
+
+    // One file may have been too new for a stamp at first.
+    await waitForTick([lstatSync(join(spare(), BALLAST))])
+    await site.upgrade(two)
+    await site.upgrade(one)
+    const opened = mock.method(fs, 'openSync')
+    syncBuiltinESMExports()
+    await site.upgrade(two).finally(() => {
+      opened.mock.restore()
+      syncBuiltinESMExports()
+    })
+    const paths = opened.mock.calls.map((call) => String(call.arguments[0]))
+    assert.ok(paths.length > 0)
+    assert.deepEqual(
+      paths.filter((path) => path.endsWith('ballast')),
+      []
+    )
+  })
+
+  it('Y43: a migration that overwrites a shipped file leaves the old version intact, and reaches no later one @long', async () => {
+    await site.install(await large({ 'lib/code': 'shipped' }))
+    await site.upgrade(await large({ 'lib/code': 'shipped', app: '2' }))
+    const migrate = shell('printf damaged > lib/code; false')
+    await assert.rejects(site.upgrade(await large({ 'lib/code': 'shipped' }, { migrate })), /"migrate" failed/)
+    assert.equal(readTree(site.live)['lib/code'], 'shipped')
+    assert.ok(existsSync(join(spare(), BALLAST)))
+    await site.upgrade(await large({ 'lib/code': 'shipped', app: '4' }))
+    assert.equal(readTree(site.live)['lib/code'], 'shipped')
+  })
+
+  it('Y43: nothing that the application has left in the directory survives, even with a forged record @long', async () => {
+    const files = { same: 'shipped', linked: 'shipped', 'folder/file': 'shipped' }
+    const version = await large(files)
+    await site.install(version)
+    const expected = readTree(site.live)
+    await site.upgrade(version)
+    const outside = join(site.root, 'outside')
+    writeFiles(outside, { file: 'outside' })
+    const { atime, mtime } = lstatSync(join(spare(), 'same'))
+    writeFiles(spare(), { same: 'damaged', 'extra/file': '' })
+    utimesSync(join(spare(), 'same'), atime, mtime)
+    writeFileSync(Buffer.concat([Buffer.from(`${spare()}/`), Buffer.from([0xff])]), '')
+    linkSync(join(spare(), 'linked'), join(outside, 'link'))
+    rmSync(join(spare(), 'folder'), { recursive: true })
+    symlinkSync(outside, join(spare(), 'folder'))
+    const record = readRecord(spare())
+    record.stamps!.files[Object.keys(record.files).indexOf('same')] = formatStamp(lstatSync(join(spare(), 'same')))
+    writeRecord(spare(), record)
+
+    await site.upgrade(version)
+    assert.deepEqual(readTree(site.live), expected)
+    assert.equal(statusOf('linked').nlink, 1)
+    assert.deepEqual(readTree(outside), { file: 'outside', link: 'shipped' })
+  })
+
+  it('Y43: a host stores only the first seal of a process', () => {
+    const seal = { inode: 1, createdAt: 1, sha256: 'a'.repeat(64), bytes: 1 }
+    const { sealed } = sealHandlers(sealsIn(site.root))
+    for (const reported of [null, seal]) Reflect.apply(sealed!, undefined, [[reported]])
+    assert.equal(existsSync(sealsIn(site.root)), false)
+    Reflect.apply(sealHandlers(sealsIn(site.root))['sealed']!, undefined, [[seal]])
+    assert.deepEqual(readdirSync(sealsIn(site.root)), ['1'])
+  })
+
+  it('Y43: a directory that an earlier release has installed is upgraded, and stays whole', async () => {
+    const one = await site.version({ app: '1', kept: 'same' }, DATA)
+    await site.installNumbered(one)
+    writeMigration(site.live, { archive: one.packed.sha256, ...DATA })
+    site.write({ 'db/rows': 'row' })
+    const [before, { mtimeMs }] = [readTree(site.live), statusOf('kept')]
+    await site.upgrade(await site.version({ app: '2', kept: 'same' }, DATA))
+    assert.deepEqual(readTree(site.live), { ...before, app: '2' })
+    assert.ok(Math.abs(statusOf('kept').mtimeMs - mtimeMs) < 0.01)
+    await parkState(site.replaced[0]!)
+    assert.deepEqual(readTree(join(site.replaced[0]!, 'files/object')), before)
+  })
+
+  it('Y43: an update that is interrupted at any step is completed by the next one @long', async () => {
+    const one = await site.version({ app: '1', 'old/file': '', same: '', retyped: '' }, DATA)
+    const two = await site.version({ app: '2', 'new/file': '', same: '', 'retyped/file': '' }, DATA)
+    const directory = join(site.root, 'reused')
+    const update = async (version: Version) =>
+      (await CodeDirectory.update(directory, version, () => 1000)).record({ dropped: new Map(), history: [] })
+    let changes = 0
+    do {
+      await update(one)
+      assert.deepEqual(readTree(directory), readTree(join(one.bundle, 'code')))
+    } while (await crashAfter(changes++, () => update(two)))
+    assert.deepEqual(readTree(directory), readTree(join(two.bundle, 'code')))
+    assert.ok(changes > 10)
+  })
+
+  it('Y43: a first installation that is interrupted at any step is repeated @long', async () => {
+    const version = await site.version({ app: '1', 'lib/file': 'shipped' }, DATA)
+    let changes = 0
+    for (let hasCrashed = true; hasCrashed; changes++) {
+      const directory = join(site.root, `attempt-${changes}/files/object`)
+      hasCrashed = await crashAfter(changes, () => start(version, directory))
+      await start(version, directory)
+      assert.deepEqual(readTree(directory), { ...readTree(join(version.bundle, 'code')), db: 'not a file' })
+      const { strays } = new StrayFinder(directory, new ApplicationPaths({ ...DATA, scratch: [] })).survey()
+      assert.deepEqual(strays, [])
+    }
+    assert.ok(changes > 10)
+  })
+
+  it('Y43: a parked state gets its code back with or without a spare directory, wherever the parking was interrupted @long', async () => {
+    const version = await site.version(
+      { 'lib/same': 's', 'lib/changed': 's', deleted: 's', 'db/schema': 's', 'empty/': '' },
+      DATA
+    )
+    let changes = 0
+    for (let hasCrashed = true; hasCrashed; changes++) {
+      const attempt = join(site.root, `attempt-${changes}`)
+      const directory = join(attempt, 'files/object')
+      await start(version, directory)
+      writeFiles(directory, { 'db/rows': 'row', 'lib/changed': 'own', 'own/': '' })
+      rmSync(join(directory, 'deleted'))
+      const whole = readTree(directory)
+      hasCrashed = await crashAfter(changes, () => parkState(attempt))
+      await parkState(attempt)
+      assert.deepEqual(Object.keys(readTree(directory)).sort(), ['db', 'db/rows', 'lib', 'lib/changed', 'own'])
+      if (changes % 2 === 0) rmSync(join(attempt, '.code'), { recursive: true })
+      await start(version, directory)
+      assert.deepEqual(readTree(directory), whole, `after ${changes} changes`)
+    }
+    assert.ok(changes > 10)
+  })
+})
