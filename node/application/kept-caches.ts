@@ -34,7 +34,7 @@ export class KeptCaches {
   }
 
   /**
-   * The copies are not synced.
+   * The caller syncs the copies.
    * @param directory has the files of the new version, which take precedence
    * @param scratch the scratch files of the running version
    */

@@ -37,26 +37,35 @@ for (const [name, flags] of [
     const data = (): string => join(fleet.directory, till().name)
     const find = (pattern: string): string[] => globSync(pattern, { cwd: data() }).map((path) => join(data(), path))
 
-    async function sign(expected: number, ...args: string[]): Promise<string> {
+    async function sign(expected: readonly number[], ...args: string[]): Promise<void> {
       const { code, out, error } = await fleet.sign(...args)
-      assert.equal(code, expected, `${error}${out}${till().daemon.stderr.slice(-20).join('\n')}`)
-      return error + out
+      assert.ok(expected.includes(code), `${code}: ${error}${out}${till().daemon.stderr.slice(-20).join('\n')}`)
     }
 
-    function deploy(release: number, settings = '', expected = 0): Promise<string> {
+    function commit(release: number, settings: string): void {
+      const data = 'data: [sales.txt, migrated.txt]'
       fleet.commitFiles(release, {
-        'upstart-service.yaml': `name: Till\ncommand: node server.cjs\ndata: [sales.txt]\nhosts: one\n${settings}\n`,
+        'upstart-service.yaml': `name: Till\ncommand: node server.cjs\n${data}\nhosts: one\n${settings}\n`,
         'server.cjs': server(release),
         'lib/code.txt': 'shipped',
         [BALLAST]: 'ballast\n'.repeat(2 ** 20)
       })
-      return sign(expected, 'deploy')
     }
 
-    /** Waits for the cleanup, and checks that the ballast was written only twice, and that nothing is lost. */
-    async function check(release: number): Promise<void> {
+    /** Does not wait for the roll-out. */
+    function deploy(release: number, settings = ''): Promise<void> {
+      commit(release, settings)
+      return sign([0, 6], 'deploy', '--for', '1ms')
+    }
+
+    async function settle(release: number): Promise<void> {
       await fleet.untilServes(till(), release)
       await until('the peer has cleaned up', () => find('objects/Till/*').length === 1, BOUND_MS)
+    }
+
+    /** Checks that the ballast was written only twice, and that nothing is lost. */
+    async function check(release: number): Promise<void> {
+      await settle(release)
       for (const path of find(`{objects/Till/*/files/object,host/spare-code/Till}/${BALLAST}`))
         copies.add(`${lstatSync(path).ino} ${lstatSync(path).birthtimeMs}`)
       assert.equal(copies.size, Math.min(release, 2))
@@ -68,40 +77,33 @@ for (const [name, flags] of [
     it('Y43: releases, their rehearsals and "migrateOnce" share two directories, and kept states have no code', async () => {
       await deploy(1)
       await check(1)
-      await deploy(2, 'migrate: touch sales.txt\nskipNoopMigrate: true')
+      await deploy(2, 'migrate: test -f sales.txt\nskipNoopMigrate: true')
       await check(2)
-      await deploy(3, `migrate: echo migrated >> sales.txt\nmigrateOnce: test -f ${BALLAST}`)
+      await deploy(3, `migrate: echo 3 > migrated.txt\nmigrateOnce: test -f ${BALLAST}`)
       await check(3)
       const kept = listPreviousStates(data()).map(({ path }) => join(path, 'files/object'))
       assert.ok(existsSync(join(kept.at(-1)!, 'sales.txt')))
-      assert.deepEqual(
-        kept.filter((path) => existsSync(join(path, BALLAST))),
-        []
-      )
+      assert.ok(!kept.some((path) => existsSync(join(path, BALLAST))))
     })
 
     it('Y43: a migration that overwrites a shipped file leaves the old version intact', async () => {
-      await deploy(4, 'migrate: echo damaged > lib/code.txt; false', 1)
+      commit(4, 'migrate: echo damaged > lib/code.txt; false')
+      await sign([5], 'deploy')
       await check(3)
     })
 
     it('Y43: a peer that is killed during a migration installs the release afterwards', async () => {
-      const migrate = 'migrate: touch began.tmp; sleep 2\nrehearse: none'
-      const deployed = Promise.allSettled([deploy(5, migrate)])
+      await deploy(5, 'migrate: touch began.tmp; sleep 3\nrehearse: none')
       await until('the migration has begun', () => find('objects/Till/*/files/object/began.tmp').length > 0, BOUND_MS)
       await fleet.switchOff(till())
       await fleet.switchOn(till())
-      await deployed
       await check(5)
     })
 
     it('Y43: a kept state gets its code back when it is restored', async () => {
       await deploy(6, 'migrate: echo > sales.txt\nrehearse: none')
-      // The sale after release 5 is in the kept state.
-      await sign(0, 'undo', '--restore-data', '--yes')
-      await fleet.untilServes(till(), 5)
-      assert.deepEqual(await fleet.listLost(till()), [])
-      const [path] = find(`objects/Till/*/files/object/${BALLAST}`)
-      assert.ok(copies.has(`${lstatSync(path!).ino} ${lstatSync(path!).birthtimeMs}`))
+      await settle(6)
+      await sign([0], 'undo', '--restore-data', '--yes')
+      await check(5)
     })
   })
