@@ -190,6 +190,7 @@ export type RefusalName =
   | 'CodeUnavailable'
   | 'UnsafePath'
   | 'IncompleteCheckout'
+  | 'FileChanged'
   | 'UnknownClass'
   | 'UnknownStrategy'
   | 'Equivocation'
@@ -311,6 +312,11 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
     meaning: 'The clone lacks files of its commit, as in a sparse checkout or without the files of Git LFS.',
     retry: 'no',
     fix: 'Run the git command that the message gives, or list the files in `exclude`.'
+  },
+  FileChanged: {
+    meaning: 'A file of the application changed while `deploy` was packing it. Nothing was sent.',
+    retry: 'yes',
+    fix: 'Stop the program that writes the file, or list the file in `exclude`.'
   },
   UnknownClass: {
     meaning:

@@ -8,8 +8,10 @@ import { createHash } from 'node:crypto'
 import { createReadStream } from 'node:fs'
 import { mkdir, open, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
+import { Readable } from 'node:stream'
+import { pipeline } from 'node:stream/promises'
 import { pipe } from 'it-pipe'
-import { pack as tarPack } from 'tar-stream'
+import { type Header, pack as tarPack } from 'tar-stream'
 import { isSystemError, onCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import { pathSchema } from '../../src/names.ts'
@@ -69,20 +71,61 @@ function parents(path: string): string[] {
   return segments.map((_, at) => segments.slice(0, at + 1).join('/')).reverse()
 }
 
-/** Creates the archive of these files. The same files always produce the same bytes. */
-export async function createArchive(files: ReadonlyMap<string, Uint8Array>): Promise<Uint8Array> {
-  const names = new Names()
+export interface TarEntry {
+  header: Partial<Header> & { name: string; size: number }
+  /** It is read only when the archive gets there. */
+  contents?: Chunks | undefined
+}
+
+/** A smaller entry is added in one piece, which is several times faster than a stream. */
+const STREAMED_BYTES = 2 ** 20
+
+async function concatenate(chunks: Chunks): Promise<Buffer> {
+  const all: Uint8Array[] = []
+  for await (const chunk of chunks) all.push(chunk)
+  return Buffer.concat(all)
+}
+
+/** Yields a tar archive. An error of the contents reaches the consumer unchanged. */
+export async function* streamTar(entries: Iterable<TarEntry>): AsyncGenerator<Uint8Array> {
   const archive = tarPack()
-  for (const name of [...files.keys()].sort()) {
-    names.add(name)
-    // Avoid a copy, because a bundle may contain large archives.
-    const { buffer, byteOffset, byteLength } = files.get(name)!
-    archive.entry({ ...FIXED_HEADER, name }, Buffer.from(buffer, byteOffset, byteLength))
+  const add = async ({ header, contents = [] }: TarEntry): Promise<void> => {
+    if (header.size > STREAMED_BYTES) return await pipeline(Readable.from(contents), archive.entry(header))
+    const bytes = await concatenate(contents)
+    await new Promise((done, fail) => {
+      archive.entry(header, bytes, (error) => (error ? fail(error) : done(null))).on('error', fail)
+    })
   }
-  archive.finalize()
-  const chunks: Uint8Array[] = []
-  for await (const chunk of archive) chunks.push(chunk as Uint8Array)
-  const { buffer, byteOffset, byteLength } = Buffer.concat(chunks)
+  const feed = async (): Promise<void> => {
+    for (const entry of entries) await add(entry)
+    archive.finalize()
+  }
+  feed().catch((error: Error) => archive.destroy(error))
+  yield* archive as AsyncIterable<Uint8Array>
+}
+
+/** A file of a bundle that is too large to be held in memory. */
+export interface FileOnDisk {
+  path: string
+  length: number
+}
+
+/** Yields the archive of these files. The same files always produce the same bytes. */
+export function streamArchive(files: ReadonlyMap<string, Uint8Array | FileOnDisk>): AsyncGenerator<Uint8Array> {
+  const names = new Names()
+  function* list(): Iterable<TarEntry> {
+    for (const name of [...files.keys()].sort()) {
+      names.add(name)
+      const file = files.get(name)!
+      const contents = 'path' in file ? createReadStream(file.path, { highWaterMark: STREAMED_BYTES }) : [file]
+      yield { header: { ...FIXED_HEADER, name, size: file.length }, contents }
+    }
+  }
+  return streamTar(list())
+}
+
+export async function createArchive(files: ReadonlyMap<string, Uint8Array>): Promise<Uint8Array> {
+  const { buffer, byteOffset, byteLength } = await concatenate(streamArchive(files))
   return new Uint8Array(buffer, byteOffset, byteLength)
 }
 

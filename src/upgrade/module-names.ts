@@ -83,9 +83,12 @@ export const archiveOf = (module: string): string => module.replace(/^\.\//, '')
 export const decodeArchive = (path: string): ModuleRole | undefined =>
   path.endsWith('.tar') ? decodeModule(path.replace(/\.tar$/, '.js')).role : undefined
 
+/** Returns the archive to which a list or an origin file belongs (SPEC U36), and any other path as it is. */
+export const toArchive = (path: string): string => path.replace(/(?<=\.tar)\.(list|origin)$/, '')
+
 /** Whether a file of a rollback's bundle is the archive of the program that the rollback restores, or stands for it. */
 export const isRestoredArchive = (className: string, path: string): boolean =>
-  path.startsWith(`${className}.former/`) && decodeArchive(path.replace(/\.origin$/, '')) === 'program'
+  path.startsWith(`${className}.former/`) && !path.endsWith('.list') && decodeArchive(toArchive(path)) === 'program'
 
 /** Whether a file is the archive of a program, a server or a command. */
 export function isProgramArchive(path: string): boolean {

@@ -173,11 +173,16 @@ export class PieceHasher {
  * differs by only half a percent moves the boundaries of a fifth of the pieces.
  */
 function cutLike(bundle: Uint8Array, earlier: BundleTable | undefined): Cut {
-  const own = leastFor(bundle.length)
+  const least = chooseLeast(bundle.length, earlier)
+  const known = earlier !== undefined && least === leastOf(earlier) ? remembered.get(earlier) : undefined
+  const cut = cutByContent(bundle, least, known)
+  return cut.lengths.length <= MAX_PIECES ? cut : cutByContent(bundle)
+}
+
+function chooseLeast(length: number, earlier: BundleTable | undefined): number {
+  const own = leastFor(length)
   const inherited = earlier === undefined ? own : leastOf(earlier)
-  const known = earlier && remembered.get(earlier)
-  const cut = inherited > own / 2 && inherited < 2 * own ? cutByContent(bundle, inherited, known) : undefined
-  return cut !== undefined && cut.lengths.length <= MAX_PIECES ? cut : cutByContent(bundle, own)
+  return inherited > own / 2 && inherited < 2 * own ? inherited : own
 }
 
 /**
@@ -194,4 +199,42 @@ export function pieceTable(bundle: Uint8Array, earlier?: BundleTable): BundleTab
     return hashes.get(index) ?? hashOf(bundle.subarray(offset - bytes, offset))
   })
   return { length, sha256, pieceLength: most, pieces, lengths }
+}
+
+async function cutStream(chunks: AsyncIterable<Uint8Array>, least: number): Promise<BundleTable> {
+  const most = Math.min(4 * least, MAX_PIECE_BYTES)
+  const [whole, window] = [createHash('sha256'), new Uint8Array(most)]
+  const [pieces, lengths]: [string[], number[]] = [[], []]
+  let [length, filled] = [0, 0]
+  const cutPiece = (): void => {
+    const end = findEnd(window.subarray(0, filled), 0, least, most)
+    pieces.push(hashOf(window.subarray(0, end)))
+    lengths.push(end)
+    window.copyWithin(0, end, filled)
+    filled -= end
+  }
+  for await (const chunk of chunks) {
+    whole.update(chunk)
+    length += chunk.length
+    for (let at = 0; at < chunk.length; ) {
+      const part = chunk.subarray(at, at + most - filled)
+      window.set(part, filled)
+      filled += part.length
+      at += part.length
+      if (filled === most) cutPiece()
+    }
+  }
+  while (filled > 0) cutPiece()
+  return { length, sha256: whole.digest('hex'), pieceLength: most, pieces, lengths }
+}
+
+/** Like `pieceTable`, for a bundle of more than 256 KiB that is not in memory. @param read yields the same bytes each time */
+export async function streamPieceTable(
+  read: () => AsyncIterable<Uint8Array>,
+  earlier?: BundleTable
+): Promise<BundleTable> {
+  let length = 0
+  for await (const chunk of read()) length += chunk.length
+  const table = await cutStream(read(), chooseLeast(length, earlier))
+  return table.pieces.length <= MAX_PIECES ? table : await cutStream(read(), leastFor(length))
 }

@@ -13,7 +13,7 @@ import {
   findWrittenDescription
 } from '../../../src/upgrade/application-description.ts'
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
-import { archiveOf, isRestoredArchive } from '../../../src/upgrade/module-names.ts'
+import { archiveOf, isRestoredArchive, toArchive } from '../../../src/upgrade/module-names.ts'
 import { type Chunks, findText, toEntries } from '../../bundles/archive-stages.ts'
 import { streamRollback } from '../../bundles/rollback-code.ts'
 import { followOrigin, openArchive } from '../../library/program/archived-files.ts'
@@ -39,7 +39,7 @@ async function findArchive(module: string, className: string): Promise<string | 
   const own = archiveOf(basename(module))
   if (existsSync(join(bundle, own))) return own
   const restored = (await readdir(bundle, { recursive: true })).find((path) => isRestoredArchive(className, path))
-  return restored?.replace(/\.origin$/, '')
+  return restored && toArchive(restored)
 }
 
 /** Yields the assets of a release or a rollback. @param module the absolute path of its module in the unpacked bundle */

@@ -22,6 +22,8 @@ function buildEnvironment(line: string): NodeJS.ProcessEnv {
 }
 
 export interface BuildOutput {
+  /** Announces a step that follows the build. */
+  begin?(step: string): void
   /** Receives each line while the command runs. */
   progress(line: string): void
   /** Receives the last lines if the command has failed. */

@@ -7,15 +7,17 @@ import { join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { formatCount } from '../../../src/format.ts'
 import { advise, option, step, system } from '../../../src/remedy.ts'
-import type { FoundFile } from '../pack/file-trees.ts'
+import { withContents } from './file-examination.ts'
 import { EXECUTABLE, listParents, PLAIN, type Selection } from './file-selection.ts'
 import { askGit, isBlob, isRegular, listFromGit, MODES } from './git.ts'
 import type { CommittedFile } from './git-files.ts'
+import { type ReleaseFile, readWhole } from './release-files.ts'
+
+type Compared = Pick<ReleaseFile, 'path' | 'facts' | 'read'> & { mode?: number }
 
 /** A file of the work tree whose bytes are not those of the commit. */
 interface Mismatch {
-  path: string
-  contents: Buffer
+  file: Compared
   committed: CommittedFile
 }
 
@@ -41,11 +43,12 @@ async function explain(mismatches: readonly Mismatch[], { edited, converted, res
   const paths = mismatches.map(({ committed }) => committed.path)
   const ids = (await askGit(directory, 'hash-object', '--', ...paths))?.split('\n') ?? []
   const attributes = await listFromGit(directory, ['check-attr', '-z', ...ATTRIBUTES, '--', ...paths])
-  for (const [index, { path, contents, committed }] of mismatches.entries()) {
+  for (const [index, { file, committed }] of mismatches.entries()) {
+    const { path } = file
     const [filter, eol] = ATTRIBUTES.map((_, at) => attributes[FIELDS * (ATTRIBUTES.length * index + at + 1) - 1])
     if (ids[index] !== committed.id) edited.add(path)
     else if (filter !== 'lfs') {
-      const unix = Buffer.from(contents.toString('latin1').replaceAll('\r\n', '\n'), 'latin1')
+      const unix = Buffer.from(readWhole(file).toString('latin1').replaceAll('\r\n', '\n'), 'latin1')
       if (!isBlob(unix, committed.id)) converted.push(path)
       else if (eol !== 'crlf') restored.set(path, unix)
     }
@@ -54,18 +57,16 @@ async function explain(mismatches: readonly Mismatch[], { edited, converted, res
 
 const modeOf = ({ mode }: CommittedFile): number => (mode === MODES.executable ? EXECUTABLE : PLAIN)
 
-async function findEdits(
-  { listing, symlinks }: Selection,
-  files: readonly (Pick<FoundFile, 'path' | 'contents'> & { mode?: number })[]
-): Promise<Differences> {
+async function findEdits({ listing, symlinks }: Selection, files: readonly Compared[]): Promise<Differences> {
   const differences: Differences = { edited: new Set(), converted: [], restored: new Map() }
   const mismatches: Mismatch[] = []
-  for (const { path, contents, mode } of files) {
+  for (const file of files) {
+    const { path, facts, mode } = file
     const committed = listing.committed.get(path)
-    if (committed === undefined || contents === undefined) continue
+    if (committed === undefined || facts === undefined) continue
     const hasOtherMode = committed.hasTrueMode && mode !== undefined && mode !== modeOf(committed)
     if (hasOtherMode || !isRegular(committed.mode)) differences.edited.add(path)
-    else if (!isBlob(contents, committed.id)) mismatches.push({ path, contents, committed })
+    else if (facts.blob !== committed.id) mismatches.push({ file, committed })
   }
   for (const { path, written, committed } of symlinks) {
     if (committed === undefined) continue
@@ -86,7 +87,7 @@ function summarize(paths: readonly string[], isMixed: (directory: string) => boo
   return names.join(', ')
 }
 
-function listUncommitted({ listing, symlinks, built }: Selection, files: readonly FoundFile[]): string[] {
+function listUncommitted({ listing, symlinks, built }: Selection, files: readonly ReleaseFile[]): string[] {
   const newFiles = files.filter(({ path, type }) => type === 'file' && !listing.committed.has(path))
   const shipped = new Set(files.map(({ path }) => path))
   const newSymlinks = symlinks.filter(({ path, committed }) => committed === undefined && shipped.has(path))
@@ -97,7 +98,7 @@ function listUncommitted({ listing, symlinks, built }: Selection, files: readonl
  * Lists the committed files that the release lacks, unless `exclude`, `data` or a note about secrets accounts for them.
  * @throws Refusal IncompleteCheckout if a sparse checkout is the cause
  */
-function listMissing(selection: Selection, files: readonly FoundFile[], left: ReadonlyMap<string, string>) {
+function listMissing(selection: Selection, files: readonly ReleaseFile[], left: ReadonlyMap<string, string>) {
   const shipped = new Set(files.filter(({ type }) => type !== 'directory').map(({ path }) => path))
   const isAccountedFor = (path: string): boolean =>
     left.has(path) || selection.paths.isData(path) || selection.isExcluded(path) || OF_FLEET.test(path)
@@ -126,10 +127,10 @@ function listMissing(selection: Selection, files: readonly FoundFile[], left: Re
  */
 export async function compareWithCommit(
   selection: Selection,
-  found: readonly FoundFile[],
-  settings: { path: string; contents: Buffer },
+  found: readonly ReleaseFile[],
+  settings: Compared,
   left: ReadonlyMap<string, string>
-): Promise<{ files: FoundFile[]; hasUncommitted: boolean; notes: string[] }> {
+): Promise<{ files: ReleaseFile[]; hasUncommitted: boolean; notes: string[] }> {
   const { committed, movedSubmodules } = selection.listing
   const { never, deleted } = listMissing(selection, found, left)
   const hasSettings = found.some(({ path }) => path === settings.path)
@@ -137,9 +138,9 @@ export async function compareWithCommit(
   const added = listUncommitted(selection, found)
   const files = found.map((file) => {
     const entry = committed.get(file.path)
-    if (entry === undefined || file.contents === undefined) return file
-    const contents = restored.get(file.path) ?? file.contents
-    return { ...file, contents, bytes: contents.length, mode: entry.hasTrueMode ? file.mode : modeOf(entry) }
+    if (entry === undefined || file.type !== 'file') return file
+    const shipped = restored.has(file.path) ? withContents(file, restored.get(file.path)!) : file
+    return { ...shipped, mode: entry.hasTrueMode ? file.mode : modeOf(entry) }
   })
   const inCommit = new Set([...committed.keys()].flatMap(listParents))
   const changes = [

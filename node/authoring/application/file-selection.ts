@@ -4,6 +4,7 @@ import { basename, dirname, join, matchesGlob, relative, resolve } from 'node:pa
 import { hasCode, isSystemError } from '../../../src/error-codes.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { ApplicationPaths, withoutTrailingSlash } from '../../../src/upgrade/application-paths.ts'
+import { stampOf } from '../../files/copied-files.ts'
 import { obstacle } from '../../os/system-errors.ts'
 import {
   type FoundFile,
@@ -52,6 +53,12 @@ const holdsPackages = (path: string, names: readonly string[]): boolean =>
   basename(path) === 'node_modules' ||
   (names.includes('gems') && names.includes('specifications')) ||
   names.some((name) => name === PYTHON_ENVIRONMENT || name.endsWith('.dist-info'))
+
+/** Some file systems have no change time, and report the time of the creation instead. */
+function stampFile(status: Stats): string | undefined {
+  const stamp = stampOf(status)
+  return stamp && `${stamp} ${status.mtimeMs}`
+}
 
 /** Where the walk is, and what the directories above have decided. */
 interface Position {
@@ -265,7 +272,8 @@ export class Selection {
       const mode = (status.mode & 0o100) === 0 ? PLAIN : EXECUTABLE
       if ([path, outside ?? ''].some(isEnvironmentFile)) {
         if (!isInstalled) this.environments.push(path)
-      } else if (!isOfRun) this.files.push({ path, type: 'file', bytes: status.size, mode, tree, ...origin })
+      } else if (!isOfRun)
+        this.files.push({ path, type: 'file', bytes: status.size, mode, tree, stamp: stampFile(status), ...origin })
     }
     // Sockets and FIFOs are only meaningful to the process that created them.
     if (!status.isDirectory()) return

@@ -1,6 +1,6 @@
 /** Runs git for an application's directory, and tells which commit that directory has and what the commit descends from. */
 import { execFile } from 'node:child_process'
-import { hash } from 'node:crypto'
+import { createHash, type Hash } from 'node:crypto'
 import { existsSync, realpathSync } from 'node:fs'
 import { dirname, join, relative } from 'node:path'
 import { hasCode } from '../../../src/error-codes.ts'
@@ -90,11 +90,13 @@ export async function readBlobs(directory: string, ids: readonly string[]): Prom
   return blobs
 }
 
+/** Begins to compute the id of contents with this length. @param like another id of the same repository */
+export const beginBlob = (length: number, like: string): Hash =>
+  createHash(like.length === SHA1_DIGITS ? 'sha1' : 'sha256').update(`blob ${length}\0`)
+
 /** Whether git would store these bytes under this id. */
-export function isBlob(contents: Uint8Array, id: string): boolean {
-  const stored = Buffer.concat([Buffer.from(`blob ${contents.length}\0`), contents])
-  return hash(id.length === SHA1_DIGITS ? 'sha1' : 'sha256', stored) === id
-}
+export const isBlob = (contents: Uint8Array, id: string): boolean =>
+  beginBlob(contents.length, id).update(contents).digest('hex') === id
 
 /** Returns the top of the work tree that contains a directory. @param directory a real path */
 export function findTop(directory: string): string | undefined {

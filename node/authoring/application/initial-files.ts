@@ -8,26 +8,24 @@ import { join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { withoutCompanionSuffix } from '../../../src/upgrade/application-paths.ts'
 import { initialPath, PRESUMED_FILE } from '../../../src/upgrade/initial-contents.ts'
-import { type FoundFile, isFile } from '../pack/file-trees.ts'
+import { isFile } from '../pack/file-trees.ts'
 import { describeFiles, isEnvironmentFile } from '../pack/secrets.ts'
+import { withContents } from './file-examination.ts'
 import { EXECUTABLE, listParents, PLAIN, type Selection } from './file-selection.ts'
 import { type Checkout, isRegular, listTree, MODES, readBlobs, resolveCommit } from './git.ts'
 import type { CommittedFile } from './git-files.ts'
 import { readLfsPointer } from './lfs-pointers.ts'
 import type { ReleaseRecord } from './packed-release.ts'
+import type { ReleaseFile } from './release-files.ts'
 import type { ServiceFile } from './service-file.ts'
 import { screenSecrets } from './shipped-secrets.ts'
 
 export interface InitialFiles {
   /** The files, at the paths that they get on a host. */
-  files: (FoundFile & { contents: Buffer })[]
+  files: ReleaseFile[]
   committed: ReadonlyMap<string, CommittedFile>
   notes: string[]
 }
-
-const SQLITE_HEADER = 'SQLite format 3\0'
-export const isSqliteDatabase = (contents: Buffer | undefined): boolean =>
-  contents?.toString('latin1', 0, SQLITE_HEADER.length) === SQLITE_HEADER
 
 /** The commit has only a pointer to a file of Git LFS. The work tree has the file, unless it has been changed. */
 function resolvePointer(blob: Buffer, { directory, path }: CommittedFile): Buffer {
@@ -50,9 +48,8 @@ async function readCommitted(entries: readonly [string, CommittedFile][]): Promi
         throw new Refusal('IncompleteCheckout', `this clone lacks the committed contents of ${path}`, {
           fix: 'deploy from a complete clone'
         })
-      const contents = resolvePointer(blob, entry)
       const mode = entry.mode === MODES.executable ? EXECUTABLE : PLAIN
-      files.push({ path, type: 'file', bytes: contents.length, mode, tree: null, contents })
+      files.push(withContents({ path, type: 'file' as const, mode, tree: null }, resolvePointer(blob, entry)))
     }
   }
   return files
@@ -81,7 +78,7 @@ export async function collectInitialFiles(
     if (obstacle !== undefined) omitted.set(path, obstacle)
   }
   const read = await readCommitted([...committed].filter(([path]) => !omitted.has(path)))
-  for (const { path, contents } of read) if (isSqliteDatabase(contents)) omitted.set(path, 'a SQLite database')
+  for (const { path, facts } of read) if (facts?.isDatabase) omitted.set(path, 'a SQLite database')
   const { files } = screenSecrets(
     service,
     read.filter(({ path }) => !omitted.has(path)),
@@ -148,20 +145,20 @@ export async function packInitialFiles(
   initial: InitialFiles,
   checkout: Checkout | undefined,
   previous: Predecessor | undefined
-): Promise<{ files: FoundFile[]; record: InitialRecord; notes: string[] }> {
+): Promise<{ files: ReleaseFile[]; record: InitialRecord; notes: string[] }> {
   const presumption = findPresumption(previous)
   if (checkout === undefined || initial.files.length === 0)
     return { files: [], record: { sha256: null, presumed: presumption }, notes: [] }
   const paths = initial.files.map(({ path }) => path)
   const presumed = await listPresumed(paths, presumption, checkout)
   const contents = Buffer.from(JSON.stringify(presumed))
-  const files: FoundFile[] = [
+  const files: ReleaseFile[] = [
     ...initial.files.map((one) => ({ ...one, path: initialPath(one.path) })),
-    { path: PRESUMED_FILE, type: 'file', bytes: contents.length, mode: PLAIN, tree: null, contents }
+    withContents({ path: PRESUMED_FILE, type: 'file' as const, mode: PLAIN, tree: null }, contents)
   ]
   const directories = [...new Set(files.flatMap(({ path }) => listParents(path)))]
     .sort()
-    .map((path): FoundFile => ({ path, type: 'directory', bytes: 0, mode: EXECUTABLE, tree: null }))
+    .map((path): ReleaseFile => ({ path, type: 'directory', bytes: 0, mode: EXECUTABLE, tree: null }))
   const sha256 = hash('sha256', JSON.stringify(paths.map((path) => [path, initial.committed.get(path)!.id])))
   const isNew = previous !== undefined && previous.record?.initial?.sha256 !== sha256
   const notes = isNew ? await listWithheld(initial, presumed, checkout, previous) : []

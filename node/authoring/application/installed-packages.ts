@@ -2,15 +2,14 @@
  * Tells which files of a release a package manager has installed, from the metadata that it leaves next to them (SPEC U31). A
  * directory's name proves nothing, because people also link and copy their own files into such directories.
  */
-import { hash } from 'node:crypto'
 import { basename, dirname, join } from 'node:path'
 import { z } from 'zod'
 import { getOrInsert } from '../../../src/caches.ts'
 import { tryParseJson } from '../../../src/text-decoding.ts'
-import type { FoundFile } from '../pack/file-trees.ts'
 import { isInstalledCode, PROGRAM } from '../pack/secrets.ts'
+import { type ReleaseFile, readWhole } from './release-files.ts'
 
-export type PackageFile = Pick<FoundFile, 'path' | 'tree' | 'contents' | 'outside'>
+export type PackageFile = Pick<ReleaseFile, 'path' | 'tree' | 'facts' | 'read' | 'outside'>
 
 export interface InstalledPackage {
   name: string
@@ -64,7 +63,7 @@ export class InstalledPackages {
   readonly #locks = new Map<string, z.infer<typeof lockSchema> | undefined>()
   readonly #wheels = new Map<string, { sha256: string; owner: InstalledPackage }>()
 
-  /** @param files all files of the release, with their contents */
+  /** @param files all files of the release */
   constructor(files: readonly PackageFile[]) {
     this.#files = new Map(files.map((one) => [one.path, one]))
     for (const { path } of files) if (path.endsWith('.dist-info/RECORD')) this.#addWheel(dirname(path))
@@ -83,7 +82,7 @@ export class InstalledPackages {
     if (!owner.isFromRegistry) return false
     if (this.#wheels.has(path) || isCode(path) || isForTests(path, owner)) return true
     const code = [...this.#files.values()].filter((one) => one.path.startsWith(`${owner.root}/`) && isCode(one.path))
-    return code.some(({ contents }) => contents?.includes(basename(path)))
+    return code.some((one) => this.#readText(one.path).includes(basename(path)))
   }
 
   /** Lists the manifests of the application and of all its npm packages. */
@@ -93,7 +92,7 @@ export class InstalledPackages {
   }
 
   #readText(path: string): string {
-    return this.#files.get(path)?.contents?.toString() ?? ''
+    return readWhole(this.#files.get(path) ?? {}).toString()
   }
 
   #readJson<T>(path: string, schema: z.ZodType<T>): T | undefined {
@@ -111,10 +110,10 @@ export class InstalledPackages {
       this.#wheels.set(join(owner.root, groups!['path']!), { sha256: groups!['sha256']!, owner })
   }
 
-  #findWheel({ path, contents }: PackageFile): InstalledPackage | undefined {
+  #findWheel({ path, facts }: PackageFile): InstalledPackage | undefined {
     const recorded = this.#wheels.get(path)
-    if (recorded === undefined || contents === undefined) return undefined
-    return hash('sha256', contents, 'base64url') === recorded.sha256 ? recorded.owner : undefined
+    if (recorded === undefined || facts === undefined) return undefined
+    return Buffer.from(facts.sha256, 'hex').toString('base64url') === recorded.sha256 ? recorded.owner : undefined
   }
 
   #findNpmPackage(path: string): InstalledPackage | undefined {

@@ -26,7 +26,7 @@ const MAX_UNIVERSAL_PARTS = 20
 const WINDOWS_MODULE = /\.(node|pyd)$/
 
 /** Returns the platform of a native program or library, or undefined for any other file. */
-function platformOf(path: string, contents: Buffer): string | undefined {
+export function platformOf(path: string, contents: Buffer): string | undefined {
   if (contents.length < ELF_MACHINE_AT + 2) return undefined
   const magic = contents.readUInt32BE(0)
   if (magic === ELF) {
@@ -90,7 +90,7 @@ function isDispensable(path: string, owner: InstalledPackage, packages: Installe
 export function checkNativeCode(files: readonly PackageFile[], architectures: readonly string[]): void {
   const packages = new InstalledPackages(files)
   const native = files.flatMap((file) => {
-    const platform = file.contents && platformOf(file.path, file.contents)
+    const platform = file.facts?.platform
     if (platform === undefined) return []
     const owner = packages.ownerOf(file)
     return [{ path: file.path, platform, owner, family: familyOf(file, owner) }]

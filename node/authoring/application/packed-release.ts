@@ -1,5 +1,5 @@
 /**
- * Reads what `deploy` needs from the bundles of earlier releases. It keeps no files between runs, so it downloads as little as
+ * Reads what `deploy` needs from the bundles of earlier releases. It keeps no bundles between runs, so it downloads as little as
  * possible: the record of a release is at the start of its bundle, and most of its code is in the new release too.
  */
 import { pipe } from 'it-pipe'
@@ -20,6 +20,8 @@ const commitSchema = z.string().regex(/^[0-9a-f]{40,64}$/)
 const recordSchema = z.object({
   /** The hash of everything that determines what runs: the files, the settings and the hosts. */
   contents: hashSchema,
+  /** The hash of the files alone. It is missing if upstart-peer 0.5.0 packed the release, which hashed the archive instead. */
+  files: hashSchema.optional(),
   /** The checked-out commit, or null without git. */
   commit: commitSchema.nullable(),
   hasUncommitted: z.boolean(),
@@ -62,7 +64,7 @@ export interface RemoteUpgrade {
   isLost?(): Promise<boolean>
 }
 
-async function* download({ envelope, piece }: RemoteUpgrade): AsyncGenerator<Uint8Array> {
+export async function* download({ envelope, piece }: RemoteUpgrade): AsyncGenerator<Uint8Array> {
   for (const index of envelope.content.bundle.pieces.keys()) yield await piece(index)
 }
 

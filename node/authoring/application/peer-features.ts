@@ -1,10 +1,10 @@
 /** Compares what a service file needs with what its hosts provide (SPEC U35). */
 import { Refusal } from '../../../src/errors.ts'
 import { formatSome } from '../../../src/format.ts'
-import { advise, upstart } from '../../../src/remedy.ts'
+import { advise, option, step, upstart } from '../../../src/remedy.ts'
 import { FEATURES, listFeatures } from '../../../src/upgrade/application-description.ts'
-import { nameOf } from '../../operator/peer-status.ts'
-import type { PeerStatus } from '../../operator/status.ts'
+import { isGone, nameOf } from '../../operator/peer-status.ts'
+import type { PeerStatus, Status } from '../../operator/status.ts'
 import { listEarlierHosts, type ReleaseHosts } from './release-hosts.ts'
 import type { ServiceFile } from './service-file.ts'
 
@@ -44,6 +44,23 @@ export function checkPeerFeatures({ settings, placeOf }: ServiceFile, hosts: Rel
       fix: advise('repair', 'remove the key, or update the peers', upstart`host update`)
     })
   }
+}
+
+/** Whether every known peer keeps the bundles that a release refers to (SPEC U36). */
+export const canShareCode = ({ peers }: Pick<Status, 'peers'>): boolean =>
+  listEarlierHosts({ peers: peers.filter((peer) => !isGone(peer)), labels: undefined }, OWN_RUNTIME).length === 0
+
+/** @throws Refusal PeerTooOld if a host has joined that could not roll back to a version which refers to earlier bundles */
+export function refuseSharedRollback(version: number, hosts: ReleaseHosts): void {
+  const earlier = listEarlierHosts(hosts, OWN_RUNTIME)
+  if (earlier.length === 0) return
+  const problem = `nothing was signed, because the rollback to version ${version} needs upstart-peer ${OWN_RUNTIME} or newer on ${namesOf(earlier)}`
+  throw new Refusal('PeerTooOld', problem, {
+    fix: [
+      ...advise('repair', 'update the peers', upstart`host update`),
+      option('force', 'to release without a rollback', step('pass --no-undo'))
+    ]
+  })
 }
 
 /** Returns notes on the hosts where the application cannot rely on everything that the manual promises. */

@@ -1,12 +1,10 @@
-/** Builds an application, and turns its directory into the archive and the description of a release. It needs no fleet. */
-import { hash } from 'node:crypto'
+/** Builds an application, and turns its directory into the files and the description of a release. It needs no fleet. */
 import { existsSync } from 'node:fs'
 import { isAbsolute, join, normalize } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { shortenAtWord } from '../../../src/format.ts'
 import { findNeededPrograms } from '../../os/shell-line.ts'
-import { createTreeArchive, type FoundFile } from '../pack/file-trees.ts'
-import type { CollectedFiles } from '../pack/programs.ts'
+import type { FoundFile } from '../pack/file-trees.ts'
 import { PROGRAM } from '../pack/secrets.ts'
 import { findStarted } from '../pack/started-program.ts'
 import { type BuildOutput, runBuild } from './build-command.ts'
@@ -14,11 +12,17 @@ import { describeRecentChanges } from './contained-changes.ts'
 import { Checkout, type Commit } from './git.ts'
 import { type Predecessor, packInitialFiles } from './initial-files.ts'
 import type { ReleaseRecord } from './packed-release.ts'
+import { hashFiles } from './release-archive.ts'
+import type { ReleaseFile } from './release-files.ts'
 import { listWorkers, type ServiceFile } from './service-file.ts'
 import { checkAssets } from './shipped-assets.ts'
 import { collectFiles } from './shipped-files.ts'
 
-export interface ReleaseContents extends CollectedFiles {
+export interface ReleaseContents {
+  /** Each directory comes before its entries. */
+  files: ReleaseFile[]
+  /** The hash of their paths, permissions and contents. */
+  sha256: string
   checkout: Checkout | undefined
   commit: Commit | undefined
   hasUncommitted: boolean
@@ -86,16 +90,16 @@ export async function buildContents(
   const checkout = await Checkout.find(directory)
   const commit = await checkout?.readCommit()
   if (settings.build !== undefined) await runBuild(settings.build, directory, output)
+  output.begin?.('reading the files')
   const shipped = await collectFiles(service, checkout, commit?.hash)
   checkCommands(service, shipped.files)
   const initial = await packInitialFiles(shipped.initial, checkout, previous)
   const files = [...initial.files, ...shipped.files]
   const { hasUncommitted } = shipped
-  const archive = await createTreeArchive(directory, files, '.')
-  const sha256 = hash('sha256', archive)
+  const sha256 = hashFiles(files)
   const description = describe(commit, hasUncommitted, sha256)
   const recent = commit && (await describeRecentChanges(checkout!, commit.hash))
   const forSuccessor = { initial: initial.record, recent }
   const notes = [...shipped.notes, ...initial.notes, ...checkAssets(service, shipped.files)]
-  return { files, archive, sha256, checkout, commit, hasUncommitted, forSuccessor, description, notes }
+  return { files, sha256, checkout, commit, hasUncommitted, forSuccessor, description, notes }
 }

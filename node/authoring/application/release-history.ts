@@ -1,21 +1,26 @@
 /** What the fleet already has of a service: the versions that a release follows, and the commits that they came from. */
+import { Readable } from 'node:stream'
+import { buffer } from 'node:stream/consumers'
+import { cached } from '../../../src/caches.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { advise, option, type Remedy, step, system, upstart } from '../../../src/remedy.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { ClassUpgrade, Manifest } from '../../../src/upgrade/manifest.ts'
-import { decodeVersion, isProgramArchive } from '../../../src/upgrade/module-names.ts'
+import { archiveOf, decodeVersion, isProgramArchive } from '../../../src/upgrade/module-names.ts'
 import { findServer } from '../../../src/upgrade/server.ts'
+import { toEntries } from '../../bundles/archive-stages.ts'
+import type { FileList } from '../../library/program/archived-files.ts'
 import { isGone } from '../../operator/peer-status.ts'
 import type { Status } from '../../operator/status.ts'
 import { findUncorrectedAbort } from '../../operator/upgrade-end.ts'
-import { splitBundle } from '../pack/former-code.ts'
 import { findRestored } from '../pack/restored-class.ts'
 import { isPlainService } from '../pack/rollback-plan.ts'
-import { listArchive } from '../pack/shared-files.ts'
 import { containsChanges } from './contained-changes.ts'
 import { type Ancestry, isBlob } from './git.ts'
-import { gatherPieces, type ReleaseRecord, type RemoteUpgrade, readRecord } from './packed-release.ts'
+import { download, type ReleaseRecord, type RemoteUpgrade, readRecord } from './packed-release.ts'
 import { type ReleaseContents, shortCommit } from './release-contents.ts'
+import { type ReleaseFile, readWhole } from './release-files.ts'
+import { openRemoteBundle } from './remote-bundle.ts'
 
 export interface FleetUpgrades {
   status: Status
@@ -45,14 +50,6 @@ function listVersions(upgrades: readonly RemoteUpgrade[], name: string): Service
     const upgrade = content.classes.find(({ to }) => to === name)
     return upgrade === undefined ? [] : [{ version: content.version, upgrade, entry: remote.envelope, remote }]
   })
-}
-
-/** Returns the contents of all files that a release has shipped. @param similar bytes that need not be downloaded */
-async function readShippedContents(upgrade: RemoteUpgrade, similar: Uint8Array): Promise<Uint8Array[]> {
-  const bundled = await splitBundle(Buffer.concat(await gatherPieces(upgrade, similar)))
-  const [, archive] = [...bundled].find(([name]) => isProgramArchive(name)) ?? []
-  if (archive === undefined) return []
-  return (await listArchive(archive, 0)).map(({ offset, length }) => archive.subarray(offset, offset + length))
 }
 
 /** Why a commit lacks the changes of the running one. A shallow clone can tell that if it has an ancestor of both. */
@@ -88,6 +85,7 @@ export class ReleaseHistory {
   readonly replaced: ReadonlySet<string>
   /** The name that the service has across all of its versions. */
   readonly object: string
+  readonly #records = new Map<ServiceVersion, Promise<ReleaseRecord | undefined>>()
 
   /** @throws Refusal if the fleet has a service of that name that a service file cannot continue */
   constructor(fleet: FleetUpgrades, name: string) {
@@ -119,7 +117,35 @@ export class ReleaseHistory {
   /** Returns undefined if the code of the version does not come from a service file, or if no reachable peer has that code. */
   async recordOf(one: ServiceVersion): Promise<ReleaseRecord | undefined> {
     const origin = this.originOf(one)
-    return (await isLost(origin)) ? undefined : await readRecord(origin.remote)
+    return (await isLost(origin)) ? undefined : await cached(this.#records, origin, () => readRecord(origin.remote))
+  }
+
+  /** Returns the list of the files that a version runs, or undefined if its bundle has none. */
+  async listOf(one: ServiceVersion): Promise<FileList | undefined> {
+    const { remote, upgrade } = this.originOf(one)
+    return await openRemoteBundle(remote).readList(archiveOf(upgrade.object))
+  }
+
+  /** Yields the contents of the files that a version has shipped. @param present files that need not be downloaded */
+  async *#readShipped(one: ServiceVersion, present: readonly ReleaseFile[]): AsyncGenerator<Uint8Array> {
+    const list = await this.listOf(one)
+    if (list === undefined) {
+      for await (const { header, contents } of toEntries(download(this.originOf(one).remote)))
+        if (isProgramArchive(header.name))
+          for await (const file of toEntries(contents)) yield await buffer(file.contents)
+      return
+    }
+    const local = new Map(present.map((file) => [file.facts?.sha256, file]))
+    for (const { type, sha256, storedIn, offset, bytes } of list.files) {
+      if (type !== 'file') continue
+      const same = local.get(sha256)
+      // Only a committed file has an id that could be asked for.
+      if (same?.facts?.blob !== undefined) yield readWhole(same)
+      if (same !== undefined) continue
+      const bundle = openRemoteBundle(this.fleet.chain[storedIn! - 1]!)
+      const archive = (await bundle.listFiles()).get(list.archives[storedIn!]!.archive)!
+      yield await bundle.read({ offset: archive.offset + offset!, length: bytes })
+    }
   }
 
   /** Returns the newest of these versions whose record a reachable peer has. */
@@ -164,7 +190,7 @@ export class ReleaseHistory {
 
   /** A commit that has all changes of the running one counts as its descendant, as after a squash merge or a rebase. */
   async #compare(
-    { checkout, commit: own, archive }: ReleaseContents,
+    { checkout, commit: own, files }: ReleaseContents,
     running: ServiceVersion,
     { commit, recent }: Pick<ReleaseRecord, 'recent'> & { commit: string }
   ): Promise<Ancestry | Gap> {
@@ -172,7 +198,7 @@ export class ReleaseHistory {
     if (ancestry === 'descends' || ancestry === 'older') return ancestry
     let shipped: Uint8Array[] | undefined
     const findShipped = async (id: string): Promise<Uint8Array | undefined> => {
-      shipped ??= await readShippedContents(this.originOf(running).remote, archive)
+      shipped ??= (await Readable.from(this.#readShipped(running, files)).toArray()) as Uint8Array[]
       return shipped.find((contents) => isBlob(contents, id))
     }
     const isContained = await containsChanges(checkout!, own!.hash, { commit, recent, findShipped })

@@ -23,6 +23,7 @@ import type { ReleaseRecord } from './packed-release.ts'
 import { checkPassedAborts } from './passed-aborts.ts'
 import { checkPeerFeatures, describeLackingProtections } from './peer-features.ts'
 import { type AdapterOptions, type AdapterPlan, planAdapters, readAdapters } from './release-adapters.ts'
+import { hashAsArchive } from './release-archive.ts'
 import { buildContents, type ReleaseContents } from './release-contents.ts'
 import { type Correction, describeCorrection, findCorrection, findIrreversibleRelease } from './release-correction.ts'
 import { type FleetUpgrades, isLost, ReleaseHistory, type ServiceVersion } from './release-history.ts'
@@ -31,6 +32,7 @@ import {
   chooseHosts,
   describeIdleWorkers,
   listArchitectures,
+  type ReleaseHosts,
   scheduleRelease
 } from './release-hosts.ts'
 import { listScratch, listWorkers, type ServiceFile } from './service-file.ts'
@@ -54,6 +56,8 @@ export interface Release {
   service: ServiceFile
   definition: UpgradeDefinition
   contents: ReleaseContents
+  history: ReleaseHistory
+  hosts: ReleaseHosts
   record: ReleaseRecord
   /** The sources of the modules that are generated around the adapters. */
   texts: Record<string, string>
@@ -114,14 +118,20 @@ function describeProgram(
 
 /**
  * Whether the newest version of the service already has the contents of a release.
+ * @param hashAsBefore returns the hash that upstart-peer 0.5.0 would have recorded
  * @throws Refusal if that version has the same adapter, which would then translate each request twice
  */
-async function isRunning({ contents, adapter }: ReleaseRecord, history: ReleaseHistory): Promise<boolean> {
+async function isRunning(
+  { contents, adapter }: ReleaseRecord,
+  history: ReleaseHistory,
+  hashAsBefore: () => Promise<string>
+): Promise<boolean> {
   const { newest, isBarred } = history
   if (newest === undefined || isBarred || (await isLost(newest))) return false
   const running = await history.recordOf(newest)
   const hasAdapterToo = adapter !== null && adapter === running?.adapter
-  if (contents === running?.contents) return adapter === null || hasAdapterToo
+  const own = running !== undefined && running.files === undefined ? await hashAsBefore() : contents
+  if (own === running?.contents) return adapter === null || hasAdapterToo
   if (!hasAdapterToo || (await findCorrection(history)) !== undefined) return false
   const { version } = history.originOf(newest)
   throw new Refusal('Usage', `version ${version} has already shipped this adapter, which later releases keep`, {
@@ -136,6 +146,17 @@ function describeClass(service: ServiceFile, { files }: ReleaseContents, schedul
   const { needs, strict } = service.settings
   const object = describeProgram(service, files, strict && options.strict !== false)
   return { object, schedule, ...(needs !== undefined && { needs }) }
+}
+
+const describeHosts = (service: ServiceFile, hosts: ReleaseHosts): string[] => [
+  ...describeIdleWorkers(service, hosts),
+  ...describeLackingProtections(hosts)
+]
+
+function describeReplaced(correction: Correction | undefined) {
+  const replaces = correction?.replaced.map((one) => one.hash) ?? []
+  const ways = replaces.length === 0 ? undefined : Object.fromEntries(correction!.ways.map((one) => [one, null]))
+  return { replaces, ways }
 }
 
 /**
@@ -161,8 +182,10 @@ export async function planRelease(
   const previous = history.newest
   const readable = await history.findReadable()
   const contents = await buildContents(service, output, readable && { record: await history.recordOf(readable) })
+  const identify = (files: string): string => hash('sha256', JSON.stringify([files, settings, hosts.labels ?? null]))
   const record: ReleaseRecord = {
-    contents: hash('sha256', JSON.stringify([contents.sha256, settings, hosts.labels ?? null])),
+    contents: identify(contents.sha256),
+    files: contents.sha256,
     commit: contents.commit?.hash ?? null,
     hasUncommitted: contents.hasUncommitted,
     ...contents.forSuccessor,
@@ -171,8 +194,7 @@ export async function planRelease(
   }
   const define = (version: number, { past, future, again }: Modules, correction?: Correction): UpgradeDefinition => {
     const isFirst = previous === undefined || version === history.versions[0]!.version
-    const replaces = correction?.replaced.map((one) => one.hash) ?? []
-    const ways = replaces.length === 0 ? undefined : Object.fromEntries(correction!.ways.map((one) => [one, null]))
+    const { replaces, ways } = describeReplaced(correction)
     const succession = { past, future, rehearse, ways }
     const { when, constraints } = scheduleRelease(settings, hosts, isFirst ? 'first' : 'next')
     const named = runHost ? [{ kind: 'migrateOnce', ...runHost } as const] : []
@@ -180,8 +202,19 @@ export async function planRelease(
     const classes = { [settings.name]: { ...own, ...(isFirst ? { new: true } : succession) } }
     return defineUpgrade({ version, description: contents.description, replaces, again, classes } as LaterUpgrade)
   }
-  const release = { service, contents, record, previous, restored: previous, faulty: [], texts: {}, notes: [] }
-  if (await isRunning(record, history)) {
+  const release = {
+    history,
+    hosts,
+    service,
+    contents,
+    record,
+    previous,
+    restored: previous,
+    faulty: [],
+    texts: {},
+    notes: []
+  }
+  if (await isRunning(record, history, async () => identify(await hashAsArchive(contents.files)))) {
     const definition = define(previous!.version, { past: given?.past ?? 'subtype', future: given?.future })
     return { ...release, isUnchanged: true, definition }
   }
@@ -195,8 +228,7 @@ export async function planRelease(
   checkNativeCode(contents.files, listArchitectures(hosts))
   const { own, texts, notes, ...modules } = await planAdapters(service, given, history, correction)
   const irreversible = await findIrreversibleRelease(history)
-  const corrected =
-    correction === undefined ? [] : describeCorrection(history, { ...correction, good: restored }, irreversible)
+  const corrected = correction && describeCorrection(history, { ...correction, good: restored }, irreversible)
   return {
     ...release,
     isUnchanged: false,
@@ -212,15 +244,6 @@ export async function planRelease(
     restored,
     faulty,
     texts,
-    notes: [
-      ...lost,
-      ...corrected,
-      ...aborts,
-      ...contents.notes,
-      ...ancestry,
-      ...notes,
-      ...describeIdleWorkers(service, hosts),
-      ...describeLackingProtections(hosts)
-    ]
+    notes: [lost, corrected ?? [], aborts, contents.notes, ancestry, notes, describeHosts(service, hosts)].flat()
   }
 }

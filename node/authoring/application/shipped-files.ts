@@ -1,24 +1,23 @@
-/**
- * Reads the files of a release, and says how they differ from its commit (SPEC U31). Each file is read once, so the bytes that were
- * checked are the bytes that are signed.
- */
-import { existsSync, readFileSync } from 'node:fs'
+/** Checks the files of a release, and says how they differ from its commit (SPEC U31). */
+import { existsSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
+import { setImmediate as nextTurn } from 'node:timers/promises'
 import { Refusal } from '../../../src/errors.ts'
-import { obstacle } from '../../os/system-errors.ts'
 import { checkSizes, type FoundFile } from '../pack/file-trees.ts'
 import { describeFiles } from '../pack/secrets.ts'
 import { compareWithCommit } from './commit-differences.ts'
-import { listParents, Selection } from './file-selection.ts'
+import { FileCache } from './file-cache.ts'
+import { listParents, PLAIN, Selection } from './file-selection.ts'
 import type { Checkout } from './git.ts'
-import { collectInitialFiles, type InitialFiles, isSqliteDatabase } from './initial-files.ts'
+import { collectInitialFiles, type InitialFiles } from './initial-files.ts'
 import { refuseLfsPointers } from './lfs-pointers.ts'
+import type { ReleaseFile } from './release-files.ts'
 import type { ServiceFile } from './service-file.ts'
 import { screenSecrets } from './shipped-secrets.ts'
 
 export interface ShippedFiles {
   /** Each directory comes before its entries. */
-  files: FoundFile[]
+  files: ReleaseFile[]
   initial: InitialFiles
   /** Whether the files differ from the commit. The output of the build is not expected to be committed. */
   hasUncommitted: boolean
@@ -27,25 +26,37 @@ export interface ShippedFiles {
 
 const ENVIRONMENT_FILE = 'an environment file'
 
-function readContents({ directory, path: file }: ServiceFile, path: string): Buffer {
-  try {
-    return readFileSync(join(directory, path))
-  } catch (cause) {
-    throw new Refusal('Usage', `${path} cannot be shipped: ${obstacle(cause)}`, {
-      fix: `make it readable, or add it to "exclude" in ${file}`,
-      cause
-    })
+/** The modules of a release and of its rollback need far less. */
+const MODULES_BYTES = 16 * 2 ** 20
+/** An entry has a header, padding, an extended header if its path is long, and a row in the list. */
+const [ENTRY_BYTES, LONG_PATH, LONG_ENTRY_BYTES] = [1200, 99, 1536]
+
+/** @throws Refusal Oversize unless the files fit into one bundle, which a release needs whenever it cannot refer to earlier ones */
+function checkBundleSize({ path: definedIn }: ServiceFile, files: readonly FoundFile[]): void {
+  let added = MODULES_BYTES
+  for (const { path, target = '' } of files) {
+    const length = Buffer.byteLength(path + target)
+    added += ENTRY_BYTES + 2 * length + (length > LONG_PATH ? LONG_ENTRY_BYTES : 0)
   }
+  checkSizes(files, definedIn, added)
 }
 
-/** Reads the files, except for the environment files that only a symlink reveals. */
-function readFiles(service: ServiceFile, selection: Selection, left: Map<string, string>): FoundFile[] {
-  return selection.files.flatMap((one) => {
-    if (one.type !== 'file') return [one]
-    if (!selection.linkedEnvironments.has(one.path)) return [{ ...one, contents: readContents(service, one.path) }]
-    left.set(one.path, ENVIRONMENT_FILE)
-    return []
-  })
+/** The command's connections need a turn of the event loop this often. */
+const BUSY_MS = 20
+
+/** Examines the files, except for the environment files that only a symlink reveals. */
+async function examineFiles(selection: Selection, cache: FileCache, left: Map<string, string>): Promise<ReleaseFile[]> {
+  const files: ReleaseFile[] = []
+  let busySince = performance.now()
+  for (const one of selection.files) {
+    if (one.type !== 'file') files.push(one as ReleaseFile)
+    else if (selection.linkedEnvironments.has(one.path)) left.set(one.path, ENVIRONMENT_FILE)
+    else files.push(cache.examine(one, selection.listing.committed.get(one.path)?.id))
+    if (performance.now() - busySince < BUSY_MS) continue
+    await nextTurn()
+    busySince = performance.now()
+  }
+  return files
 }
 
 /** Lists the symlinks that work on this machine, but whose targets the hosts will not have. */
@@ -67,10 +78,10 @@ function listBrokenSymlinks({ directory }: ServiceFile, selection: Selection, fi
 function listNotes(
   service: ServiceFile,
   selection: Selection,
-  files: readonly FoundFile[],
+  files: readonly ReleaseFile[],
   left: ReadonlyMap<string, string>
 ): string[] {
-  const databases = files.filter(({ tree, contents }) => tree === null && isSqliteDatabase(contents))
+  const databases = files.filter(({ tree, facts }) => tree === null && facts?.isDatabase)
   const broken = listBrokenSymlinks(service, selection, files)
   return [
     left.size > 0 &&
@@ -94,11 +105,15 @@ export async function collectFiles(
 ): Promise<ShippedFiles> {
   const selection = new Selection(service, checkout, commit)
   await selection.walk()
-  checkSizes(selection.files, service.path)
+  checkBundleSize(service, selection.files)
   const left = new Map(selection.environments.map((path) => [path, ENVIRONMENT_FILE]))
-  const screened = screenSecrets(service, readFiles(service, selection, left), left)
+  const cache = new FileCache(service, selection.files)
+  const examined = await examineFiles(selection, cache, left)
+  const ofCache = cache.save()
+  const screened = screenSecrets(service, examined, left)
   const name = basename(service.path)
-  const settings = { path: name, contents: readContents(service, name) }
+  const unshipped = { path: name, type: 'file', bytes: 0, mode: PLAIN, tree: null } as const
+  const { mode: _, ...settings } = cache.examine(unshipped, selection.listing.committed.get(name)?.id)
   const { files, hasUncommitted, notes } =
     commit === undefined
       ? { files: screened.files, hasUncommitted: false, notes: [] }
@@ -107,6 +122,6 @@ export async function collectFiles(
     throw new Refusal('Usage', `${service.path}: there are no files to ship`, { fix: 'correct "exclude"' })
   const initial = await collectInitialFiles(service, selection, left)
   refuseLfsPointers(service, [...files, ...initial.files])
-  const all = [...notes, ...listNotes(service, selection, files, left), ...initial.notes, ...screened.notes]
+  const all = [...notes, ...listNotes(service, selection, files, left), ...initial.notes, ...screened.notes, ...ofCache]
   return { files, initial, hasUncommitted, notes: all }
 }

@@ -1,18 +1,13 @@
 /** Keeps the user's keys and passwords out of a release (SPEC U31). A package from a registry is shipped as it was published. */
 import { Refusal } from '../../../src/errors.ts'
-import type { FoundFile } from '../pack/file-trees.ts'
-import { describeFiles, type Secret, secretIn } from '../pack/secrets.ts'
+import { describeFiles, type Secret } from '../pack/secrets.ts'
 import { type InstalledPackage, InstalledPackages, isCode } from './installed-packages.ts'
+import type { ReleaseFile } from './release-files.ts'
 import type { ServiceFile } from './service-file.ts'
-
-function findSecret({ path, outside, contents }: FoundFile): Secret | undefined {
-  if (contents === undefined) return undefined
-  return secretIn(path, contents) ?? (outside === undefined ? undefined : secretIn(outside, contents))
-}
 
 /** Decides about a file that no registry has published. @param isNamed whether `include` names that very file */
 function decide(
-  { path, tree }: FoundFile,
+  { path, tree }: ReleaseFile,
   { kind }: Secret,
   owner: InstalledPackage | undefined,
   isNamed: boolean
@@ -27,7 +22,7 @@ function decide(
   return isCode(path) ? 'refuse' : 'omit'
 }
 
-function refuseKeys(refused: ReadonlyMap<FoundFile, string>): never {
+function refuseKeys(refused: ReadonlyMap<ReleaseFile, string>): never {
   const files = [...refused.keys()]
   const fixes = [
     'read each key from a file on each host, and name that file under "needs"',
@@ -45,16 +40,16 @@ function refuseKeys(refused: ReadonlyMap<FoundFile, string>): never {
  * @param left receives each omitted file with a description
  * @throws Refusal that lists all source files that contain a private key
  */
-export function screenSecrets<File extends FoundFile>(
+export function screenSecrets<File extends ReleaseFile>(
   { settings }: ServiceFile,
   found: readonly File[],
   left: Map<string, string>
 ): { files: File[]; notes: string[] } {
   const packages = new InstalledPackages(found)
-  const refused = new Map<FoundFile, string>()
+  const refused = new Map<ReleaseFile, string>()
   const withKeys = new Set<string>()
   for (const file of found) {
-    const secret = findSecret(file)
+    const secret = file.facts?.secret
     if (secret === undefined) continue
     const owner = packages.ownerOf(file)
     if (secret.kind === 'secret' && owner?.isFromRegistry === true) continue

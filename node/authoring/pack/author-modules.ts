@@ -5,7 +5,7 @@ import { onCode } from '../../../src/error-codes.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { combinedCondition, conditionsOf } from '../../../src/schedule/schedule.ts'
 import type { ClassDefinition, UpgradeDefinition } from '../../../src/upgrade/define.ts'
-import { isProgramArchive } from '../../../src/upgrade/module-names.ts'
+import { isProgramArchive, toArchive } from '../../../src/upgrade/module-names.ts'
 import { withScratchDirectory } from '../../files/temporary-directories.ts'
 import { type Built, buildModules, bundledPath } from './build.ts'
 import { type DeclaredClass, readStatics } from './interfaces.ts'
@@ -63,7 +63,7 @@ export async function readDeclarations(
   }
   const inspections = [...roles].map(([name, role]) => ({ role, name, path: bundledPath(name) }))
   const found = await inspectBuilt(
-    new Map([...modules].filter(([path]) => !archives.has(path) && !isProgramArchive(path))),
+    new Map([...modules].filter(([path]) => !archives.has(toArchive(path)) && !isProgramArchive(path))),
     inspections
   )
   const declared: Declared = new Map()

@@ -8,7 +8,13 @@ import { defaultSchedule, guard } from '../../../src/schedule/dsl.ts'
 import type { Schedule } from '../../../src/schedule/schedule.ts'
 import type { ClassDefinition, UpgradeDefinition } from '../../../src/upgrade/define.ts'
 import type { ClassUpgrade, Interface } from '../../../src/upgrade/manifest.ts'
-import { decodeModule, decodeVersion, encodeModule, isRestoredArchive } from '../../../src/upgrade/module-names.ts'
+import {
+  decodeModule,
+  decodeVersion,
+  encodeModule,
+  isRestoredArchive,
+  toArchive
+} from '../../../src/upgrade/module-names.ts'
 import type { Needs } from '../../../src/upgrade/permissions.ts'
 import { findServer, isOfRecipe } from '../../../src/upgrade/server.ts'
 import { hasFormMethods, listOwnMethods, withoutFormMethods } from '../../../src/versions/form-methods.ts'
@@ -83,7 +89,7 @@ function rollBackApplication(
   const hasRevert = application!.revert !== undefined
   const transform = encodeModule(defined.to, { role: hasRevert ? 'revert' : 'restore' })
   const archive = [...copied.keys()].find((path) => isRestoredArchive(defined.to, path))
-  const older = archive === undefined ? 'undefined' : `[import.meta.dirname, ${JSON.stringify(archive)}]`
+  const older = archive === undefined ? 'undefined' : `[import.meta.dirname, ${JSON.stringify(toArchive(archive))}]`
   texts[transform] = `import Former from '${former}'
 import { rollbackTo } from 'upstart-peer/application'
 export default rollbackTo(Former, ${JSON.stringify({ application, environment })}, ${older}, ${replaced.entry.content.version})

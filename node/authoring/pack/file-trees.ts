@@ -26,8 +26,10 @@ export interface FoundFile {
   outside?: string
   /** The outermost `node_modules` directory or Python environment that contains the file, or null for the author's own files. */
   tree: string | null
-  /** The contents of a file, if they have been read already. */
-  contents?: Buffer
+  /** A string that changes whenever the file does. It is missing if the file has changed too recently to guarantee that. */
+  stamp?: string | undefined
+  /** What is known about the contents, if they have been read already. */
+  facts?: { isCrlfScript?: true | undefined }
 }
 
 /** Directories that are never packed: version control history, and the private keys that `upstart fleet new` creates. */
@@ -116,6 +118,14 @@ const unreadable = (path: string) => (cause: NodeJS.ErrnoException) => {
   })
 }
 
+export const headerOf = ({ type, mode, target }: FoundFile, name: string): Partial<Header> & { name: string } => ({
+  ...FIXED,
+  name,
+  type,
+  mode,
+  ...(target === undefined ? {} : { linkname: target })
+})
+
 /**
  * Creates a tar archive of the files.
  * @param below the directory to which the paths in the archive are relative
@@ -130,21 +140,16 @@ export async function createTreeArchive(
 ): Promise<Uint8Array> {
   const archive = tarPack()
   const collected = Readable.from(archive).toArray()
-  for (const { path, type, mode, target, contents: read } of files) {
+  for (const file of files) {
+    const { path, type } = file
     const name = relative(below, path)
     if (name === '') continue
-    const header: Partial<Header> & { name: string } = {
-      ...FIXED,
-      name,
-      type,
-      mode,
-      ...(target === undefined ? {} : { linkname: target })
-    }
+    const header = headerOf(file, name)
     if (type !== 'file') {
       archive.entry(header)
       continue
     }
-    const contents = read ?? (await readFile(join(directory, path)))
+    const contents = await readFile(join(directory, path))
     const range = borrow(contents)
     if (range === undefined) archive.entry(header, contents)
     else archive.entry({ ...header, pax: { [BORROWED]: JSON.stringify(range) } } as typeof header, Buffer.alloc(0))
@@ -175,16 +180,18 @@ const MOST = 0.8
 /**
  * Checks that the files fit into a bundle, before any of them is read.
  * @param definedIn the file that has the key `exclude`
+ * @param addedBytes what the bundle needs in addition to the contents of the files
  * @throws Refusal Oversize, which lists the largest files
  */
-export function checkSizes(files: readonly FoundFile[], definedIn = 'upgrade.ts'): void {
+export function checkSizes(files: readonly FoundFile[], definedIn = 'upgrade.ts', addedBytes = 0): void {
   const total = files.reduce((sum, { bytes }) => sum + bytes, 0)
-  if (total <= MAX_BUNDLE_BYTES) return
+  if (total + addedBytes <= MAX_BUNDLE_BYTES) return
+  const added = total > MAX_BUNDLE_BYTES ? '' : `, and packing adds up to ${sayBytes(addedBytes)}`
   const largest = listLargest(files).filter(([, bytes], at) => at === 0 || bytes >= LEAST * total)
   const named = largest.map(([path, bytes]) => `${path} (${sayBytes(bytes)})`).join(', ')
   throw new Refusal(
     'Oversize',
-    `the files of this upgrade total ${sayBytes(total)}, but the limit for a bundle is ${sayBytes(MAX_BUNDLE_BYTES)}; the largest are ${named}`,
+    `the files of this upgrade total ${sayBytes(total)}${added}, but the limit for a bundle is ${sayBytes(MAX_BUNDLE_BYTES)}; the largest are ${named}`,
     {
       fix: `omit files that the program does not need, for example with exclude: ['${largest[0]![0]}'] next to "command" in ${definedIn}`
     }

@@ -8,6 +8,7 @@ import { pipe } from 'it-pipe'
 import { Refusal } from '../../../src/errors.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { ClassUpgrade, Manifest } from '../../../src/upgrade/manifest.ts'
+import { toArchive } from '../../../src/upgrade/module-names.ts'
 import { Names } from '../../bundles/archive.ts'
 import { findText, toEntries } from '../../bundles/archive-stages.ts'
 import { openUpgradeFile, readEntry } from '../../bundles/upgrade-file.ts'
@@ -20,7 +21,11 @@ export interface ClassInForce {
 }
 
 /** An entry, with the files of its bundle if they are in memory. No upgrade file is needed for such an entry. */
-export type LoadedEntry = Envelope<Manifest> & { bundled?: BundledFiles }
+export type LoadedEntry = Envelope<Manifest> & {
+  bundled?: BundledFiles
+  /** Whether `bundled` only names the archives of the bundle, so that a rollback needs that bundle. @default false */
+  isReferredTo?: boolean
+}
 
 /** File contents by their path in the bundle. */
 export type BundledFiles = ReadonlyMap<string, Uint8Array>
@@ -146,6 +151,6 @@ function isNamed(text: string, path: string, from: string): boolean {
   const below = from === '.' ? path : path.startsWith(`${from}/`) ? path.slice(from.length + 1) : path
   if (/\.js(\.map)?$/.test(path)) return text.includes(below)
   const [first, ...rest] = below.split('/')
-  if (text.includes(basename(path))) return true
+  if (text.includes(basename(toArchive(path)))) return true
   return rest.length > 0 && BOUNDS.some((before) => BOUNDS.some((after) => text.includes(before + first + after)))
 }

@@ -3,7 +3,7 @@ import { isAbsolute, join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import type { Program } from '../../../src/upgrade/program.ts'
 import { HOOKS } from '../../../src/upgrade/server-recipe.ts'
-import { CRLF_FIX, CRLF_PROBLEM, hasCrlfShebang, isCrlfScript } from '../../os/program-lookup.ts'
+import { CRLF_FIX, CRLF_PROBLEM, isCrlfScript } from '../../os/program-lookup.ts'
 import { findNeededPrograms } from '../../os/shell-line.ts'
 import { commandWords } from '../../runtime/server/hook.ts'
 import type { FoundFile } from './file-trees.ts'
@@ -25,8 +25,8 @@ export function checkLineEnds(directory: string, program: Program, packed: reado
   const isScript = ({ path, mode, tree }: FoundFile): boolean =>
     started.has(path) || (tree === null && ((mode & 0o100) !== 0 || path.endsWith('.sh')))
   // The contents of a release may differ from the work tree.
-  const hasCrlf = ({ path, contents }: FoundFile): boolean =>
-    contents === undefined ? isCrlfScript(join(directory, path)) : hasCrlfShebang(contents)
+  const hasCrlf = ({ path, facts }: FoundFile): boolean =>
+    facts === undefined ? isCrlfScript(join(directory, path)) : facts.isCrlfScript === true
   const broken = packed.filter((one) => one.type === 'file' && isScript(one) && hasCrlf(one)).map(({ path }) => path)
   const first = broken.find((path) => started.has(path))
   if (first !== undefined) throw new Refusal('Usage', `${first} ${CRLF_PROBLEM}`, { fix: CRLF_FIX })

@@ -17,12 +17,13 @@ import {
   isRoute,
   type UpgradeDefinition
 } from '../../../src/upgrade/define.ts'
-import type { ClassUpgrade, Interface, Manifest, Simulation } from '../../../src/upgrade/manifest.ts'
-import { pieceTable } from '../../../src/upgrade/piece-table.ts'
+import type { BundleTable, ClassUpgrade, Interface, Manifest, Simulation } from '../../../src/upgrade/manifest.ts'
+import { pieceTable, streamPieceTable } from '../../../src/upgrade/piece-table.ts'
 import { checkSchedules } from '../../../src/upgrade/schedule-checks.ts'
+import { findSharedCode, withSharedCode } from '../../../src/upgrade/shared-code.ts'
 import { asCalled, hasFormMethods, withoutFormMethods } from '../../../src/versions/form-methods.ts'
-import { createArchive } from '../../bundles/archive.ts'
-import { THIS_UPGRADE } from '../../bundles/rollback.ts'
+import { createArchive, type FileOnDisk, streamArchive } from '../../bundles/archive.ts'
+import { ROLLBACK_MANIFEST, THIS_UPGRADE } from '../../bundles/rollback.ts'
 import { writeUpgradeFile } from '../../bundles/upgrade-file.ts'
 import { withUnfinishedFile } from '../../files/temporary-directories.ts'
 import { carriersOf } from '../../library/forms/requests.ts'
@@ -54,6 +55,10 @@ export interface PackOptions {
     files: ReadonlyMap<string, Uint8Array>
     /** The sources of the definition's generated modules. @default none */
     texts?: Readonly<Record<string, string>>
+    /** Further files for the bundle, which are never held in memory. @default none */
+    onDisk?: ReadonlyMap<string, FileOnDisk>
+    /** The hashes of the earlier entries whose bundles hold files of this upgrade. @default none */
+    sharedEntries?: readonly string[]
   }
   /** If the upgrade is the correction of an application or its rollback, the versions that it corrects. @default none */
   corrected?: CorrectedVersions | undefined
@@ -100,7 +105,7 @@ export interface PackOptions {
   isRollback?: boolean
   /** Whether peers rehearse the upgrade before they commit to it, unless the author has chosen otherwise. @default false */
   isRehearsed?: boolean
-  /** Tests the finished upgrade before its file is written, and throws to refuse it. @default none */
+  /** Tests the finished upgrade before its file is written, and throws to refuse it. It excludes `onDisk`. @default none */
   verify?: (finished: FinishedUpgrade) => Promise<void>
 }
 
@@ -388,8 +393,39 @@ export async function draftOptions(source: string, files: readonly string[], out
   return { source, fleet: parents[0]?.content.fleet ?? THIS_UPGRADE, parents, files, expiresMs: 0, out }
 }
 
-const writeWith = (path: string, entry: Uint8Array, bundle: Uint8Array): Promise<void> =>
-  writeUpgradeFile(path, entry, [bundle], bundle.length)
+interface Bundle {
+  table: BundleTable
+  /** It is undefined if some of the files are on disk. */
+  bytes?: Uint8Array
+  read(): Iterable<Uint8Array> | AsyncIterable<Uint8Array>
+}
+
+/** @param earlier the table of a bundle whose pieces the peers already have */
+async function createBundle(
+  files: ReadonlyMap<string, Uint8Array>,
+  onDisk: ReadonlyMap<string, FileOnDisk> | undefined,
+  earlier: BundleTable | undefined
+): Promise<Bundle> {
+  if (onDisk === undefined) {
+    const bytes = await createArchive(files)
+    return { table: pieceTable(bytes, earlier), bytes, read: () => [bytes] }
+  }
+  const read = () => streamArchive(new Map<string, Uint8Array | FileOnDisk>([...files, ...onDisk]))
+  return { table: await streamPieceTable(read, earlier), read }
+}
+
+const writeWith = (path: string, entry: Uint8Array, { read, table }: Bundle): Promise<void> =>
+  writeUpgradeFile(path, entry, read(), table.length)
+
+/** Makes the peers store the earlier bundles that an upgrade's rollback refers to. @param beside the files of that rollback */
+function withRollbackCode(upgrades: readonly ClassUpgrade[], beside: ReadonlyMap<string, Uint8Array>): ClassUpgrade[] {
+  const stored = beside.get(ROLLBACK_MANIFEST)
+  const { classes = [] }: Partial<Manifest> = stored === undefined ? {} : JSON.parse(new TextDecoder().decode(stored))
+  return upgrades.map((one) => {
+    const rollback = classes.find(({ from }) => from === one.to)
+    return rollback === undefined ? one : withSharedCode(one, { rollback: findSharedCode(rollback).files })
+  })
+}
 
 /** Returns the versions that a rollback restores, by class name. */
 const listRestored = ({ parents, corrected }: PackOptions): Map<string, ClassInForce> =>
@@ -413,7 +449,12 @@ export async function packBuilt(
   const built = await build(before)
   if (options.isRollback === true) await keepWritableRoots(built, listRestored(options), options.files ?? [])
   const { modules, files: contents, classes, declared } = built
-  const upgrades = classes.map((one) => classUpgrade(one, declared, before, earlier))
+  const { onDisk, sharedEntries = [] } = options.given ?? {}
+  for (const [path, { length }] of onDisk ?? [])
+    contents.unshift({ path, bytes: length, sources: length, packages: {} })
+  const upgrades = classes.map((one) =>
+    withSharedCode(classUpgrade(one, declared, before, earlier), { files: sharedEntries })
+  )
   const detours = upgrades.flatMap((one) => {
     const restored = rollback?.classes.find(({ to }) => to === one.from)
     return warnAboutDetour(one, { version, again }, restored) ?? []
@@ -426,7 +467,10 @@ export async function packBuilt(
   // A derived rollback has the code of the version that it restores.
   const formerTable = (restored.get(upgrades[0]!.to) ?? [...before.values()][0])?.entry.content.bundle
   // Hashing a large bundle takes long, and a derived rollback needs no more than some hash for the upgrade that it replaces.
-  let bundle = await createArchive(options.beside !== undefined && options.readsDraft !== true ? new Map() : modules)
+  const isPlaceholder = options.beside !== undefined && options.readsDraft !== true
+  let bundle = await (isPlaceholder
+    ? createBundle(new Map(), undefined, undefined)
+    : createBundle(modules, onDisk, formerTable))
   let manifest: Manifest = {
     format: 1,
     fleet: options.fleet,
@@ -436,7 +480,7 @@ export async function packBuilt(
     ...(replaces.length > 0 ? { replaces: replaces.map((name) => entryNamed(name, earlier).hash) } : {}),
     classes: upgrades,
     ...(options.checked === undefined ? {} : { checked: options.checked }),
-    bundle: pieceTable(bundle, formerTable)
+    bundle: bundle.table
   }
   checkSchedules(
     manifest,
@@ -447,13 +491,13 @@ export async function packBuilt(
     const files = await options.beside(parseEntry(unsigned), built, (path) => writeWith(path, unsigned, own))
     contents.push(...[...files].map(describeOwnFile))
     contents.sort(largestFirst)
-    bundle = await createArchive(new Map([...modules, ...files]))
-    manifest = { ...manifest, bundle: pieceTable(bundle, formerTable) }
+    bundle = await createBundle(new Map([...modules, ...files]), onDisk, formerTable)
+    manifest = { ...manifest, classes: withRollbackCode(upgrades, files), bundle: bundle.table }
   }
   const entry = signEntry(manifest, options.expiresMs, options.signers ?? [])
   const upgrade = parseEntry(entry)
   checkReplaced(upgrade, options, earlier)
-  await options.verify?.({ upgrade, bundle, ...readCheckFields(defined, upgrades, options.parents) })
+  await options.verify?.({ upgrade, bundle: bundle.bytes!, ...readCheckFields(defined, upgrades, options.parents) })
   const { out } = options
   if (options.isDerived !== true) await withUnfinishedFile(`${out}.partial`, () => writeWith(out, entry, bundle))
   const { hash } = upgrade

@@ -14,6 +14,7 @@ import { describeApplication } from '../../../src/upgrade/application-descriptio
 import { archiveOf, decodeModule } from '../../../src/upgrade/module-names.ts'
 import { filesOf, type Program } from '../../../src/upgrade/program.ts'
 import { MAX_FILES } from '../../bundles/archive.ts'
+import { listOf } from '../../library/program/archived-files.ts'
 import type { PackedFiles } from '../../library/program/installation.ts'
 import { checkSizes, createTreeArchive, type FoundFile, findFiles, outwardLinks, packageOf } from './file-trees.ts'
 import { checkLineEnds } from './line-ends.ts'
@@ -28,7 +29,11 @@ export type Programs = Readonly<Record<string, Program & { collected?: Collected
 /** The files of a program's `directory`, if the caller has already chosen, checked and archived them. */
 export interface CollectedFiles {
   files: FoundFile[]
-  archive: Uint8Array
+  /** The files that are in the archive. Earlier bundles have the others. */
+  stored: readonly FoundFile[]
+  /** It is undefined if the caller adds the archive to the bundle. */
+  archive: Uint8Array | undefined
+  list: Uint8Array | undefined
   sha256: string
 }
 
@@ -96,6 +101,10 @@ export async function packPrograms(directory: string, programs: Programs): Promi
     Object.entries(programs).filter(([, { role }]) => (role === 'transform') === is)
   )
   for (const [module, { collected, ...program }] of [...objects!, ...migrations!]) {
+    if (collected !== undefined) {
+      changed[module] = { ...withBundledNames(program, new Set()), packed: addCollected(module, collected, shipped) }
+      continue
+    }
     const lenders = program.role === 'transform' ? shared : undefined
     const service = program.role === 'transform' ? undefined : program.directory
     const [single, packed]: [string[], FoundFile[]] = [[], []]
@@ -115,7 +124,7 @@ export async function packPrograms(directory: string, programs: Programs): Promi
     changed[module] = {
       ...withBundledNames(program, new Set(single)),
       ...(packed.some(({ type }) => type !== 'directory')
-        ? { packed: await packTrees(directory, module, packed, service ?? '.', shipped, lenders, collected) }
+        ? { packed: await packTrees(directory, module, packed, service ?? '.', shipped, lenders) }
         : {})
     }
     const archive = changed[module].packed?.archive
@@ -184,6 +193,15 @@ async function filesFor(directory: string, program: Program): Promise<FoundFile[
   return [...found.values()]
 }
 
+function addCollected(module: string, collected: CollectedFiles, shipped: PackedPrograms): PackedFiles {
+  const archive = archiveOf(module)
+  const { sha256, list } = collected
+  if (collected.archive !== undefined) shipped.files.set(archive, collected.archive)
+  if (list !== undefined) shipped.files.set(listOf(archive), list)
+  shipped.packages.set(archive, bytesByPackage(collected.stored))
+  return { archive, sha256, trees: [], ...(list !== undefined && { list: listOf(archive) }) }
+}
+
 /** Adds an archive of the given files to the bundle. @param below the directory that becomes the root of the archive */
 async function packTrees(
   directory: string,
@@ -191,8 +209,7 @@ async function packTrees(
   files: readonly FoundFile[],
   below: string,
   shipped: PackedPrograms,
-  shared: SharedFiles | undefined,
-  collected?: CollectedFiles
+  shared: SharedFiles | undefined
 ): Promise<PackedFiles> {
   const lenders = new Set<string>()
   const borrow = (contents: Uint8Array): FileRange | undefined => {
@@ -200,12 +217,12 @@ async function packTrees(
     if (range !== undefined) lenders.add(range[0])
     return range
   }
-  const bytes = collected?.archive ?? (await createTreeArchive(directory, files, below, borrow))
+  const bytes = await createTreeArchive(directory, files, below, borrow)
   const archive = archiveOf(module)
   shipped.files.set(archive, bytes)
   shipped.packages.set(archive, lenders.size === 0 ? bytesByPackage(files) : {})
   const trees = [...new Set(files.map(({ tree }) => tree))].filter((tree) => tree !== null)
-  const sha256 = collected?.sha256 ?? createHash('sha256').update(bytes).digest('hex')
+  const sha256 = createHash('sha256').update(bytes).digest('hex')
   return {
     archive,
     sha256,

@@ -8,10 +8,12 @@ import { rollbackSchedule } from '../../../src/schedule/rollback-schedule.ts'
 import type { Schedule } from '../../../src/schedule/schedule.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { ClassUpgrade, Interface, Manifest } from '../../../src/upgrade/manifest.ts'
+import { decodeVersion } from '../../../src/upgrade/module-names.ts'
 import { findServer, isOfRecipe } from '../../../src/upgrade/server.ts'
+import { findSharedCode, withSharedCode } from '../../../src/upgrade/shared-code.ts'
 import { THIS_UPGRADE } from '../../bundles/rollback.ts'
 import type { BuiltUpgrade } from './built-upgrade.ts'
-import { type ClassInForce, classesInForce } from './former-code.ts'
+import { type ClassInForce, classesInForce, type LoadedEntry } from './former-code.ts'
 import { findRestored } from './restored-class.ts'
 import { isService } from './same-release.ts'
 
@@ -132,10 +134,20 @@ export function finishRollback(
     const came = content.classes.find(({ to }) => to === one.from)
     const own = { ...one.schedule, constraints: one.schedule.constraints.filter((each) => !isOfRecipe(each)) }
     const { when, constraints } = rollbackSchedule(own, came?.schedule)
-    return { ...one, schedule: { when, constraints: [...constraints, ...markRollback(one, content, parents)] } }
+    const marked = { ...one, schedule: { when, constraints: [...constraints, ...markRollback(one, content, parents)] } }
+    return withSharedCode(marked, { files: listRestoredCode(one, parents) })
   })
   const replaces = rollback.replaces.map((one) => (one === hash ? THIS_UPGRADE : one))
   return { ...rollback, parent: THIS_UPGRADE, replaces, classes }
+}
+
+/** Returns the entries whose bundles hold files of the version that one class of a rollback restores. */
+function listRestoredCode(rollback: ClassUpgrade, parents: readonly LoadedEntry[]): string[] {
+  const version = decodeVersion(rollback).repeats ?? classesInForce(parents).get(rollback.to)?.entry.content.version
+  const restored = parents.find(({ content }) => content.version === version)
+  const upgrade = restored?.content.classes.find(({ to }) => to === rollback.to)
+  if (restored === undefined || upgrade === undefined) return []
+  return [...findSharedCode(upgrade).files, ...(restored.isReferredTo === true ? [restored.hash] : [])]
 }
 
 /**

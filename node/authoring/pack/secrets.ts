@@ -152,10 +152,21 @@ function secretByName(path: string, contents: Buffer): string | undefined {
   return BY_NAME.find(([pattern]) => pattern.test(name))?.[1]
 }
 
+/**
+ * If a large file is searched in parts, each part must begin with this many bytes of the previous one. That is more than any key
+ * has, and keeps a part from being taken for a small file.
+ */
+export const KEY_CONTEXT_BYTES = 2 * MAX_KEY_BYTES
+
+export function keyIn(path: string, contents: Buffer): Secret | undefined {
+  const what = privateKeyIn(path, contents)
+  return what === undefined ? undefined : { kind: 'key', what }
+}
+
 export function secretIn(path: string, contents: Uint8Array): Secret | undefined {
   const bytes = Buffer.from(contents.buffer, contents.byteOffset, contents.byteLength)
-  const key = privateKeyIn(path, bytes)
-  if (key !== undefined) return { kind: 'key', what: key }
+  const key = keyIn(path, bytes)
+  if (key !== undefined) return key
   const what = secretByName(path, bytes)
   return what === undefined ? undefined : { kind: 'secret', what }
 }

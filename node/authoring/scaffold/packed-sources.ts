@@ -10,6 +10,7 @@ import { isDeepStrictEqual } from 'node:util'
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
 import type { Program } from '../../../src/upgrade/program.ts'
 import { findServer } from '../../../src/upgrade/server.ts'
+import { findSharedCode } from '../../../src/upgrade/shared-code.ts'
 import { RECORD_FILE } from '../../bundles/release-record.ts'
 import { makeDirectories } from '../../files/directories.ts'
 import { withScratchDirectory } from '../../files/temporary-directories.ts'
@@ -17,7 +18,7 @@ import { type PackedFiles, unpack } from '../../library/program/installation.ts'
 import { programIn, recipeIn } from '../../relocation/export/packed-program.ts'
 import { bundledPath } from '../pack/build.ts'
 import { listEditedFiles } from '../pack/edited-sources.ts'
-import { unpackUpgrade } from '../pack/parent-files.ts'
+import { type Parent, unpackUpgrade } from '../pack/parent-files.ts'
 import { packPrograms } from '../pack/programs.ts'
 import { listArchive } from '../pack/shared-files.ts'
 
@@ -97,11 +98,23 @@ async function write({ program, packed, bundle }: Unpacked, root: string): Promi
   if (packed !== undefined) await unpack(bundle, packed.archive, root)
 }
 
-/** @param path an upgrade file @returns undefined if the class is neither a program nor a server */
-export async function readPackedSources(path: string, upgrade: ClassUpgrade): Promise<PackedSources | undefined> {
-  const withUnpacked = <Result>(use: (unpacked: Unpacked | undefined) => Promise<Result>): Promise<Result> =>
+/**
+ * @param path an upgrade file
+ * @param earlier the files of the earlier versions, which may hold some of the program's files
+ * @returns undefined if the class is neither a program nor a server
+ */
+export async function readPackedSources(
+  path: string,
+  upgrade: ClassUpgrade,
+  earlier: readonly Parent[] = []
+): Promise<PackedSources | undefined> {
+  const withUnpacked = <Result>(
+    use: (unpacked: Unpacked | undefined) => Promise<Result>,
+    shared: readonly Parent[] = []
+  ): Promise<Result> =>
     withScratchDirectory('init', async (work) => {
       await unpackUpgrade(path, join(work, 'bundle'))
+      for (const one of shared) await unpackUpgrade(one.path, join(work, one.content.bundle.sha256))
       return await use(describe(join(work, 'bundle', upgrade.object), upgrade))
     })
   const found = await withUnpacked(
@@ -114,7 +127,11 @@ export async function readPackedSources(path: string, upgrade: ClassUpgrade): Pr
   if (found === undefined) return undefined
   return {
     ...found,
-    writeTo: (root) => withUnpacked((one) => write(one!, root)),
+    writeTo: (root) =>
+      withUnpacked(
+        (one) => write(one!, root),
+        earlier.filter(({ hash }) => findSharedCode(upgrade).files.includes(hash))
+      ),
     compare: (sources, local) => withUnpacked((one) => compare(one!, `./${upgrade.object}`, sources, local))
   }
 }

@@ -9,6 +9,7 @@ import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { decodeVersion } from '../../../src/upgrade/module-names.ts'
 import { findDowngrade, findServer } from '../../../src/upgrade/server.ts'
+import { findSharedCode } from '../../../src/upgrade/shared-code.ts'
 import type { LineageVersion, Schema } from '../../../src/upgrade/version-schema.ts'
 import { buildLog } from '../../authoring/pack/parent-files.ts'
 import { ENTRY_SUFFIX, readEntry } from '../../bundles/upgrade-file.ts'
@@ -46,7 +47,8 @@ function listRead(schema: Schema, versions: readonly LineageVersion[], firstRevi
     const restored = versions.find(({ version }) => version === origin)
     if (restored !== undefined) read.add(restored)
   }
-  return [...read]
+  const shared = [...read].flatMap(({ upgrade }) => findSharedCode(upgrade).files)
+  return versions.filter((one) => read.has(one) || shared.includes(one.entry.hash))
 }
 
 export interface ParentRequest {

@@ -205,9 +205,13 @@ export class PreviousSources {
   }
 
   /** Plans to copy the sources of a program or a server if they are what the fleet runs, and otherwise to unpack its bundle. */
-  async #provideProgram(running: PackedClass): Promise<Program | undefined> {
+  async #provideProgram(running: RunningClass): Promise<Program | undefined> {
     const { upgrade, entry } = running
-    const packed = await readPackedSources(entry.path, upgrade)
+    const packed = await readPackedSources(
+      entry.path,
+      upgrade,
+      running.versions.map((one) => one.entry)
+    )
     const local = packed?.isFromServiceFile === true ? undefined : await this.#readProgram(running, upgrade.object)
     if (packed === undefined) return local && this.#copyProgram(running, local)
     if (

@@ -2,7 +2,7 @@
 
 import { errorMessage } from '../../../src/error-codes.ts'
 import { splitReason } from '../../../src/errors.ts'
-import { findUnready } from '../../../src/overlay/bundles/needed-bundles.ts'
+import { findUnready, listShared } from '../../../src/overlay/bundles/needed-bundles.ts'
 import type { LostPeer } from '../../../src/overlay/protocol/annex.ts'
 import { MAX_FAULT_TEXT } from '../../../src/overlay/protocol/annex.ts'
 import { targetOf } from '../../../src/overlay/protocol/lifecycle.ts'
@@ -239,5 +239,8 @@ export const findLostBundles = (core: Below['core']): OwnProblem[] =>
     const missing = target && findUnready(view, target, core)
     if (missing === undefined) return []
     if (measureSearch(core, object, missing.entry.manifest.bundle.sha256) < shortened(LOST_AFTER_MS)) return []
-    return [{ kind: 'lost-bundle', subject: { object, version }, severity: 'bad', facts: { missing: missing.version } }]
+    // Nobody needs the commit of a version that only holds files of the target. The next release brings all of its own.
+    const isShared = listShared(core.log.schema, object, version, core.log).includes(missing)
+    const facts = { missing: missing.version, ...(isShared && { sharedWith: version }) }
+    return [{ kind: 'lost-bundle', subject: { object, version }, severity: 'bad', facts }]
   })

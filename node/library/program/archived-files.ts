@@ -1,7 +1,7 @@
 /**
- * Reads the files of a program from the bundles that hold them (SPEC U36). Next to an archive `X.program.tar`, a bundle may have:
- *   X.program.tar.list     all files of the release. Some of them may be in the archives of earlier bundles.
- *   X.program.tar.origin   in a rollback, instead of the archive: the directory of an earlier bundle that has it
+ * Reads the files of a program from the bundles that hold them (SPEC U36). Next to an archive, a bundle may have:
+ *   ARCHIVE.list     all files of the release. Some of them may be in the archives of earlier bundles.
+ *   ARCHIVE.origin   in a rollback, instead of the archive: the earlier bundle that has it
  * Both name an earlier bundle by its hash, and the list has the hash of each file, so the signature covers every byte.
  */
 import { createHash } from 'node:crypto'

@@ -66,10 +66,10 @@ export const OPERATION_KINDS = {
   }),
   'lost-bundle': reportedKind({
     title: 'the peer cannot find code that it needs',
-    facts: z.object({ missing: versionSchema }),
+    facts: z.object({ missing: versionSchema, sharedWith: versionSchema.optional() }),
     text: ({ subject, facts }) =>
       `${subject.object} cannot upgrade without the bundle of version ${facts.missing}, which it cannot get from any peer that it reaches`,
-    remedy: ({ facts }, status) => adviseOnLostCode(status, facts.missing),
+    remedy: ({ facts }, status) => adviseOnLostCode(status, facts.sharedWith ?? facts.missing),
     example: { subject: { object: 'Cart', version: 2 }, severity: 'bad', facts: { missing: 2 } }
   }),
   'no-listener': reportedKind({

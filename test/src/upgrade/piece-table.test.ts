@@ -8,7 +8,8 @@ import {
   cutByContent,
   PieceHasher,
   pieceLengthFor,
-  pieceTable
+  pieceTable,
+  streamPieceTable
 } from '../../../src/upgrade/piece-table.ts'
 
 const sha256 = (bytes: Uint8Array): string => createHash('sha256').update(bytes).digest('hex')
@@ -22,6 +23,16 @@ describe('piece tables', () => {
     const expected = pieceTable(bundle, earlier)
     cutAndRemember(archive, earlier)
     assert.deepEqual(pieceTable(bundle, earlier), expected)
+  })
+
+  it('a bundle that is streamed gets the same table', async () => {
+    const bundle = randomBytes(12 * MIN_PIECE_BYTES + 7)
+    for (const chunkBytes of [1000, bundle.length]) {
+      async function* read(): AsyncGenerator<Uint8Array> {
+        for (let at = 0; at < bundle.length; at += chunkBytes) yield bundle.subarray(at, at + chunkBytes)
+      }
+      assert.deepEqual(await streamPieceTable(read), pieceTable(bundle))
+    }
   })
 
   it('U3: the piece length is the smallest power of two that gives at most 512 pieces', () => {

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { hash } from 'node:crypto'
+import { withContents } from '../../../../node/authoring/application/file-examination.ts'
 import { checkNativeCode } from '../../../../node/authoring/application/native-code.ts'
 
 describe('native code', () => {
@@ -8,11 +9,9 @@ describe('native code', () => {
   const [INTEL, ARM, MAC, WINDOWS] = [elf(62), elf(183), starting('cffaedfe'), starting('4d5a')]
   const check = (files: Record<string, Buffer | string>, ...architectures: string[]): void =>
     checkNativeCode(
-      Object.entries(files).map(([path, contents]) => ({
-        path,
-        contents: Buffer.from(contents),
-        tree: /^(node_modules|packages)(?=\/)/.exec(path)?.[0] ?? null
-      })),
+      Object.entries(files).map(([path, contents]) =>
+        withContents({ path, tree: /^(node_modules|packages)(?=\/)/.exec(path)?.[0] ?? null }, Buffer.from(contents))
+      ),
       architectures
     )
 

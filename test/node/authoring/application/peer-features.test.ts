@@ -1,5 +1,10 @@
 import assert from 'node:assert/strict'
-import { checkPeerFeatures, describeLackingProtections } from '../../../../node/authoring/application/peer-features.ts'
+import {
+  canShareCode,
+  checkPeerFeatures,
+  describeLackingProtections,
+  refuseSharedRollback
+} from '../../../../node/authoring/application/peer-features.ts'
 import { parseServiceFile } from '../../../../node/authoring/application/service-file.ts'
 import type { PeerStatus } from '../../../../node/operator/status.ts'
 
@@ -26,6 +31,17 @@ describe('the features of the hosts of a release', () => {
     checkPeerFeatures(service('stopsWithin: 1m'), withOffline(null))
     assert.deepEqual(describeLackingProtections(withOffline(null)), [])
     assert.throws(() => checkPeerFeatures(service('stopsWithin: 1m'), withOffline('0.5.0')), { name: 'PeerTooOld' })
+  })
+
+  it('U36: a release refers to earlier bundles only if no known peer runs release 0.5.0', () => {
+    const [old, present] = mixed.peers as [PeerStatus, PeerStatus]
+    const fleets = [[present], [present, { ...old, left: true }], [present, old], [present, { ...old, missed: true }]]
+    assert.deepEqual(
+      fleets.map((peers) => canShareCode({ peers })),
+      [true, true, false, false]
+    )
+    refuseSharedRollback(3, hosts(present))
+    assert.throws(() => refuseSharedRollback(3, mixed), { name: 'PeerTooOld', message: /on old .*--no-undo/ })
   })
 
   it('U35: the notes name only the hosts that lack something', () => {

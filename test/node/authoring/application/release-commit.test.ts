@@ -5,6 +5,7 @@ import { devNull, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { Predecessor } from '../../../../node/authoring/application/initial-files.ts'
 import { buildContents, type ReleaseContents } from '../../../../node/authoring/application/release-contents.ts'
+import { readWhole } from '../../../../node/authoring/application/release-files.ts'
 import { readServiceFile } from '../../../../node/authoring/application/service-file.ts'
 import { initialPath, PRESUMED_FILE } from '../../../../src/upgrade/initial-contents.ts'
 import { removeDirectory } from '../../../harness/removal.ts'
@@ -40,7 +41,10 @@ describe('a release and its commit', () => {
   const build = async (previous?: Predecessor): Promise<ReleaseContents> =>
     await buildContents(await readServiceFile(app.path(FILE)), quiet, previous)
   const read = ({ files }: ReleaseContents, name: string): string | undefined =>
-    files.find(({ path }) => path === name)?.contents?.toString()
+    files
+      .filter(({ path }) => path === name)
+      .map(readWhole)[0]
+      ?.toString()
   const list = ({ files }: ReleaseContents): string[] =>
     files.flatMap(({ path, type }) => (type === 'directory' || path === FILE || path === 'server.js' ? [] : path))
   const commit = (files: Record<string, string | Uint8Array> = {}): string => {

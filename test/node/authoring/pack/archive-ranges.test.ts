@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { createHash } from 'node:crypto'
+import { buffer } from 'node:stream/consumers'
 import { gatherPieces } from '../../../../node/authoring/application/packed-release.ts'
 import { findArchiveRanges } from '../../../../node/authoring/pack/archive-ranges.ts'
-import { createTreeArchive } from '../../../../node/authoring/pack/file-trees.ts'
-import { createArchive } from '../../../../node/bundles/archive.ts'
+import { createArchive, FIXED_HEADER, streamTar } from '../../../../node/bundles/archive.ts'
 import { pieceRange } from '../../../../src/upgrade/piece-lookup.ts'
 import { pieceTable } from '../../../../src/upgrade/piece-table.ts'
 
@@ -11,17 +11,13 @@ const noise = (seed: string, outputLength: number): Buffer =>
   createHash('shake256', { outputLength }).update(seed).digest()
 
 const archiveOf = (files: Record<string, Buffer>): Promise<Uint8Array> =>
-  createTreeArchive(
-    '.',
-    Object.entries(files).map(([path, contents]) => ({
-      path,
-      contents,
-      type: 'file',
-      bytes: 0,
-      mode: 0o644,
-      tree: null
-    })),
-    '.'
+  buffer(
+    streamTar(
+      Object.entries(files).map(([name, bytes]) => ({
+        header: { ...FIXED_HEADER, name, size: bytes.length },
+        contents: [bytes]
+      }))
+    )
   )
 
 describe('two releases of an application', () => {

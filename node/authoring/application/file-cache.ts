@@ -1,0 +1,103 @@
+/**
+ * Remembers what `deploy` has learnt from each file of an application, so that the next release reads only the changed files
+ * (SPEC U31). As in the index of git, an entry holds only while the file has the same inode, size and change time. No program can
+ * set that time, and a file that has changed within the last tick of the clock gets no entry.
+ */
+import { hash } from 'node:crypto'
+import { mkdirSync, readdirSync, readFileSync, realpathSync, statSync } from 'node:fs'
+import { homedir } from 'node:os'
+import { dirname, join } from 'node:path'
+import { errorMessage, isSystemError } from '../../../src/error-codes.ts'
+import { removeFile } from '../../files/removed-trees.ts'
+import { writeAtomically } from '../../files/whole-file.ts'
+import { RELEASE } from '../../startup/package.ts'
+import type { FoundFile } from '../pack/file-trees.ts'
+import { examineFile, readExamined } from './file-examination.ts'
+import type { FileFacts, ReleaseFile } from './release-files.ts'
+import type { ServiceFile } from './service-file.ts'
+
+type Entry = [stamp: string, facts: FileFacts]
+
+/** A smaller application is read faster than its cache. */
+const LEAST_CACHED_BYTES = 2 ** 20
+/** CI may check every commit out into another directory, and each directory has a cache. */
+const MAX_CACHES = 16
+
+/** Another release of upstart may conclude other facts from the same contents. */
+const checksumOf = (text: string): string => hash('sha256', `${RELEASE}\n${text}`)
+
+function locate(directory: string): string {
+  const home = process.env['XDG_CACHE_HOME'] || join(homedir(), '.cache')
+  return join(home, 'upstart', 'files', hash('sha256', realpathSync(directory)).slice(0, 32))
+}
+
+/** A cache that is missing, unreadable or damaged only costs time. */
+function load(directory: string): Map<string, Entry> {
+  try {
+    const [checksum, text = ''] = readFileSync(locate(directory), 'utf8').split('\n')
+    return new Map(checksum === checksumOf(text) ? JSON.parse(text) : [])
+  } catch (error) {
+    if (isSystemError(error)) return new Map()
+    throw error
+  }
+}
+
+function removeOldest(directory: string): void {
+  const writtenAt = (path: string): number => statSync(path, { throwIfNoEntry: false })?.mtimeMs ?? 0
+  const paths = readdirSync(directory).map((name) => join(directory, name))
+  for (const path of paths.sort((a, b) => writtenAt(b) - writtenAt(a)).slice(MAX_CACHES)) removeFile(path)
+}
+
+export class FileCache {
+  readonly #service: ServiceFile
+  readonly #isUsed: boolean
+  readonly #earlier: ReadonlyMap<string, Entry>
+  readonly #entries = new Map<string, Entry>()
+  #hasNews = false
+
+  constructor(service: ServiceFile, files: readonly FoundFile[]) {
+    this.#service = service
+    this.#isUsed = files.reduce((sum, { bytes }) => sum + bytes, 0) >= LEAST_CACHED_BYTES
+    this.#earlier = this.#isUsed ? load(service.directory) : new Map()
+  }
+
+  /** Adds the facts to a regular file. @param committedId the id of its contents in the commit, if it is committed */
+  examine(file: FoundFile, committedId: string | undefined): ReleaseFile {
+    const { path, outside = '' } = file
+    const stamp = file.stamp && `${file.stamp} ${outside}`
+    const [known, remembered] = this.#earlier.get(path) ?? []
+    const lacksBlob = committedId !== undefined && remembered?.blob?.length !== committedId.length
+    const isKnown = stamp !== undefined && stamp === known && !lacksBlob
+    const facts = isKnown ? remembered! : examineFile(this.#service, file, committedId)
+    if (stamp !== undefined) this.#entries.set(path, [stamp, facts])
+    this.#hasNews ||= !isKnown
+    const read = () => readExamined(this.#service, path, facts, () => this.#forget(path))
+    return { ...file, bytes: facts.bytes, facts, read }
+  }
+
+  /** A write through a memory mapping may leave the change time as it is. The next command must then read the file again. */
+  #forget(path: string): void {
+    this.#hasNews = this.#entries.delete(path)
+    this.save()
+  }
+
+  /** @returns a note if the cache cannot be written */
+  save(): string[] {
+    if (!this.#isUsed || !this.#hasNews) return []
+    try {
+      const path = locate(this.#service.directory)
+      const text = JSON.stringify([...this.#entries])
+      mkdirSync(dirname(path), { recursive: true, mode: 0o700 })
+      writeAtomically(path, `${checksumOf(text)}\n${text}`, {
+        mode: 0o600,
+        isDurable: false,
+        suffix: `.${process.pid}`
+      })
+      removeOldest(dirname(path))
+      return []
+    } catch (error) {
+      if (!isSystemError(error)) throw error
+      return [`the next release reads every file again, because their hashes cannot be cached: ${errorMessage(error)}`]
+    }
+  }
+}

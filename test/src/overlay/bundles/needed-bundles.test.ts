@@ -1,0 +1,67 @@
+/** SPEC U36: the bundles that a peer needs for releases which refer to earlier ones. */
+import assert from 'node:assert/strict'
+import { findUnready, neededBundles } from '../../../../src/overlay/bundles/needed-bundles.ts'
+import { emptyObject } from '../../../../src/overlay/protocol/lifecycle.ts'
+import { UpgradeLog } from '../../../../src/upgrade/log.ts'
+import { encodeModule } from '../../../../src/upgrade/module-names.ts'
+import { withSharedCode } from '../../../../src/upgrade/shared-code.ts'
+import { listSuperseded } from '../../../../src/upgrade/skipping.ts'
+import { testManifest } from '../../upgrade/fleet.ts'
+
+const CLASS = 'IntSet'
+const NEWEST = 7
+const hashOf = (version: number): string => version.toString(16).padStart(64, '0')
+
+/** The files of each release are in version 2, and its rollback restores the release before it. */
+function createLog(): UpgradeLog {
+  const log = new UpgradeLog(hashOf(0))
+  for (let version = 1; version <= NEWEST; version++) {
+    const { classes, bundle } = testManifest(hashOf(0))
+    const object = encodeModule(CLASS, { role: 'program' }).slice(2)
+    const later = {
+      from: CLASS,
+      transform: encodeModule(CLASS, { role: 'install' }).slice(2),
+      past: 'subtype' as const
+    }
+    const shared = version > 2 ? { files: [hashOf(2)], rollback: [hashOf(2), hashOf(version - 1)] } : {}
+    const upgrade = withSharedCode({ ...classes[0]!, object, ...(version > 1 && later) }, shared)
+    const [hash, parent] = [hashOf(version), hashOf(version - 1)]
+    const manifest = testManifest(hashOf(0), {
+      version,
+      parent,
+      classes: [upgrade],
+      bundle: { ...bundle, sha256: hash }
+    })
+    log.add({ version, hash, parent, manifest, bytes: new Uint8Array() })
+  }
+  return log
+}
+
+describe('the bundles of releases that share their files', () => {
+  const log = createLog()
+  const holding = (version: number) => {
+    const current = version === 0 ? null : { version, entry: hashOf(version), attempt: 1 }
+    return { state: { ...emptyObject(CLASS), current }, pastOf: () => [] } as never
+  }
+  const listNeeded = (...objects: never[]): number[] =>
+    [...neededBundles({ log, removed: new Set() }, objects).keys()].map((one) => Number.parseInt(one, 16)).sort()
+
+  it('U36: every peer needs the files of the newest release and of its rollback, and a host those that it runs', () => {
+    assert.deepEqual(listNeeded(), [2, 6, 7])
+    assert.deepEqual(listNeeded(holding(7)), [2, 6, 7])
+    assert.deepEqual(listNeeded(holding(4)), [2, 4, 6, 7])
+  })
+
+  it('U36: no host begins an upgrade without them, and a new host no installation', () => {
+    for (const held of [0, 4])
+      for (const lacking of [2, 5, 6]) {
+        const pieces = { isReady: (sha256: string) => sha256 !== hashOf(lacking) } as never
+        const unready = findUnready(holding(held), log.schema.at(CLASS, NEWEST)!, { log, pieces })
+        assert.equal(unready?.version, lacking === 5 ? undefined : lacking)
+      }
+  })
+
+  it('U36: a release that holds files of a current one keeps its keepers', () => {
+    assert.deepEqual([...listSuperseded(log.schema)].map(({ version }) => version).sort(), [3, 4, 5])
+  })
+})
