@@ -76,6 +76,20 @@ export interface Client {
    */
   keptData(object: string, version: number): Promise<KeptData | null>
   /**
+   * Returns the files that a running application has written on the first responding peer, and that a release with these `data` and
+   * `scratch` would drop.
+   * @throws Refusal if the peer cannot tell
+   */
+  strayFiles(
+    object: string,
+    rules: { data: string[]; scratch: string[] }
+  ): Promise<{ files: { path: string; bytes: number }[]; problem?: string | undefined; fix?: string | undefined }>
+  /**
+   * Resolves when a roll-out or a peer has changed since the last `status`, and after at most `ms` or five seconds.
+   * @throws Refusal `Malformed` if the peer runs release 0.5.0 or older
+   */
+  untilChanged(ms: number): Promise<void>
+  /**
    * Sends an upgrade to one peer, with the pieces that the peer lacks. Resolves when the peer has stored the upgrade durably.
    * @param file the path or contents of a signed upgrade file, or the result of `upgrade`
    * @throws Refusal `Malformed` or `WrongBundle` if the file is damaged. Nothing is sent in that case.
@@ -291,6 +305,14 @@ class LightClient implements Client {
   async keptData(object: string, version: number): Promise<KeptData | null> {
     const kept = await this.#ask((control) => control.keptData(object, version))
     return validated(keptDataSchema.nullable(), kept, 'kept data', 'use the same release of upstart as the peer')
+  }
+
+  strayFiles(...args: Parameters<Client['strayFiles']>): ReturnType<Client['strayFiles']> {
+    return this.#ask((control) => control.strayFiles(...args))
+  }
+
+  untilChanged(ms: number): Promise<void> {
+    return this.#ask((control) => control.untilChanged(ms))
   }
 
   async injectUpgrade(

@@ -48,6 +48,8 @@ export interface Terminal {
   rows?(): number | undefined
   /** Shows a task and its progress (0 to 1) on one line, which the next call overwrites. Does nothing if the output is a pipe. */
   progress?(text: string, share?: number): void
+  /** Whether stderr goes to a pipe or a file, as in CI, where `progress` shows nothing. */
+  isPiped?(): boolean
   /** Returns stderr if it is a terminal that can redraw lines, and undefined otherwise. */
   screen?(): Screen | undefined
   /** Prompts the user. Returns the input, `otherwise` if the input is empty, or undefined if the terminal is not interactive. */
@@ -70,6 +72,7 @@ export const processTerminal: Terminal = {
     const line = share === undefined ? text : `${bar(share)} ${text}`
     if (isTTY) process.stderr.write(`\r\x1b[K${cut(line, (columns || Number.POSITIVE_INFINITY) - 1)}`)
   },
+  isPiped: () => process.stderr.isTTY !== true,
   // The terminals that some CI systems and `script` create report a size of 0.
   screen: () => {
     const { isTTY, columns, rows } = process.stderr

@@ -26,7 +26,8 @@ export type Connection = Pick<
   | 'testNotification'
   | 'call'
   | 'close'
->
+> &
+  Partial<Pick<Client, 'strayFiles' | 'untilChanged'>>
 
 export interface ConnectionOptions {
   root: string

@@ -27,6 +27,7 @@ import { FleetHistory } from './history/fleet-history.ts'
 import type { TicketService } from './joining/ticket-service.ts'
 import type { Monitors } from './monitors.ts'
 import type { KeptCopyReader } from './objects/kept-copy-reader.ts'
+import type { StraySearch } from './objects/stray-search.ts'
 import type { ObjectsAndCalls } from './objects-and-calls.ts'
 import type { LostPeers } from './reports/lost-peers.ts'
 import { sourceOf } from './reports/settings-monitor.ts'
@@ -49,6 +50,9 @@ export class OperatorEndpoints {
   #tickets: TicketService | undefined
   #page: DashboardPort | undefined
   #keptData: KeptCopyReader | undefined
+  #straySearch: StraySearch | undefined
+  /** What each client's last status has shown. */
+  readonly #seen = new WeakMap<object, string>()
 
   constructor(below: Below) {
     const { bundles, core, loop, upcalls } = below
@@ -149,7 +153,19 @@ export class OperatorEndpoints {
       admit: ({ peer, ticket }) => {
         if (peer !== ownHost) authorization.check(peer, ticket)
       },
-      status: () => this.status(),
+      status: (client) => {
+        this.#seen.set(client, this.#markProgress())
+        return this.status()
+      },
+      untilChanged: async (ms, client) => {
+        const findChange = () => this.#markProgress() !== this.#seen.get(client) || undefined
+        if (findChange() === undefined) await this.#below.changes.until(findChange, ms)
+      },
+      strayFiles: async (object, rules) => {
+        const { StraySearch } = await import('./objects/stray-search.ts')
+        this.#straySearch ??= new StraySearch(this.#below)
+        return await this.#straySearch.find(object, rules)
+      },
       history: () => {
         this.#history.catchUp(this.status())
         return { ...historyOf(core), events: this.#history.events }
@@ -187,6 +203,12 @@ export class OperatorEndpoints {
       roots: (after) => core.roots.trust.roots.slice(after).map((root) => root.bytes),
       lock: (token, name, change) => this.#lock(token, name, change)
     }
+  }
+
+  /** Returns a string that changes with every step of a roll-out, on this peer or on another one. */
+  #markProgress(): string {
+    const { view, log, statements, objectRecords } = this.#below.core
+    return JSON.stringify([view.changes, log.size, statements.size, objectRecords])
   }
 
   #forceRestart(bytes: Uint8Array): void {

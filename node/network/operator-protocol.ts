@@ -19,6 +19,7 @@ import { MAX_ENTRY_BYTES, MAX_PIECE_BYTES, MAX_PIECES } from '../../src/upgrade/
 import { bytesSchema, validated } from '../../src/validation.ts'
 import { decode } from '../encoding/cbor.ts'
 import { frameOf } from '../encoding/frames.ts'
+import type { StrayFiles, StrayRules } from '../host-protocol/stray-files.ts'
 import type { Wires } from './network.ts'
 import { RequestWire, serveRequests } from './request-wire.ts'
 import { type SlotHolder, SlotPool } from './slot-pool.ts'
@@ -37,7 +38,7 @@ export interface ControlClient {
 export interface ControlHandlers {
   /** Throws Refusal if the client may not read the state of this peer (SPEC A7). */
   admit(client: ControlClient): void
-  status(): unknown
+  status(client: ControlClient): unknown
   history(): unknown
   /**
    * Accepts an entry, or returns the pieces of its bundle that are missing. The client then uploads each piece with
@@ -63,6 +64,10 @@ export interface ControlHandlers {
   findings(proof: Uint8Array, client: ControlClient): unknown[]
   /** Describes the state that this peer keeps from before the versions after `version`, and what was written since. */
   keptData?(object: string, version: number): Promise<unknown>
+  /** Finds the files of a running application that a release with these rules would drop. */
+  strayFiles?(object: string, rules: StrayRules): Promise<StrayFiles>
+  /** Resolves when the roll-outs or the peers have changed since this client's last status, or else after `ms`. */
+  untilChanged?(ms: number, client: ControlClient): Promise<void>
   /** Carries out an order of `upstart restart --force`, if the operator keys have signed it for this peer. */
   forceRestart(order: Uint8Array): void
   /** Sends a test notification. The token, if there is one, shows that the client runs on this host. */
@@ -106,6 +111,18 @@ const MAX_SIGNED = 1_024
 const CONTROL = 'control'
 const OTHER_RELEASE = 'use the same release of upstart as the peer'
 
+/** A client that waits holds one of the wires. */
+const MAX_WAIT_MS = 5_000
+const MAX_PATH = 4096
+
+const pathsSchema = z.array(z.string().max(200)).max(256)
+const strayRulesSchema = z.strictObject({ data: pathsSchema, scratch: pathsSchema })
+const strayFilesSchema = z.object({
+  files: z.array(z.object({ path: z.string().max(4 * MAX_PATH), bytes: z.number() })),
+  problem: z.string().max(MAX_TEXT).optional(),
+  fix: z.string().max(MAX_TEXT).optional()
+})
+
 const requestSchema = z.discriminatedUnion('op', [
   z.strictObject({ op: z.literal('ticket'), ticket: z.string().max(MAX_TICKET_BYTES) }),
   z.strictObject({ op: z.literal('status') }),
@@ -113,6 +130,8 @@ const requestSchema = z.discriminatedUnion('op', [
   z.strictObject({ op: z.literal('test-notification'), token: hashSchema.nullable() }),
   z.strictObject({ op: z.literal('findings'), proof: bytesSchema(MAX_STATEMENT_BYTES) }),
   z.strictObject({ op: z.literal('kept-data'), object: nameSchema, version: versionSchema }),
+  z.strictObject({ op: z.literal('stray-files'), object: nameSchema, rules: strayRulesSchema }),
+  z.strictObject({ op: z.literal('until-changed'), ms: z.int().min(0).max(MAX_WAIT_MS) }),
   z.strictObject({ op: z.literal('force-restart'), order: bytesSchema(MAX_STATEMENT_BYTES) }),
   z.strictObject({ op: z.literal('inject-entry'), bytes: bytesSchema(MAX_ENTRY_BYTES * 2) }),
   z.strictObject({
@@ -143,6 +162,8 @@ const replySchema = z.discriminatedUnion('answer', [
   z.strictObject({ answer: z.literal('history'), history: z.unknown() }),
   z.strictObject({ answer: z.literal('findings'), findings: z.array(z.unknown()) }),
   z.strictObject({ answer: z.literal('kept-data'), kept: z.unknown() }),
+  z.strictObject({ answer: z.literal('stray-files'), found: strayFilesSchema }),
+  z.strictObject({ answer: z.literal('waited') }),
   z.strictObject({ answer: z.literal('accepted'), text: z.string().max(MAX_TEXT) }),
   z.strictObject({ answer: z.literal('need'), pieces: z.array(pieceIndex).max(MAX_PIECES) }),
   z.strictObject({ answer: z.literal('stored') }),
@@ -265,7 +286,7 @@ async function answerTo(request: ControlRequest, handlers: ControlHandlers, clie
       return { answer: 'accepted', text: 'admitted' }
     case 'status':
       handlers.admit(client)
-      return { answer: 'status', status: handlers.status() }
+      return { answer: 'status', status: handlers.status(client) }
     case 'history':
       handlers.admit(client)
       return { answer: 'history', history: await handlers.history() }
@@ -277,6 +298,16 @@ async function answerTo(request: ControlRequest, handlers: ControlHandlers, clie
     case 'kept-data':
       handlers.admit(client)
       return { answer: 'kept-data', kept: (await handlers.keptData?.(request.object, request.version)) ?? null }
+    case 'stray-files':
+      handlers.admit(client)
+      return {
+        answer: 'stray-files',
+        found: (await handlers.strayFiles?.(request.object, request.rules)) ?? { files: [] }
+      }
+    case 'until-changed':
+      handlers.admit(client)
+      await handlers.untilChanged?.(request.ms, client)
+      return { answer: 'waited' }
     case 'force-restart':
       handlers.forceRestart(request.order)
       return { answer: 'accepted', text: 'the order has arrived' }
@@ -353,6 +384,14 @@ export class Control extends RequestWire<Reply> {
 
   async keptData(object: string, version: number): Promise<unknown> {
     return expected(await this.#request({ op: 'kept-data', object, version }), 'kept-data').kept
+  }
+
+  async strayFiles(object: string, rules: StrayRules): Promise<StrayFiles> {
+    return expected(await this.#request({ op: 'stray-files', object, rules }), 'stray-files').found
+  }
+
+  async untilChanged(ms: number): Promise<void> {
+    expected(await this.#request({ op: 'until-changed', ms: Math.ceil(Math.min(ms, MAX_WAIT_MS)) }), 'waited')
   }
 
   async forceRestart(order: Uint8Array): Promise<void> {

@@ -10,7 +10,7 @@ import type { Trust } from '../../../src/trust/trust.ts'
 import { findRunHost } from '../../../src/upgrade/migrate-once.ts'
 import type { BuildOutput } from '../../authoring/application/build-command.ts'
 import { packRelease } from '../../authoring/application/pack-release.ts'
-import type { FleetUpgrades } from '../../authoring/application/release-history.ts'
+import { type FleetUpgrades, ReleaseHistory } from '../../authoring/application/release-history.ts'
 import { planRelease, type Release } from '../../authoring/application/release-plan.ts'
 import type { ServiceFile } from '../../authoring/application/service-file.ts'
 import { unpackUpgrade } from '../../authoring/pack/parent-files.ts'
@@ -28,6 +28,7 @@ import { conflict, expiry, readSigners, UPGRADE_LIFETIME } from '../options.ts'
 import { Delivery, type DeployOptions, describeResending, holdsUpgrade } from './deploy-delivery.ts'
 import { checkHostNeeds } from './deploy-needs.ts'
 import { DeployReport } from './deploy-report.ts'
+import { askForStrays, type HostStrays, refuseStrays, refuseStraysBeforeBuild } from './deploy-strays.ts'
 import { FleetReader } from './fleet-reader.ts'
 import { adviseOnNewClients, hostKindOf } from './missing-listeners.ts'
 import { type RebuiltRelease, rebuildLost } from './rebuilt-release.ts'
@@ -94,10 +95,11 @@ class ReleaseDeployment {
     return await this.#deliver(path).inject(lost.entry.content)
   }
 
-  async deploy(scratch: string): Promise<Answer> {
+  async deploy(scratch: string, strays: Promise<readonly HostStrays[]>): Promise<Answer> {
     const { contents, notes } = this.#release
     this.#report.begin(contents.description, notes)
     const packed = await this.#pack(join(scratch, 'release.upgrade'))
+    refuseStrays(await strays, this.#release)
     this.#report.packed(packed)
     if (this.#steps.options.dryRun === true) return await this.#plan(packed, scratch)
     await this.#refuseOvertaken()
@@ -180,9 +182,19 @@ export async function deployRelease(steps: Steps<DeployOptions>, service: Servic
     throw conflict(`--migrate-on needs "migrateOnce" in ${service.path}`)
   const migratingPeer = options.migrateOn && (await findPeer(options.migrateOn, async () => fleet.status))
   const unchecked = options.hostCheck === false ? undefined : await checkHostNeeds(steps, service, fleet)
-  if (service.settings.build !== undefined) steps.begin(`building: ${service.settings.build}`)
+  const history = new ReleaseHistory(fleet, service.settings.name)
+  const asksHosts = options.hostCheck !== false && history.newest !== undefined
+  if (asksHosts) steps.begin('asking the hosts for stray files')
+  // Without a build, the hosts search while this machine reads its files.
+  const strays = asksHosts ? askForStrays(steps, service, history) : Promise.resolve([])
+  const asked = Promise.allSettled([strays])
+  if (service.settings.build !== undefined) {
+    await refuseStraysBeforeBuild(await strays, service, history)
+    steps.begin(`building: ${service.settings.build}`)
+  }
   const defaultPeer = findDefaultPeer(steps.context)
   const output: BuildOutput = {
+    begin: (step) => steps.begin(step),
     progress: (line) =>
       options.verbose === true ? steps.detail(line) : steps.terminal.progress?.(`building: ${line}`),
     failure: (lines) => {
@@ -196,8 +208,8 @@ export async function deployRelease(steps: Steps<DeployOptions>, service: Servic
     if (rebuilt !== undefined) return await new ReleaseDeployment(steps, fleet, rebuilt.release).sendAgain(rebuilt)
     const release = await plan(fleet)
     const deployment = new ReleaseDeployment(steps, fleet, release)
-    return release.isUnchanged ? await deployment.awaitUnchanged() : await deployment.deploy(scratch)
-  })
+    return release.isUnchanged ? await deployment.awaitUnchanged() : await deployment.deploy(scratch, strays)
+  }).finally(() => asked)
   // The warning has been printed before the build.
   return unchecked === undefined ? answer : { ...answer, json: withNotes(answer, [unchecked]).json }
 }

@@ -173,12 +173,18 @@ export class DeployReport {
     return responses.length === 0 ? [] : dialAddresses(peer)
   }
 
-  /** Waits for the outcome of a version. Without `--verbose`, only a terminal shows the progress, and it is erased afterwards. */
+  /** Waits for the outcome of a version. Without `--verbose`, a terminal erases the progress afterwards. */
   async wait(version: number, given: Waiting, review?: Review): Promise<Answer<WaitResult>> {
     const { connect, terminal, options } = this.#steps
-    const waiting = [connect, String(version), { ...given, interval: POLL_MS, json: false }, terminal] as const
+    const waiting = [
+      connect,
+      String(version),
+      { ...given, interval: POLL_MS, followsChanges: true, json: false },
+      terminal
+    ] as const
     const isBrief = options.verbose !== true
-    const progress = isBrief && terminal.screen?.() !== undefined ? await openPeerProgress(terminal) : undefined
+    const isShown = terminal.screen?.() !== undefined || terminal.isPiped?.() === true
+    const progress = isBrief && isShown ? await openPeerProgress(terminal) : undefined
     const interrupt = (): void => {
       if (options.undoOnFailure === true) this.#steps.say('warning: the version is no longer rolled back if it fails')
       this.#steps.say(`interrupted: ${describeAccepted(version)}`)

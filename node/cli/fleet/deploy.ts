@@ -528,6 +528,7 @@ export async function deploy(
   if (options.undoOnFailure === true && !options.undo)
     throw conflict('--undo-on-failure needs a rollback, but --no-undo omits it')
   const steps = new Steps(invocation, options)
+  steps.logsSteps = true
   const service = await selectServiceFile(path, options.class, invocation.context?.file)
   if (service !== undefined) return await (await import('./deploy-release.ts')).deployRelease(steps, service)
   if (options.migrateOn !== undefined) throw conflict('--migrate-on needs a service file')

@@ -175,7 +175,7 @@ export const deployCommand = defineCommand<DeployOptions>({
       .option('--force', 'with a service file: deploy a commit that lacks the changes of the running one')
       .option(
         '--no-host-check',
-        'with a service file: do not ask the hosts whether they have its secrets and permissions'
+        'with a service file: do not ask the hosts about their secrets, permissions and stray files'
       )
       .option('--migrate-on <peer>', 'with "migrateOnce": the host that runs it (default: that of the previous run)')
       .option('--accept-absent', 'with a service file: exit with 0 although offline hosts have yet to follow')

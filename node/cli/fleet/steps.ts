@@ -25,6 +25,8 @@ export class Steps<Options extends StepOptions = StepOptions> {
   options: Options
   readonly terminal: Terminal
   readonly context: FleetContext | undefined
+  /** Whether a pipe gets a line for each step. */
+  logsSteps = false
   #lastProgress = ''
 
   constructor(invocation: Invocation, options: Options) {
@@ -51,7 +53,8 @@ export class Steps<Options extends StepOptions = StepOptions> {
 
   /** Announces a step: on a terminal until the next step replaces it, or permanently with `--verbose`. */
   begin(text: string): void {
-    if (this.options.verbose === true) this.say(`> ${text}`)
+    const isLogged = this.logsSteps && this.terminal.isPiped?.() === true
+    if (this.options.verbose === true || isLogged) this.say(`> ${text}`)
     else this.terminal.progress?.(text)
   }
 

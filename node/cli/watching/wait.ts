@@ -5,7 +5,7 @@
  */
 
 import { setTimeout as delay } from 'node:timers/promises'
-import { Refusal } from '../../../src/errors.ts'
+import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { formatCount } from '../../../src/format.ts'
 import { formatOption, type Remedy, usualOptions } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
@@ -21,7 +21,7 @@ import { unobservedIn } from '../../operator/unobserved.ts'
 import { findNewestInUse } from '../../operator/upgrade-end.ts'
 import { wrapped } from '../../os/text-layout.ts'
 import { type Answer, EXIT_CODES, printMessage, type Terminal } from '../command-output.ts'
-import { type Connect, type ConnectionOptions, toUnreachable, withConnection } from '../connection.ts'
+import { type Connect, type Connection, type ConnectionOptions, toUnreachable, withConnection } from '../connection.ts'
 import { openPeerProgress, type ProgressFrame } from '../peer-progress.ts'
 import { remedyLines } from '../remedy-text.ts'
 import { findEntryHash } from '../rollout/statement.ts'
@@ -30,6 +30,8 @@ import { describeStage, listOtherProblems, listPeerLines } from './wait-progress
 export interface WaitOptions extends ConnectionOptions {
   for: number
   interval: number
+  /** Whether the peer is asked to end an interval as soon as something has changed. @default false */
+  followsChanges?: boolean
   /** The value of `--settle`. @default SETTLED_MS */
   settle?: number
   json?: boolean
@@ -146,6 +148,17 @@ export interface Poll<Read> {
   isFinal: boolean
 }
 
+/** A large fleet changes all the time. The command then leaves its peer this multiple of the time that a status takes. */
+const REST_PER_STATUS = 3
+
+/** Waits for at most `ms`. A peer that is restarting, or that runs an earlier release, cannot end the wait early. */
+async function untilChanged(connection: Connection, ms: number, statusMs: number): Promise<void> {
+  const timeLeft = countdown(ms)
+  await delay(Math.min(ms, REST_PER_STATUS * statusMs))
+  const refusal = await connection.untilChanged?.(Math.max(0, timeLeft())).catch(toRefusal)
+  if (connection.untilChanged === undefined || refusal !== undefined) await delay(Math.max(0, timeLeft()))
+}
+
 /**
  * Polls the status until the outcome is final or the time runs out. After the first response, an unreachable peer is tolerated,
  * because it may only be restarting.
@@ -163,6 +176,7 @@ export async function pollOutcome<Read extends Reading>(
   return await withConnection(connect, options, async (connection) => {
     const settling = new Settling(options.settle)
     let silence: string | undefined
+    let statusMs = 0
     for (let status = await connection.status(); ; ) {
       const isLast = timeLeft() <= 0
       const reading = await read(status, isLast)
@@ -173,8 +187,12 @@ export async function pollOutcome<Read extends Reading>(
         const text = `after ${formatDuration(options.for)} ${reading.text}${silence === undefined ? '' : `; ${silence}`}`
         return { ...reading, outcome: 'time is over', text }
       }
-      await delay(Math.min(options.interval, Math.max(0, timeLeft())))
+      const pauseMs = Math.min(options.interval, Math.max(0, timeLeft()))
+      if (options.followsChanges === true && silence === undefined) await untilChanged(connection, pauseMs, statusMs)
+      else await delay(pauseMs)
+      const askedAt = performance.now()
       const next = await connection.status().catch(toUnreachable)
+      statusMs = performance.now() - askedAt
       silence =
         next instanceof Refusal ? `no peer has responded since ${status.at.slice(11, 19)}Z: ${next.message}` : undefined
       if (!(next instanceof Refusal)) status = next

@@ -1,0 +1,44 @@
+/**
+ * Finds the stray files of a running application for `deploy`, before it builds a release (SPEC C68). The peer runs this module in
+ * a sandboxed process, because it loads the application's module and reads its files.
+ */
+import { lstatSync } from 'node:fs'
+import { pathToFileURL } from 'node:url'
+import { ApplicationPaths } from '../../src/upgrade/application-paths.ts'
+import { bytePath, shownPath, systemPath } from '../files/byte-paths.ts'
+import type { StrayFiles, StrayRules } from '../host-protocol/stray-files.ts'
+import { filesOf } from '../sqlite/object-state.ts'
+import { codeOf } from './application.ts'
+import { StrayFinder, waitForDrafts } from './stray-files.ts'
+
+const MAX_LISTED = 100
+
+/**
+ * Any client may ask, so this never names what the running version lists as data or scratch. The upgrade checks those files itself.
+ * @param module that of the running version
+ * @param next the rules of the release that is to be built
+ */
+export default async function findLastingStrays(
+  attemptDirectory: string,
+  module: string,
+  next: StrayRules
+): Promise<StrayFiles> {
+  const running = codeOf((await import(pathToFileURL(module).href)).default)?.application
+  if (running === undefined) return { files: [] }
+  const directory = filesOf(attemptDirectory, 'object')
+  const paths = { data: [...running.data, ...next.data], scratch: [...running.scratch, ...next.scratch] }
+  const finder = new StrayFinder(directory, new ApplicationPaths(paths))
+  const { strays } = finder.survey()
+  await waitForDrafts(directory, strays)
+  const lasting = strays.flatMap((path) => {
+    const status = lstatSync(systemPath(`${bytePath(directory)}/${path}`), { throwIfNoEntry: false })
+    return status === undefined ? [] : [{ path, bytes: status.size }]
+  })
+  if (lasting.length === 0) return { files: [] }
+  const { problem, fix } = finder.refuse(
+    lasting.map(({ path }) => path),
+    next.data
+  )
+  const files = lasting.slice(0, MAX_LISTED).map(({ path, bytes }) => ({ path: shownPath(path), bytes }))
+  return { files, problem, fix }
+}
