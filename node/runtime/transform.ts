@@ -142,7 +142,7 @@ export class Transform {
    * @throws Error if the command fails, or takes longer than the application may take to start
    */
   async tryMigrate(reserveBytes: number): Promise<MigrateTrial> {
-    const { newDirectory, application } = this.#plan
+    const { application } = this.#plan
     const code = this.#inPlace
     if (code?.tryMigrate === undefined || application === undefined) throw new Error('this version is not a release')
     await this.#begin(reserveBytes)
@@ -150,7 +150,7 @@ export class Transform {
     await this.#copyFiles('beside')
     await this.#databases.close()
     await this.#moveCopyUp()
-    makeDirectories(filesOf(newDirectory, OBJECT))
+    this.#makeInPlaceDirectories()
     const late = () => new Error(`it took longer than "startsWithin", which is ${exactDuration(application.startMs)}`)
     return await within(code.tryMigrate(), application.startMs, late)
   }
@@ -262,10 +262,15 @@ export class Transform {
     return this.#unkeptIn(pass)
   }
 
-  async #runInPlace(code: InPlaceTransform, trial: MigrateTrial | undefined): Promise<void> {
+  #makeInPlaceDirectories(): void {
     const { newDirectory } = this.#plan
     makeDirectories(filesOf(newDirectory, OBJECT))
     makeDirectories(join(newDirectory, SPARE))
+  }
+
+  async #runInPlace(code: InPlaceTransform, trial: MigrateTrial | undefined): Promise<void> {
+    const { newDirectory } = this.#plan
+    this.#makeInPlaceDirectories()
     this.outcome = await code.run(trial)
     // The peer deletes this directory after the downtime.
     move(join(newDirectory, SPARE), this.#input)

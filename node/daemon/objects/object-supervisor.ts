@@ -480,9 +480,9 @@ export class ObjectSupervisor {
     const versions = { past, current: version, future: future.filter((one) => one > version) }
     const attempt = this.#attempt(hosted, command)
     await this.#overlaps.consider(hosted.name, attempt.number, version, hosted.service.running)
-    const old = hosted.service.running
+    // A task that is still running could reverse a migration after the trial has copied the data.
     const hasTasks = (this.#init.stateUsers?.tasks.of(hosted.name).length ?? 0) > 0
-    if (old !== undefined && !hasTasks) await attempt.tryMigrate?.(old, future)
+    await attempt.tryMigrate?.(hasTasks ? undefined : hosted.service.running, future)
     const catchUp = () => attempt.warm(hosted.service.running, versions, future)
     let leftMs = await catchUp()
     const overlaps = await this.#overlaps.allowsUpgrade(hosted.name, attempt.number, hosted.service.running)

@@ -164,7 +164,10 @@ export class UpgradeAttempt {
   }
 
   /** Finds out whether `migrate` can stay out of the downtime. No task may start between this call and `transform`. */
-  async tryMigrate({ attempt, version, process }: Running, future: readonly number[]): Promise<void> {
+  async tryMigrate(old: Running | undefined, future: readonly number[]): Promise<void> {
+    this.#trial = undefined
+    if (old === undefined) return
+    const { attempt, version, process } = old
     // The object cannot restart until this command returns.
     const died = new AbortController()
     void process.ended.then(() => died.abort())

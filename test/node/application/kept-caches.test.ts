@@ -13,7 +13,7 @@ describe('Y30: the caches of an application', function () {
   let site: Site
   const release = (files: Files) => site.version(files, FIELDS)
   beforeEach(async () => {
-    site = new Site()
+    site = new Site(true)
     await site.install(await release({ code: '1' }))
     site.write({ 'var/compiled/a/b': 'cached' })
   })

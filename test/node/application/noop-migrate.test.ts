@@ -21,7 +21,7 @@ describe('Y31: the trial of "migrate"', function () {
     database.exec(statements)
   }
   beforeEach(async () => {
-    site = new Site()
+    site = new Site(true)
     await site.install(await site.version(FILES, { data: ['storage/', 'old'] }))
     site.write({ 'storage/upload': 'upload' })
     execute('CREATE TABLE notes (title)')

@@ -24,7 +24,14 @@ describe('Y31: the conditions for a trial of "migrate"', () => {
     const versions = { from: 1, to: 2, skipped: [], carried: [], futures: [] }
     const places = { oldDirectory: join(directory, '1'), newDirectory: join(directory, '2') }
     const plan = { object: 'Desk', peer: 'a', group: null, module: null, needs, ...versions, ...places }
-    const trial = await runMigrateTrial({ host, plan, signal: new AbortController().signal, log: assert.fail })
+    const spare = { lendCode: async () => undefined, reclaimCode: async () => undefined }
+    const trial = await runMigrateTrial({
+      ...spare,
+      host,
+      plan,
+      signal: new AbortController().signal,
+      log: assert.fail
+    })
     assert.ok(!readdirSync(directory).includes('2.trial'))
     return 'doubt' in trial ? trial.doubt : assert.fail('the trial has passed')
   }
