@@ -88,7 +88,8 @@ for (const [name, flags] of [
 
     it('Y43: a migration that overwrites a shipped file leaves the old version intact', async () => {
       commit(4, 'migrate: echo damaged > lib/code.txt; false')
-      await sign([5], 'deploy')
+      // The rehearsal finds the fault, if the peer has a sandbox for one.
+      await sign([3, 5], 'deploy')
       await check(3)
     })
 
