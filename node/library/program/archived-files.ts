@@ -95,7 +95,7 @@ async function scanArchive(path: string): Promise<ListedFile[]> {
     const named = { path: name.replace(/\/$/, ''), mode: mode!, bytes: size }
     if (type === 'directory') files.push({ ...named, type })
     else if (type === 'symlink') files.push({ ...named, type, target: linkname! })
-    else {
+    else if (type === 'file') {
       const digest = createHash('sha256')
       for await (const chunk of entry as AsyncIterable<Uint8Array>) digest.update(chunk)
       files.push({ ...named, type: 'file', sha256: digest.digest('hex'), storedIn: 0, offset: byteOffset })
