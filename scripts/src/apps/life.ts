@@ -118,12 +118,23 @@ const STEPS: readonly Step[] = [
   }
 ]
 
-/** Fills the operator's report. After each step, the expected release must serve, and must have the acknowledged writes. */
-export async function live(operator: Operator, progress: (step: string) => void): Promise<void> {
+/** The steps that need no other step than the first release. */
+export const SINGLE_STEPS = ['code', 'kill', 'kill worker', 'restart', 'console', 'task', 'migration']
+
+/**
+ * Fills the operator's report. After each step, the expected release must serve, and must have the acknowledged writes.
+ * @param only the steps to take after the first release, instead of all
+ */
+export async function live(
+  operator: Operator,
+  progress: (step: string) => void,
+  only?: readonly string[]
+): Promise<void> {
   const { report, driver } = operator
   const hasWorker = driver.workerProcesses !== undefined
   try {
     for (const step of STEPS) {
+      if (step !== STEPS[0] && only?.includes(step.name) === false) continue
       if (step.needsTasks && operator.driver.tasks === undefined) continue
       if (step.needsWorker && !hasWorker) continue
       progress(step.name)

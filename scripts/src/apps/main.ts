@@ -1,5 +1,5 @@
 /** The command line of `scripts/apps`. */
-import { Command } from 'commander'
+import { Command, Option } from 'commander'
 import type { Driver } from './driver.ts'
 import { actual } from './drivers/actual.ts'
 import { django } from './drivers/django.ts'
@@ -7,7 +7,7 @@ import { gitea } from './drivers/gitea.ts'
 import { next } from './drivers/next.ts'
 import { rails } from './drivers/rails.ts'
 import type { Fleet } from './fleet.ts'
-import { live } from './life.ts'
+import { live, SINGLE_STEPS } from './life.ts'
 import { Operator } from './operator.ts'
 import type { Project } from './project.ts'
 import { formatReports, Report } from './report.ts'
@@ -21,13 +21,15 @@ const command = withWorkspaceOptions(new Command('scripts/apps'))
     'take real applications through their life on a practice fleet, and exit with 1 if any was treated wrongly'
   )
   .argument('[applications...]', `any of ${NAMES.join(', ')} (default: all)`)
+  .addOption(new Option('--steps <names...>', 'take only these steps after the first release').choices(SINGLE_STEPS))
   .addHelpText('after', '\n"scripts/apps shop" runs an application with a shared database on three hosts.')
   .parse()
 
 function observe(workspace: Workspace, driver: Driver): Promise<Report> {
   const work = async (project: Project, fleet: Fleet): Promise<Report> => {
     const report = new Report(driver)
-    await live(new Operator(driver, project, fleet, report), (step) => console.error(`${driver.name}: ${step}`))
+    const progress = (step: string): void => console.error(`${driver.name}: ${step}`)
+    await live(new Operator(driver, project, fleet, report), progress, command.opts<{ steps?: string[] }>().steps)
     return report
   }
   return workspace.use(driver.name, work, (report) => report.listViolations().length === 0)
