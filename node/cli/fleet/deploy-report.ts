@@ -34,6 +34,7 @@ import {
   describeUncheckedReplacement
 } from '../rollout/server-summary.ts'
 import { type Review, type WaitOptions, type WaitResult, wait } from '../watching/wait.ts'
+import { listDataWaits } from '../watching/wait-progress.ts'
 import { describeHalt } from './deploy-halt.ts'
 import type { PlanInput } from './deploy-plan.ts'
 import {
@@ -73,6 +74,8 @@ export class DeployReport {
   /** The warnings and notes of the present step. */
   readonly #remarks: string[] = []
   #remarkLines = 0
+  /** The waits for tasks and open databases that have been printed. */
+  readonly #toldWaits = new Set<string>()
   /** The display of the roll-out, while a terminal shows one. */
   #progress: PeerProgress | undefined
 
@@ -190,6 +193,7 @@ export class DeployReport {
     this.#progress = progress
     // The offline hosts may follow days later, so the command is finished once the reachable hosts are.
     const withoutOffline: Review = (forecast, status, isLast) => {
+      if (isBrief && progress === undefined) this.#tellWaits(status, version)
       const revised = forecast.following === undefined ? forecast : { ...forecast, outcome: 'done' as const }
       return review?.(revised, status, isLast) ?? revised
     }
@@ -200,6 +204,13 @@ export class DeployReport {
       progress?.erase()
       this.#progress = undefined
     }
+  }
+
+  /** Such a wait may last for hours, and the log of a CI job would show no reason for it. */
+  #tellWaits(status: Status, version: number): void {
+    const fresh = listDataWaits(status, version).filter((line) => !this.#toldWaits.has(line))
+    for (const line of fresh) this.#toldWaits.add(line)
+    this.interject(fresh)
   }
 
   describeChecks(): string[] {

@@ -1,11 +1,15 @@
 /** Turns a status into the lines that `wait` shows before the outcome: what each peer is doing, and other problems. */
 
+import { formatCommand, upstart } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { partsOf } from '../../operator/earlier-releases.ts'
+import { peerArgument } from '../../operator/peer-remedies.ts'
+import { nameOf } from '../../operator/peer-status.ts'
 import { Activities, compareNames, figureOf } from '../../operator/rollout-activity.ts'
 import type { Concern, LoggedUpgrade, Status } from '../../operator/status.ts'
 import { listHosted } from '../../operator/version-obstacles.ts'
 import { oneLine } from '../../os/text-layout.ts'
+import { sanitized } from '../command-output.ts'
 import type { PeerLine } from '../peer-progress.ts'
 
 /** Returns one line for each object of the upgrade on each peer that hosts the object, or may turn out to host it. */
@@ -26,6 +30,17 @@ export function listPeerLines(status: Status, { version, classes }: LoggedUpgrad
     })
   )
   return lines.sort((a, b) => compareNames(a.name, b.name))
+}
+
+/** Says which peers keep the old version serving, because a task or an outside process uses its data (Y40, Y41). */
+export function listDataWaits(status: Status, version: number): string[] {
+  return status.peers.flatMap((peer) =>
+    Object.entries(peer.objects).flatMap(([object, { target, why, reason }]) => {
+      if (peer.missed || target !== version || (why?.kind !== 'task' && why?.kind !== 'database')) return []
+      const command = formatCommand(upstart`tasks ${object} --host ${peerArgument(status, peer.peer)}`)
+      return sanitized(oneLine(`${nameOf(peer)} ${reason}, while the old version serves; see "${command}"`))
+    })
+  )
 }
 
 /** Names the current step of the schedule if there are several steps, and estimates the time left if the peers are taking turns. */
