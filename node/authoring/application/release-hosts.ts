@@ -135,7 +135,7 @@ export const listArchitectures = ({ peers }: ReleaseHosts): string[] => [
 ]
 
 /** Whether a peer is known to run a release of upstart-peer, or a later one. */
-function isAtLeast({ release }: PeerStatus, needed: string): boolean {
+export function isAtLeast({ release }: PeerStatus, needed: string): boolean {
   const [major = 0, minor = 0] = (release ?? '').split('.').map(Number)
   const [neededMajor = 0, neededMinor = 0] = needed.split('.').map(Number)
   return major === neededMajor ? minor >= neededMinor : major > neededMajor

@@ -8,12 +8,13 @@ import { formatSome } from '../../../src/format.ts'
 import { advise, formatOption, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import type { Signer } from '../../../src/trust/keys.ts'
 import { ReleaseHistory } from '../../authoring/application/release-history.ts'
+import { isAtLeast } from '../../authoring/application/release-hosts.ts'
 import type { ServiceFile } from '../../authoring/application/service-file.ts'
 import { type FleetContext, peerOfHost } from '../../fleet/context-file.ts'
 import type { SecretsHost, SecretsState, WantedSecrets } from '../../fleet/secrets-host.ts'
 import { forEachConcurrently } from '../../fleet/ticket-survey.ts'
 import { listAwaitedRuns } from '../../operator/migration-runs.ts'
-import { findFailure, isSwitching } from '../../operator/peer-status.ts'
+import { findFailure, isGone, isSwitching } from '../../operator/peer-status.ts'
 import type { PeerStatus, Status } from '../../operator/status.ts'
 import { findRemovedName } from '../../operator/upgrade-end.ts'
 import { oneLine } from '../../os/text-layout.ts'
@@ -48,6 +49,8 @@ export interface SecretsOptions extends FleetOptions {
 const POLL_MS = 500
 /** A peer that has not applied a permission after this long takes its permissions from a flag or a variable. */
 const RELOAD_MS = 30_000
+/** The first release whose peers can restart a service while a member of their group is offline. */
+const PASSES_OFFLINE = '0.6.0'
 
 /** A host that has responded. */
 interface Examined extends Target {
@@ -231,9 +234,11 @@ class SecretsChange {
     const peer = status.peers.find((one) => one.peer === id && !one.missed)
     if (peer === undefined) return postpone('its peer cannot be reached')
     if (!this.#readsFile(peer)) return { outcome: 'written' }
-    if (this.#isHeldBack(status, peer)) return postpone('a host is offline, and the schedule has "rolling"')
+    const waitsBecause = this.#findReasonToWait(peer)
+    if (waitsBecause !== undefined && this.#needsOfflineMember(status, peer))
+      return postpone(`a host is offline, and ${waitsBecause}`)
     const { connect, options, terminal } = this.#steps
-    const member = { peer: id, signers: await this.#readSigners() }
+    const member = { peer: id, passesOffline: waitsBecause === undefined, signers: await this.#readSigners() }
     const order = { ...options, member, again: true, note: 'new secrets', interval: POLL_MS }
     const answer = await restart(connect, this.#plan.history.object, order, terminal).catch(toRefusal)
     if (!(answer instanceof Refusal) && answer.json['outcome'] === 'done') return { outcome: 'restarted' }
@@ -246,10 +251,20 @@ class SecretsChange {
     }
   }
 
-  /** A first version has no constraints in its schedule, so its peers do not know that they must wait for each other. */
-  #isHeldBack({ peers }: Status, { group }: PeerStatus): boolean {
-    const { constraints = [] } = this.#plan.service.settings.schedule ?? {}
-    return constraints.some(({ kind }) => kind === 'rolling') && peers.some((one) => one.missed && one.group === group)
+  /** Says why a restart on this peer has to wait for offline members, if it has to (S53). */
+  #findReasonToWait(peer: PeerStatus): string | undefined {
+    const { service, history } = this.#plan
+    // A first version has no constraints in its schedule, and the service file may not have been deployed yet.
+    const schedules = [service.settings.schedule, history.newest?.upgrade.schedule]
+    const constraints = schedules.flatMap((schedule) => schedule?.constraints ?? [])
+    if (constraints.some(({ kind }) => kind === 'rolling')) return 'the schedule has "rolling"'
+    return isAtLeast(peer, PASSES_OFFLINE) ? undefined : `its peer is older than upstart-peer ${PASSES_OFFLINE}`
+  }
+
+  /** A service that is down needs no permit. */
+  #needsOfflineMember({ peers }: Status, { group, objects }: PeerStatus): boolean {
+    if (group === null || objects[this.#plan.history.object]?.serving !== true) return false
+    return peers.some((one) => one.missed && !isGone(one) && one.group === group)
   }
 
   /**

@@ -5,7 +5,6 @@
  */
 
 import { decodeRestartOrder, isOrderFor } from '../../../statements/restart-order.ts'
-import { isApplicationVersion } from '../../../upgrade/module-names.ts'
 import { findUnit } from '../../../upgrade/server.ts'
 import { shortened } from '../../../waiting-times.ts'
 import type { Done, DoneMember, EventOf, HookCommand } from '../../protocol/events.ts'
@@ -37,13 +36,14 @@ interface TurnRequest extends Partial<Omit<LocalRequest, 'purpose'>> {
   /** When the request arrived, in Unix seconds. */
   readonly since: number
   readonly onlyIfDown?: boolean
+  readonly passesOffline?: true
   readonly isRescue?: true
   /** The object to restart or reload. This is undefined for a local request. */
   readonly object?: string
   readonly order?: OrderMark
   readonly incarnation?: number
   lapsesAt: number
-  /** When the other members have had the time to learn that this request waits. */
+  /** When the other members have had the time to learn that this request waits. It is set only with `passesOffline`. */
   noticedAt?: number
   /** The version whose check has passed for this request. */
   checked?: number
@@ -200,7 +200,7 @@ export class TurnRequests {
 
   /** Begins the work of a request, or returns what it is waiting for. */
   #offer(request: TurnRequest, now: number): string | undefined {
-    if (this.#mayPassOfflineMembers(request)) request.noticedAt ??= now + NOTICE_MS
+    if (request.passesOffline) request.noticedAt ??= now + NOTICE_MS
     const [{ outage }, claim] = [this.#host, this.#claimOf(request, now)]
     const obstacle = outage.findObstacle(claim, now)?.sentence ?? this.#prepare(request, claim)
     if (obstacle !== undefined) return obstacle
@@ -246,17 +246,8 @@ export class TurnRequests {
       [...this.#objects.values()].some(awaitsUnit)
     const isAlwaysCounted = hasUnseenUnit && isPeerOnly !== true && (kind === 'maintenance' || kind === 'reboot')
     const isNoticed = now >= (request.noticedAt ?? NEVER)
-    const mayPass = isNoticed && this.#mayPassOfflineMembers(request)
-    const limit = mayPass && this.#host.isHeldOnlyByOfflineMembers(request.object!) ? null : this.#host.turnLimit
+    const limit = isNoticed && this.#host.isHeldOnlyByOfflineMembers(request.object!) ? null : this.#host.turnLimit
     return { id, kind, objects, limit, isRepair, isForced, isAlwaysCounted }
-  }
-
-  /** An offline host does not hold back the ordered restart of an application, unless it would hold back its release (S53). */
-  #mayPassOfflineMembers({ order }: TurnRequest): boolean {
-    if (order === undefined) return false
-    const newest = this.#host.log.schema.versions(order.object).at(-1)?.upgrade
-    if (newest === undefined || !isApplicationVersion(newest)) return false
-    return !newest.schedule.constraints.some(({ kind }) => kind === 'rolling')
   }
 
   #workOf(request: TurnRequest, now: number): Work {

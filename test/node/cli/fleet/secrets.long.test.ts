@@ -118,6 +118,16 @@ describe('upstart secrets on a practice fleet (SPEC C68)', function () {
         ['hunter-4', 'hunter-4']
       ]
     )
+    const path = join(directory, 'upstart-service.yaml')
+    const independent = readFileSync(path, 'utf8')
+    writeFileSync(
+      path,
+      independent.replace('constraints: []', 'constraints: [{ rolling: { by: group, unavailable: 1 } }]')
+    )
+    const postponed = await send('KEY=hunter-6\nURL=hunter-url\n', 5, '--host practice-1')
+    assert.match(postponed, /not restarted, because a host is offline, and the schedule has "rolling"/)
+    assert.deepEqual(await keys(), ['hunter-4', 'hunter-4'])
+    writeFileSync(path, independent)
     await send('KEY=hunter-5\nURL=hunter-url\n', 0, '--host practice-3')
     assert.equal(readFileSync(`${fileOf('practice-3')}.previous`, 'utf8'), 'KEY=hunter-2\n')
     const { notes } = JSON.parse(await upstart('deploy --accept-absent --json'))

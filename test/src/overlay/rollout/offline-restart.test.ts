@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
-import { rolling } from '../../../../src/schedule/dsl.ts'
 import { encodeRestartOrder } from '../../../../src/statements/restart-order.ts'
 import { HOSTS, ServiceHosts } from './service-hosts.ts'
 
 describe('an ordered restart while another host is offline (SPEC S53)', () => {
   type Version = Parameters<ServiceHosts['ship']>[1]
+  type Command = 'secrets' | 'restart'
 
   /** Returns the outcome of a restart on `peer-a`. The order is given before anybody has noticed that `peer-b` is gone. */
   function restartAlone(...versions: Version[]): string | undefined {
@@ -13,16 +13,22 @@ describe('an ordered restart while another host is offline (SPEC S53)', () => {
     return restartWithoutOther(hosts)
   }
 
-  function restartWithoutOther(hosts: ServiceHosts): string | undefined {
+  function restartWithoutOther(hosts: ServiceHosts, command?: Command): string | undefined {
     hosts.network.remove('peer-b')
-    order(hosts, 'peer-a')
+    order(hosts, 'peer-a', command)
     hosts.settle()
     return outcomeOf(hosts, 'peer-a')
   }
 
-  function order({ network }: ServiceHosts, peer: string): void {
+  function order({ network }: ServiceHosts, peer: string, command: Command = 'secrets'): void {
     const { incarnation } = network.driver(peer).record!
-    const flags = { isReload: false, unlessLeader: false, onlyIfDown: false, isLast: true }
+    const flags = {
+      isReload: false,
+      unlessLeader: false,
+      onlyIfDown: false,
+      isLast: true,
+      ...(command === 'secrets' && { passesOffline: true as const })
+    }
     network
       .driver(peer)
       .state({ what: 'retry', target: encodeRestartOrder('Shop', { run: 1, incarnation, ...flags }), peer })
@@ -42,7 +48,7 @@ describe('an ordered restart while another host is offline (SPEC S53)', () => {
     return hosts
   }
 
-  it('S53: an application restarts, at its first version and at a later one', () => {
+  it('S53: an application restarts for new secrets, at its first version and at a later one', () => {
     assert.deepEqual([restartAlone({}), restartAlone({}, {})], ['done', 'done'])
   })
 
@@ -84,8 +90,10 @@ describe('an ordered restart while another host is offline (SPEC S53)', () => {
     assert.equal(outcomeOf(hosts, 'peer-a'), 'done')
   })
 
-  it('S53: a class waits for the permit, and so does an application with "rolling"', () => {
-    const constraints = [rolling({ by: 'group', unavailable: 1 })]
-    assert.deepEqual([restartAlone({ kind: 'class' }), restartAlone({}, { constraints })], [undefined, undefined])
+  it('S53: the order of "upstart restart" waits for the permit, at a first version and at a later one', () => {
+    const hosts = [new ServiceHosts(), new ServiceHosts()]
+    for (const one of [...hosts, hosts[1]!]) one.ship('Shop')
+    const outcomes = hosts.map((one) => restartWithoutOther(one, 'restart'))
+    assert.deepEqual(outcomes, [undefined, undefined])
   })
 })
