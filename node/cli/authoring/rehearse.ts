@@ -4,7 +4,6 @@ import { isUtf8 } from 'node:buffer'
 import { resolve } from 'node:path'
 import { parseEnv } from 'node:util'
 import { Refusal } from '../../../src/errors.ts'
-import { decodeText } from '../../../src/text-decoding.ts'
 import { parseEntry, signEntry } from '../../../src/trust/signed-metadata.ts'
 import type { RehearsalInit } from '../../authoring/rehearse/rehearse.ts'
 import type { Rehearsal } from '../../authoring/rehearse/result.ts'
@@ -73,6 +72,7 @@ async function readRequests(path: string, credentials: string | undefined): Prom
   )
   // A peer that was killed may have left an incomplete last line, which can end within a character.
   const complete = isUtf8(lines) ? lines : lines.subarray(0, lines.lastIndexOf(0x0a) + 1)
+  const { decodeText } = await import('../../../src/text-decoding.ts')
   const sent = parseRequests(decodeText(path, complete), path)
   if (credentials === undefined) return { sent, credentials: {} }
   const bytes = Buffer.from(await readBounded(credentials, MAX_RECORD_BYTES, 'specify a file of NAME=VALUE lines'))

@@ -3,8 +3,7 @@
 import { InvalidArgumentError } from 'commander'
 import { findPhrase } from '../../../src/earlier-releases.ts'
 import { CallError, Refusal, toRefusal } from '../../../src/errors.ts'
-import type { CallRequest, CallTarget, Value } from '../../../src/versions/author-api.ts'
-import { readableJson, withAllDigits } from '../../library/program/json-values.ts'
+import type { CallRequest, CallTarget } from '../../../src/versions/author-api.ts'
 import type { Status } from '../../operator/status.ts'
 import { defineCommand } from '../command.ts'
 import { type Answer, printMessage, type Terminal } from '../command-output.ts'
@@ -21,19 +20,6 @@ interface CallOptions extends ConnectionOptions {
   roster?: number
   id?: string
   timeout: number
-}
-
-/** Converts a value to JSON. Bytes become `{ base64 }`, and bigints become strings. */
-function toJson(value: Value): unknown {
-  if (value === undefined) return null
-  return JSON.parse(readableJson(value, String))
-}
-
-/** Formats a result for a file or a pipe. Strings and bytes are written unchanged, and everything else is written as JSON. */
-function toRawOutput(value: Value): string | Uint8Array {
-  if (value === undefined) return ''
-  if (typeof value === 'string' || value instanceof Uint8Array) return value
-  return `${readableJson(value, withAllDigits, 2)}\n`
 }
 
 function chooseTarget({ to, group, key, roster }: CallOptions): CallTarget['to'] {
@@ -105,6 +91,7 @@ async function call(
     })
     return { result, warning }
   })
+  const { toJson, toRawOutput } = await import('./call-result.ts')
   const json = toJson(result)
   const text = typeof json === 'string' ? json : JSON.stringify(json, null, 2)
   return {
