@@ -9,13 +9,13 @@
  */
 import { createHash } from 'node:crypto'
 import { createWriteStream, readdirSync, readFileSync } from 'node:fs'
-import { rename, utimes } from 'node:fs/promises'
+import { utimes } from 'node:fs/promises'
 import { basename, extname, join } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { z } from 'zod'
 import { unlessMissing } from '../../../src/error-codes.ts'
 import { tryParseJson } from '../../../src/text-decoding.ts'
-import { makeDirectories } from '../../files/directories.ts'
+import { makeDirectories, move } from '../../files/directories.ts'
 import { syncOne, syncTree } from '../../files/file-sync.ts'
 import { emptyDirectory, removeFile, removeTree } from '../../files/removed-trees.ts'
 import { PARTIAL, writeAtomically } from '../../files/whole-file.ts'
@@ -129,7 +129,7 @@ export class AssetStore {
       // The ETag consists of the size and this time. It must depend only on the contents, because a browser asks any host.
       const seconds = digest.readUInt32BE() >>> 2
       await utimes(draft, seconds, seconds)
-      await rename(draft, join(this.#files, name))
+      move(draft, join(this.#files, name))
       return name
     } finally {
       removeFile(draft)
