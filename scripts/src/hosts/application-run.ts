@@ -166,9 +166,9 @@ export class ApplicationRun {
   /** The peer cannot see the descriptors of another account. */
   async #holdDatabase(): Promise<void> {
     const machine = this.#hosts.machines[0]!
-    await writeFile(join(machine.disk, 'root/holder.py'), HOLDER)
+    await writeFile(join(machine.disk, 'opt/holder.py'), HOLDER)
     await machine.run(
-      'systemd-run python3 /root/holder.py',
+      'systemd-run python3 /opt/holder.py',
       "timeout 60 sh -c 'until test -e /run/opened; do sleep 0.1; done'"
     )
     const isHeld = "upstart tasks --host web-1 | grep '(python3) has shop.db open'"
