@@ -66,7 +66,7 @@ const RESTART_DUE_MS = 30_000
 const PORT_WAIT_MS = 300_000
 
 export interface ObjectSupervisorInit
-  extends ObjectServiceInit,
+  extends Omit<ObjectServiceInit, 'outward'>,
     ProcessPlansInit,
     AttemptDirectoriesInit,
     OverlapsInit {
