@@ -110,7 +110,7 @@ describe('tasks, on a practice fleet', function () {
     await task.untilPrinted(`${task.output}...`)
     const committed = (await task.finish()).length
     await waiting.finish()
-    const told = /^(\S+) waits for task \d+, .* see "upstart tasks Desk --host \1"$/gm
+    const told = /^(\S+) …\w+ waits for task \d+, .* see "upstart tasks Desk --host \1"$/gm
     assert.equal(waiting.errors.match(told)?.length, 1, waiting.errors)
     await fleet.untilServes()
     assert.deepEqual(await fleet.ask(), { version: fleet.version, rows: committed })
