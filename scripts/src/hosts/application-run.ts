@@ -122,7 +122,9 @@ export class ApplicationRun {
         `${machine.name}: the file and the previous one are ${modes}`
       )
       // sudo writes the arguments of each command to the journal.
-      const leaks = await machine.run(`journalctl | grep ${MARK}; grep -rlaD skip ${MARK}- /var/lib/upstart-peer; true`)
+      const leaks = await machine.run(
+        `journalctl | grep ${MARK} || test $? = 1; grep -rlaD skip ${MARK}- /var/lib/upstart-peer || test $? = 1`
+      )
       this.#checks.note(
         leaks === '',
         `${machine.name}: secrets in the journal or in the peer's data: ${leaks || 'none'}`
@@ -176,7 +178,10 @@ export class ApplicationRun {
       "printf 'schedule: immediately\\nrehearse: none\\n' >> upstart-service.yaml",
       "echo '// Version 2' >> server.cjs",
       exitsWith(6, 'upstart deploy --for 1s'),
-      `for _ in $(seq 60); do ${isHeld} && break; sleep 1; done; ${isHeld}`
+      `for _ in $(seq 60); do ${isHeld} && break; sleep 1; done; ${isHeld}`,
+      `for _ in $(seq 60); do upstart status | grep 'has shop.db open' && break; sleep 1; done`,
+      exitsWith(6, 'upstart deploy --for 1s'),
+      said('has shop.db open, while the old version serves')
     ])
     await machine.run('touch /run/commit')
     const list = `import sqlite3; print(*sqlite3.connect("shop.db").execute("SELECT * FROM orders").fetchone())`
