@@ -1,7 +1,7 @@
 /** Responds to a request with a stored asset (SPEC Y42). The library handles content types, conditions and ranges. */
 import { basename, dirname } from 'node:path'
 import type { Readable } from 'node:stream'
-import send from '@fastify/send'
+import { send } from '@fastify/send'
 import { type Body, type Headers, type HttpRequest, type HttpResponse, isBodiless } from '../../http1/message.ts'
 
 function toBody(stream: Readable, length: number): Body {

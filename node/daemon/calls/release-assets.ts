@@ -76,7 +76,15 @@ export class ReleaseAssets {
     if (path === undefined || !search!.prefixes.some((prefix) => path.startsWith(prefix))) return undefined
     const file = this.#stores.get(object)?.find(search!.entries, path)
     if (file === undefined) return undefined
-    return async (request) => (await import('../../application/assets/asset-response.ts')).sendAsset(file, request)
+    return async (request) => {
+      try {
+        const { sendAsset } = await import('../../application/assets/asset-response.ts')
+        return await sendAsset(file, request)
+      } catch (error) {
+        this.#init.logs.objects.error({ object, path, reason: errorMessage(error) }, 'an asset could not be sent')
+        throw error
+      }
+    }
   }
 
   /** Called after each step of the core. */
