@@ -118,7 +118,7 @@ describe('upstart secrets on a practice fleet (SPEC C68)', function () {
         ['hunter-4', 'hunter-4']
       ]
     )
-    const path = join(directory, 'upstart-service.yaml')
+    const path = join(shop.directory, 'upstart-service.yaml')
     const independent = readFileSync(path, 'utf8')
     writeFileSync(
       path,
