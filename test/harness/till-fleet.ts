@@ -64,7 +64,11 @@ export class TillFleet {
 
   /** Runs a command against the hosts that are on. */
   upstart(...args: string[]): ReturnType<typeof inProcess> {
-    const peers = this.online.flatMap(({ daemon }) => ['--peer', daemon.addresses[0]!])
+    return this.#run(this.online, args)
+  }
+
+  #run(tills: readonly Till[], args: readonly string[]): ReturnType<typeof inProcess> {
+    const peers = tills.flatMap(({ daemon }) => ['--peer', daemon.addresses[0]!])
     return inProcess(this.#app.directory, [...args, '--root', join(this.directory, 'root.json'), ...peers], 'upstart')
   }
 
@@ -72,8 +76,9 @@ export class TillFleet {
     return this.upstart(...args, '--sign', join(this.directory, 'me'))
   }
 
-  async status(): Promise<Status> {
-    return JSON.parse((await this.upstart('status', '--json')).out)
+  /** @param tills the hosts that may be asked */
+  async status(tills: readonly Till[] = this.online): Promise<Status> {
+    return JSON.parse((await this.#run(tills, ['status', '--json'])).out)
   }
 
   /** @param settings the lines of the service file after `name`, `command` and `data` */

@@ -112,6 +112,27 @@ describe('migrateOnce on real peers', function () {
     return found!
   }
 
+  /** A command may ask any host, so a test goes on only when all of them know. */
+  async function untilKnown(what: string, holds: (status: Status) => boolean): Promise<void> {
+    for (const till of fleet.online) {
+      const explain = async () => (await fleet.status([till])).fleetProblems
+      await until(`${till.name} knows that ${what}`, async () => holds(await fleet.status([till])), BOUND_MS, explain)
+    }
+  }
+
+  const untilRunIs = (release: number, state: string): Promise<void> =>
+    untilKnown(`the run of release ${release} is ${state}`, ({ log }) => log[release - 1]?.migrateOnce?.state === state)
+
+  const untilMissed = ({ name }: Till): Promise<void> =>
+    untilKnown(`${name} is down`, ({ peers }) => peers.some((one) => one.name === name && one.missed))
+
+  /** An order names the process of its host, so a command must not find the record of an earlier one. */
+  async function switchOn(till: Till): Promise<void> {
+    await fleet.switchOn(till)
+    const { startId } = (await fleet.status([till])).peers.find(({ self }) => self)!
+    await untilKnown(`${till.name} is back`, ({ peers }) => peers.some((one) => one.startId === startId && !one.missed))
+  }
+
   async function untilServed(release: number): Promise<void> {
     for (const till of fleet.online) await fleet.untilServes(till, release)
   }
@@ -122,6 +143,7 @@ describe('migrateOnce on real peers', function () {
     commit(release)
     await sign(6, 'deploy', '--for', '1ms')
     await until('the run has begun', () => listRuns(release).length === 1, BOUND_MS)
+    await untilRunIs(release, 'running')
   }
 
   it('L40: the chosen host runs the command once for the first release, and deploy says what it has not checked', async () => {
@@ -139,6 +161,7 @@ describe('migrateOnce on real peers', function () {
     assert.match(out, /"migrateOnce" of Till 2 has failed on till-2/)
     assert.match(out, /the table is locked/)
     assert.match(out, /upstart migrate-again 2/)
+    await untilRunIs(2, 'failed')
     assert.match(await sign(3, 'retry', '2'), /upstart migrate-again 2/)
     for (const till of fleet.tills) assert.ok(await fleet.serves(till, 1))
     database.mode = 'fast'
@@ -155,9 +178,8 @@ describe('migrateOnce on real peers', function () {
     await fleet.switchOff(second)
     assert.match((await untilProblem('migration-unknown')).fix, /upstart migrate-again 3/)
     database.mode = 'fast'
-    await fleet.switchOn(second)
-    const isInterrupted = async () => (await fleet.status()).log[2]!.migrateOnce!.state === 'unknown'
-    await until('the host has reported the interruption', isInterrupted, BOUND_MS)
+    await switchOn(second)
+    await untilRunIs(3, 'unknown')
     assert.equal((await fleet.upstart('wait', '3')).code, 5)
     assert.equal(listRuns(3).length, 1)
     await sign(0, 'migrate-again', '3', '--node', first.name)
@@ -181,21 +203,19 @@ describe('migrateOnce on real peers', function () {
 
   it('L41: a late host starts the release without the host that ran the command', async () => {
     await fleet.switchOff(first)
-    await fleet.switchOn(third)
+    await switchOn(third)
     await fleet.untilServes(third, 5)
     assert.equal(listRuns(5).length, 1)
   })
 
   it('L40: only the operator moves the runs away from an unreachable host', async () => {
-    const isMissed = async () => (await fleet.status()).peers.some(({ name, missed }) => name === first.name && missed)
-    await until('the host is missed', isMissed, BOUND_MS)
+    await untilMissed(first)
     commit(6)
     assert.match(await sign(1, 'deploy'), /ran on till-1.*cannot be reached[\s\S]*upstart deploy --migrate-on till-2/)
-    assert.match(await sign(0, 'deploy', '--migrate-on', second.name), /not checked: .*the unreachable host/s)
+    assert.match(await sign(6, 'deploy', '--migrate-on', second.name), /not checked: .*the unreachable host/s)
     assert.deepEqual(namesOf(listRuns(6)), [second.name])
-    await fleet.switchOn(first)
-    const isWhole = async () => (await fleet.upstart('wait', '6')).code === 0
-    await until('all hosts are back', isWhole, BOUND_MS)
+    await switchOn(first)
+    await untilServed(6)
   })
 
   it('L43: a run that has not begun is unknown after a crash of its host, but outlasts a clean restart', async () => {
@@ -203,12 +223,11 @@ describe('migrateOnce on real peers', function () {
     commit(7)
     await sign(5, 'deploy', '--migrate-on', third.name)
     await fleet.switchOff(third)
-    await fleet.switchOn(third)
-    const isUnknown = async () => (await fleet.status()).log[6]!.migrateOnce!.state === 'unknown'
-    await until('the host has declared the run unknown', isUnknown, BOUND_MS)
+    await switchOn(third)
+    await untilRunIs(7, 'unknown')
     await sign(0, 'migrate-again', '7', '--node', third.name)
     await fleet.switchOff(third, 'SIGTERM')
-    await fleet.switchOn(third)
+    await switchOn(third)
     assert.deepEqual(listRuns(7), [])
     await sign(0, 'resume')
     await untilServed(7)
@@ -216,6 +235,7 @@ describe('migrateOnce on real peers', function () {
   })
 
   it('L45: failures of the old code are reported, nothing rolls back by itself, and undo needs --force', async () => {
+    let behind: string[] = []
     {
       await using _ = new Traffic(
         () => Promise.all(fleet.tills.map(async ({ port }) => (await fetch(`http://127.0.0.1:${port}/orders`)).text())),
@@ -225,6 +245,10 @@ describe('migrateOnce on real peers', function () {
       const out = await sign(5, 'deploy', '--undo-on-failure', '--migrate-on', first.name)
       assert.match(out, /requests to the old code fail on the new schema/)
       assert.match(out, /upstart hasten 8/)
+      await untilKnown('the two hosts behind the canary fail', ({ peers }) => {
+        behind = peers.filter(({ oldCodeFailures }) => oldCodeFailures !== undefined).map(({ peer }) => peer)
+        return behind.length === 2 && peers.some(({ objects }) => objects['Till']!.version === 8)
+      })
       const { head, fleetProblems } = await fleet.status()
       assert.equal(head.version, 8)
       assert.ok(!fleetProblems!.some(({ kind }) => kind === 'unhealthy'))
@@ -232,8 +256,10 @@ describe('migrateOnce on real peers', function () {
       await untilServed(8)
     }
     // The canary may have left the old code before its failures were noticed.
-    const baselines = (await fleet.status()).peers.map(({ traffic }) => traffic!['Till']?.baseline?.failed ?? 0)
-    assert.ok(baselines.filter((failed) => failed === 0).length >= 2, `failures in the baselines: ${baselines}`)
+    for (const till of fleet.tills.filter(({ daemon }) => behind.includes(daemon.peer))) {
+      const { traffic } = (await fleet.status([till])).peers.find(({ self }) => self)!
+      assert.equal(traffic!['Till']?.baseline?.failed ?? 0, 0)
+    }
     assert.match(await sign(1, 'undo'), /the old code has failed on the new schema[\s\S]*--force/)
     assert.match(await sign(0, 'undo', '--force'), /the database keeps its schema/)
     await untilServed(7)
