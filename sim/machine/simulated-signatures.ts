@@ -62,8 +62,9 @@ export interface EntryRequest extends Omit<UpgradeAction, 'atMs' | 'what' | 'rep
   runHost?: RunHost | undefined
 }
 
-function transformOf({ server, isRelease }: EntryRequest, className: string): string | null {
-  if (isRelease === true) return encodeModule(className, { role: 'install' }).slice('./'.length)
+function transformOf({ server, isRelease, repeats }: EntryRequest, className: string): string | null {
+  const role = repeats === undefined ? 'install' : 'restore'
+  if (isRelease === true) return encodeModule(className, { role }).slice('./'.length)
   return server === undefined || server.migrates === true ? 'transform.js' : null
 }
 

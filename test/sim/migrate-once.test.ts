@@ -5,6 +5,7 @@ import { mock } from 'node:test'
 import { Simulator } from '../../sim/fleet/simulator.ts'
 import type { Machine } from '../../sim/machine/machine.ts'
 import { type Action, immediateSchedule, type MigrationPlan, scenario, type UpgradeAction } from '../../sim/scenario.ts'
+import type { Peer } from '../../src/overlay/peer.ts'
 import { RunLedger } from '../../src/overlay/rollout/runs/run-ledger.ts'
 import { Succession } from '../../src/overlay/rollout/runs/succession.ts'
 import { independentSchedule } from '../../src/upgrade/independent-hosts.ts'
@@ -359,6 +360,42 @@ describe('migrateOnce on simulated hosts', function () {
       const crashing = { names: ['jobs'], crashes: 3, reason: 'no such column' }
       shop.hosts[1].step({ type: 'workers', object: 'Thingv1', version: 1, crashing })
       assert.deepEqual([shop.at(RELEASED + 30_000).begun, shop.hosts[2].peer!.runs!.broken], [2, broken])
+    }
+  })
+
+  it('L45: that holds for the worker of a rollback too, whose crashes otherwise count for nothing', () => {
+    const { migrateOnce: _, ...rollback } = release(2 * RELEASED, {}, { replaces: 1, repeats: 1 }) as UpgradeAction
+    for (const [crashesMs, broken, counted] of [
+      [4 * RELEASED + 5000, { Thingv1: 3 }, 4],
+      [4 * RELEASED - 5000, {}, undefined]
+    ] as const) {
+      const shop = new Shop(release(RELEASED), rollback, release(4 * RELEASED, { ending: 'hangs' })).at(crashesMs)
+      const [, host, other] = shop.hosts
+      for (const crashes of [3, 4]) {
+        host.step({
+          type: 'workers',
+          object: 'Thingv1',
+          version: 3,
+          crashing: { names: ['jobs'], crashes, reason: '' }
+        })
+        shop.pass(15_000)
+      }
+      assert.deepEqual([shop.begun, other.peer!.runs!.broken, host.objects['Thingv1']!.crashes], [3, broken, counted])
+    }
+  })
+
+  it('L45: failed requests mark the old code as broken, unless the run has failed too', () => {
+    for (const [ending, broken] of [
+      ['hangs', { Thingv1: 1 }],
+      ['fails', {}]
+    ] as const) {
+      const shop = new Shop(release(RELEASED, { ending })).at(RELEASED + 20_000)
+      const [, host, other] = shop.hosts
+      const { attempt } = (host.peer as Peer).objects.get('Thingv1')!.state.current!
+      host.step({ type: 'measured', object: 'Thingv1', attempt, calls: 20, failed: 20 })
+      shop.pass(10_000)
+      assert.equal(host.peer!.annexOf!(host.id).oldCodeFailures?.['Thingv1']?.failed, 20)
+      assert.deepEqual(other.peer!.runs!.broken, broken)
     }
   })
 

@@ -109,8 +109,8 @@ export interface ObjectState {
   progressOf?: string
   /** The hash of the current version's entry while its process keeps crashing. A restart of the peer does not make it stable (L4). */
   crashing?: string | undefined
-  /** The workers of the version with this entry that keep crashing (Y39). */
-  crashingWorkers?: (CrashingWorkers & { entry: string }) | undefined
+  /** The workers of the version with this entry that keep crashing (Y39). Excused crashes do not count against it. */
+  crashingWorkers?: (CrashingWorkers & { entry: string; isExcused: boolean }) | undefined
   /** The last version of a server that has stayed ready for its minimum time without a crash. */
   stayedReady?: number
   /**

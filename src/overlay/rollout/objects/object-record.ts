@@ -40,7 +40,8 @@ export function recordOf(
     : owner.state.failures
   const version = current?.version ?? 0
   const reason = typeof said === 'string' ? said : said.sentence
-  const workers = findCrashingWorkers(owner.state)
+  const crashing = findCrashingWorkers(owner.state)
+  const workers = crashing?.isExcused === true ? undefined : crashing
   const record: ObjectRecord = {
     version,
     entry: current === null ? '' : shortHash(current.entry),

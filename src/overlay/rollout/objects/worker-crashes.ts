@@ -5,11 +5,11 @@
 import { decodeVersion } from '../../../upgrade/module-names.ts'
 import type { AnnexFields } from '../../protocol/annex.ts'
 import type { EventOf } from '../../protocol/events.ts'
-import type { CrashingWorkers, ObjectState } from '../../protocol/lifecycle.ts'
+import type { ObjectState } from '../../protocol/lifecycle.ts'
 import type { FutureSosOwner } from './future-sos.ts'
 
 /** The crashes of an earlier version must not halt its correction, so they end with the commit. */
-export function findCrashingWorkers({ crashingWorkers, current }: ObjectState): CrashingWorkers | undefined {
+export function findCrashingWorkers({ crashingWorkers, current }: ObjectState): ObjectState['crashingWorkers'] {
   return crashingWorkers?.entry === current?.entry ? crashingWorkers : undefined
 }
 
@@ -18,14 +18,23 @@ export function awaitsEarlierWorkers({ current, object }: ObjectState, { workers
   return workers?.[object]?.some((one) => one.awaitsEarlier === true && one.version === current?.version) === true
 }
 
+/**
+ * A rollback restores code that has run before. If a broken queue could halt it, the faulty version would keep serving. So its crashes
+ * count only if they begin on the schema of a later release (L45).
+ */
+function areCrashesExcused({ state, host }: FutureSosOwner): boolean {
+  const { version, entry } = state.current!
+  if (decodeVersion(host.log.schemaOf(entry).at(state.object, version)!.upgrade).kind !== 'rollback') return false
+  const isOldCode = (host.runs?.ledger.findNewestBegun(state.object) ?? 0) > version
+  return findCrashingWorkers(state)?.isExcused ?? !isOldCode
+}
+
 /** The crashes are durable, because a restart of the peer must not let the roll-out continue. */
 export function recordWorkerCrashes(owner: FutureSosOwner, { version, crashing }: EventOf<'workers'>): void {
-  const { state, host } = owner
-  const { current, object } = state
+  const { state } = owner
+  const { current } = state
   if (current?.version !== version) return
-  // A rollback restores code that has run before. If a broken queue could halt it, the faulty version would keep serving.
-  const isRollback = decodeVersion(host.log.schemaOf(current.entry).at(object, version)!.upgrade).kind === 'rollback'
-  const crashingWorkers = crashing === undefined || isRollback ? undefined : { ...crashing, entry: current.entry }
+  const crashingWorkers = crashing && { ...crashing, entry: current.entry, isExcused: areCrashesExcused(owner) }
   if (JSON.stringify(crashingWorkers) === JSON.stringify(state.crashingWorkers)) return
   owner.persistState({ ...state, crashingWorkers })
 }
