@@ -44,6 +44,14 @@ describe('sim/fleet/simulator, in long runs', () => {
     }
   }).timeout(480_000)
 
+  it('M81, M82: seeds with migrateOnce, and with a fork, an abort or a restore, keep its laws', () => {
+    for (const seed of [799_638_014, 799_638_027, 799_638_031]) {
+      const drawn = drawScenario(seed)
+      assert.match(drawn.summary, /migrateOnce/)
+      assert.deepEqual(run(drawn.scenario, { rechecks: 3 }).violations, [], `seed ${seed}`)
+    }
+  }).timeout(300_000)
+
   it('M7: an idle month, and clocks that are a year off, change nothing', () => {
     const DAY_MS = 24 * 3_600_000
     const upgrade = { what: 'upgrade', pieces: 1, future: true, past: true, schedule: immediateSchedule } as const
