@@ -5,7 +5,6 @@
  */
 import { hash } from 'node:crypto'
 import { existsSync, readFileSync } from 'node:fs'
-import { isBuiltin } from 'node:module'
 import { join, relative } from 'node:path'
 import type { Plugin } from 'esbuild'
 import { makeDirectories } from '../node/files/directories.ts'
@@ -72,19 +71,7 @@ async function bundle(sources: PrebuiltHeader['sources']): Promise<string> {
     footer: { js: 'return module.exports })' },
     plugins: [plugin]
   })
-  return checkImports(outputFiles[0]!.text)
-}
-
-/**
- * The prebuilt file loads libraries with `require`, so a default import would get the library's namespace instead of its default
- * export. Tests that import the source would not notice that.
- */
-function checkImports(code: string): string {
-  const names = [...code.matchAll(/=\s*__toESM\(\s*require\(\s*"([^"]+)"/g)].map(([, name]) => name!)
-  const library = names.find((name) => !isBuiltin(name))
-  if (library !== undefined)
-    throw new Error(`the daemon has a default import of ${library}; use a named import instead`)
-  return code
+  return outputFiles[0]!.text
 }
 
 const [directory = 'node_modules/.libraries'] = process.argv.slice(2)
