@@ -5,6 +5,7 @@
  */
 import { hash } from 'node:crypto'
 import { existsSync, readFileSync } from 'node:fs'
+import { isBuiltin } from 'node:module'
 import { join, relative } from 'node:path'
 import type { Plugin } from 'esbuild'
 import { makeDirectories } from '../node/files/directories.ts'
@@ -71,7 +72,18 @@ async function bundle(sources: PrebuiltHeader['sources']): Promise<string> {
     footer: { js: 'return module.exports })' },
     plugins: [plugin]
   })
-  return outputFiles[0]!.text
+  return checkImports(outputFiles[0]!.text)
+}
+
+/**
+ * The prebuilt file loads libraries with `require`, so a default import would get the library's namespace instead of its default
+ * export. Tests that import the source would not notice that.
+ */
+function checkImports(code: string): string {
+  for (const [, variable, library] of code.matchAll(/(\w+)\s*=\s*__toESM\(\s*require\(\s*"([^"]+)"/g))
+    if (!isBuiltin(library!) && code.includes(`${variable}.default`))
+      throw new Error(`the daemon uses the default export of ${library}; use a named import instead`)
+  return code
 }
 
 const [directory = 'node_modules/.libraries'] = process.argv.slice(2)
