@@ -1,5 +1,5 @@
 /** The parts of the scenario in which the migrating host is killed or cut off. */
-import { checkExit, type Observation, type Shop, waitFor } from './shop.ts'
+import { checkExit, HOSTS, type Observation, type Shop, waitFor } from './shop.ts'
 import type { Victim } from './victim.ts'
 
 interface Moment {
@@ -14,7 +14,8 @@ const BEFORE: Moment = { name: 'before the run' }
 const DURING: Moment = { name: 'during the run', gate: 'begin' }
 const COMMITTED: Moment = { name: 'after the commit', gate: 'end' }
 
-const WAITS_FOR_OPERATOR = 5
+const TARGET = 'no second run without the operator, and a remedy that works'
+const [WAITS_FOR_OPERATOR, HOSTS_ARE_ABSENT] = [5, 6]
 
 type Fault = 'kill -9' | 'partition'
 
@@ -81,15 +82,40 @@ async function interrupt(shop: Shop, victim: Victim, fault: Fault, moment: Momen
   const remedy = order === undefined ? 'bringing the host back' : `"${order}"`
   return {
     subject: `${fault} ${moment.name}`,
-    target: 'no second run without the operator, and a remedy that works',
+    target: TARGET,
     observed: `deploy exited with ${deployed.code}${isOffered ? ' and offered its remedy' : ''}; ${counts}; ${remedy} worked; ${early} responses before the success; ${lost} writes lost`,
     isMet: isOffered && isCounted && early + lost === 0
+  }
+}
+
+/** The other hosts know of the success, so they need neither the victim nor the operator. */
+async function killAfterSuccess(shop: Shop, victim: Victim): Promise<Observation> {
+  // The slow start keeps the roll-out from ending before the fault.
+  const release = shop.change({ migration: 'add a column', startSeconds: 5 }, '3s')
+  const deployed = shop.deploy('--migrate-on', victim.name)
+  await waitFor('the run ends', async () => (await shop.listSteps(release, 'end')).length > 0)
+  await waitFor('the success is recorded', async () => (await readRunState(shop)) === 'succeeded')
+  await victim.kill()
+  const countUpgraded = async () => (await shop.listReleases()).filter((one) => one === release).length
+  const upgradedAtFault = await countUpgraded()
+  const { code } = await deployed
+  const upgraded = await countUpgraded()
+  await victim.restore()
+  await shop.awaitRelease(release)
+  const runs = await shop.countRuns(release)
+  const { lost } = await shop.countLost()
+  return {
+    subject: 'kill -9 after the recorded success',
+    target: TARGET,
+    observed: `deploy exited with ${code}; other hosts with the release: ${upgradedAtFault} at the fault, ${upgraded} then; runs: ${runs} in all; bringing the host back worked; ${lost} writes lost`,
+    isMet: code === HOSTS_ARE_ABSENT && upgraded === HOSTS.length - 1 && runs === 1 && lost === 0
   }
 }
 
 export async function* killMigratingHost(shop: Shop, victim: Victim): AsyncGenerator<Observation> {
   for (const moment of [BEFORE, { ...DURING, movesRun: true } as const, COMMITTED])
     yield await interrupt(shop, victim, 'kill -9', moment)
+  yield await killAfterSuccess(shop, victim)
 }
 
 export async function* cutOffMigratingHost(shop: Shop, victim: Victim): AsyncGenerator<Observation> {
