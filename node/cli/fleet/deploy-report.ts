@@ -18,7 +18,7 @@ import { countdown } from '../../host-protocol/deadlines.ts'
 import { describeForcedStops } from '../../operator/forced-stops.ts'
 import type { Obstacle } from '../../operator/peer-obstacles.ts'
 import { listRehearsals } from '../../operator/rehearsal-status.ts'
-import type { PeerStatus, Status } from '../../operator/status.ts'
+import type { Forecast, PeerStatus, Status } from '../../operator/status.ts'
 import { unobservedIn } from '../../operator/unobserved.ts'
 import { type CheckedUpgrade, describePacked } from '../authoring/pack.ts'
 import { type Answer, EXIT_CODES, noteLines, withNotes } from '../command-output.ts'
@@ -34,7 +34,7 @@ import {
   describeUncheckedReplacement
 } from '../rollout/server-summary.ts'
 import { type Review, type WaitOptions, type WaitResult, wait } from '../watching/wait.ts'
-import { listDataWaits } from '../watching/wait-progress.ts'
+import { listDataWaits, listRunWaits } from '../watching/wait-progress.ts'
 import { describeHalt } from './deploy-halt.ts'
 import type { PlanInput } from './deploy-plan.ts'
 import {
@@ -74,7 +74,7 @@ export class DeployReport {
   /** The warnings and notes of the present step. */
   readonly #remarks: string[] = []
   #remarkLines = 0
-  /** The waits for tasks and open databases that have been printed. */
+  /** The waits for tasks, open databases and migrating hosts that have been printed. */
   readonly #toldWaits = new Set<string>()
   /** The display of the roll-out, while a terminal shows one. */
   #progress: PeerProgress | undefined
@@ -193,7 +193,7 @@ export class DeployReport {
     this.#progress = progress
     // The offline hosts may follow days later, so the command is finished once the reachable hosts are.
     const withoutOffline: Review = (forecast, status, isLast) => {
-      if (isBrief && progress === undefined) this.#tellWaits(status, version)
+      if (isBrief && progress === undefined) this.#tellWaits(status, version, forecast)
       const revised = forecast.following === undefined ? forecast : { ...forecast, outcome: 'done' as const }
       return review?.(revised, status, isLast) ?? revised
     }
@@ -207,8 +207,9 @@ export class DeployReport {
   }
 
   /** Such a wait may last for hours, and the log of a CI job would show no reason for it. */
-  #tellWaits(status: Status, version: number): void {
-    const fresh = listDataWaits(status, version).filter((line) => !this.#toldWaits.has(line))
+  #tellWaits(status: Status, version: number, forecast: Forecast): void {
+    const waits = [...listDataWaits(status, version), ...listRunWaits(status, forecast)]
+    const fresh = waits.filter((line) => !this.#toldWaits.has(line))
     for (const line of fresh) this.#toldWaits.add(line)
     this.interject(fresh)
   }

@@ -1,12 +1,13 @@
 /** Turns a status into the lines that `wait` shows before the outcome: what each peer is doing, and other problems. */
 
-import { formatCommand, upstart } from '../../../src/remedy.ts'
+import { formatCommand, formatRemedy, upstart } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { partsOf } from '../../operator/earlier-releases.ts'
+import { isRunHalted } from '../../operator/migration-runs.ts'
 import { peerArgument } from '../../operator/peer-remedies.ts'
 import { nameOf } from '../../operator/peer-status.ts'
 import { Activities, compareNames, figureOf } from '../../operator/rollout-activity.ts'
-import type { Concern, LoggedUpgrade, Status } from '../../operator/status.ts'
+import type { Concern, Forecast, LoggedUpgrade, Status } from '../../operator/status.ts'
 import { listHosted } from '../../operator/version-obstacles.ts'
 import { oneLine } from '../../os/text-layout.ts'
 import { sanitized } from '../command-output.ts'
@@ -41,6 +42,12 @@ export function listDataWaits(status: Status, version: number): string[] {
       return sanitized(oneLine(`${nameOf(peer)} ${reason}, while the old version serves; see "${command}"`))
     })
   )
+}
+
+/** Says that a release waits for the unreachable host of a `migrateOnce`. That host may return, so the wait goes on (L44). */
+export function listRunWaits(status: Status, { version, mayRecover, text, remedy }: Forecast): string[] {
+  const isHalted = status.log.some((one) => one.version === version && isRunHalted(status, one))
+  return isHalted && mayRecover ? [sanitized(oneLine(`still waiting: ${text}; ${formatRemedy(remedy)}`))] : []
 }
 
 /** Names the current step of the schedule if there are several steps, and estimates the time left if the peers are taking turns. */

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import { checkOldCode } from '../../../node/cli/authoring/undo-schema.ts'
 import { orderRun, orderStop } from '../../../node/cli/rollout/migration-orders.ts'
+import { listRunWaits } from '../../../node/cli/watching/wait-progress.ts'
 import { forecast } from '../../../node/operator/forecast.ts'
 import { assess } from '../../../node/operator/problems/assessment.ts'
 import { nameRunHost } from '../../../node/operator/run-hosts.ts'
@@ -74,6 +75,12 @@ describe('the runs of migrateOnce in the status', () => {
   it('L44: the run of an unreachable host is unknown, although the other hosts are independent of it', () => {
     const { outcome, mayRecover } = predict(withoutNamed(statusWith({})))
     assert.deepEqual([outcome, mayRecover], ['waits for you', true])
+  })
+
+  it('L44: deploy says why it keeps waiting only while the host of the run is unreachable', () => {
+    const tell = (status: Status): string => listRunWaits(status, predict(status)).join()
+    assert.match(tell(withoutNamed(statusWith({}))), /^still waiting: .* on web-2 .* is unknown.*migrate-again 2$/)
+    for (const state of ['running', 'failed', 'unknown'] as const) assert.equal(tell(statusWith({ state })), '')
   })
 
   it('L40: a missing hand-over needs the operator only while its host is unreachable', async () => {

@@ -1,4 +1,5 @@
 /** The parts of the scenario in which the migrating host is killed or cut off. */
+import { setTimeout as delay } from 'node:timers/promises'
 import { checkExit, HOSTS, type Observation, type Shop, waitFor } from './shop.ts'
 import type { Victim } from './victim.ts'
 
@@ -15,7 +16,8 @@ const DURING: Moment = { name: 'during the run', gate: 'begin' }
 const COMMITTED: Moment = { name: 'after the commit', gate: 'end' }
 
 const TARGET = 'no second run without the operator, and a remedy that works'
-const [WAITS_FOR_OPERATOR, HOSTS_ARE_ABSENT] = [5, 6]
+const OPERATOR_MS = 15_000
+const HOSTS_ARE_ABSENT = 6
 
 type Fault = 'kill -9' | 'partition'
 
@@ -23,7 +25,7 @@ type Fault = 'kill -9' | 'partition'
 const readRunState = async ({ fleet }: Shop): Promise<string | undefined> =>
   (await fleet.readStatus()).log.at(-1)!.migrateOnce?.state
 
-/** Deploys a release with a migration, and lets the fault happen. Returns the release and how `deploy` has exited. */
+/** Deploys a release with a migration, and lets the fault happen. `deploy` keeps waiting for as long as the victim is out of reach. */
 async function deployWithFault(shop: Shop, victim: Victim, fault: Fault, { gate }: Moment) {
   const { database } = shop
   const previous = await shop.readNewestVersion()
@@ -39,7 +41,12 @@ async function deployWithFault(shop: Shop, victim: Victim, fault: Fault, { gate 
   await (fault === 'partition' ? victim.cut() : victim.kill())
   const runsAtFault = await shop.countRuns(release)
   await database.query('DELETE FROM gates')
-  return { release, runsAtFault, deployed: await deployed }
+  const isNoticed = async () =>
+    (await shop.fleet.readStatus()).fleetProblems!.some(({ kind }) => kind === 'migration-unknown')
+  await waitFor('the fleet reports the unknown run', isNoticed, 2_000)
+  // The other hosts must not take over, however long the operator needs.
+  await delay(OPERATOR_MS)
+  return { release, runsAtFault, deployed }
 }
 
 /** Takes one of the two remedies, and returns the command with which it has ordered a run, if any. */
@@ -76,14 +83,15 @@ async function interrupt(shop: Shop, victim: Victim, fault: Fault, moment: Momen
   const succeededAt = (await shop.listSteps(release, 'end')).at(fault === 'partition' ? 0 : -1)!
   const early = shop.customers.since(began).filter((one) => one.release === release && one.at < succeededAt).length
   const { lost } = await shop.countLost()
-  const isOffered = deployed.code === WAITS_FOR_OPERATOR && deployed.output.includes('upstart migrate-again')
+  const { code, output } = await deployed
+  const isOffered = output.includes('upstart migrate-again')
   const isCounted = runsUnordered <= 1 && runs === runsUnordered + Number(order !== undefined)
   const counts = `runs: ${runsAtFault} at the fault, ${runsUnordered} without an order, ${runs} in all`
   const remedy = order === undefined ? 'bringing the host back' : `"${order}"`
   return {
     subject: `${fault} ${moment.name}`,
     target: TARGET,
-    observed: `deploy exited with ${deployed.code}${isOffered ? ' and offered its remedy' : ''}; ${counts}; ${remedy} worked; ${early} responses before the success; ${lost} writes lost`,
+    observed: `deploy offered ${isOffered ? 'the' : 'NO'} remedy, and exited with ${code}; ${counts}; ${remedy} worked; ${early} responses before the success; ${lost} writes lost`,
     isMet: isOffered && isCounted && early + lost === 0
   }
 }
