@@ -125,7 +125,7 @@ export class ServedCalls {
         if (!failures.has(status))
           failures.set(
             status,
-            new CallError('ApplicationError', `${object}@${version} responded with status ${status}`)
+            new CallError('ApplicationError', `${object}@${served.version} responded with status ${status}`)
           )
         return failures.get(status)
       }
