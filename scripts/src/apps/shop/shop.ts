@@ -15,6 +15,7 @@ import { type Change, OBSERVING_TABLES, Source } from './source.ts'
 export const HOSTS = [0, 1, 2] as const
 export const START_FLEET = ['fleet', 'new', 'shop', '--local', String(HOSTS.length)]
 const EXPECTED_KEYS = ['hosts', 'secrets', 'needs', 'migrateOnce', 'overlap', 'assets', 'workers']
+const SECRETS = 'production.env'
 const PATIENCE_MS = 300_000
 const POLL_MS = 200
 
@@ -56,26 +57,23 @@ export class Shop {
     this.#source = new Source(project)
   }
 
-  /** Takes the repository to its first response. */
+  /** Takes the repository to its first response, with the commands of docs/tasks/applications.md. */
   async open(): Promise<Observation> {
     const { project, fleet, stack } = this
     const first = await this.#source.create()
     this.database = await Database.start(project, stack)
     await this.database.query(OBSERVING_TABLES)
     const port = await freePort()
-    const secrets = project.path('../shop.env')
+    const secrets = project.path(SECRETS)
     writeFileSync(secrets, `DATABASE_URL=${this.database.url}\nSECRET_KEY=only-for-practice\n`, { mode: 0o600 })
     const settings = ['sandbox=bwrap', 'allow=network', `proxy=Shop=127.0.0.1:${port}`]
     const commands = [
       [...START_FLEET, ...settings.flatMap((one) => ['--set', one])],
       ['init', '--app', '--class', 'Shop'],
-      ['secrets', secrets],
+      ['secrets', SECRETS],
       ['deploy', '--for', '10m']
     ]
-    for (const command of commands) {
-      project.commit('Prepare the first release')
-      await fleet.run(...command)
-    }
+    for (const command of commands) await fleet.run(...command)
     this.#file = new ServiceFile(project.path('upstart-service.yaml'))
     const listeners = HOSTS.map((host) => port + host * PORT_STEP)
     this.origin = await startBalancer(project, stack, listeners)

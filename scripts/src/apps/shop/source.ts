@@ -116,7 +116,7 @@ class Command(BaseCommand):
 const USE_SETTINGS = "import os\nos.environ.setdefault('DJANGO_SETTINGS_MODULE', 'shop.settings')\n"
 
 const FILES = {
-  '.gitignore': '__pycache__\n/packages\n/staticfiles\n',
+  '.gitignore': '__pycache__\n/packages\n/production.env\n/staticfiles\n',
   Procfile:
     'web: gunicorn --bind 127.0.0.1:$PORT shop.wsgi\nworker: python manage.py ship\nrelease: python manage.py migrate\n',
   'manage.py': `${USE_SETTINGS}from django.core.management import execute_from_command_line\nexecute_from_command_line()\n`,
