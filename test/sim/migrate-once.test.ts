@@ -134,6 +134,17 @@ describe('migrateOnce on simulated hosts', function () {
     assert.deepEqual([shop.pass(MINUTE_MS).begun, shop.versions[2]], [2, 2])
   })
 
+  it('L41: another object of the same version is no evidence of a success', () => {
+    const actions = [release(2000, { ending: 'hangs' })]
+    const simulator = new Simulator(
+      scenario({ seed: 3, peers: 3, groupSize: 0, lineages: ['Thing', 'Other'], actions }),
+      {}
+    )
+    simulator.advance(RELEASED)
+    const { host } = simulator.machines[0]!
+    assert.deepEqual([host.servedVersion('Thingv1'), host.servedVersion('Otherv1')], [0, 1])
+  })
+
   it('L41: the facts stay few, however many releases there are', () => {
     const shop = new Shop(...Array.from({ length: 8 }, (_, at) => release(RELEASED + at * 5000, { durationMs: 50 })))
     assert.deepEqual(shop.at(RELEASED + MINUTE_MS).versions, [9, 9, 9])

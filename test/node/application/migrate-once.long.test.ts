@@ -246,12 +246,13 @@ describe('migrateOnce on real peers', function () {
       assert.match(out, /requests to the old code fail on the new schema/)
       assert.match(out, /upstart hasten 8/)
       await untilKnown('the two hosts behind the canary fail', ({ peers }) => {
-        behind = peers.filter(({ oldCodeFailures }) => oldCodeFailures !== undefined).map(({ peer }) => peer)
-        return behind.length === 2 && peers.some(({ objects }) => objects['Till']!.version === 8)
+        const old = peers.filter(({ objects }) => objects['Till']!.version === 7)
+        behind = old.map(({ peer }) => peer)
+        return old.length === 2 && old.every(({ oldCodeFailures }) => oldCodeFailures !== undefined)
       })
       const { head, fleetProblems } = await fleet.status()
       assert.equal(head.version, 8)
-      assert.ok(!fleetProblems!.some(({ kind }) => kind === 'unhealthy'))
+      assert.ok(!fleetProblems!.some(({ kind, subject }) => kind === 'unhealthy' && subject.version === 7))
       await sign(0, 'hasten', '8')
       await untilServed(8)
     }

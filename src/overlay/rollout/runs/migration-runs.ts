@@ -135,7 +135,7 @@ export class MigrationRuns {
     // A peer has started a release only after a success, so it is evidence of that success even if it has lost the fact.
     for (const { state } of this.#host.context.hosted) {
       const [run] = ledger.runsOf(state.current?.entry ?? '')
-      if (run !== undefined && !ledger.hasSucceeded(run.entry)) this.#record(run, 'succeeded')
+      if (run?.object === state.object && !ledger.hasSucceeded(run.entry)) this.#record(run, 'succeeded')
     }
   }
 
