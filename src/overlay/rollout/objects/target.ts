@@ -42,7 +42,7 @@ interface Knowledge extends Accepted {
 interface ScheduleContext extends Knowledge {
   readonly labels: Readonly<Record<string, string>>
   readonly adopted: Pick<AdoptedClasses, 'all'>
-  readonly runs?: { readonly ledger: Pick<RunLedger, 'findNeeded' | 'hasSucceeded' | 'findNewestBegun'> } | undefined
+  readonly runs?: { readonly ledger: Pick<RunLedger, 'findNeeded' | 'hasSucceeded'> } | undefined
   /** Returns the wall-clock time, or the neighbours' time if this peer's clock is far ahead of theirs (S27). */
   fleetTime(now: number): number
   /** Returns the inputs of an upgrade's schedule. */
