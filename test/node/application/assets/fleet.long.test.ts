@@ -149,7 +149,7 @@ describe('the assets of an application', function () {
   })
 
   it('an abort withdraws the files of a release that no host has run', async () => {
-    await deploy('six', `${ASSETS}schedule: manual\n`, '--for 1s', 6)
+    await deploy('six', `${ASSETS}schedule: { after: { delay: 1h } }\n`, '--for 1s', 6)
     await untilGets('b', 'app-six.js', 'six')
     await site.upstart('abort 6')
     await untilGets('b', 'app-six.js', 404)
