@@ -8,6 +8,7 @@ import { basename, join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { isSystemError } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
+import type { OrderMark } from '../../src/overlay/protocol/turn.ts'
 import { missingPermissions } from '../../src/upgrade/permissions.ts'
 import type { Configuration } from '../config/settings.ts'
 import { writeWhole } from '../files/whole-file.ts'
@@ -99,6 +100,11 @@ export abstract class SecretsHost {
 
   async restorePrevious(file: string): Promise<SecretsState> {
     return toState(await this.call(`restoring ${file}`, ['restore_secrets', this.locate(file), this.#group]))
+  }
+
+  /** Lets one restart order pass offline members (S53). The peer reads the mark when that order arrives. */
+  async markOrder(file: string, { run, sequence }: Pick<OrderMark, 'run' | 'sequence'>): Promise<void> {
+    await this.call('preparing the restart', ['mark_order', this.locate(file), this.#group, `${run} ${sequence}`])
   }
 
   /** Records that no process of the service has older secrets. */

@@ -6,6 +6,7 @@
 #   FILE.previous  the file before the last change
 #   FILE.owner     the name of the service
 #   FILE.pending   the checksums of the files that have been installed since the service was last known to have its file
+#   FILE.order     the run and the sequence number of the restart order that may pass offline members
 
 # find_unsafe FILE: prints why writing the file could change another one. Nobody else may be able to plant a symlink after this test.
 find_unsafe() {
@@ -15,7 +16,7 @@ find_unsafe() {
   elif [ -e "$directory" ] && [ -z "$(find "$directory" -prune -type d -user "$(id -u)" ! -perm -020 ! -perm -002)" ]; then
     echo "$directory is not a directory that only $(id -un) can write to"
   fi
-  for path in "$1" "$1.previous" "$1.owner" "$1.owner.partial" "$1.pending"; do
+  for path in "$1" "$1.previous" "$1.owner" "$1.owner.partial" "$1.pending" "$1.order"; do
     if [ -L "$path" ]; then
       echo "$path is a symlink"
     elif [ -e "$path" ] && [ ! -f "$path" ]; then
@@ -106,9 +107,17 @@ restore_secrets() {
   install_draft "$1" "$2"
 }
 
+# mark_order FILE GROUP ORDER: node/daemon/turns/secrets-orders.ts reads the mark.
+mark_order() {
+  begin_draft "$1"
+  echo "$3" >"$draft"
+  protect "$draft" "$2"
+  move_file "$draft" "$1.order"
+}
+
 # confirm_secrets FILE: records that no process of the service has older secrets.
 confirm_secrets() {
-  rm -f "$1.pending"
+  rm -f "$1.pending" "$1.order"
 }
 
 # inspect_needs [FILE NAME...]: reports the configuration, and the names that the file does not set. The host's own release reads

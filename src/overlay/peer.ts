@@ -37,7 +37,7 @@ import type { PeerContext } from './protocol/peer-context.ts'
 import type { PeerInit, PeerLimits } from './protocol/peer-defaults.ts'
 import { hasLeft, isWrittenOff, type ObjectRecord, type PeerRecord } from './protocol/record.ts'
 import { entriesUnder, hostedStates, keptBytes, keptObjects } from './protocol/snapshot.ts'
-import type { LocalTurnState } from './protocol/turn.ts'
+import type { LocalTurnState, OrderMark } from './protocol/turn.ts'
 import { type ComponentName, Reconciler } from './reconcile.ts'
 import { type Resolved, resolveClass } from './rollout/hosted-objects.ts'
 import type { Adoption } from './rollout/objects/adoptions.ts'
@@ -175,6 +175,10 @@ export class Peer {
   /** The state of this peer's turn, or undefined if none has been requested. */
   get turn(): LocalTurnState | undefined {
     return this.#components.objects.turns?.local
+  }
+  /** The restart orders whose work has not started. */
+  get waitingOrders(): readonly OrderMark[] {
+    return this.#components.objects.turns?.orders ?? []
   }
   /** The locks that local programs hold to delay upgrades. */
   get locks(): readonly Lock[] {
@@ -319,8 +323,7 @@ export class Peer {
       case 'message':
         return this.#onMessage(event.from, event.message)
       case 'connected':
-        this.admission.onConnected(event.peer)
-        return this.membership.onConnected(event.peer, this.now)
+        return this.#onConnected(event.peer)
       case 'disconnected':
         return this.#onDisconnected(event.peer)
       case 'connect-failed':
@@ -365,6 +368,7 @@ export class Peer {
         return this.#onAdopt(event)
       case 'turn':
       case 'forced-restart':
+      case 'pass-offline':
       case 'deleted-files':
         return this.#onTurnRequest(event)
       case 'allow':
@@ -424,11 +428,12 @@ export class Peer {
     else this.#host.runs?.onStopping()
   }
 
-  #onTurnRequest(event: EventOf<'turn' | 'forced-restart' | 'deleted-files'>): void {
+  #onTurnRequest(event: EventOf<'turn' | 'forced-restart' | 'pass-offline' | 'deleted-files'>): void {
     this.#context.report('objectEvent')
     const turns = this.#components.objects.openTurns()
     if (event.type === 'turn') turns.onLocalRequest(event.request)
     else if (event.type === 'forced-restart') turns.onForcedOrder(event, this.now)
+    else if (event.type === 'pass-offline') turns.onPassOffline(event)
     else if (this.#components.objects.removals?.isOver(event.object) !== true) {
       this.#host.deletedFiles ??= new DeletedFiles()
       this.#host.deletedFiles.onReport(event)
@@ -491,6 +496,11 @@ export class Peer {
     if ('duplicates' in fields) this.#gossip.ownRecord.resetBackoff()
     if (before !== undefined && this.duplicates === undefined) this.#host.permit.reports.reset()
     this.#context.report('conditions')
+  }
+
+  #onConnected(peer: string): void {
+    this.admission.onConnected(peer)
+    this.membership.onConnected(peer, this.now)
   }
 
   #onDisconnected(peer: string): void {

@@ -14,13 +14,11 @@ export interface RestartOrder {
   readonly onlyIfDown: boolean
   /** No other peer was left to restart when the order was given. */
   readonly isLast: boolean
-  /** Offline members do not hold the restart back (S53). Release 0.5.0 ignores an order with this flag. */
-  readonly passesOffline?: true
 }
 
 /** The first digits of the SHA-256 hash of "upstart-peer restart order 1". */
 export const MARK = 'e1f8098e555f72f1'
-export const FLAGS = ['isReload', 'unlessLeader', 'onlyIfDown', 'isLast', 'passesOffline'] as const
+export const FLAGS = ['isReload', 'unlessLeader', 'onlyIfDown', 'isLast'] as const
 /** Where each part of a target begins, in hex digits. */
 export const [FLAGS_AT, RUN_AT, INCARNATION_AT, OBJECT_AT] = [16, 18, 30, 44]
 
@@ -38,7 +36,6 @@ export function decodeRestartOrder(target: string): RestartOrder | undefined {
     isReload: has('isReload'),
     unlessLeader: has('unlessLeader'),
     onlyIfDown: has('onlyIfDown'),
-    isLast: has('isLast'),
-    ...(has('passesOffline') && { passesOffline: true })
+    isLast: has('isLast')
   }
 }

@@ -23,6 +23,7 @@ import { type Answer, EXIT_CODES } from '../command-output.ts'
 import type { FleetOptions } from '../fleet-selection.ts'
 import { conflict, readSigners } from '../options.ts'
 import { restart } from '../rollout/restart.ts'
+import type { PlannedOrder } from '../rollout/restart-plan.ts'
 import { FleetReader } from './fleet-reader.ts'
 import { PracticeFleet } from './practice-fleet.ts'
 import {
@@ -212,7 +213,7 @@ class SecretsChange {
     if (!isPending) return { outcome: 'unchanged' }
     // The file stays pending, so that it does not count as the last good one before the service has worked with it.
     if (!one.isRunning) return { outcome: 'written', reason: 'its peer is not running' }
-    const result = await this.#restart(peerOfHost(host.listed))
+    const result = await this.#restart(host)
     if (result.outcome === 'written' || result.outcome === 'restarted') await host.confirm(file)
     return result
   }
@@ -227,7 +228,8 @@ class SecretsChange {
     this.#steps.addFallbacks(this.#context.addresses)
   }
 
-  async #restart(id: string): Promise<HostResult> {
+  async #restart(host: SecretsHost): Promise<HostResult> {
+    const id = peerOfHost(host.listed)
     const postpone = (why: string): HostResult => notUpdated(`it has the file, but was not restarted, because ${why}`)
     const status = await this.#awaitSettled(id)
     if (typeof status === 'string') return postpone(status)
@@ -238,10 +240,18 @@ class SecretsChange {
     if (waitsBecause !== undefined && this.#needsOfflineMember(status, peer))
       return postpone(`a host is offline, and ${waitsBecause}`)
     const { connect, options, terminal } = this.#steps
-    const member = { peer: id, passesOffline: waitsBecause === undefined, signers: await this.#readSigners() }
-    const order = { ...options, member, again: true, note: 'new secrets', interval: POLL_MS }
+    const member = { peer: id, signers: await this.#readSigners() }
+    let ordersSent = 0
+    const beforeOrder = async (planned: PlannedOrder): Promise<void> => {
+      if (waitsBecause === undefined) await host.markOrder(this.#plan.wanted.file, planned)
+      ordersSent += 1
+    }
+    const order = { ...options, member, beforeOrder, again: true, note: 'new secrets', interval: POLL_MS }
     const answer = await restart(connect, this.#plan.history.object, order, terminal).catch(toRefusal)
     if (!(answer instanceof Refusal) && answer.json['outcome'] === 'done') return { outcome: 'restarted' }
+    // A host that was lost before its first order has stopped nothing, so the others go on.
+    const isLost = answer instanceof Refusal && ['Unreachable', 'HostFailed'].includes(answer.code)
+    if (isLost && ordersSent === 0) return postpone(answer.problem)
     // A service that keeps crashing needs the operator too, but exit code 5 means that the other hosts have gone on.
     const isLate = !(answer instanceof Refusal) && answer.json['outcome'] === 'time is over'
     this.#failure = isLate ? EXIT_CODES['time is over'] : 1

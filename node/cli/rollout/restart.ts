@@ -41,8 +41,10 @@ export interface RestartOptions extends ConnectionOptions, SigningOptions {
   again?: boolean
   force?: boolean
   node?: string
-  /** For other commands: the only member to restart, whether it may pass offline members (S53), and the keys that were already read. */
-  member?: { peer: string; passesOffline: boolean; signers: readonly Signer[] }
+  /** For other commands: the id of the only member to restart, and the keys that they have already read. */
+  member?: { peer: string; signers: readonly Signer[] }
+  /** For other commands: runs before an order is sent. If it fails, the order is not sent. */
+  beforeOrder?: ((order: PlannedOrder) => Promise<void>) | undefined
   note?: string
   for: number
   interval: number
@@ -100,10 +102,7 @@ export async function restart(
       const common = { fleet: trust.fleet, peer, sequence, note }
       if (order.isForced)
         return signForcedRestart({ ...common, incarnation, object: plan.object, run }, now + ORDER_MS, signers)
-      const target = encodeRestartOrder(
-        plan.object,
-        options.member?.passesOffline ? { ...order, passesOffline: true } : order
-      )
+      const target = encodeRestartOrder(plan.object, order)
       const body = statementBodySchema.parse({ format: 1, ...common, what: 'retry', target })
       const bytes = signStatement(body, now + ORDER_MS, signers)
       // These checks mirror the peer's checks, so that an invalid order is never sent.
@@ -147,6 +146,7 @@ async function drive({ plan, connection, status: first, sign, options, terminal 
       const now = Date.parse(status.at)
       const { orders, lines, end } = plan.step(status, sequenceAt(now))
       const title = `${plan.object}: ${plan.done.length} of ${plan.size} ${options.reload === true ? 'reloaded' : 'restarted'}`
+      for (const order of orders) await options.beforeOrder?.(order)
       unsent.push(...orders.flatMap((order) => (order.isForced ? [] : [sign(order, now)])))
       const forced = orders.filter(({ isForced }) => isForced)
       const missed = await Promise.all(

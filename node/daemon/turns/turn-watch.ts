@@ -6,6 +6,7 @@ import { repeatWithoutOverlap } from '../../os/repeating.ts'
 import { TURN_FILES } from '../../store/data-directory.ts'
 import type { RunningCore } from '../running-core.ts'
 import type { LocalTurns, LocalTurnsInit } from './local-turns.ts'
+import { createOrderReader } from './secrets-orders.ts'
 
 /** Polling is what wakes an idle peer most often, so a peer polls less often until its first request. */
 const [POLL_MS, IDLE_POLL_MS] = [500, 1_000]
@@ -38,6 +39,7 @@ export function watchTurns(
       failure = errorMessage(error)
     })
   upcalls.on('settled', () => turns?.onSettled())
+  upcalls.on('settled', createOrderReader(init, options.log))
   void pollAndLog()
   let endPolls = repeatWithoutOverlap(IDLE_POLL_MS, pollAndLog)
   return () => {

@@ -410,6 +410,8 @@ export type Event =
   | { type: 'turn'; request: LocalRequest | null }
   /** An operator has signed `upstart restart --force` for this incarnation of the peer. The driver has verified the signatures. */
   | { type: 'forced-restart'; order: OrderMark; incarnation: number; note: string }
+  /** `upstart secrets` has marked a waiting restart order on this host, so offline members do not hold it back (SPEC S53). */
+  | { type: 'pass-offline'; object: string; sequence: number }
   /** The node's load has crossed a threshold from `watch-load`. `quiet` is true if the load is now below the threshold. */
   | { type: 'load'; below: number; quiet: boolean }
   /** The host's clock was set, or the host was suspended. The clock is now `aheadMs` ahead of `now`; at startup the offset is 0. */

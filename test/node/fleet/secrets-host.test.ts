@@ -11,6 +11,7 @@ import {
 } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { isOrderMarked } from '../../../node/daemon/turns/secrets-orders.ts'
 import type { FleetContext } from '../../../node/fleet/context-file.ts'
 import { scriptOf } from '../../../node/fleet/remote-host.ts'
 import { openSecretsHost, type SecretsHost } from '../../../node/fleet/secrets-host.ts'
@@ -64,6 +65,17 @@ describe('the secrets file of a host (SPEC C68)', function () {
     assert.deepEqual([isPending, hasPrevious, modeOf()], [false, false, 0o640])
   })
 
+  it("S53: the peer's group can read the mark of a restart order, until the restart is confirmed", async () => {
+    const order = { run: 1_800_000_000_000, sequence: 7 }
+    await write('KEY=1\n')
+    await host.markOrder(FILE, order)
+    assert.deepEqual([isOrderMarked(path(), order), modeOf('.order')], [true, 0o640])
+    for (const other of [{ run: order.run + 1 }, { sequence: 8 }])
+      assert.equal(isOrderMarked(path(), { ...order, ...other }), false)
+    await host.confirm(FILE)
+    assert.equal(isOrderMarked(path(), order), false)
+  })
+
   it('C68: faulty files do not displace the last good one, but a repair by hand is kept', async () => {
     await write('KEY=good\n')
     await host.confirm(FILE)
@@ -86,7 +98,7 @@ describe('the secrets file of a host (SPEC C68)', function () {
 
   const HAZARDS: Record<string, () => void> = {
     ...Object.fromEntries(
-      ['', '.previous', '.owner', '.owner.partial', '.pending'].map((suffix) => [
+      ['', '.previous', '.owner', '.owner.partial', '.pending', '.order'].map((suffix) => [
         `a symlink at shop.env${suffix}`,
         () => symlinkSync('peer.yaml', path(suffix))
       ])

@@ -36,13 +36,13 @@ interface TurnRequest extends Partial<Omit<LocalRequest, 'purpose'>> {
   /** When the request arrived, in Unix seconds. */
   readonly since: number
   readonly onlyIfDown?: boolean
-  readonly passesOffline?: true
   readonly isRescue?: true
   /** The object to restart or reload. This is undefined for a local request. */
   readonly object?: string
   readonly order?: OrderMark
   readonly incarnation?: number
   lapsesAt: number
+  passesOffline?: true
   /** When the other members have had the time to learn that this request waits. It is set only with `passesOffline`. */
   noticedAt?: number
   /** The version whose check has passed for this request. */
@@ -85,6 +85,15 @@ export class TurnRequests {
     this.#seen.add(id)
     const flags = { object: order.object, isForced: true, onlyIfDown: true }
     this.#add({ id, purpose: 'restart', note, order, incarnation, ...flags, lapsesAt: now + shortened(LAPSE_MS) })
+  }
+
+  onPassOffline({ object, sequence }: EventOf<'pass-offline'>): void {
+    const request = this.#requests.find(({ order }) => order?.object === object && order.sequence === sequence)
+    if (request !== undefined) request.passesOffline = true
+  }
+
+  get orders(): OrderMark[] {
+    return this.#requests.flatMap(({ order }) => order ?? [])
   }
 
   onChecked({ ok, version, reason }: Done, now: number): void {

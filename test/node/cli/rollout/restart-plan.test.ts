@@ -352,8 +352,6 @@ describe('the plan of a restart (SPEC X22)', () => {
       [decodeRestartOrder(target), isOrderFor(target, 'Db'), isOrderFor(target, 'Dc')],
       [order, true, false]
     )
-    const passing = { ...order, passesOffline: true } as const
-    assert.deepEqual(decodeRestartOrder(encodeRestartOrder('Db', passing)), passing)
     assert.equal(decodeRestartOrder('ab'.repeat(32)), undefined)
   })
 })

@@ -22,16 +22,12 @@ describe('an ordered restart while another host is offline (SPEC S53)', () => {
 
   function order({ network }: ServiceHosts, peer: string, command: Command = 'secrets'): void {
     const { incarnation } = network.driver(peer).record!
-    const flags = {
-      isReload: false,
-      unlessLeader: false,
-      onlyIfDown: false,
-      isLast: true,
-      ...(command === 'secrets' && { passesOffline: true as const })
-    }
+    const flags = { isReload: false, unlessLeader: false, onlyIfDown: false, isLast: true }
     network
       .driver(peer)
       .state({ what: 'retry', target: encodeRestartOrder('Shop', { run: 1, incarnation, ...flags }), peer })
+    const { object, sequence } = network.peer(peer).waitingOrders[0]!
+    if (command === 'secrets') network.step(peer, { type: 'pass-offline', object, sequence })
   }
 
   const outcomeOf = ({ network }: ServiceHosts, peer: string) => network.annex(peer, peer)?.restarts?.[0]?.outcome
@@ -95,5 +91,17 @@ describe('an ordered restart while another host is offline (SPEC S53)', () => {
     for (const one of [...hosts, hosts[1]!]) one.ship('Shop')
     const outcomes = hosts.map((one) => restartWithoutOther(one, 'restart'))
     assert.deepEqual(outcomes, [undefined, undefined])
+  })
+
+  it('S53: a mark applies only to its own order, which may already be waiting for the permit', () => {
+    const hosts = loseThirdHost()
+    order(hosts, 'peer-a', 'restart')
+    const { object, sequence } = hosts.network.peer('peer-a').waitingOrders[0]!
+    const outcomes = [sequence - 1, sequence].map((marked) => {
+      hosts.network.step('peer-a', { type: 'pass-offline', object, sequence: marked })
+      hosts.settle()
+      return outcomeOf(hosts, 'peer-a')
+    })
+    assert.deepEqual(outcomes, [undefined, 'done'])
   })
 })
