@@ -36,10 +36,11 @@ export function listPeerLines(status: Status, { version, classes }: LoggedUpgrad
 /** Says which peers keep the old version serving, because a task or an outside process uses its data (Y40, Y41). */
 export function listDataWaits(status: Status, version: number): string[] {
   return status.peers.flatMap((peer) =>
-    Object.entries(peer.objects).flatMap(([object, { target, why, reason }]) => {
+    Object.entries(peer.objects).flatMap(([object, { target, why, reason, serving }]) => {
       if (peer.missed || target !== version || (why?.kind !== 'task' && why?.kind !== 'database')) return []
       const command = formatCommand(upstart`tasks ${object} --host ${peerArgument(status, peer.peer)}`)
-      return sanitized(oneLine(`${nameOf(peer)} ${reason}, while the old version serves; see "${command}"`))
+      const meanwhile = serving ? ', while the old version serves' : ''
+      return sanitized(oneLine(`${nameOf(peer)} ${reason}${meanwhile}; see "${command}"`))
     })
   )
 }
