@@ -8,12 +8,13 @@ import { formatSome } from '../../../src/format.ts'
 import { advise, formatOption, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import type { Signer } from '../../../src/trust/keys.ts'
 import { ReleaseHistory } from '../../authoring/application/release-history.ts'
+import { isAtLeast } from '../../authoring/application/release-hosts.ts'
 import type { ServiceFile } from '../../authoring/application/service-file.ts'
 import { type FleetContext, peerOfHost } from '../../fleet/context-file.ts'
 import type { SecretsHost, SecretsState, WantedSecrets } from '../../fleet/secrets-host.ts'
 import { forEachConcurrently } from '../../fleet/ticket-survey.ts'
 import { listAwaitedRuns } from '../../operator/migration-runs.ts'
-import { findFailure, isSwitching } from '../../operator/peer-status.ts'
+import { findFailure, isGone, isSwitching } from '../../operator/peer-status.ts'
 import type { PeerStatus, Status } from '../../operator/status.ts'
 import { findRemovedName } from '../../operator/upgrade-end.ts'
 import { oneLine } from '../../os/text-layout.ts'
@@ -22,6 +23,7 @@ import { type Answer, EXIT_CODES } from '../command-output.ts'
 import type { FleetOptions } from '../fleet-selection.ts'
 import { conflict, readSigners } from '../options.ts'
 import { restart } from '../rollout/restart.ts'
+import type { PlannedOrder } from '../rollout/restart-plan.ts'
 import { FleetReader } from './fleet-reader.ts'
 import { PracticeFleet } from './practice-fleet.ts'
 import {
@@ -48,6 +50,8 @@ export interface SecretsOptions extends FleetOptions {
 const POLL_MS = 500
 /** A peer that has not applied a permission after this long takes its permissions from a flag or a variable. */
 const RELOAD_MS = 30_000
+/** The first release whose peers can restart a service while a member of their group is offline. */
+const PASSES_OFFLINE = '0.6.0'
 
 /** A host that has responded. */
 interface Examined extends Target {
@@ -209,7 +213,7 @@ class SecretsChange {
     if (!isPending) return { outcome: 'unchanged' }
     // The file stays pending, so that it does not count as the last good one before the service has worked with it.
     if (!one.isRunning) return { outcome: 'written', reason: 'its peer is not running' }
-    const result = await this.#restart(peerOfHost(host.listed))
+    const result = await this.#restart(host)
     if (result.outcome === 'written' || result.outcome === 'restarted') await host.confirm(file)
     return result
   }
@@ -224,19 +228,30 @@ class SecretsChange {
     this.#steps.addFallbacks(this.#context.addresses)
   }
 
-  async #restart(id: string): Promise<HostResult> {
+  async #restart(host: SecretsHost): Promise<HostResult> {
+    const id = peerOfHost(host.listed)
     const postpone = (why: string): HostResult => notUpdated(`it has the file, but was not restarted, because ${why}`)
     const status = await this.#awaitSettled(id)
     if (typeof status === 'string') return postpone(status)
     const peer = status.peers.find((one) => one.peer === id && !one.missed)
     if (peer === undefined) return postpone('its peer cannot be reached')
     if (!this.#readsFile(peer)) return { outcome: 'written' }
-    if (this.#isHeldBack(status, peer)) return postpone('a host is offline, and the schedule has "rolling"')
+    const waitsBecause = this.#findReasonToWait(peer)
+    if (waitsBecause !== undefined && this.#needsOfflineMember(status, peer))
+      return postpone(`a host is offline, and ${waitsBecause}`)
     const { connect, options, terminal } = this.#steps
     const member = { peer: id, signers: await this.#readSigners() }
-    const order = { ...options, member, again: true, note: 'new secrets', interval: POLL_MS }
+    let ordersSent = 0
+    const beforeOrder = async (planned: PlannedOrder): Promise<void> => {
+      if (waitsBecause === undefined) await host.markOrder(this.#plan.wanted.file, planned)
+      ordersSent += 1
+    }
+    const order = { ...options, member, beforeOrder, again: true, note: 'new secrets', interval: POLL_MS }
     const answer = await restart(connect, this.#plan.history.object, order, terminal).catch(toRefusal)
     if (!(answer instanceof Refusal) && answer.json['outcome'] === 'done') return { outcome: 'restarted' }
+    // A host that was lost before its first order has stopped nothing, so the others go on.
+    const isLost = answer instanceof Refusal && ['Unreachable', 'HostFailed'].includes(answer.code)
+    if (isLost && ordersSent === 0) return postpone(answer.problem)
     // A service that keeps crashing needs the operator too, but exit code 5 means that the other hosts have gone on.
     const isLate = !(answer instanceof Refusal) && answer.json['outcome'] === 'time is over'
     this.#failure = isLate ? EXIT_CODES['time is over'] : 1
@@ -246,10 +261,20 @@ class SecretsChange {
     }
   }
 
-  /** A first version has no constraints in its schedule, so its peers do not know that they must wait for each other. */
-  #isHeldBack({ peers }: Status, { group }: PeerStatus): boolean {
-    const { constraints = [] } = this.#plan.service.settings.schedule ?? {}
-    return constraints.some(({ kind }) => kind === 'rolling') && peers.some((one) => one.missed && one.group === group)
+  /** Says why a restart on this peer has to wait for offline members, if it has to (S53). */
+  #findReasonToWait(peer: PeerStatus): string | undefined {
+    const { service, history } = this.#plan
+    // A first version has no constraints in its schedule, and the service file may not have been deployed yet.
+    const schedules = [service.settings.schedule, history.newest?.upgrade.schedule]
+    const constraints = schedules.flatMap((schedule) => schedule?.constraints ?? [])
+    if (constraints.some(({ kind }) => kind === 'rolling')) return 'the schedule has "rolling"'
+    return isAtLeast(peer, PASSES_OFFLINE) ? undefined : `its peer is older than upstart-peer ${PASSES_OFFLINE}`
+  }
+
+  /** A service that is down needs no permit. */
+  #needsOfflineMember({ peers }: Status, { group, objects }: PeerStatus): boolean {
+    if (group === null || objects[this.#plan.history.object]?.serving !== true) return false
+    return peers.some((one) => one.missed && !isGone(one) && one.group === group)
   }
 
   /**

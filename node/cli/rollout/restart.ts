@@ -43,6 +43,8 @@ export interface RestartOptions extends ConnectionOptions, SigningOptions {
   node?: string
   /** For other commands: the id of the only member to restart, and the keys that they have already read. */
   member?: { peer: string; signers: readonly Signer[] }
+  /** For other commands: runs before an order is sent. If it fails, the order is not sent. */
+  beforeOrder?: ((order: PlannedOrder) => Promise<void>) | undefined
   note?: string
   for: number
   interval: number
@@ -144,6 +146,7 @@ async function drive({ plan, connection, status: first, sign, options, terminal 
       const now = Date.parse(status.at)
       const { orders, lines, end } = plan.step(status, sequenceAt(now))
       const title = `${plan.object}: ${plan.done.length} of ${plan.size} ${options.reload === true ? 'reloaded' : 'restarted'}`
+      for (const order of orders) await options.beforeOrder?.(order)
       unsent.push(...orders.flatMap((order) => (order.isForced ? [] : [sign(order, now)])))
       const forced = orders.filter(({ isForced }) => isForced)
       const missed = await Promise.all(

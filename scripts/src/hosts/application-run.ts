@@ -122,7 +122,9 @@ export class ApplicationRun {
         `${machine.name}: the file and the previous one are ${modes}`
       )
       // sudo writes the arguments of each command to the journal.
-      const leaks = await machine.run(`journalctl | grep ${MARK}; grep -rlaD skip ${MARK}- /var/lib/upstart-peer; true`)
+      const leaks = await machine.run(
+        `journalctl | grep ${MARK} || test $? = 1; grep -rlaD skip ${MARK}- /var/lib/upstart-peer || test $? = 1`
+      )
       this.#checks.note(
         leaks === '',
         `${machine.name}: secrets in the journal or in the peer's data: ${leaks || 'none'}`
@@ -166,9 +168,9 @@ export class ApplicationRun {
   /** The peer cannot see the descriptors of another account. */
   async #holdDatabase(): Promise<void> {
     const machine = this.#hosts.machines[0]!
-    await writeFile(join(machine.disk, 'root/holder.py'), HOLDER)
+    await writeFile(join(machine.disk, 'opt/holder.py'), HOLDER)
     await machine.run(
-      'systemd-run python3 /root/holder.py',
+      'systemd-run python3 /opt/holder.py',
       "timeout 60 sh -c 'until test -e /run/opened; do sleep 0.1; done'"
     )
     const isHeld = "upstart tasks --host web-1 | grep '(python3) has shop.db open'"
@@ -176,7 +178,10 @@ export class ApplicationRun {
       "printf 'schedule: immediately\\nrehearse: none\\n' >> upstart-service.yaml",
       "echo '// Version 2' >> server.cjs",
       exitsWith(6, 'upstart deploy --for 1s'),
-      `for _ in $(seq 60); do ${isHeld} && break; sleep 1; done; ${isHeld}`
+      `for _ in $(seq 60); do ${isHeld} && break; sleep 1; done; ${isHeld}`,
+      `for _ in $(seq 60); do upstart status | grep 'has shop.db open' && break; sleep 1; done`,
+      exitsWith(6, 'upstart deploy --for 1s'),
+      said('has shop.db open, while the old version serves')
     ])
     await machine.run('touch /run/commit')
     const list = `import sqlite3; print(*sqlite3.connect("shop.db").execute("SELECT * FROM orders").fetchone())`

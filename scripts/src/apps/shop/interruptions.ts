@@ -1,5 +1,6 @@
 /** The parts of the scenario in which the migrating host is killed or cut off. */
-import { checkExit, type Observation, type Shop, waitFor } from './shop.ts'
+import { setTimeout as delay } from 'node:timers/promises'
+import { checkExit, HOSTS, type Observation, type Shop, waitFor } from './shop.ts'
 import type { Victim } from './victim.ts'
 
 interface Moment {
@@ -14,7 +15,9 @@ const BEFORE: Moment = { name: 'before the run' }
 const DURING: Moment = { name: 'during the run', gate: 'begin' }
 const COMMITTED: Moment = { name: 'after the commit', gate: 'end' }
 
-const WAITS_FOR_OPERATOR = 5
+const TARGET = 'no second run without the operator, and a remedy that works'
+const OPERATOR_MS = 15_000
+const HOSTS_ARE_ABSENT = 6
 
 type Fault = 'kill -9' | 'partition'
 
@@ -22,7 +25,7 @@ type Fault = 'kill -9' | 'partition'
 const readRunState = async ({ fleet }: Shop): Promise<string | undefined> =>
   (await fleet.readStatus()).log.at(-1)!.migrateOnce?.state
 
-/** Deploys a release with a migration, and lets the fault happen. Returns the release and how `deploy` has exited. */
+/** Deploys a release with a migration, and lets the fault happen. `deploy` keeps waiting for as long as the victim is out of reach. */
 async function deployWithFault(shop: Shop, victim: Victim, fault: Fault, { gate }: Moment) {
   const { database } = shop
   const previous = await shop.readNewestVersion()
@@ -38,7 +41,12 @@ async function deployWithFault(shop: Shop, victim: Victim, fault: Fault, { gate 
   await (fault === 'partition' ? victim.cut() : victim.kill())
   const runsAtFault = await shop.countRuns(release)
   await database.query('DELETE FROM gates')
-  return { release, runsAtFault, deployed: await deployed }
+  const isNoticed = async () =>
+    (await shop.fleet.readStatus()).fleetProblems!.some(({ kind }) => kind === 'migration-unknown')
+  await waitFor('the fleet reports the unknown run', isNoticed, 2_000)
+  // The other hosts must not take over, however long the operator needs.
+  await delay(OPERATOR_MS)
+  return { release, runsAtFault, deployed }
 }
 
 /** Takes one of the two remedies, and returns the command with which it has ordered a run, if any. */
@@ -75,21 +83,47 @@ async function interrupt(shop: Shop, victim: Victim, fault: Fault, moment: Momen
   const succeededAt = (await shop.listSteps(release, 'end')).at(fault === 'partition' ? 0 : -1)!
   const early = shop.customers.since(began).filter((one) => one.release === release && one.at < succeededAt).length
   const { lost } = await shop.countLost()
-  const isOffered = deployed.code === WAITS_FOR_OPERATOR && deployed.output.includes('upstart migrate-again')
+  const { code, output } = await deployed
+  const isOffered = output.includes('upstart migrate-again')
   const isCounted = runsUnordered <= 1 && runs === runsUnordered + Number(order !== undefined)
   const counts = `runs: ${runsAtFault} at the fault, ${runsUnordered} without an order, ${runs} in all`
   const remedy = order === undefined ? 'bringing the host back' : `"${order}"`
   return {
     subject: `${fault} ${moment.name}`,
-    target: 'no second run without the operator, and a remedy that works',
-    observed: `deploy exited with ${deployed.code}${isOffered ? ' and offered its remedy' : ''}; ${counts}; ${remedy} worked; ${early} responses before the success; ${lost} writes lost`,
+    target: TARGET,
+    observed: `deploy offered ${isOffered ? 'the' : 'NO'} remedy, and exited with ${code}; ${counts}; ${remedy} worked; ${early} responses before the success; ${lost} writes lost`,
     isMet: isOffered && isCounted && early + lost === 0
+  }
+}
+
+/** The other hosts know of the success, so they need neither the victim nor the operator. */
+async function killAfterSuccess(shop: Shop, victim: Victim): Promise<Observation> {
+  // The slow start keeps the roll-out from ending before the fault.
+  const release = shop.change({ migration: 'add a column', startSeconds: 5 }, '3s')
+  const deployed = shop.deploy('--migrate-on', victim.name)
+  await waitFor('the run ends', async () => (await shop.listSteps(release, 'end')).length > 0)
+  await waitFor('the success is recorded', async () => (await readRunState(shop)) === 'succeeded')
+  await victim.kill()
+  const countUpgraded = async () => (await shop.listReleases()).filter((one) => one === release).length
+  const upgradedAtFault = await countUpgraded()
+  const { code } = await deployed
+  const upgraded = await countUpgraded()
+  await victim.restore()
+  await shop.awaitRelease(release)
+  const runs = await shop.countRuns(release)
+  const { lost } = await shop.countLost()
+  return {
+    subject: 'kill -9 after the recorded success',
+    target: TARGET,
+    observed: `deploy exited with ${code}; other hosts with the release: ${upgradedAtFault} at the fault, ${upgraded} then; runs: ${runs} in all; bringing the host back worked; ${lost} writes lost`,
+    isMet: code === HOSTS_ARE_ABSENT && upgraded === HOSTS.length - 1 && runs === 1 && lost === 0
   }
 }
 
 export async function* killMigratingHost(shop: Shop, victim: Victim): AsyncGenerator<Observation> {
   for (const moment of [BEFORE, { ...DURING, movesRun: true } as const, COMMITTED])
     yield await interrupt(shop, victim, 'kill -9', moment)
+  yield await killAfterSuccess(shop, victim)
 }
 
 export async function* cutOffMigratingHost(shop: Shop, victim: Victim): AsyncGenerator<Observation> {

@@ -5,7 +5,6 @@
  */
 
 import { decodeRestartOrder, isOrderFor } from '../../../statements/restart-order.ts'
-import { isApplicationVersion } from '../../../upgrade/module-names.ts'
 import { findUnit } from '../../../upgrade/server.ts'
 import { shortened } from '../../../waiting-times.ts'
 import type { Done, DoneMember, EventOf, HookCommand } from '../../protocol/events.ts'
@@ -43,7 +42,8 @@ interface TurnRequest extends Partial<Omit<LocalRequest, 'purpose'>> {
   readonly order?: OrderMark
   readonly incarnation?: number
   lapsesAt: number
-  /** When the other members have had the time to learn that this request waits. */
+  passesOffline?: true
+  /** When the other members have had the time to learn that this request waits. It is set only with `passesOffline`. */
   noticedAt?: number
   /** The version whose check has passed for this request. */
   checked?: number
@@ -85,6 +85,15 @@ export class TurnRequests {
     this.#seen.add(id)
     const flags = { object: order.object, isForced: true, onlyIfDown: true }
     this.#add({ id, purpose: 'restart', note, order, incarnation, ...flags, lapsesAt: now + shortened(LAPSE_MS) })
+  }
+
+  onPassOffline({ object, sequence }: EventOf<'pass-offline'>): void {
+    const request = this.#requests.find(({ order }) => order?.object === object && order.sequence === sequence)
+    if (request !== undefined) request.passesOffline = true
+  }
+
+  get orders(): OrderMark[] {
+    return this.#requests.flatMap(({ order }) => order ?? [])
   }
 
   onChecked({ ok, version, reason }: Done, now: number): void {
@@ -200,7 +209,7 @@ export class TurnRequests {
 
   /** Begins the work of a request, or returns what it is waiting for. */
   #offer(request: TurnRequest, now: number): string | undefined {
-    if (this.#mayPassOfflineMembers(request)) request.noticedAt ??= now + NOTICE_MS
+    if (request.passesOffline) request.noticedAt ??= now + NOTICE_MS
     const [{ outage }, claim] = [this.#host, this.#claimOf(request, now)]
     const obstacle = outage.findObstacle(claim, now)?.sentence ?? this.#prepare(request, claim)
     if (obstacle !== undefined) return obstacle
@@ -246,17 +255,8 @@ export class TurnRequests {
       [...this.#objects.values()].some(awaitsUnit)
     const isAlwaysCounted = hasUnseenUnit && isPeerOnly !== true && (kind === 'maintenance' || kind === 'reboot')
     const isNoticed = now >= (request.noticedAt ?? NEVER)
-    const mayPass = isNoticed && this.#mayPassOfflineMembers(request)
-    const limit = mayPass && this.#host.isHeldOnlyByOfflineMembers(request.object!) ? null : this.#host.turnLimit
+    const limit = isNoticed && this.#host.isHeldOnlyByOfflineMembers(request.object!) ? null : this.#host.turnLimit
     return { id, kind, objects, limit, isRepair, isForced, isAlwaysCounted }
-  }
-
-  /** An offline host does not hold back the ordered restart of an application, unless it would hold back its release (S53). */
-  #mayPassOfflineMembers({ order }: TurnRequest): boolean {
-    if (order === undefined) return false
-    const newest = this.#host.log.schema.versions(order.object).at(-1)?.upgrade
-    if (newest === undefined || !isApplicationVersion(newest)) return false
-    return !newest.schedule.constraints.some(({ kind }) => kind === 'rolling')
   }
 
   #workOf(request: TurnRequest, now: number): Work {
