@@ -99,6 +99,7 @@ export class ServedCalls {
     let totals = this.#totalsOf(object, version, served.version)
     // Cache the errors, because creating an error takes longer than forwarding a response.
     const failures = new Map<number, CallError>()
+    let namedVersion = served.version
     return {
       count: (error, durationMs, http) => {
         // A process that is kept for the next version keeps its counters too.
@@ -122,6 +123,8 @@ export class ServedCalls {
       },
       failureOf: (status) => {
         if (!isFailure(object, status)) return undefined
+        if (namedVersion !== served.version) failures.clear()
+        namedVersion = served.version
         if (!failures.has(status))
           failures.set(
             status,

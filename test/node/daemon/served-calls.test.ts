@@ -46,6 +46,17 @@ describe('counts of served calls (SPEC Y25)', () => {
     assert.equal(probes, 1)
   })
 
+  it('the cause of a failure names the running version, also if its process was kept', () => {
+    const running = { attempt: 1, version: 1 }
+    const counter = served.counterOf('A', running, 1)
+    const before = counter.failureOf(500)?.message
+    running.version = 2
+    assert.deepEqual(
+      [before, counter.failureOf(500)?.message],
+      ['A@1 responded with status 500', 'A@2 responded with status 500']
+    )
+  })
+
   it('Y25 the author decides which statuses are failures', () => {
     isFailure = (status) => status === 429
     for (const status of [429, 500]) {
