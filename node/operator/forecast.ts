@@ -10,6 +10,7 @@ import { describeOfflineHosts, listOfflineHosts } from './offline-hosts.ts'
 import { describeProblem, type Obstacle } from './peer-obstacles.ts'
 import { seeExplanation } from './peer-remedies.ts'
 import { findFailure, findHiddenWait, hasWorker, isStayingReady, isSwitching, nameIn, waitOf } from './peer-status.ts'
+import type { DescribedProblem } from './problems/problem.ts'
 import type { Concern, Forecast, LoggedUpgrade, PeerStatus, Status } from './status.ts'
 import { findTurnDeadline, isAwayAsPlanned } from './turns.ts'
 import { isRemoved } from './upgrade-end.ts'
@@ -202,8 +203,7 @@ function judgeRest(status: Status, upgrade: LoggedUpgrade, behind: readonly Host
   })
   const obstacles = [
     ...findFaults(status, upgrade),
-    ...findVersionObstacles(status, listInstallations(status, [upgrade])).filter((one) => !isPlanned(status, one)),
-    ...findAilingGroup(status, upgrade, behind)
+    ...findVersionObstacles(status, listInstallations(status, [upgrade])).filter((one) => !isPlanned(status, one))
   ]
   const waits = behind.flatMap(({ peer, object }) =>
     peer.missed ? [] : (findHiddenWait(peer, object) ?? waitOf(peer, object))
@@ -214,7 +214,9 @@ function judgeRest(status: Status, upgrade: LoggedUpgrade, behind: readonly Host
   const blocker = blockers.find((one) => one !== undefined)
   // The obstacle that holds the peers at present comes before one that they have yet to reach.
   const present = blocker && obstacles.find(({ peers }) => peers.includes(blocker.peer))
-  const obstacle = present ?? (blocker && describeBlocker(status, graph, blocker)) ?? obstacles[0]
+  const current = present ?? (blocker && describeBlocker(status, graph, blocker))
+  const informed = behind.filter(({ peer }) => peer.head.version >= upgrade.version)
+  const obstacle = current ?? obstacles[0] ?? findLaterObstacle(status, informed)
   if (obstacle === undefined) {
     const isAwaited = (one: PeerStatus): boolean =>
       behind.some(({ peer }) => peer === one || (one.group !== null && one.group === peer.group))
@@ -233,28 +235,17 @@ function judgeRest(status: Status, upgrade: LoggedUpgrade, behind: readonly Host
   }
 }
 
-/**
- * An ordinary version of a server needs all other members to be up, which is unlikely while two of them keep crashing. A server
- * that keeps its process may take the version without a permit, if only its hooks change, so its own wait decides.
- */
-function findAilingGroup(
-  status: Status,
-  { replaces, servers = [] }: LoggedUpgrade,
-  behind: readonly Hosted[]
-): Obstacle[] {
-  if (replaces.length > 0) return []
-  const faults = behind.flatMap(({ peer: { peer, group, objects }, object }) => {
-    if (objects[object]?.crashes === undefined) return []
-    const fault = status.fleetProblems?.find(
-      ({ kind, subject, severity }) =>
-        kind === 'unhealthy' && severity === 'bad' && subject.peer === peer && subject.object === object
-    )
-    const isServer = servers.some((one) => one.object === object)
-    return fault !== undefined && group !== null && isServer ? [{ fault, group }] : []
-  })
-  const [first] = [...Map.groupBy(faults, ({ group }) => group).values()].find((some) => some.length > 1) ?? []
-  return first === undefined ? [] : [describeProblem(status, first.fault)]
+/** Finds the problem that will hold the peers once they ask for the permit. They may yet get one, so that decides no outcome. */
+function findLaterObstacle(status: Status, behind: readonly Hosted[]): Obstacle | undefined {
+  const graph = new WaitGraph(status, { looksAhead: true })
+  const blockers = behind.flatMap(({ peer, object }) => graph.findBlocker(peer, object) ?? [])
+  const [problem] = blockers.flatMap((blocker) => findOwnProblem(status, graph, blocker) ?? [])
+  return problem && describeProblem(status, problem)
 }
+
+const findOwnProblem = (status: Status, graph: WaitGraph, { peer, object }: Blocker): DescribedProblem | undefined =>
+  graph.findProblem(peer, object) ??
+  status.fleetProblems?.find(({ subject, severity }) => subject.peer === peer && severity === 'bad')
 
 /** A host that comes back may know the outcome of its run, or hand over. */
 const isRunOutOfReach = ({ peers }: Status, { kind, peers: ids }: Obstacle): boolean =>
@@ -283,8 +274,7 @@ function describeBlocker(status: Status, graph: WaitGraph, { peer, object }: Blo
   const host = status.peers.find((one) => one.peer === peer)
   const target = host?.objects[object]?.target ?? 0
   const problem =
-    graph.findProblem(peer, object) ??
-    status.fleetProblems?.find(({ subject, severity }) => subject.peer === peer && severity === 'bad') ??
+    findOwnProblem(status, graph, { peer, object }) ??
     status.fleetProblems?.find(({ peers, subject }) => peers.includes(peer) && subject.version === target) ??
     graph.findProblem(peer)
   if (problem !== undefined) return describeProblem(status, problem)

@@ -49,7 +49,7 @@ export const findFinishDeadline = ({ why, since }: Pick<ObjectRecord, 'why' | 's
     ? 1000 * since + shortened(FINISHING_MS)
     : undefined
 
-const inMilliseconds = ({ until, deadline, peers: _, ...flags }: ReportedWait): ReasonFacts => ({
+const inMilliseconds = ({ until, deadline, peers: _, awaits: __, ...flags }: ReportedWait): ReasonFacts => ({
   ...flags,
   until: until && 1000 * until,
   deadline: deadline && 1000 * deadline

@@ -1,9 +1,10 @@
 /**
- * Follows the waits in one status from peer to peer, to find the object at which only an operator can help. Each wait is
- * judged once. Endless retries of something that keeps failing are no progress, and neither is the expiry of a pause.
+ * Follows the waits that the peers have published from peer to peer, to find the object at which only an operator can help. Each
+ * wait is judged once. Endless retries of something that keeps failing are no progress, and neither is the expiry of a pause.
  */
 
 import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
+import { type AwaitedMembers, NO_AWAITED_MEMBERS } from '../../src/overlay/protocol/turn.ts'
 import { isRunHalted } from './migration-runs.ts'
 import {
   findHiddenWait,
@@ -21,7 +22,7 @@ import {
 } from './peer-status.ts'
 import type { ProblemKind } from './problems/kinds.ts'
 import type { DescribedProblem } from './problems/problem.ts'
-import { awaitsRepair, awaitsReplacement, findRepairObstacle } from './repairs.ts'
+import { awaitsRepair, awaitsReplacement } from './repairs.ts'
 import type { PeerStatus, Status } from './status.ts'
 import { isAwayAsPlanned, isOverdue } from './turns.ts'
 import { findStoppedMember } from './unready-groups.ts'
@@ -56,13 +57,51 @@ const isStarting = (record: ObjectRecord): boolean =>
 const isFailing = (record: ObjectRecord): boolean =>
   record.crashes !== undefined || record.why?.kind === 'killed' || (isDown(record) && record.reason !== '')
 
+/**
+ * Returns the members that stand between an upgrade and its permit. Releases up to 0.5.0 do not publish them, and a full annex omits
+ * them. Such a peer is assumed to wait for every member that does not serve steadily.
+ */
+function findAwaitedByUpgrade(status: Status, peer: PeerStatus, object: string): AwaitedMembers {
+  const published = peer.waits?.[object]?.awaits
+  if (published !== undefined) return published
+  const { serving, crashes, version, target } = peer.objects[object]!
+  // The record of a healthy member names the others as soon as it asks, and a first installation stops nothing.
+  const isHealthy = serving && crashes === undefined
+  if (isHealthy || version === 0) return NO_AWAITED_MEMBERS
+  const upgrade = status.log.find((one) => one.version === target)
+  const name = upgrade?.classes.find((one) => one.object === object)?.name ?? object
+  const constraints = upgrade?.schedules?.[name]?.constraints ?? []
+  const limits = constraints.flatMap((one) => (one.kind === 'rolling' ? [one.unavailable] : []))
+  if (limits.length === 0) return NO_AWAITED_MEMBERS
+  const unsteady = upgrade!.replaces.length === 0 ? object : undefined
+  return { peers: assumeAwaited(status, peer, unsteady), limit: Math.min(...limits) }
+}
+
+const findAwaitedByTurn = (status: Status, peer: PeerStatus): AwaitedMembers =>
+  peer.turn?.awaits ?? { peers: assumeAwaited(status, peer), limit: 1 }
+
+/** @param unsteady an object whose members also count between their crashes */
+function assumeAwaited(status: Status, peer: PeerStatus, unsteady?: string): string[] {
+  if (peer.group === null) return []
+  const isInTheWay = (member: PeerStatus): boolean => {
+    if (member.missed || member.holdsPermit === true) return true
+    if (unsteady !== undefined && member.objects[unsteady]?.crashes !== undefined) return true
+    return Object.entries(member.objects).some(([name, { serving }]) => !serving && hostsService(member, name))
+  }
+  const members = status.peers.filter((one) => one !== peer && one.group === peer.group && !isGone(one))
+  return [...listAbsentVoters(status, peer), ...members.filter(isInTheWay).map((one) => one.peer)]
+}
+
 export class WaitGraph {
   readonly #status: Status
   readonly #peers: ReadonlyMap<string, PeerStatus>
   readonly #blockers = new Map<string, Blocker | undefined>()
+  readonly #looksAhead: boolean
 
-  constructor(status: Status) {
+  /** @param looksAhead whether to follow the waits for a permit that the peers have yet to reach, too */
+  constructor(status: Status, { looksAhead = false } = {}) {
     this.#status = status
+    this.#looksAhead = looksAhead
     this.#peers = new Map(status.peers.map((one) => [one.peer, one]))
   }
 
@@ -110,13 +149,17 @@ export class WaitGraph {
   #isTurnProgressing(peer: PeerStatus): boolean {
     const { turn } = peer
     if (turn === undefined || turn.hasFailed || isOverdue(peer, this.#status.at)) return false
-    return turn.stage !== 'waiting' || !this.#hasMemberOutOfService(peer)
+    return turn.stage !== 'waiting' || this.#listLost(peer, findAwaitedByTurn(this.#status, peer)).length === 0
   }
 
-  #hasMemberOutOfService(peer: PeerStatus): boolean {
-    const isOtherMember = (one: PeerStatus): boolean => one !== peer && one.group === peer.group && !isGone(one)
-    if (listAbsentVoters(this.#status, peer).length > 0) return true
-    return peer.group !== null && this.#status.peers.some((one) => isOtherMember(one) && this.#isOutOfService(one))
+  /** Returns the awaited members that will not get out of the way, unless they are too few to keep a peer from its permit. */
+  #listLost(peer: PeerStatus, { peers, limit }: AwaitedMembers): string[] {
+    const absent = listAbsentVoters(this.#status, peer)
+    const lost = peers.filter((id) => {
+      const member = this.#peers.get(id)
+      return absent.includes(id) || (member !== undefined && this.#isOutOfService(member))
+    })
+    return lost.length >= limit ? lost : []
   }
 
   /** Whether a member will hold up its group until an operator acts. */
@@ -134,54 +177,38 @@ export class WaitGraph {
   #judge(peer: PeerStatus, object: string, record: ObjectRecord): Blocker | 'blocked' | undefined {
     // A hand-over is the only part of a switch that names a wait.
     if (isSwitching(record) && record.why === undefined) return undefined
-    const wait = waitOf(peer, object)
+    // The record of a server with a lasting fault states that fault. Whether its repair gets a permit is among the problems.
+    const isHidden = peer.conditions?.[object] !== undefined && !awaitsRepair(this.#status, peer, object)
+    const hidden = isHidden ? findHiddenWait(peer, object) : undefined
+    const wait = hidden ?? waitOf(peer, object)
     // The record keeps naming a kill, although that does not stop a version that replaces another one.
     if (wait.kind === 'killed' && awaitsReplacement(this.#status, peer, object) && !this.findProblem(peer.peer, object))
-      return this.#hasMemberOutOfService(peer) ? 'blocked' : undefined
+      return this.#judgePermit(peer, object)
     if (wait.kind === 'migrateOnce') return this.#isRunHalted(record.target) ? 'blocked' : undefined
     const staysHalted = this.#staysHalted(object, record.target)
     const isHaltPassing = wait.kind === 'guard' && !staysHalted && isHalted(this.#status, object, record.target)
     const isHeld = (wait.endedBy === 'operator' && !isHaltPassing) || this.findProblem(peer.peer, object) !== undefined
-    // An unready server publishes its fault, and not what its replacement is waiting for.
     const isAborted = this.#status.log.some(({ version, aborted }) => aborted && version === record.version)
-    if (!record.serving && !isHeld && isAborted && awaitsRepair(this.#status, peer, object))
-      return findRepairObstacle(this.#status, peer, object) === undefined ? undefined : 'blocked'
+    if (!record.serving && !isHeld && isAborted && awaitsRepair(this.#status, peer, object)) return undefined
     if (peer.conditions?.[object] === 'stalled') return 'blocked'
     if (isSwitching(record)) return undefined
     if (isStarting(record)) return record.crashes === undefined ? undefined : 'blocked'
     if (record.phase === 'idle') return isFailing(record) && !this.#isExcused(peer.peer, object) ? 'blocked' : undefined
-    if (isHeld || staysHalted || this.#crashesWithOthers(peer, object, record)) return 'blocked'
+    if (isHeld || staysHalted) return 'blocked'
+    // Releases up to 0.4.0 do not say what a server with a fault waits for.
+    const isAtPermit = hidden === undefined ? isHidden && record.why === undefined : hidden.kind === 'permit'
+    if (isAtPermit) return this.#judgePermit(peer, object)
     for (const id of wait.peers) {
       const missing = wait.kind === 'permit' ? this.#findMissingService(peer, object, id) : undefined
       const blocker = missing ?? this.#judgeAwaited(id, object, record.target, wait)
       if (blocker !== undefined) return blocker
     }
-    // An ordinary version is no repair, so an unready server needs all other members to be up.
-    const needsAll = peer.conditions?.[object] === 'unready' && !awaitsRepair(this.#status, peer, object)
-    return needsAll && (this.#hasMemberOutOfService(peer) || this.#awaitsInVain(peer, object)) ? 'blocked' : undefined
+    return this.#looksAhead ? this.#judgePermit(peer, object) : undefined
   }
 
-  /** Whether a member that keeps crashing will get no permit for an ordinary version, because others are down between their crashes. */
-  #crashesWithOthers(peer: PeerStatus, object: string, { crashes, target }: ObjectRecord): boolean {
-    const upgrade = crashes === undefined ? undefined : this.#status.log.find(({ version }) => version === target)
-    if (upgrade === undefined || upgrade.replaces.length > 0 || peer.group === null) return false
-    const name = upgrade.classes.find((one) => one.object === object)?.name ?? object
-    const down = this.#status.peers.filter((one) => {
-      const record = one !== peer && one.group === peer.group && !isGone(one) ? one.objects[object] : undefined
-      return record?.crashes !== undefined && !record.serving
-    })
-    const constraints = upgrade.schedules?.[name]?.constraints ?? []
-    return constraints.some((one) => one.kind === 'rolling' && down.length >= one.unavailable)
-  }
-
-  /** Whether the schedule of an unready server waits for an operator, or for a member that cannot stop until it is ready again. */
-  #awaitsInVain(peer: PeerStatus, object: string): boolean {
-    const hidden = findHiddenWait(peer, object)
-    if (hidden === undefined || hidden.kind === 'permit') return false
-    const awaited = hidden.peers.flatMap((id) => this.#peers.get(id) ?? []).map((one) => waitOf(one, object))
-    return (
-      hidden.endedBy === 'operator' || awaited.some((one) => one.kind === 'permit' && one.peers.includes(peer.peer))
-    )
+  #judgePermit(peer: PeerStatus, object: string): Blocker | undefined {
+    const [lost] = this.#listLost(peer, findAwaitedByUpgrade(this.#status, peer, object))
+    return lost === undefined ? undefined : { peer: lost, object }
   }
 
   /** A server that is unready during the stop of another member is expected to recover with that member. */

@@ -13,7 +13,7 @@ import {
 } from '../../names.ts'
 import { MAX_GAP_TEXT, rankedFindingSchema, rehearsalResultSchema } from '../../upgrade/peer-rehearsal.ts'
 import { byObjectSchema, lenient, MAX_AWAITED } from './record.ts'
-import { turnSchema } from './turn.ts'
+import { awaitedMembersSchema, turnSchema } from './turn.ts'
 
 export const MAX_FAULTS = 8
 export const MAX_FAULT_TEXT = 200
@@ -176,7 +176,9 @@ const waitSchema = z.object({
   isLaunching: lenient(z.literal(true)),
   hasFailed: lenient(z.literal(true)),
   /** The awaited peers. This is present only if the record states the fault of a server instead of the wait. */
-  peers: lenient(z.array(peerIdSchema).max(MAX_AWAITED))
+  peers: lenient(z.array(peerIdSchema).max(MAX_AWAITED)),
+  /** Whom the upgrade of a group's member waits for once it asks for the permit. Releases up to 0.5.0 lack this field. */
+  awaits: lenient(awaitedMembersSchema)
 })
 export type ReportedWait = Readonly<z.infer<typeof waitSchema>>
 

@@ -3,8 +3,9 @@
  * command, and what the peer publishes about it. `rollout/outages/outage.ts` drives the turn.
  */
 import { z } from 'zod'
-import { countSchema as count, nameSchema } from '../../names.ts'
+import { countSchema as count, nameSchema, peerIdSchema } from '../../names.ts'
 import { shortened } from '../../waiting-times.ts'
+import { lenient, MAX_AWAITED } from './record.ts'
 
 export const MAX_TURN_TEXT = 200
 /** A peer publishes the results of this many restarts, each of another object. */
@@ -47,6 +48,15 @@ const orderSchema = z.object({
 })
 export type OrderMark = Readonly<z.infer<typeof orderSchema>>
 
+/**
+ * The first few members that stand between some work and its permit (SPEC C51). The work cannot count on a permit while `limit` of
+ * them stay as they are. The list is empty if the work needs no permit.
+ */
+export const awaitedMembersSchema = z.object({ peers: z.array(peerIdSchema).max(MAX_AWAITED), limit: count.min(1) })
+export type AwaitedMembers = Readonly<z.infer<typeof awaitedMembersSchema>>
+
+export const NO_AWAITED_MEMBERS: AwaitedMembers = { peers: [], limit: 1 }
+
 export const turnSchema = z.object({
   purpose: z.enum(['restart', 'reload', 'maintenance', 'reboot', 'backup']),
   stage: stageSchema,
@@ -58,6 +68,8 @@ export const turnSchema = z.object({
   note: textSchema.optional(),
   /** What the member is waiting for. */
   reason: textSchema.optional(),
+  /** This is present while the turn is `waiting`. Releases up to 0.5.0 lack this field. */
+  awaits: lenient(awaitedMembersSchema),
   /** When the member stops waiting for a hook that responds with "not yet", in Unix seconds. */
   deadline: count.max(Date.UTC(9999, 0) / 1000).optional(),
   order: orderSchema.optional(),

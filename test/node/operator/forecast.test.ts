@@ -171,6 +171,61 @@ describe('C51: the forecast', () => {
     assert.deepEqual(['canary', 'permit'].map(stateFor), ['needs-operator', 'moving'])
   })
 
+  describe('behind the permit', () => {
+    const ROLLING: Schedule = { ...FREELY, constraints: [{ kind: 'rolling', unavailable: 1 }] }
+    const [FIRST, SECOND] = MEMBERS as [string, string]
+    const awaiting = (peers: string[], limit = 1) => ({ until: SOON_S, awaits: { peers, limit } })
+    const crashing = (facts: State['facts']): State => ({ ...waits('after', facts), crashes: 3 })
+    const verdictOn = ({ forecast }: Status) => [forecast!.state, forecast!.outcome]
+
+    it('members that keep crashing need the operator before they ask, if each has named the other', async () => {
+      const status = fleetOf([crashing(awaiting([SECOND])), crashing(awaiting([FIRST]))], ROLLING)
+      assert.deepEqual(verdictOn(status), ['needs-operator', null])
+      assert.match(status.forecast!.cause!, /crashed 3 times/)
+      await assertOneVerdict(status, page)
+      assertWordingIsIgnored(status)
+    })
+
+    it('the same members go on if they name nobody, or fewer members than may be down', () => {
+      const verdictFor = (first: State['facts'], second: State['facts']) =>
+        verdictOn(fleetOf([crashing(first), crashing(second)], ROLLING))
+      assert.deepEqual(verdictFor(awaiting([]), awaiting([FIRST])), ['waiting', null])
+      assert.deepEqual(verdictFor(awaiting([SECOND], 2), awaiting([FIRST], 2)), ['waiting', null])
+    })
+
+    it('J3: crashing members of an earlier release are assumed to wait for each other, if the schedule needs a permit', () => {
+      const states = [crashing({ until: SOON_S }), crashing({ until: SOON_S })]
+      assert.deepEqual(verdictOn(fleetOf(states, ROLLING)), ['needs-operator', null])
+      assert.deepEqual(verdictOn(fleetOf(states, FREELY)), ['waiting', null])
+    })
+
+    it('two unready servers block each other, whichever release they run, unless one of them needs no permit', () => {
+      const verdictFor = (publish: (other: string) => ReportedWait | undefined) => {
+        const hanging: State = { serving: false, reason: 'it hangs', why: undefined }
+        const status = fleetOf([hanging, hanging], ROLLING)
+        for (const peer of status.peers) {
+          const wait = publish(peer.peer === FIRST ? SECOND : FIRST)
+          Object.assign(peer, { conditions: { IntSet: 'unready' }, waits: wait && { IntSet: wait } })
+        }
+        return verdictOn(withRemedies(status))
+      }
+      const permit = (other: string) => ({ kind: 'permit', peers: [other] })
+      const awaited = (peers: string[]) => (other: string) => ({ ...permit(other), awaits: { peers, limit: 1 } })
+      const BLOCKED = ['needs-operator', 'waits for you']
+      assert.deepEqual(
+        verdictFor((other) => awaited([other])(other)),
+        BLOCKED
+      )
+      assert.deepEqual(verdictFor(permit), BLOCKED, 'release 0.5.0')
+      assert.deepEqual(
+        verdictFor(() => undefined),
+        BLOCKED,
+        'release 0.4.0'
+      )
+      assert.equal(verdictFor(awaited([]))[1], null)
+    })
+  })
+
   it('J3: reads the deadline of a peer of an earlier release from its sentence', () => {
     const stateFor = (reason: string) => {
       const status = fleetOf([DONE, { ...waits('manual'), reason }])

@@ -5,6 +5,7 @@ import { type AnnexFields, changedFields, type ReportedWait } from '../../protoc
 import { type ObjectState, targetOf } from '../../protocol/lifecycle.ts'
 import { MAX_AWAITED, type ObjectRecord } from '../../protocol/record.ts'
 import { CRASHES_FOR_KILL } from '../../protocol/recorded-kill.ts'
+import type { AwaitedMembers } from '../../protocol/turn.ts'
 import type { ObjectTraffic } from '../traffic/own-traffic.ts'
 import { awaitsEarlierWorkers, findCrashingWorkers } from './worker-crashes.ts'
 
@@ -75,30 +76,34 @@ export function recordOf(
 
 const toSeconds = (ms: number): number => Math.ceil(ms / 1000)
 
+interface WaitOwner {
+  readonly state: ObjectState
+  readonly publishedReason: string | Reason
+  readonly why: Reason | undefined
+  readonly decision: { readonly awaitedMembers: AwaitedMembers | undefined }
+}
+
 /** Returns the annex with the current waits of these objects, or the same annex if they have not changed. */
-export function withWaits(
-  annex: AnnexFields,
-  objects: readonly { state: ObjectState; publishedReason: string | Reason; why: Reason | undefined }[]
-): AnnexFields {
+export function withWaits(annex: AnnexFields, objects: readonly WaitOwner[]): AnnexFields {
   let waits: Record<string, ReportedWait> | undefined
-  for (const { state, publishedReason, why } of objects) {
+  for (const { state, publishedReason, why, decision } of objects) {
     const isHidden = typeof publishedReason === 'string'
     const reason = isHidden ? why : publishedReason
     if (reason === undefined) continue
     const { kind, until, deadline, isLaunching, hasFailed } = reason
     // This is published even if it follows from the kind, because the reader's release may not know the kind.
     const isHeld = awaitsOperator(reason)
-    if (until === undefined && deadline === undefined && !isHeld && !isLaunching && !hasFailed && !isHidden) continue
-    const wait: ReportedWait = {
-      kind,
+    const awaits = state.phase.name === 'waiting' ? decision.awaitedMembers : undefined
+    const facts: Omit<ReportedWait, 'kind'> = {
       ...(until !== undefined && { until: toSeconds(until) }),
       ...(deadline !== undefined && { deadline: toSeconds(deadline) }),
       ...(isHeld && { endedBy: 'operator' }),
       ...(isLaunching && { isLaunching }),
       ...(hasFailed && { hasFailed }),
-      ...(isHidden && { peers: reason.peers?.slice(0, MAX_AWAITED) ?? [] })
+      ...(isHidden && { peers: reason.peers?.slice(0, MAX_AWAITED) ?? [] }),
+      ...(awaits && { awaits })
     }
-    waits = { ...waits, [state.object]: wait }
+    if (Object.keys(facts).length > 0) waits = { ...waits, [state.object]: { kind, ...facts } }
   }
   const isSame = waits === annex.waits || JSON.stringify(waits) === JSON.stringify(annex.waits)
   return isSame ? annex : changedFields(annex, { waits })

@@ -22,8 +22,10 @@ import type { Done, HookCommand } from '../../protocol/events.ts'
 import { BEGUN } from '../../protocol/lifecycle.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
 import {
+  type AwaitedMembers,
   MAX_RESTART_RESULTS,
   MAX_TURN_TEXT,
+  NO_AWAITED_MEMBERS,
   type OrderMark,
   type RestartResult,
   type TurnBasis
@@ -203,6 +205,13 @@ export class Outage {
     if (this.#isStopped(claim, now)) return 'down'
     if (limit === null) return 'alone'
     return this.#host.permit.findObstacle(limit, repairOf(claim), this.keepsPermit, now) ?? 'permit'
+  }
+
+  /** Returns whom `admit` would make the work wait for. @param unsteady an object whose members also count between their crashes */
+  findAwaitedMembers(claim: Claim, now: number, unsteady?: string): AwaitedMembers {
+    if (claim.limit === null || claim.isForced === true) return NO_AWAITED_MEMBERS
+    if (this.#isStopped(claim, now)) return NO_AWAITED_MEMBERS
+    return this.#host.permit.findAwaitedMembers(claim.limit, repairOf(claim), unsteady)
   }
 
   #isStopped({ objects, isAlwaysCounted }: Claim, now: number): boolean {

@@ -9,6 +9,7 @@ import { findUnit } from '../../../upgrade/server.ts'
 import { shortened } from '../../../waiting-times.ts'
 import type { Done, DoneMember, EventOf, HookCommand } from '../../protocol/events.ts'
 import {
+  type AwaitedMembers,
   type LocalRequest,
   type LocalTurnState,
   MAX_TURN_TEXT,
@@ -48,6 +49,7 @@ interface TurnRequest extends Partial<Omit<LocalRequest, 'purpose'>> {
   /** The version whose check has passed for this request. */
   checked?: number
   reason?: string | undefined
+  awaits?: AwaitedMembers
 }
 
 export class TurnRequests {
@@ -202,6 +204,7 @@ export class TurnRequests {
   #offer(request: TurnRequest, now: number): string | undefined {
     if (request.passesOffline) request.noticedAt ??= now + NOTICE_MS
     const [{ outage }, claim] = [this.#host, this.#claimOf(request, now)]
+    request.awaits = outage.findAwaitedMembers(claim, now)
     const obstacle = outage.findObstacle(claim, now)?.sentence ?? this.#prepare(request, claim)
     if (obstacle !== undefined) return obstacle
     const admission = outage.admit(claim, now)
@@ -368,6 +371,8 @@ export class TurnRequests {
     const { stall, deadline: deadlineMs } = this.#host.outage
     const hasFailed = (stage !== 'waiting' && stall !== undefined) || undefined
     const deadline = deadlineMs && Math.ceil(deadlineMs / 1000)
-    return JSON.parse(JSON.stringify({ purpose, since, basis, note, order, stage, reason, deadline, hasFailed }))
+    const awaits = stage === 'waiting' ? turn.awaits : undefined
+    const fields = { purpose, since, basis, note, order, stage, reason, awaits, deadline, hasFailed }
+    return JSON.parse(JSON.stringify(fields))
   }
 }

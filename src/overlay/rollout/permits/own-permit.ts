@@ -15,8 +15,9 @@ import type { Membership } from '../../membership/membership.ts'
 import { changedFields } from '../../protocol/annex.ts'
 import { BEGUN } from '../../protocol/lifecycle.ts'
 import type { ObjectView, PeerContext } from '../../protocol/peer-context.ts'
-import { hasLeft, type ObjectRecord, type PeerRecord, type PermitRecord } from '../../protocol/record.ts'
-import { mayRepairNextTo, readUnreadiness } from '../../protocol/turn.ts'
+import { hasLeft, MAX_AWAITED, type ObjectRecord, type PeerRecord, type PermitRecord } from '../../protocol/record.ts'
+import { crashesOf } from '../../protocol/recorded-kill.ts'
+import { type AwaitedMembers, mayRepairNextTo, readUnreadiness } from '../../protocol/turn.ts'
 import type { Repair } from '../outages/outage-work.ts'
 import { findEndedAttempt, listForgottenReleases } from './forgotten-attempts.ts'
 import { GrantReports } from './grant-reports.ts'
@@ -34,7 +35,8 @@ import {
   provesPermit,
   quorum,
   recallPermits,
-  startPermits
+  startPermits,
+  unreported
 } from './permits.ts'
 
 /** How long a peer that restarts during an upgrade waits for the members to confirm its permit. */
@@ -166,6 +168,30 @@ export class OwnPermit {
         peers: lost
       }
     return this.mayResume(now) === true ? undefined : { kind: 'permit', sentence: UNCONFIRMED }
+  }
+
+  /**
+   * Returns the members that would keep this peer from a permit if it asked now: those that are down, have not reported since this
+   * peer started, or hold a permit. A member that merely asks is left out, because the protocol resolves that by itself.
+   * @param unsteady an object whose members also count between their crashes
+   */
+  findAwaitedMembers(limit: number, repair: Repair, unsteady?: string): AwaitedMembers {
+    if (this.#permitView === undefined) return { peers: [], limit }
+    const view = this.#viewFor(repair)
+    const isInTheWay = (peer: string): boolean => {
+      if (view.down(peer) !== undefined || view.record(peer)?.holding === true) return true
+      return unsteady !== undefined && this.#keepsCrashing(peer, unsteady)
+    }
+    const peers = new Set([...(this.listOthers() ?? []).filter(isInTheWay), ...unreported(view)])
+    return { peers: [...peers].slice(0, MAX_AWAITED), limit }
+  }
+
+  /** The crashes of a worker are in the record too, but they never take its member down. */
+  #keepsCrashing(peer: string, object: string): boolean {
+    const record = this.#view.get(peer)?.objects[object]
+    if (record === undefined || crashesOf(record) === undefined) return false
+    const workers = this.#view.annexes.get(peer)?.annex.workers?.[object] ?? []
+    return workers.every(({ state }) => state !== 'crashing')
   }
 
   /** Returns the excluded members if the others are too few to grant a permit. A permit from before that loss is not used. */

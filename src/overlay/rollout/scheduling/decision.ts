@@ -15,6 +15,7 @@ import { findRestore } from '../../../upgrade/restore.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import { shortened } from '../../../waiting-times.ts'
 import { describeDuplicates } from '../../membership/duplicate-election.ts'
+import { type AwaitedMembers, NO_AWAITED_MEMBERS } from '../../protocol/turn.ts'
 import type { FutureSosOwner } from '../objects/future-sos.ts'
 import { chooseData, UNCOVERED } from '../objects/restores.ts'
 import { findPause } from '../objects/target.ts'
@@ -50,6 +51,8 @@ export class Decision {
   isWaitTimed = false
   /** Whether only the outage of this peer was in the way at the last verdict. */
   awaitsOutage = false
+  /** Whom the permit would have waited for at the last verdict. Only the member of a group that publishes its waits has this. */
+  awaitedMembers: AwaitedMembers | undefined
   /** This is undefined until the object has to take turns with independent hosts. */
   pace: Pace | undefined
   /** Why the object must not leave its current directory now (Y40, Y41). */
@@ -134,8 +137,10 @@ export class Decision {
    */
   consider(target: LineageVersion, now: number, attempt?: number, keepsProcess = false): Verdict & { wish?: Claim } {
     const verdict = this.#considerOwnTurn(target, now, attempt, keepsProcess)
-    if (!hasIndependentHosts(target.upgrade)) return verdict
     const { host, state, isUp } = this.#owner
+    if (host.context.group !== null && host.context.annex.publishesWaits === true)
+      this.awaitedMembers = keepsProcess ? NO_AWAITED_MEMBERS : this.#findAwaitedMembers(target, now, attempt)
+    if (!hasIndependentHosts(target.upgrade)) return verdict
     if (!verdict.go) {
       this.pace?.withdraw()
       const checkInMs = host.checkOnHosts(verdict.reason.peers ?? [], target.entry, state.object, now)
@@ -183,6 +188,15 @@ export class Decision {
     if (typeof reason === 'string') return reason === 'permit' ? { ...verdict, wish: claim } : verdict
     const waits = { go: false, progress: verdict.progress, reason, inMs: verdict.forMs } as const
     return obstacle === undefined ? { ...waits, wish: claim } : waits
+  }
+
+  #findAwaitedMembers(target: LineageVersion, now: number, attempt: number | undefined): AwaitedMembers {
+    const { host, state, server } = this.#owner
+    const claim = this.claim(target, now)
+    if (claim === undefined || server?.assessment.skipsTurn(attempt, claim, now)) return NO_AWAITED_MEMBERS
+    // A version that replaces another is the cure for members that keep crashing, and each crash is their chance to take it.
+    const isOrdinary = target.entry.manifest.replaces === undefined
+    return host.outage.findAwaitedMembers(claim, now, isOrdinary ? state.object : undefined)
   }
 
   #restartTimersAfterRun(target: LineageVersion): void {
