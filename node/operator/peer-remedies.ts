@@ -108,6 +108,21 @@ export function reviveStep(cause: string | undefined, place: RemedyPlace): Remed
   )
 }
 
+/** Returns the option that brings a peer back on another host. @param peer undefined if several peers are meant */
+export function replaceHost(
+  status: Peers,
+  peer: string | undefined,
+  when: string,
+  text = 'restore its peer from a backup, on a new or reinstalled host'
+): RemedyOption {
+  const name = peer && findUniqueName(status, peer)
+  const command =
+    name === undefined
+      ? upstart`host replace NAME DESTINATION --backup DIR`
+      : upstart`host replace ${name} DESTINATION --backup DIR`
+  return option('repair', when, step(text, command))
+}
+
 /** Returns the option that stops the fleet from waiting for a lost peer: `exclude` for a roster member, and `leave` otherwise. */
 export function removePeer(
   { rosters, peers }: Pick<Status, 'rosters' | 'peers'>,
@@ -120,7 +135,7 @@ export function removePeer(
   if (lost?.absent.includes(peer) === false) return { ...remedyForLostMajority({ peers }, group!, lost)[0]!, when }
   if (lost !== undefined) {
     const need = `its group needs ${lost.needed} of its ${lost.remaining + lost.absent.length} members`
-    return option('repair', when, step(`restore its peer from a backup, because ${need}`))
+    return replaceHost({ peers }, peer, when, `restore its peer from a backup, because ${need}`)
   }
   // The end of an id selects only a peer whose record is known.
   const id = peers.some((one) => one.peer === peer) ? endOf(peer) : peer

@@ -9,6 +9,7 @@ import { awaitsOperator, type ReasonFacts } from '../../src/schedule/verdict.ts'
 import { isPlacedElsewhere } from '../../src/wait-kinds.ts'
 import { shortened } from '../../src/waiting-times.ts'
 import { lastingReason, readEarlierWait } from './earlier-releases.ts'
+import type { Problem } from './problems/problem.ts'
 import type { PeerStatus, Status } from './status.ts'
 import type { HaltStatus } from './traffic-status.ts'
 
@@ -71,6 +72,22 @@ export function waitOf({ objects, waits }: Pick<PeerStatus, 'objects' | 'waits'>
   wait.deadline ??= record && findFinishDeadline(record)
   return { ...wait, endedBy: awaitsOperator(wait) ? 'operator' : undefined }
 }
+
+/** Returns the peers that cannot be reached, including the members of which the queried peer has no record. */
+export const listUnreachable = (
+  { peers }: Pick<Status, 'peers'>,
+  problems: readonly Pick<Problem, 'kind' | 'subject'>[]
+): string[] => [
+  ...peers.filter((one) => one.missed && !isGone(one)).map(({ peer }) => peer),
+  ...problems.flatMap(({ kind, subject }) => (kind === 'unreachable' ? subject.peer! : []))
+]
+
+/**
+ * Whether a problem only says that the bootstrap address of an unreachable peer does not respond. That is no fault of the host that
+ * reports it. @param setting the setting with its value, which names the problem in every release
+ */
+export const isEchoOfOutage = (kind: string, setting: unknown, unreachable: readonly string[]): boolean =>
+  kind === 'bootstrap' && unreachable.some((peer) => String(setting).endsWith(`/p2p/${peer}`))
 
 /** Returns the roster members of which the queried peer has no record. */
 export function listUnseenMembers({ peers, rosters }: Pick<Status, 'peers' | 'rosters'>): string[] {

@@ -12,11 +12,13 @@ import { findCase } from './fleet-health.ts'
 import {
   hasWorker,
   isCatchingUp,
+  isEchoOfOutage,
   isGone,
   isHalted,
   isPlacedElsewhere,
   isStayingReady,
   isSwitching,
+  listUnreachable,
   nameOf,
   waitOf
 } from './peer-status.ts'
@@ -161,10 +163,16 @@ export class Activities {
         ? { state: 'done', text: 'hosts no service' }
         : this.of(peer, object, wanted?.version ?? 0)
     const text = peer.leaving === true ? `${activity.text}; it is leaving the fleet` : activity.text
-    // The activity already names a wait for a task or for a database, and neither is a fault of the host.
-    const hasFault = peer.faults?.some(({ kind }) => kind !== 'task' && kind !== 'open-database') === true
-    if (activity.state === 'failed' || !hasFault) return { ...activity, text }
+    if (activity.state === 'failed' || !this.#hasHostFault(peer)) return { ...activity, text }
     return { state: 'failed', text: `${text}; its host has a problem` }
+  }
+
+  #hasHostFault({ faults = [] }: PeerStatus): boolean {
+    // The activity already names a wait for a task or for a database, and neither is a fault of the host.
+    const ofHost = faults.filter(({ kind }) => kind !== 'task' && kind !== 'open-database')
+    if (ofHost.length === 0) return false
+    const unreachable = listUnreachable(this.#status, this.#status.fleetProblems ?? [])
+    return ofHost.some(({ kind, fields }) => !isEchoOfOutage(kind, fields?.['id'], unreachable))
   }
 
   #describePhase(object: string, { phase, version, target }: ObjectRecord): string {

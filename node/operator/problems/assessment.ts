@@ -5,7 +5,7 @@
 
 import { formatRemedy } from '../../../src/remedy.ts'
 import { healthOf } from '../fleet-health.ts'
-import { isGone } from '../peer-status.ts'
+import { isEchoOfOutage, isGone, listUnreachable } from '../peer-status.ts'
 import type { ConcernKind, PeerStatus, Status } from '../status.ts'
 import type { Surroundings } from './kind-definition.ts'
 import { isDerived, PROBLEM_KINDS } from './kinds.ts'
@@ -51,8 +51,10 @@ export function assess(observed: Status, own: readonly Problem[], onsets = new O
   const derived = Object.entries(PROBLEM_KINDS).flatMap(([kind, row]) =>
     isDerived(row) ? row.find(surroundings).map((one) => ({ ...one, kind })) : []
   )
+  const unreachable = listUnreachable(observed, derived)
+  const ofHosts = reported.filter(({ kind, subject }) => !isEchoOfOutage(kind, subject.name, unreachable))
   const problems = onsets
-    .date([...derived.filter((one) => !isPlanned(one, observed)), ...reported], observed.at)
+    .date([...derived.filter((one) => !isPlanned(one, observed)), ...ofHosts], observed.at)
     // A problem of a host is as severe as the failures that it causes.
     .map((one): Problem => (listExplainedFailures(one, observed).length > 0 ? { ...one, severity: 'bad' } : one))
   return { health, ...describeAll(problems, surroundings) }

@@ -6,7 +6,7 @@ import { advise, ITS_HOST, option, type Remedy, step, upstart } from '../../../s
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { describeDirective } from '../../../src/statements/describe.ts'
 import { shortened } from '../../../src/waiting-times.ts'
-import { hostOf, listAwaited, placeOn, removePeer, reviveStep, seeExplanation } from '../peer-remedies.ts'
+import { hostOf, listAwaited, placeOn, removePeer, replaceHost, reviveStep, seeExplanation } from '../peer-remedies.ts'
 import { isGone, listUnseenMembers, nameIn, namesIn } from '../peer-status.ts'
 import type { ExpiringTicket } from '../status.ts'
 import { replaceVersion } from '../version-remedies.ts'
@@ -30,6 +30,14 @@ function findExit({ peers }: Known, id: string): ReturnType<typeof explainExit> 
 /** If the queried peer reaches none of several peers, then it is more likely cut off itself. */
 const isCutOff = ({ status, peers }: Description<Facts>): boolean =>
   otherPeers(status).length > 1 && otherPeers(status).every(({ peer }) => peers.includes(peer))
+
+/** A peer that its group cannot do without has to be restored. Any other peer may also be given up. */
+function adviseOnLoss(status: Known, peer: string): Remedy {
+  const last = removePeer(status, peer)
+  const isWanted = status.peers.every((one) => one.peer !== peer || !isGone(one))
+  const mayChoose = isWanted && last.action === 'remove-peer'
+  return mayChoose ? [replaceHost(status, peer, 'if its host or disk is lost'), last] : [last]
+}
 
 /** Warns about the tickets that expire soon. A peer reports its own expired ticket as a setting. */
 const expiringTicket = (as: ExpiringTicket['as'], name: (status: Known, peer: string) => string, remedy: Remedy) =>
@@ -143,7 +151,7 @@ export const FLEET_KINDS = {
       const cause = alike.every((one) => one.facts.dial === facts.dial) ? facts.dial : undefined
       if (isCutOff(description)) return advise('inspect', 'find the cause', upstart`doctor`)
       const exit = second === undefined ? findExit(status, first) : undefined
-      if (exit !== undefined) return [...placeOn(exit.remedy, hostOf(status, first)), removePeer(status, first)]
+      if (exit !== undefined) return [...placeOn(exit.remedy, hostOf(status, first)), ...adviseOnLoss(status, first)]
       return [
         option(
           'repair',
@@ -151,7 +159,7 @@ export const FLEET_KINDS = {
           reviveStep(cause, second === undefined ? hostOf(status, first) : ITS_HOST)
         ),
         seeExplanation(first, 'see whether other peers reach it'),
-        ...(second === undefined ? [removePeer(status, first)] : [])
+        ...(second === undefined ? adviseOnLoss(status, first) : [replaceHost(status, undefined, 'if a host is lost')])
       ]
     },
     affectsClients: ({ facts }, description) => facts.hostsObjects || isCutOff(description),

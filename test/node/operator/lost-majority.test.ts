@@ -203,7 +203,7 @@ describe('a group whose exclusions leave no majority (SPEC P13)', () => {
       const obstacle = (await findObstacles(source, { what: 'exclude', group, peer: 'third', roster: 1 }, status)).at(
         -1
       )
-      assert.match(formatRemedy(obstacle!.remedy), /restore its peer from a backup[^:]*$/)
+      assert.match(formatRemedy(obstacle!.remedy), /restore its peer from a backup[^:]*: upstart host replace [^:]*$/)
     })
 
     it('is only the next roster once an excluded peer is back', () => {

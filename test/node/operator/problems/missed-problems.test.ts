@@ -5,11 +5,14 @@ import { Metrics } from '../../../../node/http/metrics.ts'
 import { peerFindings } from '../../../../node/operator/doctor/peer-checks.ts'
 import { removePeer } from '../../../../node/operator/peer-remedies.ts'
 import { assess } from '../../../../node/operator/problems/assessment.ts'
-import { Onsets } from '../../../../node/operator/problems/problem.ts'
+import { Onsets, type Problem } from '../../../../node/operator/problems/problem.ts'
+import { toFault } from '../../../../node/operator/problems/published-faults.ts'
+import { fromSetting } from '../../../../node/operator/problems/setting-problems.ts'
 import { readConditions } from '../../../../node/operator/repairs.ts'
+import { Activities } from '../../../../node/operator/rollout-activity.ts'
 import type { PeerStatus, Status, Unreached } from '../../../../node/operator/status.ts'
 import { findUnobserved } from '../../../../node/operator/unobserved.ts'
-import { formatOption } from '../../../../src/remedy.ts'
+import { formatOption, formatRemedy, usualOptions } from '../../../../src/remedy.ts'
 import { FakeFleet } from '../../cli/fake-fleet.ts'
 
 const THIRD = '12D3KooWJWoaqZhDaoEFshF7Rh1bpY9ohihFhzcW6d69Lr2NASuq'
@@ -62,9 +65,9 @@ describe('problems that are easy to miss', () => {
     const advise = (...members: string[]): string =>
       formatOption(removePeer({ peers, rosters: [{ group: 'g', number: 1, members }] }, THIRD))
     assert.match(advise(status.peers[0]!.peer, second.peer, THIRD), /upstart exclude/)
-    assert.match(advise(second.peer, THIRD), /restore its peer from a backup[^:]*$/)
+    assert.match(advise(second.peer, THIRD), /restore its peer from a backup[^:]*: upstart host replace p3 [^:]*$/)
     second.connected = false
-    assert.match(advise(status.peers[0]!.peer, second.peer, THIRD), /restore .* needs 2 of its 3 members$/)
+    assert.match(advise(status.peers[0]!.peer, second.peer, THIRD), /restore .* needs 2 of its 3 members: /)
     assert.match(advise(status.peers[0]!.peer, second.peer, THIRD, 'fourth', 'fifth'), /upstart exclude/)
   })
 
@@ -97,6 +100,26 @@ describe('problems that are easy to miss', () => {
       assert.doesNotMatch(fixFor(cause), /start it/)
       assert.match(fixFor(cause), /firewall.*upstart explain/)
     }
+  })
+
+  it('a dead peer is one problem, whoever bootstraps from it, and its remedy restores its host', () => {
+    const failing = (peer: string): Problem => {
+      const setting = { source: 'bootstrap', value: `/ip4/192.0.2.1/tcp/4001/p2p/${peer}`, since: status.at }
+      return fromSetting({ ...setting, grade: 'poor', cause: 'refused', fix: 'start it', fault: { kind: 'bootstrap' } })
+    }
+    second.faults = [{ ...toFault(failing(THIRD)), fix: '' }]
+    const kinds = (own: Problem) => assess(status, [own]).fleetProblems.map(({ kind }) => kind)
+    const stateOfSecond = () => new Activities({ ...status, ...assess(status, []) }).inFleet(second, 'IntSet').state
+    assert.deepEqual([kinds(failing(THIRD)), stateOfSecond()], [['bootstrap', 'bootstrap'], 'failed'])
+
+    Object.assign(third, { connected: false, missed: true })
+    assert.deepEqual([kinds(failing(THIRD)), stateOfSecond()], [['unreachable'], 'done'])
+    assert.deepEqual(kinds(failing('another')), ['unreachable', 'bootstrap'])
+    const shown = formatRemedy(usualOptions(concerns()[0]!.remedy!))
+    assert.match(shown, /upstart host replace p3 DESTINATION --backup DIR; if it does not come back/)
+
+    third.left = true
+    assert.deepEqual(kinds(failing(THIRD)), ['bootstrap', 'bootstrap'], 'the address of a former peer is outdated')
   })
 
   it('P10: a former member for which the group waits is named with its exclusion, and no new roster is advised', () => {
