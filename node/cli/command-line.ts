@@ -64,8 +64,12 @@ function createProgram(init: ProgramInit, terminal: Terminal, words: readonly st
     const command = addCommand(program, definition)
     command.action(async () => {
       const invocation = { terminal, connect, context: selection.context, release, words }
-      const answer = await definition.run(command.optsWithGlobals<never>(), command.args, invocation, command)
-      writeAnswer(terminal, program.getOptionValue('json') === true, answer)
+      try {
+        const answer = await definition.run(command.optsWithGlobals<never>(), command.args, invocation, command)
+        writeAnswer(terminal, program.getOptionValue('json') === true, answer)
+      } catch (error) {
+        throw selection.explainRefusal(error)
+      }
     })
   }
   addHelp(program, words.includes('--all'))

@@ -9,7 +9,7 @@ import { dirname, join, relative, resolve } from 'node:path'
 import { type Command, Option } from 'commander'
 import { Refusal, toRefusal } from '../../src/errors.ts'
 import { shortHash } from '../../src/names.ts'
-import { advise, upstart } from '../../src/remedy.ts'
+import { advise, option, type Remedy, step, upstart } from '../../src/remedy.ts'
 import { encodeRoots } from '../../src/trust/trust.ts'
 import { writeWhole } from '../files/whole-file.ts'
 import type { FleetContext } from '../fleet/context-file.ts'
@@ -62,6 +62,18 @@ export async function findContext(named: string | undefined): Promise<FleetConte
   // The YAML parser is loaded only if there is a file to read.
   const { FleetContext } = await import('../fleet/context-file.ts')
   return await FleetContext.read(file)
+}
+
+/** Returns how an operator gets the ticket that the context file names, or undefined if that ticket is not what is missing. */
+export function adviseOnMissingTicket(context: FleetContext | undefined): Remedy | undefined {
+  if (context?.missingTicket === undefined) return undefined
+  const { ticket, identity } = context.missingTicket
+  // The public key in the repository may be that of another operator, so the ticket is issued for the private key.
+  const issue = step('issue it', upstart`admit ${identity} --operator -o ${ticket}`)
+  const request = step(
+    `ask someone who has it to admit your public key as an operator, and save the ticket as ${ticket}`
+  )
+  return [option('repair', 'if you have the admission key', issue), option('repair', 'otherwise', request)]
 }
 
 export const contextOption = (): Option =>
@@ -142,6 +154,16 @@ export class FleetSelection {
       return answer
     }
     return connection
+  }
+
+  /** A peer that refuses an operator does not know which file the operator lacks. Returns the error with that file and its remedy. */
+  explainRefusal(error: unknown): unknown {
+    const isRefused = error instanceof Refusal && error.code === 'NotAdmitted'
+    if (!isRefused || this.#program.getOptionValue('ticket') !== undefined) return error
+    const fix = adviseOnMissingTicket(this.context)
+    if (fix === undefined) return error
+    const problem = `the fleet is private, and your ticket ${this.context!.missingTicket!.ticket} is missing`
+    return new Refusal('NotAdmitted', problem, { fix, cause: error })
   }
 
   #applyContext(command: Command, context: FleetContext): void {

@@ -116,6 +116,13 @@ export class FleetContext {
     return Object.values(files).every((file) => existsSync(file)) ? files : {}
   }
 
+  /** The files of an operator who has the identity but not its ticket, as after restoring saved keys into a new checkout. */
+  get missingTicket(): { ticket: string; identity: string } | undefined {
+    if (this.#fields.ticket === undefined || this.#fields.identity === undefined) return undefined
+    const [ticket, identity] = [this.#locate(this.#fields.ticket), this.#locate(this.#fields.identity)]
+    return existsSync(identity) && !existsSync(ticket) ? { ticket, identity } : undefined
+  }
+
   get hosts(): FleetHost[] {
     return this.#fields.hosts.filter(({ removed }) => removed !== true)
   }

@@ -22,7 +22,7 @@ import { nameOf } from '../../operator/peer-status.ts'
 import { ofFile } from '../../os/system-errors.ts'
 import type { Invocation } from '../command.ts'
 import { type Answer, noteLines } from '../command-output.ts'
-import type { FleetOptions } from '../fleet-selection.ts'
+import { adviseOnMissingTicket, type FleetOptions } from '../fleet-selection.ts'
 import { expiry, readBounded, readSigners, readTrust } from '../options.ts'
 import { chooseSigningTime } from '../rollout/statement.ts'
 import { Steps } from './steps.ts'
@@ -271,7 +271,9 @@ export async function renew(invocation: Invocation, options: RenewOptions): Prom
   if (!trust.isPrivate) throw new Refusal('Usage', 'the fleet is open, so it has no tickets to renew')
   if (ticket === undefined || identity === undefined || addresses.length === 0)
     throw new Refusal('Usage', "renewing tickets requires a peer to connect to and an operator's ticket", {
-      fix: 'pass --peer ADDRESS, --ticket FILE and --identity KEYFILE, or run the command in the directory of the context file'
+      fix:
+        adviseOnMissingTicket(invocation.context) ??
+        'pass --peer ADDRESS, --ticket FILE and --identity KEYFILE, or run the command in the directory of the context file'
     })
   const signers = await readSigners(steps.signingFor('admission'))
   const credential = extendIfExpired(ticket, await readTicketFile(ticket), signers)

@@ -164,7 +164,9 @@ async function askTickets(connect: Connect, options: AdmitOptions, peer: string,
   } catch (error) {
     // This is not fatal, because tickets are also issued before the first peer runs, and on offline machines.
     if (!(error instanceof Refusal)) throw error
-    const note = `no peer could be queried for revoked tickets, so this ticket is valid only if the clock of this host is correct: ${error.message}`
+    // The fix for a missing ticket is the command that is running.
+    const cause = error.code === 'NotAdmitted' ? error.problem : error.message
+    const note = `no peer could be queried for revoked tickets, so this ticket is valid only if the clock of this host is correct: ${cause}`
     return { trust: known, now, above: 0, notes: [note] }
   }
 }

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { appendFile, lchown, mkdir, readFile, rm, symlink, writeFile } from 'node:fs/promises'
 import type { Connect } from '../../../node/cli/connection.ts'
 import { FleetContext } from '../../../node/fleet/context-file.ts'
+import { Refusal } from '../../../src/errors.ts'
 import { openTrust } from '../../../src/trust/trust.ts'
 import { ContextFleet } from './context-fleet.ts'
 import { ADDRESS, FakeFleet } from './fake-fleet.ts'
@@ -44,6 +45,21 @@ describe('the context file', function () {
     assert.deepEqual([code, error], [0, `fleet shop (${fake.trust!.fleet.slice(0, 16)})\n`])
     assert.deepEqual(reached.at(-1), { peers: [ADDRESS], ticket: '../.upstart/operator.ticket' })
     assert.equal(fake.injected.length, 1)
+  })
+
+  it('C60: an operator who has the keys but no ticket is given the command that writes it where the file expects it', async () => {
+    const connect: Connect = async (_, __, credentials) => {
+      if (credentials === undefined) throw new Refusal('NotAdmitted', 'it has sent no ticket')
+      return await fake.connect()
+    }
+    const run = (words: string[]) => inProcess(fleet.path('below'), [...words, '--json'], 'upstart', connect)
+    const readAdvice = async (command: string): Promise<string[]> =>
+      JSON.parse((await run([command])).out).error.remedy[0].steps[0].command.argv
+    await rm(fleet.path('.upstart/operator.ticket'))
+    const advice = await readAdvice('status')
+    assert.deepEqual(await readAdvice('renew'), advice)
+    assert.equal((await run(advice.slice(1))).code, 0)
+    assert.equal((await run(['status'])).code, 0)
   })
 
   it('C60: a variable overrides its peers, and a flag overrides the variable', async () => {
