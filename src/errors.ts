@@ -490,6 +490,35 @@ export class Refusal extends Error {
   }
 }
 
+/** The `Usage` refusals whose cause is the state of the fleet or of the repository, and not a mistake in the command line. */
+export const USAGE_KINDS = {
+  PeerTooOld: 'A peer runs a release of upstart-peer that cannot do what the command asks for.',
+  NoHost: 'No host that the command can use runs the service, or would run it.',
+  SeveralHosts: 'The service runs on several hosts, and the command needs one of them.',
+  SeveralServices: 'There are several services, and the command needs one of them.',
+  MisplacedService: 'The service file or the labels contradict where the service has its data.',
+  NameTaken: 'The fleet has another service of that name.',
+  NoServiceFile: 'The directory has no service file.',
+  IncompleteCheckout: 'A submodule is not checked out.',
+  CannotShip: 'A file of the release cannot be read, or the release has no files.',
+  SecretInRelease: 'The release would carry a secret to every peer.',
+  WrongPlatform: 'The native code or the command does not fit the system of a host.',
+  CodeUnavailable: 'The code of an earlier version is needed, but is not at hand.',
+  WrongBackup: 'The backup belongs to another peer, or lacks the data of the service.',
+  NotConfirmed: 'The command needs a confirmation that was not given. Nothing was changed.'
+} as const
+
+export type UsageKind = keyof typeof USAGE_KINDS
+
+/** A refusal that a script can tell from other usage errors. Scripts of earlier releases expect the name `Usage` and its exit code. */
+export class UsageRefusal extends Refusal {
+  readonly kind: UsageKind
+  constructor(kind: UsageKind, problem: string, options?: ConstructorParameters<typeof Refusal>[2]) {
+    super('Usage', problem, options)
+    this.kind = kind
+  }
+}
+
 /** Reconstructs a refusal from another process, which sends only the name and the message. */
 export function receivedRefusal(name: string, message: string): Refusal {
   const { problem, fix } = splitReason(message)

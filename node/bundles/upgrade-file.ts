@@ -12,7 +12,7 @@ import { buffer as readToBuffer } from 'node:stream/consumers'
 import { pipeline } from 'node:stream/promises'
 import { mistakenFor } from '../../src/canonical-json.ts'
 import { isSystemError } from '../../src/error-codes.ts'
-import { Refusal } from '../../src/errors.ts'
+import { Refusal, UsageRefusal } from '../../src/errors.ts'
 import { advise, upstart } from '../../src/remedy.ts'
 import { type Envelope, parseEntry } from '../../src/trust/signed-metadata.ts'
 import { MAX_BUNDLE_BYTES, MAX_ENTRY_BYTES, type Manifest } from '../../src/upgrade/manifest.ts'
@@ -116,9 +116,17 @@ async function readable(handle: Source, path: string): Promise<Layout> {
 }
 
 const lacksBundle = ({ content: { version } }: Envelope<Manifest>): Refusal =>
-  new Refusal('Usage', `the code of version ${version} is needed, but only its signed entry is at hand`, {
-    fix: advise('repair', `get v${version}.upgrade from someone who has it, or download it`, upstart`fetch ${version}`)
-  })
+  new UsageRefusal(
+    'CodeUnavailable',
+    `the code of version ${version} is needed, but only its signed entry is at hand`,
+    {
+      fix: advise(
+        'repair',
+        `get v${version}.upgrade from someone who has it, or download it`,
+        upstart`fetch ${version}`
+      )
+    }
+  )
 
 /**
  * Opens an upgrade file. Every declared size is validated before any memory is allocated for it.

@@ -7,7 +7,7 @@
  * field `executed`. A refusal whose fix contains commands also has the field `remedy`.
  */
 
-import { CallError, type Executed, Refusal } from '../../src/errors.ts'
+import { CallError, type Executed, Refusal, type UsageKind, UsageRefusal } from '../../src/errors.ts'
 import type { Remedy } from '../../src/remedy.ts'
 import { CONTROLLING, escaped } from '../os/control-characters.ts'
 import { blamingDisk } from '../os/system-errors.ts'
@@ -119,14 +119,23 @@ export const EXIT_CODES = { done: 0, 'rolled back': 3, aborted: 4, 'waits for yo
 /** Serializes a value as exactly one line of JSON. Characters that could be read as line breaks are escaped. */
 export const jsonLine = (value: unknown): string => `${escaped(JSON.stringify(value))}\n`
 
+interface Failure {
+  name: string
+  kind?: UsageKind
+  message: string
+  executed?: Executed
+  remedy?: Remedy
+}
+
 /** Describes an error for output. File system and network errors are identified by their code, and our own errors by their name. */
-export function failureOf(thrown: unknown): { name: string; message: string; executed?: Executed; remedy?: Remedy } {
+export function failureOf(thrown: unknown): Failure {
   const error = blamingDisk(thrown)
   if (error instanceof CallError) return { name: error.name, message: oneLine(error.message), executed: error.executed }
   // The finding of a check may contain a table.
   if (error instanceof Refusal)
     return {
       name: error.name,
+      ...(error instanceof UsageRefusal && { kind: error.kind }),
       message: error.code === 'CheckFailed' ? error.message : oneLine(error.message),
       ...(error.remedy === undefined ? {} : { remedy: error.remedy })
     }

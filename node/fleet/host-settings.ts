@@ -6,7 +6,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { isNode, type Node } from 'yaml'
 import { didYouMean } from '../../src/did-you-mean.ts'
-import { Refusal } from '../../src/errors.ts'
+import { Refusal, UsageRefusal } from '../../src/errors.ts'
 import { advise, upstart } from '../../src/remedy.ts'
 import { parseFile } from '../config/configuration-file.ts'
 import { readConfiguration } from '../config/configuration-loader.ts'
@@ -100,8 +100,8 @@ export class RequestedSettings {
   checkRelease(host: string, release: string | undefined): void {
     const unversioned = listenersOf(this.given).find((text) => pinnedOf(text)!.version === undefined)
     if (unversioned === undefined || !/^0\.[0-4]\./.test(release ?? '')) return
-    throw new Refusal(
-      'Usage',
+    throw new UsageRefusal(
+      'PeerTooOld',
       `the listener ${unversioned} has no version, which release ${release} on ${host} needs`,
       {
         fix: advise('repair', 'update the host first', upstart`host update ${host}`)

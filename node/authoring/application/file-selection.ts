@@ -2,7 +2,7 @@
 import { globSync, lstatSync, readdirSync, readlinkSync, realpathSync, type Stats, statSync } from 'node:fs'
 import { basename, dirname, join, matchesGlob, relative, resolve } from 'node:path'
 import { hasCode, isSystemError } from '../../../src/error-codes.ts'
-import { Refusal } from '../../../src/errors.ts'
+import { Refusal, UsageRefusal } from '../../../src/errors.ts'
 import { ApplicationPaths, withoutTrailingSlash } from '../../../src/upgrade/application-paths.ts'
 import { obstacle } from '../../os/system-errors.ts'
 import {
@@ -185,10 +185,14 @@ export class Selection {
       const missing = path.includes(NOT_UTF8)
         ? 'its name is not UTF-8'
         : 'it is a dangling symlink, or was just deleted'
-      throw new Refusal('Usage', `${path} cannot be shipped: ${hasCode(cause, 'ENOENT') ? missing : obstacle(cause)}`, {
-        fix: `repair the file, or add it to "exclude" in ${this.#service.path}`,
-        cause
-      })
+      throw new UsageRefusal(
+        'CannotShip',
+        `${path} cannot be shipped: ${hasCode(cause, 'ENOENT') ? missing : obstacle(cause)}`,
+        {
+          fix: `repair the file, or add it to "exclude" in ${this.#service.path}`,
+          cause
+        }
+      )
     }
   }
 

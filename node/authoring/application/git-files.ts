@@ -1,7 +1,7 @@
 /** Lists the files that a commit has in a directory, and the other files there that git does not ignore (SPEC U31). */
 import { existsSync, readFileSync } from 'node:fs'
 import { dirname, join, relative } from 'node:path'
-import { attempt, Refusal } from '../../../src/errors.ts'
+import { attempt, Refusal, UsageRefusal } from '../../../src/errors.ts'
 import { advise, system } from '../../../src/remedy.ts'
 import { decodeText } from '../../../src/text-decoding.ts'
 import { isFile } from '../pack/file-trees.ts'
@@ -118,9 +118,13 @@ export async function listFiles(
 async function addNested(listing: Listing, outer: string, path: string, isWanted: (path: string) => boolean) {
   const directory = join(outer, path)
   if (!existsSync(join(directory, '.git')))
-    throw new Refusal('Usage', `the submodule ${path} is not checked out, so its files would be missing`, {
-      fix: advise('repair', 'check it out', system`git submodule update --init --recursive`)
-    })
+    throw new UsageRefusal(
+      'IncompleteCheckout',
+      `the submodule ${path} is not checked out, so its files would be missing`,
+      {
+        fix: advise('repair', 'check it out', system`git submodule update --init --recursive`)
+      }
+    )
   const entry = listing.committed.get(path)
   const recorded = entry?.mode === MODES.submodule ? entry.id : undefined
   if (recorded !== undefined) {

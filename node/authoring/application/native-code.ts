@@ -1,5 +1,5 @@
 /** Finds native code that was built for another platform than the hosts have, such as packages that were installed on a laptop. */
-import { Refusal } from '../../../src/errors.ts'
+import { UsageRefusal } from '../../../src/errors.ts'
 import { packageOf } from '../pack/file-trees.ts'
 import { describeFiles } from '../pack/secrets.ts'
 import { type InstalledPackage, InstalledPackages, isForTests, type PackageFile } from './installed-packages.ts'
@@ -109,7 +109,7 @@ export function checkNativeCode(files: readonly PackageFile[], architectures: re
   if (lacking.length === 0) return
   const hosts = lacking.join(' and ')
   const problem = `the service runs on ${hosts}, but has native code for another platform: ${describeFiles(foreign)}`
-  throw new Refusal('Usage', problem, {
+  throw new UsageRefusal('WrongPlatform', problem, {
     fix: `run "upstart deploy" with a fresh build on ${hosts}, for example in CI, or add the files to "exclude" if the service does not use them`
   })
 }

@@ -1,5 +1,5 @@
 /** What the fleet already has of a service: the versions that a release follows, and the commits that they came from. */
-import { Refusal } from '../../../src/errors.ts'
+import { Refusal, UsageRefusal } from '../../../src/errors.ts'
 import { advise, option, type Remedy, step, system, upstart } from '../../../src/remedy.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { ClassUpgrade, Manifest } from '../../../src/upgrade/manifest.ts'
@@ -101,9 +101,13 @@ export class ReleaseHistory {
     const { upgrade } = this.newest ?? {}
     if (upgrade === undefined || (decodeVersion(upgrade).isProgram && isPlainService(upgrade.interface))) return
     const kind = findServer(upgrade) === undefined ? 'has methods' : 'is a server'
-    throw new Refusal('Usage', `the fleet's service ${name} ${kind}, and a service file describes only HTTP services`, {
-      fix: 'choose another "name", or keep releasing it from numbered directories'
-    })
+    throw new UsageRefusal(
+      'NameTaken',
+      `the fleet's service ${name} ${kind}, and a service file describes only HTTP services`,
+      {
+        fix: 'choose another "name", or keep releasing it from numbered directories'
+      }
+    )
   }
 
   get newest(): ServiceVersion | undefined {

@@ -1,5 +1,5 @@
 /** Decides which peers run a service from a service file, and by which schedule they take a release (SPEC U32). */
-import { Refusal } from '../../../src/errors.ts'
+import { Refusal, UsageRefusal } from '../../../src/errors.ts'
 import { formatSome } from '../../../src/format.ts'
 import { advise, formatCommand, option, step, upstart } from '../../../src/remedy.ts'
 import { all, lock, where } from '../../../src/schedule/dsl.ts'
@@ -36,8 +36,8 @@ function chooseOne(
   const holders = peers.filter(hasData)
   const labelled = peers.filter(({ labels }) => labels[label] === 'here')
   if (holders.length > 1)
-    throw new Refusal(
-      'Usage',
+    throw new UsageRefusal(
+      'MisplacedService',
       `${placeOf('hosts')}: "hosts" is "one", but ${settings.name} runs on ${namesOf(holders)}, each with its own data`,
       { fix: 'write "hosts: each"' }
     )
@@ -49,22 +49,22 @@ function chooseOne(
       holder === undefined
         ? `${namesOf(labelled)} all have the label ${label}=here, but ${settings.name} runs on one host`
         : `the data of ${settings.name} is on ${nameOf(holder)}, but the label ${label}=here is on ${namesOf(strays)}, where it would start empty`
-    throw new Refusal('Usage', problem, {
+    throw new UsageRefusal('MisplacedService', problem, {
       fix: 'remove the label from all other hosts, with "upstart host add HOST --set label=" if it is their only one'
     })
   }
   if (labelled.length === 1) return labelled[0]!
   const former = known.find(hasData)
   if (holders.length === 0 && former !== undefined)
-    throw new Refusal(
-      'Usage',
+    throw new UsageRefusal(
+      'MisplacedService',
       `the data of ${settings.name} is on ${nameOf(former)}, which is no longer in the fleet, so the service would start empty`,
       { fix: advise('repair', 'to start it empty, choose a host', upstart`host add HOST --set label+=${label}=here`) }
     )
   const [only, ...others] = holders.length === 1 ? holders : peers.filter(({ peer }) => peer === (defaultPeer ?? peer))
   if (only === undefined || others.length > 0)
-    throw new Refusal(
-      'Usage',
+    throw new UsageRefusal(
+      'NoHost',
       `${settings.name} runs on one host, but none of ${namesOf(peers)} has the label ${label}=here`,
       {
         fix: advise('repair', 'choose the host', upstart`host add HOST --set label+=${label}=here`)
@@ -84,13 +84,13 @@ function checkLabelled(
   const giveLabel = upstart`host add HOST --set label+=${label}`
   const strays = peers.filter((peer) => !hasLabel(peer) && (peer.objects[object]?.version ?? 0) > 0)
   if (strays.length > 0)
-    throw new Refusal(
-      'Usage',
+    throw new UsageRefusal(
+      'MisplacedService',
       `${placeOf('hosts')}: ${settings.name} runs without the label ${label} on ${namesOf(strays)}, where it would get no more releases`,
       { fix: advise('repair', 'add the label there', giveLabel) }
     )
   if (!peers.some(hasLabel))
-    throw new Refusal('Usage', `${placeOf('hosts')}: none of ${namesOf(peers)} has the label ${label}`, {
+    throw new UsageRefusal('NoHost', `${placeOf('hosts')}: none of ${namesOf(peers)} has the label ${label}`, {
       fix: advise('repair', 'correct the label, or give it to a host', giveLabel)
     })
 }
@@ -165,8 +165,8 @@ export function checkPeerReleases(hosts: ReleaseHosts): void {
       }
     )
   const listed = earlier.map((peer) => `${nameOf(peer)} (${peer.release?.split('+')[0] ?? 'release not known'})`)
-  throw new Refusal(
-    'Usage',
+  throw new UsageRefusal(
+    'PeerTooOld',
     `nothing was signed, because a service file needs upstart-peer ${NEEDED_RELEASE} or newer on ${formatSome(listed.sort())}`,
     { fix: advise('repair', 'update the peers', upstart`host update`) }
   )

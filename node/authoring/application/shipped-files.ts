@@ -4,7 +4,7 @@
  */
 import { existsSync, readFileSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
-import { Refusal } from '../../../src/errors.ts'
+import { UsageRefusal } from '../../../src/errors.ts'
 import { obstacle } from '../../os/system-errors.ts'
 import { checkSizes, type FoundFile } from '../pack/file-trees.ts'
 import { describeFiles } from '../pack/secrets.ts'
@@ -31,7 +31,7 @@ function readContents({ directory, path: file }: ServiceFile, path: string): Buf
   try {
     return readFileSync(join(directory, path))
   } catch (cause) {
-    throw new Refusal('Usage', `${path} cannot be shipped: ${obstacle(cause)}`, {
+    throw new UsageRefusal('CannotShip', `${path} cannot be shipped: ${obstacle(cause)}`, {
       fix: `make it readable, or add it to "exclude" in ${file}`,
       cause
     })
@@ -104,7 +104,7 @@ export async function collectFiles(
       ? { files: screened.files, hasUncommitted: false, notes: [] }
       : await compareWithCommit(selection, screened.files, settings, left)
   if (files.every(({ type }) => type === 'directory'))
-    throw new Refusal('Usage', `${service.path}: there are no files to ship`, { fix: 'correct "exclude"' })
+    throw new UsageRefusal('CannotShip', `${service.path}: there are no files to ship`, { fix: 'correct "exclude"' })
   const initial = await collectInitialFiles(service, selection, left)
   refuseLfsPointers(service, [...files, ...initial.files])
   const all = [...notes, ...listNotes(service, selection, files, left), ...initial.notes, ...screened.notes]

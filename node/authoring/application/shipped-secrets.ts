@@ -1,5 +1,5 @@
 /** Keeps the user's keys and passwords out of a release (SPEC U31). A package from a registry is shipped as it was published. */
-import { Refusal } from '../../../src/errors.ts'
+import { UsageRefusal } from '../../../src/errors.ts'
 import type { FoundFile } from '../pack/file-trees.ts'
 import { describeFiles, type Secret, secretIn } from '../pack/secrets.ts'
 import { type InstalledPackage, InstalledPackages, isCode } from './installed-packages.ts'
@@ -37,7 +37,7 @@ function refuseKeys(refused: ReadonlyMap<FoundFile, string>): never {
     'If the service does not use a file, add it to "exclude"'
   ]
   const listed = describeFiles(files.map((one) => [one.path, refused.get(one)!]))
-  throw new Refusal('Usage', `every peer of the fleet would get ${listed}`, { fix: fixes.join('. ') })
+  throw new UsageRefusal('SecretInRelease', `every peer of the fleet would get ${listed}`, { fix: fixes.join('. ') })
 }
 
 /**

@@ -7,7 +7,7 @@ import { createHash } from 'node:crypto'
 import { readFile, stat } from 'node:fs/promises'
 import { basename, join, relative } from 'node:path'
 import { hasCode } from '../../../src/error-codes.ts'
-import { Refusal } from '../../../src/errors.ts'
+import { Refusal, UsageRefusal } from '../../../src/errors.ts'
 import { pathSchema } from '../../../src/names.ts'
 import type { Application } from '../../../src/upgrade/application.ts'
 import { describeApplication } from '../../../src/upgrade/application-description.ts'
@@ -120,7 +120,7 @@ export async function packPrograms(directory: string, programs: Programs): Promi
     }
     const archive = changed[module].packed?.archive
     if (archive === undefined && program.role === 'object' && program.application !== undefined)
-      throw new Refusal('Usage', 'the application has no files to ship', { fix: 'check what is excluded' })
+      throw new UsageRefusal('CannotShip', 'the application has no files to ship', { fix: 'check what is excluded' })
     if (archive !== undefined && migrations!.length > 0) await shared.addFile(archive, shipped.files.get(archive)!)
   }
   const sources = new Set(shipped.sources)

@@ -6,7 +6,7 @@
 import { existsSync, statSync } from 'node:fs'
 import { chmod, mkdir, writeFile } from 'node:fs/promises'
 import { basename, dirname, join, relative } from 'node:path'
-import { Refusal } from '../../../src/errors.ts'
+import { Refusal, UsageRefusal } from '../../../src/errors.ts'
 import { advise, formatCommand, option, step, upstart } from '../../../src/remedy.ts'
 import { findServer } from '../../../src/upgrade/server.ts'
 import { findServiceFile } from '../../authoring/application/service-file.ts'
@@ -301,7 +301,7 @@ async function placeNewClass(run: InitRun<InitOptions>, upgrades: string, again?
   const checkName = (name: string, lacks: readonly string[] = []): void => {
     if (!taken.includes(name)) return
     const next = lacks.length === 0 ? 'write its next version' : 'write its next version, which suggests those hooks'
-    throw new Refusal('Usage', [`the fleet already has a service ${name}`, ...lacks].join('. '), {
+    throw new UsageRefusal('NameTaken', [`the fleet already has a service ${name}`, ...lacks].join('. '), {
       fix: [
         option('repair', null, step('give the service another name with --class')),
         option('replace', 'if it is the same service', step(next, upstart`init --running --class ${name}`))

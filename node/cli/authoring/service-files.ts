@@ -1,7 +1,7 @@
 /** Finds the service file that `deploy` or `undo` means. Numbered directories are found by `service-directories.ts`. */
 import { lstatSync, statSync } from 'node:fs'
 import { dirname, relative, resolve } from 'node:path'
-import { Refusal, toRefusal } from '../../../src/errors.ts'
+import { Refusal, toRefusal, UsageRefusal } from '../../../src/errors.ts'
 import { advise, option, step, upstart } from '../../../src/remedy.ts'
 import {
   findServiceFile,
@@ -35,8 +35,8 @@ function findEnclosing(directory: string): string | undefined {
 /** Nobody who runs `deploy` in one directory expects it to release the unfinished work in another one. */
 function refuseNeighbours(directories: readonly string[], name?: string): never {
   const missing = name === undefined ? SERVICE_FILE : `service file of ${name}`
-  throw new Refusal(
-    'Usage',
+  throw new UsageRefusal(
+    'NoServiceFile',
     `there is no ${missing} here, and "deploy" releases another directory only if you name it`,
     {
       fix: [
@@ -124,7 +124,11 @@ async function readName(directory: string): Promise<string> {
 export async function findOwnService(): Promise<string | undefined> {
   const names = [...new Set(await Promise.all(listOwn().map(readName)))]
   if (names.length <= 1) return names[0]
-  throw new Refusal('Usage', 'this repository has several services, so the command could mean any of them', {
-    fix: names.map((name) => option('roll-back', `for ${name}`, step('name the service', upstart`undo ${name}`)))
-  })
+  throw new UsageRefusal(
+    'SeveralServices',
+    'this repository has several services, so the command could mean any of them',
+    {
+      fix: names.map((name) => option('roll-back', `for ${name}`, step('name the service', upstart`undo ${name}`)))
+    }
+  )
 }

@@ -6,7 +6,7 @@
 import { mkdir } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { didYouMean } from '../../../src/did-you-mean.ts'
-import { attempt, Refusal, toRefusal } from '../../../src/errors.ts'
+import { attempt, Refusal, toRefusal, UsageRefusal } from '../../../src/errors.ts'
 import { formatSome } from '../../../src/format.ts'
 import { advise, formatRemedy, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { formatTime } from '../../../src/schedule/duration.ts'
@@ -359,7 +359,7 @@ const describeRevert = (name: string, first: number, undone: number): string =>
 async function confirmLoss(terminal: Terminal, path: string): Promise<void> {
   const answer = (await terminal.ask?.('Roll back anyway? Type "yes" or "no"', 'no'))?.toLowerCase() ?? 'yes'
   if (answer === 'yes' || answer === 'y') return
-  throw new Refusal('Usage', 'the rollback was not sent', {
+  throw new UsageRefusal('NotConfirmed', 'the rollback was not sent', {
     fix: advise('roll-back', 'to send it later, run', upstart`inject ${path}`)
   })
 }

@@ -1,6 +1,6 @@
 /** What `host patch` verifies on each host before it changes any of them, and its advice when a member is missing. */
 
-import { Refusal, toRefusal } from '../../../src/errors.ts'
+import { Refusal, toRefusal, UsageRefusal } from '../../../src/errors.ts'
 import { advise, ITS_HOST, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { type FleetHost, peerOfHost } from '../../fleet/context-file.ts'
 import type { HostState } from '../../fleet/remote-host.ts'
@@ -27,7 +27,7 @@ export async function checkPatchable(
   const job = await new RemotePatch(host.ssh!).readJob().catch(toUnreachable)
   if (job instanceof Refusal) throw await refuseUnreachable(setup, host, job)
   if (!job.hasApt)
-    throw new Refusal('Usage', `${host.name} does not have apt, so no host was changed`, {
+    throw new UsageRefusal('WrongPlatform', `${host.name} does not have apt, so no host was changed`, {
       fix: advise('repair', 'run its package manager in a turn', upstart`maintain -- dnf --assumeyes upgrade`, ITS_HOST)
     })
   const state = await setup.inspectListed(host)

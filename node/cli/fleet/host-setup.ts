@@ -4,7 +4,7 @@ import { lookup } from 'node:dns/promises'
 import { existsSync } from 'node:fs'
 import { isIP } from 'node:net'
 import { isDeepStrictEqual } from 'node:util'
-import { attempt, Refusal, toRefusal } from '../../../src/errors.ts'
+import { attempt, Refusal, toRefusal, UsageRefusal } from '../../../src/errors.ts'
 import { peerNameSchema, shortHash } from '../../../src/names.ts'
 import { advise, option, step, upstart } from '../../../src/remedy.ts'
 import { parseTicket } from '../../../src/trust/signed-metadata.ts'
@@ -127,9 +127,9 @@ export class HostSetup {
     const wanted = names.length > 0 ? names : this.context.hosts.map(({ name }) => name)
     const hosts = [...new Set(wanted.map((name) => this.findHost(name)))]
     const removed = hosts.find((host) => host.removed === true)
-    if (hosts.length === 0) throw new Refusal('Usage', 'the fleet has no hosts', { fix: ADD_HOST })
+    if (hosts.length === 0) throw new UsageRefusal('NoHost', 'the fleet has no hosts', { fix: ADD_HOST })
     if (removed === undefined) return hosts
-    throw new Refusal('Usage', `${removed.name} was removed from the fleet`, {
+    throw new UsageRefusal('NoHost', `${removed.name} was removed from the fleet`, {
       fix: advise('repair', 'add it again', upstart`host add ${removed.ssh!}`)
     })
   }

@@ -1,7 +1,7 @@
 /** Reads and checks what `upstart secrets` is to send, before any host is changed (SPEC C68). No message quotes the file. */
 import { createReadStream, existsSync, realpathSync } from 'node:fs'
 import { relative } from 'node:path'
-import { Refusal } from '../../../src/errors.ts'
+import { Refusal, UsageRefusal } from '../../../src/errors.ts'
 import { advise, upstart } from '../../../src/remedy.ts'
 import { askGit, findTop } from '../../authoring/application/git.ts'
 import type { ReleaseHistory } from '../../authoring/application/release-history.ts'
@@ -27,12 +27,12 @@ const wrong = (problem: string, fix: string): Refusal =>
 export async function selectService(path: string | undefined): Promise<ServiceFile> {
   const [only, ...others] = path === undefined ? listOwn() : [path]
   if (others.length > 0)
-    throw new Refusal('Usage', `this repository has several services: ${[only, ...others].join(', ')}`, {
+    throw new UsageRefusal('SeveralServices', `this repository has several services: ${[only, ...others].join(', ')}`, {
       fix: 'choose one with --service DIR'
     })
   const file = only === undefined ? undefined : findServiceFile(only)
   if (file !== undefined) return await readServiceFile(file)
-  throw new Refusal('Usage', `there is no service file ${path === undefined ? 'here' : `in ${path}`}`, {
+  throw new UsageRefusal('NoServiceFile', `there is no service file ${path === undefined ? 'here' : `in ${path}`}`, {
     fix: advise('repair', 'pass its directory with --service, or write one', upstart`init --app`)
   })
 }

@@ -3,7 +3,7 @@
  * before the next host gets the file, so a faulty file reaches only one of them. The hosts keep all the state, so an interrupted
  * command can be run again.
  */
-import { Refusal, toRefusal } from '../../../src/errors.ts'
+import { Refusal, toRefusal, UsageRefusal } from '../../../src/errors.ts'
 import { formatSome } from '../../../src/format.ts'
 import { advise, formatOption, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import type { Signer } from '../../../src/trust/keys.ts'
@@ -130,7 +130,9 @@ class SecretsChange {
     if (named !== undefined) return [...new Set(named)].map((listed) => toTarget(context, status, listed))
     const targets = listTargets(context, status, service)
     if (targets.length > 0) return targets
-    throw new Refusal('Usage', `no host would run ${service.settings.name}`, { fix: 'choose a host with --host NAME' })
+    throw new UsageRefusal('NoHost', `no host would run ${service.settings.name}`, {
+      fix: 'choose a host with --host NAME'
+    })
   }
 
   async #examine(targets: readonly Target[]): Promise<Examined[]> {

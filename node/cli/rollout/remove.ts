@@ -1,7 +1,7 @@
 /** Implements `remove`, which ends a service on all peers (SPEC L30). A removal cannot be withdrawn, so it is checked first. */
 
 import { didYouMean } from '../../../src/did-you-mean.ts'
-import { Refusal } from '../../../src/errors.ts'
+import { Refusal, UsageRefusal } from '../../../src/errors.ts'
 import { formatCount } from '../../../src/format.ts'
 import { advise, formatRemedy, ITS_HOST, option, step, upstart } from '../../../src/remedy.ts'
 import { isGone, namesIn } from '../../operator/peer-status.ts'
@@ -107,7 +107,7 @@ export function checkRemoval(status: Status, object: string, isForced: boolean):
   const earlier = lacking.some(({ self }) => self) ? lacking.filter(({ self }) => self) : lacking
   if (earlier.length > 0) {
     const who = `${namesIn(status, idsOf(earlier))} ${earlier.length === 1 ? 'runs' : 'run'}`
-    throw new Refusal('Usage', `${who} a release before 0.5.0, which cannot remove a service`, {
+    throw new UsageRefusal('PeerTooOld', `${who} a release before 0.5.0, which cannot remove a service`, {
       fix: UPDATE
     })
   }

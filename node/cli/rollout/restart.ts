@@ -5,7 +5,7 @@
  */
 
 import { setTimeout as delay } from 'node:timers/promises'
-import { Refusal } from '../../../src/errors.ts'
+import { Refusal, UsageRefusal } from '../../../src/errors.ts'
 import { formatCount, formatSome } from '../../../src/format.ts'
 import { advise, formatOption, option, step, upstart } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
@@ -120,7 +120,7 @@ async function confirmRepair(terminal: Terminal, [warning]: readonly string[]): 
   printMessage(terminal, `warning: ${warning}. If only the "ready" hook is wrong, correct that hook instead`)
   const answer = (await terminal.ask?.('Restart anyway? Type "yes" or "no"', 'no'))?.toLowerCase() ?? 'yes'
   if (answer === 'yes' || answer === 'y') return
-  throw new Refusal('Usage', 'nothing was stopped', {
+  throw new UsageRefusal('NotConfirmed', 'nothing was stopped', {
     fix: advise('inspect', 'see why the members are not ready', upstart`status`)
   })
 }

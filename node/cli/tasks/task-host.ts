@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { didYouMean } from '../../../src/did-you-mean.ts'
-import { Refusal } from '../../../src/errors.ts'
+import { Refusal, UsageRefusal } from '../../../src/errors.ts'
 import { nameSchema } from '../../../src/names.ts'
 import { findServiceFile, hasServiceFile, readServiceFile } from '../../authoring/application/service-file.ts'
 import { type FleetContext, type FleetHost, peerOfHost } from '../../fleet/context-file.ts'
@@ -42,7 +42,9 @@ export interface TargetWish extends HostOptions {
 }
 
 export const refuseChoice = (service: string, hosts: readonly string[], why = ''): Refusal =>
-  new Refusal('Usage', `${service} runs on ${hosts.join(', ')}${why}`, { fix: 'choose a host with --host NAME' })
+  new UsageRefusal('SeveralHosts', `${service} runs on ${hosts.join(', ')}${why}`, {
+    fix: 'choose a host with --host NAME'
+  })
 
 /** Reads the name from the service file in the working directory or in one of its parents. */
 async function readServiceName(): Promise<string | undefined> {
@@ -58,7 +60,7 @@ function findOnlyApplication({ log }: Status): string {
   if (only === undefined)
     throw new Refusal('UnknownClass', 'the fleet has no application from a service file', { fix: 'deploy one first' })
   if (others.length === 0) return only
-  throw new Refusal('Usage', 'the fleet has several applications', {
+  throw new UsageRefusal('SeveralServices', 'the fleet has several applications', {
     fix: `name one of these: ${[only, ...others].join(', ')}`
   })
 }
@@ -96,7 +98,7 @@ async function askFleet(context: FleetContext, named: string | undefined, connec
   const host = runners.toSorted((a, b) => b.rank - a.rank).find((one) => one.host !== undefined)?.host
   if (host !== undefined)
     return { service, rivals: names.length > 1 ? names : undefined, open: () => openLink(context, host) }
-  throw new Refusal('Usage', `no host in the context file runs ${service}`, {
+  throw new UsageRefusal('NoHost', `no host in the context file runs ${service}`, {
     fix: names.length === 0 ? 'see "upstart status"' : `run the command on ${names.join(' or ')}`
   })
 }

@@ -1,6 +1,6 @@
 /** Finds the host that a command for one host means if `--host` is not given. */
 import { didYouMean } from '../../../src/did-you-mean.ts'
-import { Refusal } from '../../../src/errors.ts'
+import { Refusal, UsageRefusal } from '../../../src/errors.ts'
 import { formatSome } from '../../../src/format.ts'
 import { type FleetContext, type FleetHost, peerOfHost } from '../../fleet/context-file.ts'
 import { hostsService, isGone, nameOf } from '../../operator/peer-status.ts'
@@ -43,14 +43,14 @@ export async function findOnlyHost(connect: Connect, context: FleetContext, serv
   const runners = listRunners(await readStatus(connect, context, service), service)
   const listedAs = ({ peer }: PeerStatus) => hosts.find((host) => peerOfHost(host) === peer)
   const [only, another] = runners
-  if (only === undefined) throw new Refusal('Usage', `no known host runs ${service}`, { fix: CHOOSE })
+  if (only === undefined) throw new UsageRefusal('NoHost', `no known host runs ${service}`, { fix: CHOOSE })
   if (another !== undefined) {
     const names = runners.map((one) => listedAs(one)?.name ?? nameOf(one))
-    throw new Refusal('Usage', `${service} runs on ${formatSome(names.sort())}`, { fix: CHOOSE })
+    throw new UsageRefusal('SeveralHosts', `${service} runs on ${formatSome(names.sort())}`, { fix: CHOOSE })
   }
   const host = listedAs(only)
   if (host !== undefined) return host
-  throw new Refusal('Usage', `${service} runs on ${nameOf(only)}, which is not a host in the context file`, {
+  throw new UsageRefusal('NoHost', `${service} runs on ${nameOf(only)}, which is not a host in the context file`, {
     fix: 'run the command on that host'
   })
 }

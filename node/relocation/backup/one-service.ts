@@ -6,7 +6,7 @@
 import { existsSync, mkdirSync, readdirSync, statSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { hasCode } from '../../../src/error-codes.ts'
-import { Refusal } from '../../../src/errors.ts'
+import { Refusal, UsageRefusal } from '../../../src/errors.ts'
 import type { ObjectState } from '../../../src/overlay/protocol/lifecycle.ts'
 import { advise, upstart } from '../../../src/remedy.ts'
 import type { Move } from '../../files/copy-pass.ts'
@@ -33,14 +33,18 @@ export interface ServiceRestoreInit {
 /** @throws Refusal if the backup has no data of the service, or if there is no peer to restore it to */
 export function checkService({ objects }: About, backup: string, data: string, service: string): void {
   if (!Object.hasOwn(objects, service))
-    throw new Refusal('Usage', `${backup} has no service named ${service}`, {
+    throw new UsageRefusal('WrongBackup', `${backup} has no service named ${service}`, {
       fix: `choose another backup, or one of its services (${Object.keys(objects).join(', ') || 'it has none'})`
     })
   const { unit } = objects[service]!
   if (unit !== undefined)
-    throw new Refusal('Usage', `the data of ${service} belongs to ${unit}, so no backup of the peer contains it`, {
-      fix: 'use the backup tools of that server'
-    })
+    throw new UsageRefusal(
+      'WrongBackup',
+      `the data of ${service} belongs to ${unit}, so no backup of the peer contains it`,
+      {
+        fix: 'use the backup tools of that server'
+      }
+    )
   if (!existsSync(storeFile(data)))
     throw new Refusal('Usage', `no peer was ever started in ${data}`, { fix: `correct --data, or ${RESTORE_ALL}` })
 }
@@ -62,9 +66,13 @@ export class ServiceRestore {
     mkdirSync(presentIn(draft), { mode: 0o700 })
     const stored = await readStoredPeer(data, presentIn(draft))
     if (stored.peer !== about.peer || stored.fleet !== about.fleet)
-      throw new Refusal('Usage', `${backup} is a backup of peer ${about.peer}, but ${data} belongs to another peer`, {
-        fix: 'choose a backup of this peer'
-      })
+      throw new UsageRefusal(
+        'WrongBackup',
+        `${backup} is a backup of peer ${about.peer}, but ${data} belongs to another peer`,
+        {
+          fix: 'choose a backup of this peer'
+        }
+      )
     const present = stored.installed.find(({ object }) => object === service)
     if (present === undefined)
       throw new Refusal('Usage', `the peer in ${data} does not run ${service}`, { fix: RESTORE_ALL })

@@ -6,7 +6,7 @@
 import { existsSync, lchownSync, lstatSync, mkdirSync, readdirSync, statSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
-import { Refusal } from '../../../src/errors.ts'
+import { Refusal, UsageRefusal } from '../../../src/errors.ts'
 import { spaceOf } from '../../../src/versions/state-store.ts'
 import type { Move } from '../../files/copy-pass.ts'
 import { giveTree } from '../../files/directories.ts'
@@ -244,7 +244,7 @@ function checkReplaced(data: string, replace: boolean, service: string | undefin
   const held = PEER_FILES.filter((name) => lstatSync(join(data, name), { throwIfNoEntry: false }) !== undefined)
   if (held.length === 0 || replace) return
   if (service !== undefined)
-    throw new Refusal('Usage', `the restore would delete the current data of ${service}`, {
+    throw new UsageRefusal('NotConfirmed', `the restore would delete the current data of ${service}`, {
       fix: 'add --replace to overwrite that data'
     })
   throw new Refusal('Usage', `${data} already holds a peer's data, and the restore would delete that data`, {

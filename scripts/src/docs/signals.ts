@@ -4,7 +4,7 @@ import { resolve } from 'node:path'
 import { parse } from 'yaml'
 import { FIGURES, type Figure } from '../../../node/http/metrics.ts'
 import { refusedProblem } from '../../../node/http1/problem.ts'
-import { CALL_ERRORS, CallError, type CallErrorName, REFUSALS, Refusal } from '../../../src/errors.ts'
+import { CALL_ERRORS, CallError, type CallErrorName, REFUSALS, Refusal, USAGE_KINDS } from '../../../src/errors.ts'
 import { ALARMS } from '../../../src/overlay/protocol/alarms.ts'
 import { code, table } from './markdown.ts'
 
@@ -77,7 +77,9 @@ export function signalsPage(): string {
     table(['name', 'HTTP', 'meaning', 'retry?', 'what to do'], callErrors),
     '## Refusals\n',
     `A refusal says why \`upstart\` or a peer has rejected an input, such as a command line, a file or a message. The name is the first word after \`upstart:\` in an error message, and the \`name\` field of a \`Refusal\` in the API. Over HTTP, the status is 422 for a rejected injection, ${oversize} for \`Oversize\`, and ${usage} otherwise.\n`,
-    table(['name', 'meaning', 'retry?', 'what to do'], refusals).trimEnd(),
+    table(['name', 'meaning', 'retry?', 'what to do'], refusals),
+    'With `--json`, some `Usage` errors also have the field `kind`, from which a script can tell the cause. Their exit code is 2.\n',
+    table(['kind', 'meaning'], Object.entries(USAGE_KINDS)).trimEnd(),
     ''
   ].join('\n')
 }

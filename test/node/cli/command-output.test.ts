@@ -1,6 +1,7 @@
 /** How the parts of a command's result are put together. */
 import assert from 'node:assert/strict'
-import { withNotes, writeFailure } from '../../../node/cli/command-output.ts'
+import { exitCodeOf, failureOf, withNotes, writeFailure } from '../../../node/cli/command-output.ts'
+import { UsageRefusal } from '../../../src/errors.ts'
 
 describe('the notes of a result', () => {
   it('the JSON has every note of the text, also if several steps add notes', () => {
@@ -14,6 +15,12 @@ describe('the notes of a result', () => {
 })
 
 describe('the error of a command', () => {
+  it('names the kind of a usage error, and keeps the name and the exit code that scripts know', () => {
+    const error = new UsageRefusal('NoHost', 'no host runs Cart')
+    assert.deepEqual(failureOf(error), { name: 'Usage', kind: 'NoHost', message: 'no host runs Cart' })
+    assert.equal(exitCodeOf(error), 2)
+  })
+
   it('is written after the progress line has been cleared', () => {
     const written: string[] = []
     const write = (text: unknown): void => void written.push(String(text))

@@ -39,6 +39,7 @@ describe('the hosts of a release', () => {
     const left = peer('b', { ...HOLDER, gone: true })
     assert.throws(() => choose('one', peer('a'), left), {
       name: 'Usage',
+      kind: 'MisplacedService',
       message: /data of Desk is on b .*start empty/
     })
     assert.deepEqual(choose('one', peer('a', LABELLED), left).labels, { 'upstart.peer': 'id-a' })
@@ -51,6 +52,7 @@ describe('the hosts of a release', () => {
     checkPeerReleases(choose('each', peer('a', { release: '0.10.0' }), peer('b', { release: '1.0.0' })))
     assert.throws(() => checkPeerReleases(choose('each', peer('a'), ...older)), {
       name: 'Usage',
+      kind: 'PeerTooOld',
       message: /0\.5\.0 or newer on b \S+ \(0\.4\.0\), c \S+ \(release not known\); .*upstart host update$/
     })
     assert.throws(() => checkPeerReleases(choose('each', peer('a'), older[1]!)), {
