@@ -490,6 +490,18 @@ export class Refusal extends Error {
   }
 }
 
+/** A refusal of one file or setting. A report that shows the place in a column of its own reads the two parts from here. */
+export class PlacedRefusal extends Refusal {
+  /** A path, or a flag with its value. */
+  readonly place: string
+  readonly detail: string
+  constructor(name: RefusalName, place: string, detail: string, options?: ConstructorParameters<typeof Refusal>[2]) {
+    super(name, `${place}: ${detail}`, options)
+    this.place = place
+    this.detail = detail
+  }
+}
+
 /** The `Usage` refusals whose cause is the state of the fleet or of the repository, and not a mistake in the command line. */
 export const USAGE_KINDS = {
   PeerTooOld: 'A peer runs a release of upstart-peer that cannot do what the command asks for.',

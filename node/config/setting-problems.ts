@@ -10,7 +10,7 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
 import { unlessMissing } from '../../src/error-codes.ts'
-import type { Refusal } from '../../src/errors.ts'
+import { PlacedRefusal, type Refusal } from '../../src/errors.ts'
 import type { Fault } from '../../src/overlay/protocol/annex.ts'
 import type { Remedy } from '../../src/remedy.ts'
 import { removeFile } from '../files/removed-trees.ts'
@@ -140,8 +140,11 @@ function write(directory: string, problems: readonly SettingProblem[], log: Logg
 }
 
 /** Records why a peer failed to start, because its last line on stderr may be lost. */
-export function recordRefusal(directory: string, { name, problem, fix = '', remedy }: Refusal, log: Logger): void {
-  const [, source = 'start', value = '', text = problem] = /^(--[a-z-]+) (\S+): (.*)$/s.exec(problem) ?? []
+export function recordRefusal(directory: string, refusal: Refusal, log: Logger): void {
+  const { name, problem, fix = '', remedy } = refusal
+  const ofFlag = refusal instanceof PlacedRefusal && refusal.place.startsWith('--') ? refusal : undefined
+  const [source = 'start', ...words] = ofFlag?.place.split(' ') ?? []
+  const [value, text] = [words.join(' '), ofFlag?.detail ?? problem]
   const found: Problem = { source, value, grade: 'bad', cause: `${name}: ${text}`, fix, ...(remedy && { remedy }) }
   write(directory, [{ ...found, since: new Date().toISOString() }], log)
 }

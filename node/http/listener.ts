@@ -5,7 +5,7 @@
 import { type AddressInfo, connect, createServer, type Server, type ServerOpts } from 'node:net'
 import type { Logger } from 'pino'
 import { hasCode } from '../../src/error-codes.ts'
-import { Refusal } from '../../src/errors.ts'
+import { PlacedRefusal, type Refusal } from '../../src/errors.ts'
 import { isOwnHost, type Place } from '../config/http-address.ts'
 import { removeFile } from '../files/removed-trees.ts'
 import { obstacle } from '../os/system-errors.ts'
@@ -119,8 +119,8 @@ async function listenAt(server: Server, place: Place, flag: string, held?: HeldS
             ? 'restart the peer, because its unit binds ports below 1024 only when it starts the peer'
             : 'correct the address'
       const fix = isTaken ? 'stop that program, or choose another port (0 picks a free port)' : correct
-      const text = `--${flag} ${name}: ${obstacle(cause)}`
-      reject(new Refusal(isTaken ? 'AddressInUse' : 'Usage', text, { fix, cause }))
+      const code = isTaken ? 'AddressInUse' : 'Usage'
+      reject(new PlacedRefusal(code, `--${flag} ${name}`, obstacle(cause), { fix, cause }))
     })
     // With a descriptor, Node reads the backlog only from the second argument.
     if (fd === undefined) server.listen({ ...place, backlog: BACKLOG }, resolve)

@@ -117,7 +117,7 @@ interface Session {
   member: boolean
   isOpening: boolean
   /** Why this peer is closing the session. It is passed to the `disconnected` handler. */
-  reason: string
+  reason: string | undefined
   reopened: number
   unusedSweeps: number
   /** Set while `connect` is waiting for the session to begin. */
@@ -342,7 +342,7 @@ export class Network implements Wires {
       outbound,
       member: false,
       isOpening: false,
-      reason: '',
+      reason: undefined,
       reopened: 0,
       unusedSweeps: 0
     }
@@ -356,8 +356,7 @@ export class Network implements Wires {
     this.#sessions.delete(peer)
     session.outbound.end('disconnected', true)
     this.#settle(session, 'gone')
-    if (session.member)
-      this.#handlers?.disconnected(peer, session.reason === '' ? 'the connection ended' : session.reason)
+    if (session.member) this.#handlers?.disconnected(peer, session.reason ?? 'the connection ended')
   }
 
   /** Opens the outbound wire of a session. A peer that does not support the protocol is either a client or a member of another fleet. */
@@ -368,14 +367,14 @@ export class Network implements Wires {
       const opened = await this.#openOverlay(session.peer)
       if (opened === undefined) {
         this.#settle(session, 'stranger')
-      } else if (this.#sessions.get(session.peer) !== session || session.reason !== '') {
+      } else if (this.#sessions.get(session.peer) !== session || session.reason !== undefined) {
         opened.wire.abort('the session ended')
       } else {
         session.outbound.attach(opened.wire, opened.version, (reason) => this.#lost(session, reason))
         this.#becameMember(session)
       }
     } catch (error) {
-      if (session.reason === '') session.reason = (error as Error).message
+      session.reason ??= (error as Error).message
       this.#hangUp(session, true)
     } finally {
       session.isOpening = false
@@ -393,12 +392,13 @@ export class Network implements Wires {
 
   /** Handles the loss of the outbound wire while the connection is still open. The wire is reopened up to MAX_REOPENED times. */
   #lost(session: Session, reason: string): void {
-    if (this.#sessions.get(session.peer) !== session || session.reason !== '' || this.#closed) return
+    if (this.#sessions.get(session.peer) !== session || session.reason !== undefined || this.#closed) return
     session.reopened += 1
     if (session.reopened <= MAX_REOPENED) {
       // Usually the remote end is closing the connection. Wait briefly, and reopen the wire only if the connection survives.
       setTimeout(() => {
-        if (this.#sessions.get(session.peer) === session && session.reason === '') void this.#openSession(session)
+        if (this.#sessions.get(session.peer) === session && session.reason === undefined)
+          void this.#openSession(session)
       }, REOPEN_DELAY_MS).unref()
       return
     }
@@ -437,7 +437,7 @@ export class Network implements Wires {
 
   #hangUp(session: Session, abrupt: boolean): void {
     this.#transport.hangUp(session.peer, abrupt).catch((error: Error) => {
-      session.reason = `${session.reason} (${error.message})`
+      session.reason = `${session.reason ?? 'the connection ended'} (${error.message})`
     })
   }
 

@@ -5,6 +5,7 @@
  */
 
 import type { ObjectHealth } from '../../src/overlay/protocol/annex.ts'
+import { reportsTrouble } from '../../src/overlay/protocol/record.ts'
 import type { TrafficReport } from '../../src/overlay/protocol/traffic-report.ts'
 import {
   type CallCounts,
@@ -49,7 +50,7 @@ export function findCase(
   const because = why === '' ? '' : `: ${why}`
   // If the object is serving, the reason describes its failing calls, unless `why` shows that an upgrade is waiting.
   const failures = reason === '' || record.why !== undefined ? '' : `: ${reason}`
-  if (isDown(record) && reason !== '') return { peer, symptom: 'down', reason: `does not serve${because}` }
+  if (isDown(record) && reportsTrouble(record)) return { peer, symptom: 'down', reason: `does not serve${because}` }
   const worker = listWorkers({ workers, objects: { [object]: record } }, object).find(
     ({ fault }) => fault !== undefined
   )

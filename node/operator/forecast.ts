@@ -4,12 +4,15 @@
  */
 
 import { formatCount, shortPeer } from '../../src/format.ts'
+import { reportsTrouble } from '../../src/overlay/protocol/record.ts'
 import { formatTime } from '../../src/schedule/duration.ts'
+import type { WaitKind } from '../../src/wait-kinds.ts'
 import { affectsClients, remedyOf } from './earlier-releases.ts'
 import { describeOfflineHosts, listOfflineHosts } from './offline-hosts.ts'
-import { describeProblem, type Obstacle } from './peer-obstacles.ts'
+import { describeProblem, type Obstacle, type ObstacleKind } from './peer-obstacles.ts'
 import { seeExplanation } from './peer-remedies.ts'
 import { findFailure, findHiddenWait, hasWorker, isStayingReady, isSwitching, nameIn, waitOf } from './peer-status.ts'
+import type { ProblemKind } from './problems/kinds.ts'
 import type { DescribedProblem } from './problems/problem.ts'
 import type { Concern, Forecast, LoggedUpgrade, PeerStatus, Status } from './status.ts'
 import { findTurnDeadline, isAwayAsPlanned } from './turns.ts'
@@ -19,7 +22,7 @@ import { findNewestOf } from './version-remedies.ts'
 import { type Blocker, WaitGraph } from './wait-graph.ts'
 
 /** The faults of a version, which decide the outcome even while other peers still go on. */
-const FAULTS: ReadonlyMap<string, Forecast['outcome']> = new Map([
+const FAULTS: ReadonlyMap<ObstacleKind, Forecast['outcome']> = new Map([
   ['killed', 'waits for you'],
   ['migration-failed', 'waits for you'],
   ['migration-unknown', 'waits for you'],
@@ -33,8 +36,8 @@ const FAULTS: ReadonlyMap<string, Forecast['outcome']> = new Map([
   ['old-code-fails', 'waits for you']
 ])
 /** The faults that show only once a peer has installed the version. */
-const FAULTS_IN_SERVICE = new Set(['killed', 'unhealthy', 'flapping'])
-const HOST_FAULTS = new Set([
+const FAULTS_IN_SERVICE: ReadonlySet<string> = new Set<ProblemKind>(['killed', 'unhealthy', 'flapping'])
+const HOST_FAULTS = new Set<ObstacleKind>([
   'alone',
   'unreachable',
   'postponed',
@@ -48,7 +51,7 @@ const HOST_FAULTS = new Set([
   'stuck'
 ])
 /** The kinds of waits during which a peer is at work, or is about to be. */
-const WORKING = new Set([
+const WORKING: ReadonlySet<string> = new Set<WaitKind>([
   'rehearsal',
   'assets',
   'check',
@@ -61,11 +64,18 @@ const WORKING = new Set([
   'migrateOnce'
 ])
 /** The kinds under which the status lists those obstacles that have another name there. */
-const PROBLEM_KINDS: Readonly<Record<string, string>> = { hold: 'pause', label: 'held', roster: 'held', group: 'held' }
+const PROBLEM_KINDS: Readonly<Partial<Record<ObstacleKind, ProblemKind>>> = {
+  hold: 'pause',
+  label: 'held',
+  roster: 'held',
+  group: 'held'
+}
 const URGENCY: readonly Forecast['state'][] = ['needs-operator', 'moving', 'waiting', 'done', 'replaced', 'removed']
 
 type Hosted = { peer: PeerStatus; object: string }
 type Verdict = Pick<Forecast, 'state' | 'text'> & Partial<Forecast>
+/** A verdict whose text, if it has one, follows the share of the upgraded peers. */
+type Progress = Omit<Verdict, 'text'> & { text?: string | undefined }
 
 /** @param name a version number or the hash of an entry. @param status must list its problems (see `withProblems`). */
 export function forecast(status: Status, name: string): Forecast {
@@ -124,7 +134,7 @@ function judgeProgress(status: Status, upgrade: LoggedUpgrade): Verdict {
       ? judgeReachable(status, upgrade, hosted)
       : judgeAll(status, upgrade, hosted, behind)
   const share = `version ${version} runs on ${done} of ${formatCount(of, 'peer')}`
-  return { ...verdict, done, of, text: verdict.text === '' ? share : `${share}; ${verdict.text}` }
+  return { ...verdict, done, of, text: verdict.text === undefined ? share : `${share}; ${verdict.text}` }
 }
 
 function judgeAll(
@@ -132,13 +142,13 @@ function judgeAll(
   upgrade: LoggedUpgrade,
   hosted: readonly Hosted[],
   behind: readonly Hosted[]
-): Verdict {
+): Progress {
   if (behind.length === 0) return judgeInstalled(status, upgrade, hosted)
   return withLostPeers(status, judgeRest(status, upgrade, behind), hosted)
 }
 
 /** Independent hosts go on without those that are offline, which need no operator either. */
-function judgeReachable(status: Status, upgrade: LoggedUpgrade, hosted: readonly Hosted[]): Verdict {
+function judgeReachable(status: Status, upgrade: LoggedUpgrade, hosted: readonly Hosted[]): Progress {
   const reachable = hosted.filter(({ peer }) => !peer.missed)
   // A host on which the version has failed will not follow when it returns.
   const failed = hosted.filter(({ peer, object }) => peer.missed && findFailure(peer.objects[object], upgrade.version))
@@ -147,7 +157,8 @@ function judgeReachable(status: Status, upgrade: LoggedUpgrade, hosted: readonly
   const verdict = judgeInstalled(status, upgrade, reachable)
   if (verdict.state !== 'done') return verdict
   const offline = listOfflineHosts(status, upgrade)
-  const text = describeOfflineHosts(status, offline).join('; ')
+  const clauses = describeOfflineHosts(status, offline)
+  const text = clauses.length === 0 ? undefined : clauses.join('; ')
   const { following } = offline
   return following.length === 0 ? { ...verdict, text } : { state: 'waiting', text, peers: following, following }
 }
@@ -168,7 +179,7 @@ const findFaults = (status: Status, { version }: LoggedUpgrade): Obstacle[] =>
     .filter(({ subject }) => subject.version === version)
     .map((one) => describeProblem(status, one))
 
-function judgeInstalled(status: Status, upgrade: LoggedUpgrade, hosted: readonly Hosted[]): Verdict {
+function judgeInstalled(status: Status, upgrade: LoggedUpgrade, hosted: readonly Hosted[]): Progress {
   const [fault] = findFaults(status, upgrade)
   if (fault !== undefined) return describe(status, fault)
   const { by, objects } = status.tally
@@ -181,7 +192,7 @@ function judgeInstalled(status: Status, upgrade: LoggedUpgrade, hosted: readonly
   const harm = findHarm(status, ({ object, peers }) =>
     hosted.some((one) => (object ? object === one.object : peers.includes(one.peer.peer)))
   )
-  return harm ?? { state: 'done', outcome: 'done', text: '' }
+  return harm ?? { state: 'done', outcome: 'done' }
 }
 
 /** Finds a concern that affects clients, and that therefore keeps a roll-out from counting as done. */
@@ -197,8 +208,9 @@ function judgeRest(status: Status, upgrade: LoggedUpgrade, behind: readonly Host
   const blockers = behind.map(({ peer, object }) => {
     // The record of a peer that has not received the version says nothing about it.
     if (!peer.missed && peer.head.version < upgrade.version) return undefined
-    const { phase, version = 0, reason } = peer.objects[object] ?? {}
-    const hasGivenUp = phase === 'idle' && version < upgrade.version && reason !== ''
+    const record = peer.objects[object]
+    const staysBehind = record?.phase === 'idle' && record.version < upgrade.version
+    const hasGivenUp = staysBehind && reportsTrouble(record)
     return hasGivenUp ? { peer: peer.peer, object } : graph.findBlocker(peer, object)
   })
   const obstacles = [
@@ -249,7 +261,7 @@ const findOwnProblem = (status: Status, graph: WaitGraph, { peer, object }: Bloc
 
 /** A host that comes back may know the outcome of its run, or hand over. */
 const isRunOutOfReach = ({ peers }: Status, { kind, peers: ids }: Obstacle): boolean =>
-  ['migration-unknown', 'migration-hand-over'].includes(kind) &&
+  (kind === 'migration-unknown' || kind === 'migration-hand-over') &&
   peers.some(({ peer, missed }) => missed && ids.includes(peer))
 
 const isPlanned = ({ peers, at }: Status, { kind, peers: ids }: Obstacle): boolean =>

@@ -6,13 +6,30 @@ import { findCase } from './fleet-health.ts'
 import { describeLostMajority, remedyForLostMajority } from './lost-majority.ts'
 import { signRoster } from './peer-remedies.ts'
 import { isGone, nameOf, namesIn } from './peer-status.ts'
+import type { ProblemKind } from './problems/kinds.ts'
 import type { DescribedProblem } from './problems/problem.ts'
 import type { LostMajority, PeerStatus, Status } from './status.ts'
+
+/** The obstacles that the status does not list as problems, or lists under another kind. */
+type UnlistedKind =
+  | 'begun'
+  | 'earlier-release'
+  | 'group'
+  | 'hold'
+  | 'label'
+  | 'removed'
+  | 'replaced'
+  | 'roster'
+  | 'stuck'
+  | 'unchecked'
+  | 'unfinished'
+
+export type ObstacleKind = ProblemKind | UnlistedKind
 
 /** Something that keeps a signed document from taking effect, on some peers or on all. */
 export interface Obstacle {
   /** A constant word for programs. If the status lists the obstacle as a problem, this is the kind of that problem. */
-  kind: string
+  kind: ObstacleKind
   text: string
   cause?: string | null
   /** The version that has failed, if the obstacle is a failure. */
@@ -25,7 +42,9 @@ export interface Obstacle {
 /** Describes a problem together with those that are alike, in the words of the status. */
 export function describeProblem({ concerns = [] }: Status, problem: DescribedProblem): Obstacle {
   const concern = concerns.find(({ keys }) => keys?.includes(problem.key))
-  const [{ kind, subject }, shown] = [problem, concern ?? problem]
+  const [{ subject }, shown] = [problem, concern ?? problem]
+  // A kind that only a later release knows is passed on to programs, and matches no table of this release.
+  const kind = problem.kind as ProblemKind
   // On the queried peer, the text of this kind only names the server.
   const { text, cause } = (kind === 'unreversed' ? concern?.heading : undefined) ?? shown
   return { kind, version: subject.version, text, cause, peers: shown.peers, remedy: remedyOf(shown) }
@@ -73,7 +92,9 @@ export function findRosterObstacles(status: Status, needing: readonly PeerStatus
       const remedy = advise('repair', 'restart them with --group')
       return status.rosters.length === 0 ? [] : [{ kind: 'group', text, peers: all, remedy }]
     }
-    const found = (text: string, peers = all) => [{ kind: 'roster', text, peers, remedy: [signRoster(group, null)] }]
+    const found = (text: string, peers = all): Obstacle[] => [
+      { kind: 'roster', text, peers, remedy: [signRoster(group, null)] }
+    ]
     const roster = status.rosters.find((one) => one.group === group)
     // A peer that is alone in its fleet needs no permit.
     if (roster === undefined)

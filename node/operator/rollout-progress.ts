@@ -2,11 +2,13 @@
  * Tracks the progress of a roll-out: how many peers run, simulate or failed to install each version, how fast peers
  * are upgrading, and how much time is left.
  */
+
 import { getOrInsert } from '../../src/caches.ts'
 import type { CensusReading } from '../../src/overlay/gossip/census.ts'
 import { countsOf } from '../../src/overlay/gossip/census-line.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
 import type { PeerRecord } from '../../src/overlay/protocol/record.ts'
+import { reportsTrouble } from '../../src/overlay/protocol/record.ts'
 import { abortOf } from '../../src/overlay/rollout/objects/target.ts'
 import { propertiesOf } from '../../src/wait-kinds.ts'
 import { hostsService, isCatchingUp, isStayingReady, waitOf, waitsIn } from './peer-status.ts'
@@ -176,7 +178,7 @@ function tallied(
     }
     const { phase, target, version, serving, reason } = record.objects[object]!
     if (phase !== 'idle' && target > 0) countPhase(target, phase)
-    else if (phase === 'idle' && version > 0 && !serving && reason !== '') countPhase(version, 'failing')
+    else if (phase === 'idle' && version > 0 && !serving && reportsTrouble({ reason })) countPhase(version, 'failing')
   }
   for (const [version, { run, simulate, failed }] of counted) Object.assign(at(version), { run, simulate, failed })
   return [...versions.values()].sort((a, b) => b.version - a.version)

@@ -31,6 +31,7 @@ import {
   nameOf,
   namesIn
 } from './peer-status.ts'
+import type { ProblemKind } from './problems/kinds.ts'
 import type { DescribedProblem } from './problems/problem.ts'
 import { needsFinish } from './server-rollback.ts'
 import type { LoggedUpgrade, PauseStatus, PeerStatus, Status } from './status.ts'
@@ -140,20 +141,24 @@ export function findVersionObstacles(status: Status, pending: readonly Installat
     ...findPassedAborts(status, pending),
     ...findFailures(status, pending, members),
     ...findUnfinished(status, pending),
-    ...[...Map.groupBy(unapproved, ({ upgrade }) => upgrade.version)].map(([version, some]) => ({
-      kind: 'approval',
-      text: `the schedule of version ${version} requires an approval`,
-      peers: peersOf(some),
-      remedy: advise('proceed', 'approve it', upstart`approve ${version}`)
-    })),
+    ...[...Map.groupBy(unapproved, ({ upgrade }) => upgrade.version)].map(
+      ([version, some]): Obstacle => ({
+        kind: 'approval',
+        text: `the schedule of version ${version} requires an approval`,
+        peers: peersOf(some),
+        remedy: advise('proceed', 'approve it', upstart`approve ${version}`)
+      })
+    ),
     // A label that no peer has is usually a typo (SPEC S47).
     ...[...Map.groupBy(conditional, scheduleOf)].flatMap(([schedule, some]) =>
-      (schedule === undefined ? [] : unknownPeers(schedule, labels)).map((text) => ({
-        kind: 'label',
-        text: `${some[0]!.classes.at(-1)}: ${text}`,
-        peers: peersOf(some),
-        remedy: adviseOnLabel(status, some[0]!.upgrade.version)
-      }))
+      (schedule === undefined ? [] : unknownPeers(schedule, labels)).map(
+        (text): Obstacle => ({
+          kind: 'label',
+          text: `${some[0]!.classes.at(-1)}: ${text}`,
+          peers: peersOf(some),
+          remedy: adviseOnLabel(status, some[0]!.upgrade.version)
+        })
+      )
     ),
     ...findRosterObstacles(status, [...new Set(rolling.map(({ peer }) => peer))]),
     ...findMiscounts(status, rolling),
@@ -232,7 +237,8 @@ export function liftCommand(pause: PauseStatus, { pauses }: Pick<Status, 'pauses
 function describePause(status: Status, pause: PauseStatus, pending: readonly Installation[]): Obstacle[] {
   const held = pending.filter((one) => isHeldBy(pause, one))
   if (held.length === 0) return []
-  const [kind, peers] = [isHold(pause) ? 'hold' : 'pause', peersOf(held)]
+  const kind = isHold(pause) ? 'hold' : 'pause'
+  const peers = peersOf(held)
   const note = pause.note === '' ? '' : ` (${oneLine(pause.note)})`
   const whom = pause.of === null ? 'the peers' : namesIn(status, peers)
   const text = `a ${kind}${note} keeps ${whom} from installing version ${held[0]!.upgrade.version}`
@@ -255,7 +261,7 @@ function findUnfinished(status: Status, pending: readonly Installation[]): Obsta
 }
 
 /** The kinds of problems that stop the roll-out of the version in their subject. */
-const STOPPING = new Set([
+const STOPPING: ReadonlySet<string> = new Set<ProblemKind>([
   'halted',
   'blocked',
   'postponed',
@@ -266,7 +272,7 @@ const STOPPING = new Set([
   'migration-unknown',
   'migration-hand-over'
 ])
-const FAILURES = new Set(['rolled-back', 'rehearsal-finding', 'rehearsal-incomplete'])
+const FAILURES: ReadonlySet<string> = new Set<ProblemKind>(['rolled-back', 'rehearsal-finding', 'rehearsal-incomplete'])
 
 /** @param members the members of the groups whose permits the installations need */
 function findFailures(status: Status, pending: readonly Installation[], members: readonly PeerStatus[]): Obstacle[] {

@@ -3,7 +3,7 @@
  * wait is judged once. Endless retries of something that keeps failing are no progress, and neither is the expiry of a pause.
  */
 
-import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
+import { type ObjectRecord, reportsTrouble } from '../../src/overlay/protocol/record.ts'
 import { type AwaitedMembers, NO_AWAITED_MEMBERS } from '../../src/overlay/protocol/turn.ts'
 import { isRunHalted } from './migration-runs.ts'
 import {
@@ -52,10 +52,10 @@ const BLOCKING: ReadonlySet<string> = new Set<ProblemKind>([
 ])
 
 const isStarting = (record: ObjectRecord): boolean =>
-  isCatchingUp(record) || isStayingReady(record) || (isDown(record) && record.reason === '')
+  isCatchingUp(record) || isStayingReady(record) || (isDown(record) && !reportsTrouble(record))
 
 const isFailing = (record: ObjectRecord): boolean =>
-  record.crashes !== undefined || record.why?.kind === 'killed' || (isDown(record) && record.reason !== '')
+  record.crashes !== undefined || record.why?.kind === 'killed' || (isDown(record) && reportsTrouble(record))
 
 /**
  * Returns the members that stand between an upgrade and its permit. Releases up to 0.5.0 do not publish them, and a full annex omits

@@ -3,7 +3,7 @@
 import { constants, homedir } from 'node:os'
 import { dirname } from 'node:path'
 import { errorCode, errorMessage, hasCode } from '../../src/error-codes.ts'
-import { Refusal } from '../../src/errors.ts'
+import { PlacedRefusal, Refusal } from '../../src/errors.ts'
 import type { Remedy } from '../../src/remedy.ts'
 
 const WORDS: Readonly<Record<string, string>> = {
@@ -89,7 +89,7 @@ export function unreadable(path: string, remedy: string | Remedy): (cause: unkno
     const fix = path.startsWith('~/')
       ? `"~" is only expanded by a shell; write ${homedir()}${path.slice(1)} instead`
       : usual
-    throw new Refusal('Usage', `${path}: cannot be read: ${obstacle(cause)}`, { fix, cause })
+    throw new PlacedRefusal('Usage', path, `cannot be read: ${obstacle(cause)}`, { fix, cause })
   }
 }
 
@@ -112,6 +112,6 @@ export function ofFile<Result>(path: string, read: () => Result): Result {
     if (!(error instanceof Refusal)) throw error
     // If the message starts with the kind of document, replace that prefix with the path.
     const problem = error.problem.replace(/^(root\.json|entry|statement): /, '')
-    throw new Refusal(error.code, `${path}: ${problem}`, { fix: error.remedy ?? error.fix, cause: error })
+    throw new PlacedRefusal(error.code, path, problem, { fix: error.remedy ?? error.fix, cause: error })
   }
 }

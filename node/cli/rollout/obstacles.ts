@@ -10,7 +10,13 @@ import { findApplicationRole } from '../../../src/upgrade/module-names.ts'
 import { forecast } from '../../operator/forecast.ts'
 import { predictLostMajority } from '../../operator/lost-majority.ts'
 import { independenceOf } from '../../operator/offline-hosts.ts'
-import { findOutage, findUnreachable, type Obstacle, warnOfLostMajority } from '../../operator/peer-obstacles.ts'
+import {
+  findOutage,
+  findUnreachable,
+  type Obstacle,
+  type ObstacleKind,
+  warnOfLostMajority
+} from '../../operator/peer-obstacles.ts'
 import { removePeer } from '../../operator/peer-remedies.ts'
 import { isGone, isSwitching, namesIn } from '../../operator/peer-status.ts'
 import { withProblems } from '../../operator/problems/earlier-releases.ts'
@@ -195,9 +201,7 @@ export async function findObstacles(
       return []
     case 'migrate-again': {
       const found = await findOnTheWay(source, status, command.target)
-      return found.filter(
-        ({ kind }) => !['migration-failed', 'migration-unknown', 'migration-hand-over'].includes(kind)
-      )
+      return found.filter(({ kind }) => !MIGRATED_AGAIN.has(kind))
     }
     case 'abort':
     case 'retire':
@@ -208,9 +212,11 @@ export async function findObstacles(
 }
 
 /** The kinds of failures that `accept` either clears or reports by itself. */
-const ACCEPTED = new Set(['rehearsal-finding', 'rehearsal-incomplete'])
+const ACCEPTED = new Set<ObstacleKind>(['rehearsal-finding', 'rehearsal-incomplete'])
+/** The kinds of failures that `migrate-again` clears. */
+const MIGRATED_AGAIN = new Set<ObstacleKind>(['migration-failed', 'migration-unknown', 'migration-hand-over'])
 /** The kinds of failures that a retry clears. */
-const RETRIED = new Set(['rolled-back', ...ACCEPTED, 'killed'])
+const RETRIED = new Set<ObstacleKind>(['rolled-back', ...ACCEPTED, 'killed'])
 
 /** Finds what still holds a version back, apart from what the decision itself clears. */
 async function findAfterDecision(
@@ -273,7 +279,7 @@ function findUnpaused({ target, of }: Command<'pause'>, status: Status): Obstacl
     )
   })
   return [
-    ...[...Map.groupBy(begun, ({ upgrade }) => upgrade.version)].map(([version, some]) => {
+    ...[...Map.groupBy(begun, ({ upgrade }) => upgrade.version)].map(([version, some]): Obstacle => {
       const peers = [...new Set(some.map(({ peer }) => peer.peer))]
       const text = `the upgrade to version ${version} has already begun on ${namesIn(status, peers)}, and continues there`
       const remedy = [
@@ -312,7 +318,7 @@ function findAgainstRoster({ group, members }: Command<'roster'>, status: Status
   ]
   return [
     ...warnOfLostMajority(status, group, status.rosters.find((one) => one.group === group)?.lostMajority),
-    ...(peers.length === 0 ? [] : [{ kind: 'group', text, peers, remedy }]),
+    ...(peers.length === 0 ? [] : [{ kind: 'group' as const, text, peers, remedy }]),
     ...findUnreachable(status, listed, NOT_RECEIVED)
   ]
 }

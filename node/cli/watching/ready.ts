@@ -34,8 +34,10 @@ export async function waitUntilReady({ data, for: boundMs }: ReadyOptions, termi
     // There is no report if the peer has no servers or was just restored. In that case the peer counts as running if a process
     // has the peer's store open. The store's lock is not probed, because a probe could prevent the peer from starting.
     const isRunning = report?.isCurrent ?? openFilesBelow([storeFile(data)]).length > 0
-    const reason = isRunning ? waits.join('; ') : `the peer in ${data} is not running`
-    if (reason !== '') return { isDone: false, json: { servers, reason }, text: reason }
+    if (!isRunning || waits.length > 0) {
+      const reason = isRunning ? waits.join('; ') : `the peer in ${data} is not running`
+      return { isDone: false, json: { servers, reason }, text: reason }
+    }
     const text = servers.map((name) => `${name} is ready`).join('\n') || 'this peer runs no servers'
     return { isDone: true, json: { servers }, text }
   })

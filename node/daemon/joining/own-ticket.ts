@@ -3,7 +3,7 @@
 import { existsSync } from 'node:fs'
 import { readFile, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { attempt, Refusal, toRefusal } from '../../../src/errors.ts'
+import { attempt, PlacedRefusal, Refusal, toRefusal } from '../../../src/errors.ts'
 import { option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { parseTicket } from '../../../src/trust/signed-metadata.ts'
 import { checkTicket, isLater, MAX_TICKET_BYTES, type Ticket } from '../../../src/trust/ticket.ts'
@@ -23,9 +23,10 @@ const FIX = 'specify the ticket file that "upstart admit" created'
 export async function readTicket(path: string, fix: string | Remedy = FIX): Promise<string> {
   const { size } = await stat(path).catch(unreadable(`--ticket ${path}`, fix))
   if (size > MAX_TICKET_BYTES)
-    throw new Refusal(
+    throw new PlacedRefusal(
       'Oversize',
-      `--ticket ${path}: the file has ${size} bytes, but the limit is ${MAX_TICKET_BYTES}`,
+      `--ticket ${path}`,
+      `the file has ${size} bytes, but the limit is ${MAX_TICKET_BYTES}`,
       { fix }
     )
   return (await readFile(path, 'utf8').catch(unreadable(`--ticket ${path}`, fix))).trim()

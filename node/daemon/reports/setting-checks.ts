@@ -2,7 +2,7 @@
 
 import { accessSync, constants, existsSync } from 'node:fs'
 import { nearest } from '../../../src/did-you-mean.ts'
-import { attempt, Refusal } from '../../../src/errors.ts'
+import { attempt, PlacedRefusal, Refusal } from '../../../src/errors.ts'
 import type { Peer } from '../../../src/overlay/peer.ts'
 import { advise, ITS_HOST, option, step, upstart, withFix } from '../../../src/remedy.ts'
 import { parseTicket } from '../../../src/trust/signed-metadata.ts'
@@ -128,10 +128,10 @@ export function groupProblems(core: Peer, source: string, group: string | null):
   return [{ source, value: group, grade: 'bad', cause, ...withFix(remedy), fault }]
 }
 
-/** Converts a failure to listen into a problem. The refusal's message has the form `--gateway PLACE: cause; fix`. */
-export function portProblem(source: string, value: string, { problem, fix }: Refusal): Problem {
-  const cause = problem.slice(problem.indexOf(': ') + 2)
-  return { source, value, grade: 'bad', cause, fix: fix ?? 'use another port' }
+/** Converts a failure to listen into a problem. */
+export function portProblem(source: string, value: string, refusal: Refusal): Problem {
+  const cause = refusal instanceof PlacedRefusal ? refusal.detail : refusal.problem
+  return { source, value, grade: 'bad', cause, fix: refusal.fix ?? 'use another port' }
 }
 
 /** Like `portProblem`, but for a `--gateway` or `--proxy` listener. It also reports a fault, because clients cannot connect. */

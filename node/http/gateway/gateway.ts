@@ -6,7 +6,7 @@ import type { Server as HttpServer } from 'node:http'
 import { Server } from 'node:net'
 import { setTimeout as delay, setImmediate } from 'node:timers/promises'
 import type { Logger } from 'pino'
-import { Refusal } from '../../../src/errors.ts'
+import { PlacedRefusal, Refusal } from '../../../src/errors.ts'
 import { isOwnHost, type Pinned, pin, pinnedOf, selectsListener } from '../../config/http-address.ts'
 import { type Problem, withholdCause } from '../../http1/problem.ts'
 import { pollUntil } from '../../os/polling.ts'
@@ -177,8 +177,8 @@ async function recorderFor(path: string, log: Logger): Promise<RequestRecorder> 
   try {
     return new RequestRecorder(path, log)
   } catch (cause) {
-    const text = `--record-requests ${path}: ${(cause as Error).message}`
-    throw new Refusal('Usage', text, { fix: 'choose a file that the peer can write to', cause })
+    const fix = 'choose a file that the peer can write to'
+    throw new PlacedRefusal('Usage', `--record-requests ${path}`, (cause as Error).message, { fix, cause })
   }
 }
 

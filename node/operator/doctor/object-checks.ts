@@ -4,6 +4,7 @@
  */
 
 import { splitReason } from '../../../src/errors.ts'
+import { reportsTrouble } from '../../../src/overlay/protocol/record.ts'
 import { advise, ITS_HOST, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { remedyOf } from '../earlier-releases.ts'
 import { KEPT_STATE } from '../kept-state-problems.ts'
@@ -89,7 +90,7 @@ function checkServing(peer: string, name: string, object: Omit<ExaminedObject, '
   if (isPlacedElsewhere(object)) return undefined
   if (version === 0) return poor(name, `it is not serving, because no version is installed yet${because}`, [explain])
   if (isSwitching(object)) return poor(name, `it is not serving while it is being upgraded (${phase})`, ifLasting)
-  if (isDown(object) && reason === '') return poor(name, 'it is not serving yet', ifLasting)
+  if (isDown(object) && !reportsTrouble(object)) return poor(name, 'it is not serving yet', ifLasting)
   return bad(name, `it is not serving${because}`, seeLog(name))
 }
 

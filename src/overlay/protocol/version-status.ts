@@ -4,7 +4,7 @@ import { failsMore } from '../../schedule/traffic-comparison.ts'
 import type { Head } from '../../upgrade/log.ts'
 import type { Entry } from '../../upgrade/manifest.ts'
 import { BEGUN } from './lifecycle.ts'
-import type { ObjectRecord, PeerRecord } from './record.ts'
+import { type ObjectRecord, type PeerRecord, reportsTrouble } from './record.ts'
 import { crashesOf } from './recorded-kill.ts'
 
 type Shows = Pick<PeerRecord, 'head' | 'objects'>
@@ -25,7 +25,7 @@ export function statusIn(
     return { state: 'sick', reason: `crashed ${found.crashes} times in a row${found.reason && `: ${found.reason}`}` }
   const goesOn = BEGUN.has(found.phase) && found.target > found.version
   if (found.serving || goesOn) return { state: 'runs', reason: '' }
-  const isStarting = found.reason === '' || found.why?.kind === 'ready'
+  const isStarting = !reportsTrouble(found) || found.why?.kind === 'ready'
   return { state: isStarting ? heard : 'sick', reason: found.reason }
 }
 

@@ -11,7 +11,7 @@ import {
   type SettingProblem,
   SettingProblems
 } from '../../../node/config/setting-problems.ts'
-import { Refusal } from '../../../src/errors.ts'
+import { PlacedRefusal, Refusal } from '../../../src/errors.ts'
 
 const MINUTE_MS = 60_000
 const PROBLEM: Problem = { source: '--allow', value: '/x', grade: 'bad', cause: 'it is not there', fix: 'create it' }
@@ -75,7 +75,7 @@ describe('settings that do not work (SPEC J9)', () => {
   })
 
   it('J9: the reason for a failed start is recorded, together with the setting that it concerns', () => {
-    const refusal = new Refusal('Usage', '--ticket /t: cannot be read: there is no such file', {
+    const refusal = new PlacedRefusal('Usage', '--ticket /t', 'cannot be read: there is no such file', {
       fix: 'give another; or none'
     })
     recordRefusal(directory, refusal, pino({ level: 'silent' }))

@@ -497,7 +497,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     const { isServing } = this
     this.#preparation = UNPREPARED
     this.#current.stop()
-    this.server?.onStopped('')
+    this.server?.onStopped()
     if (this.server !== undefined) this.host.outage.onProcessEnded(this)
     if (isServing) {
       this.persistState(enter(this.state, { name: 'draining', ...this.#attempt() }))
@@ -714,7 +714,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     const { isServing } = this
     if (this.#copy !== undefined) this.#abandon(this.#copy.attempt)
     this.#current.stop()
-    this.server?.onStopped('')
+    this.server?.onStopped()
     // The host starts a unit only after it has stopped that unit, even if the unit has failed (X34).
     const mustDrain = isServing || this.server?.isUnit === true
     if (mustDrain) this.#drain({ restarts: true })

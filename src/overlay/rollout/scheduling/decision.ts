@@ -45,8 +45,7 @@ export class Decision {
   readonly #owner: DecisionOwner
   readonly #timer = new SoakTimer()
   /** After a failure that was not the version's fault, the earliest time of the next attempt and the reason for the delay. */
-  #notBefore = 0
-  #obstacle = ''
+  #postponement: { obstacle: string; notBefore: number } | undefined
   /** Whether the last verdict was a wait with an end time. Records have no field for that, because earlier releases would reject it. */
   isWaitTimed = false
   /** Whether only the outage of this peer was in the way at the last verdict. */
@@ -75,12 +74,11 @@ export class Decision {
   postpone(obstacle: string, now: number): void {
     // The driver decides how long a process that it has found after the stop holds the next attempt back (Y41).
     if (this.#dataUse?.kind === 'database') return
-    this.#notBefore = now + shortened(TRY_AGAIN_MS)
-    this.#obstacle = obstacle
+    this.#postponement = { obstacle, notBefore: now + shortened(TRY_AGAIN_MS) }
   }
 
   endPostponement(): void {
-    this.#notBefore = 0
+    this.#postponement = undefined
   }
 
   onDataUse(reason: Reason | undefined): void {
@@ -94,7 +92,8 @@ export class Decision {
 
   /** Returns why the last attempt was postponed, until the next attempt has had its chance. */
   findPostponement(now: number): string | undefined {
-    return this.#obstacle !== '' && now < this.#notBefore + shortened(TRY_AGAIN_MS) ? this.#obstacle : undefined
+    const last = this.#postponement
+    return last !== undefined && now < last.notBefore + shortened(TRY_AGAIN_MS) ? last.obstacle : undefined
   }
 
   /** Returns what the upgrade asks of the outage, or undefined for a first installation, which stops nothing. */
@@ -303,7 +302,9 @@ export class Decision {
     const mustRecover = target.entry.manifest.replaces !== undefined && host.outage.affects(this.#owner)
     if (host.departure.isRequested && !mustRecover)
       return wait({ kind: 'turn', sentence: 'this peer is leaving the fleet' })
-    if (now < this.#notBefore) return wait({ kind: 'turn', sentence: this.#obstacle }, this.#notBefore - now)
+    const postponed = this.#postponement
+    if (postponed !== undefined && now < postponed.notBefore)
+      return wait({ kind: 'turn', sentence: postponed.obstacle }, postponed.notBefore - now)
     if (host.forced !== undefined && !this.#isForced(target))
       return wait({ kind: 'turn', sentence: `waits for the forced ${host.forced.purpose}` })
     const obstacle = host.deletedFiles?.findObstacle(state.object) ?? this.#owner.obstacle(target.version)

@@ -185,11 +185,12 @@ export class ServerMember {
     if (event.hasNoProcess === true || isNewRun) outage.onProcessEnded(owner)
   }
 
-  /** @param fault why the server exited, or an empty string if the peer stopped it */
-  onStopped(fault: string): void {
+  /** @param fault why the server exited, unless the peer stopped it */
+  onStopped(fault?: string): void {
     const [{ host, state }, { trial }] = [this.#owner, this]
-    if (fault !== '' && trial?.hasCrashed === false) host.outage.setTrial(state.object, { ...trial, hasCrashed: true })
-    this.#hasExitedSinceReplaced = fault !== '' && this.#owner.isReplaced
+    const hasExited = fault !== undefined
+    if (hasExited && trial?.hasCrashed === false) host.outage.setTrial(state.object, { ...trial, hasCrashed: true })
+    this.#hasExitedSinceReplaced = hasExited && this.#owner.isReplaced
     this.readiness?.onStopped(fault)
   }
 

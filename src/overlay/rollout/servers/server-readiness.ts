@@ -29,7 +29,7 @@ export class ServerReadiness {
   /** Why the `alive` hook calls for a restart, and whether `beforeStop` has refused that restart. */
   hang: { readonly reason: string; isRefused?: true } | undefined
   /** The reason why the server is not ready, if that is a fault. It is kept across restarts of the server until the server is ready. */
-  #fault = ''
+  #fault: string | undefined
   #excusedUntil = 0
   /**
    * Whether the present process has been ready, and has not failed `alive` since. This is undefined until the peer has read the
@@ -63,7 +63,7 @@ export class ServerReadiness {
    * is still normal.
    */
   get reason(): string | Reason {
-    if (this.#fault !== '') return this.#fault
+    if (this.#fault !== undefined) return this.#fault
     // The first probe runs only after the packages have been installed and the server has been started.
     if (this.last === undefined)
       return { kind: 'ready', sentence: 'its server is being set up and started', isLaunching: true }
@@ -82,7 +82,7 @@ export class ServerReadiness {
     this.last = event
     this.hang = hang === undefined ? undefined : (this.hang ?? { reason: hang })
     if (ready || hasNoProcess === true || hang !== undefined) this.#excusedUntil = 0
-    if (ready) this.#fault = ''
+    if (ready) this.#fault = undefined
     else this.#blameIfOverdue(now)
   }
 
@@ -91,7 +91,7 @@ export class ServerReadiness {
    * from before the excuse remains. Returns the time of the next run.
    */
   excuse(findExcuse: (isOverdue: boolean) => Excuse, now: number): number {
-    if (this.last?.ready !== false || this.#fault !== '') return Number.POSITIVE_INFINITY
+    if (this.last?.ready !== false || this.#fault !== undefined) return Number.POSITIVE_INFINITY
     const { hasNoProcess, overdue, startMs = 0 } = this.last
     const excuse = hasNoProcess === true || this.hang !== undefined ? 'void' : findExcuse(overdue)
     if (excuse === 'valid') this.#excusedUntil = now + Math.max(shortened(RECONNECT_MS), startMs)
@@ -115,8 +115,8 @@ export class ServerReadiness {
     return count >= MANY_LAPSES && now < endsAt ? reason : undefined
   }
 
-  /** @param fault why the server exited, or an empty string if the peer stopped it */
-  onStopped(fault: string): void {
+  /** @param fault why the server exited, unless the peer stopped it */
+  onStopped(fault: string | undefined): void {
     this.last = this.hang = this.#lapses = undefined
     this.#fault = fault
     this.#hasBeenReady = false
