@@ -1,4 +1,4 @@
-/** Checks that an index links to every page of the manual, that no link is broken, that the manual stays short, and that the embedding example runs. */
+/** Checks that an index links to every page of the manual, that no link is broken, and that the embedding example runs. */
 import assert from 'node:assert/strict'
 import { existsSync, globSync, readFileSync } from 'node:fs'
 import { mkdir, mkdtemp, writeFile } from 'node:fs/promises'
