@@ -1,0 +1,15 @@
+/** Checks that `deploy` accepts the complete service files in docs/tasks/applications.md. */
+import assert from 'node:assert/strict'
+import { parseServiceFile } from '../../node/authoring/application/service-file.ts'
+import { blocksOf, readPage } from './pages.ts'
+
+describe('docs/tasks/applications.md', () => {
+  it('has a valid service file for Django, a shared database, Rails, Next.js and Go', () => {
+    const files = blocksOf(readPage('docs/tasks/applications.md')).filter(({ text }) => text.startsWith('name: '))
+    const services = files.map(({ text, line }) => parseServiceFile(`line ${line}`, Buffer.from(text)).settings)
+    assert.deepEqual(
+      services.map(({ command }) => /desk\.wsgi|shop\.wsgi|rails|next|bin\/desk/.exec(command)?.[0]),
+      ['desk.wsgi', 'shop.wsgi', 'rails', 'next', 'bin/desk']
+    )
+  })
+})
