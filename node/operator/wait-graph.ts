@@ -65,9 +65,10 @@ function findAwaitedByUpgrade(status: Status, peer: PeerStatus, object: string):
   const published = peer.waits?.[object]?.awaits
   if (published !== undefined) return published
   const { serving, crashes, version, target } = peer.objects[object]!
-  // The record of a healthy member names the others as soon as it asks, and a first installation stops nothing.
-  const isHealthy = serving && crashes === undefined
-  if (isHealthy || version === 0) return NO_AWAITED_MEMBERS
+  // The record of a healthy member names the others as soon as it asks.
+  if (serving && crashes === undefined) return NO_AWAITED_MEMBERS
+  const stopsNothing = version === 0 || peer.conditions?.[object] === 'stopped'
+  if (stopsNothing) return NO_AWAITED_MEMBERS
   const upgrade = status.log.find((one) => one.version === target)
   const name = upgrade?.classes.find((one) => one.object === object)?.name ?? object
   const constraints = upgrade?.schedules?.[name]?.constraints ?? []
