@@ -97,6 +97,8 @@ export class WaitGraph {
   readonly #status: Status
   readonly #peers: ReadonlyMap<string, PeerStatus>
   readonly #blockers = new Map<string, Blocker | undefined>()
+  /** The objects whose waits are being followed, each waiting for the next. */
+  readonly #path: { key: string; failing: Blocker | undefined }[] = []
   readonly #looksAhead: boolean
 
   /** @param looksAhead whether to follow the waits for a permit that the peers have yet to reach, too */
@@ -124,10 +126,13 @@ export class WaitGraph {
     const record = peer.objects[object]
     if (record === undefined) return undefined
     const key = `${peer.peer} ${object}`
+    const start = this.#path.findIndex((one) => one.key === key)
+    // Members that ask for a permit at the same time wait for each other. The protocol resolves that, unless one of them is down.
+    if (start >= 0) return this.#path.slice(start).find(({ failing }) => failing !== undefined)?.failing
     if (!this.#blockers.has(key)) {
-      // Members that ask for a permit at the same time wait for each other. The protocol resolves that, unless they are down.
-      this.#blockers.set(key, isFailing(record) ? here : undefined)
+      this.#path.push({ key, failing: isFailing(record) ? here : undefined })
       const verdict = this.#judge(peer, object, record)
+      this.#path.pop()
       this.#blockers.set(key, verdict === 'blocked' ? here : verdict)
     }
     return this.#blockers.get(key)

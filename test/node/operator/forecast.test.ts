@@ -162,13 +162,17 @@ describe('C51: the forecast', () => {
   })
 
   it('needs the operator if an unready server waits for the canary that it holds up, but not if it may go first', () => {
-    const stateFor = (kind: string) => {
+    const stateFor = (kind: string, isListedFirst: boolean) => {
       const status = fleetOf([waits('permit', {}, MEMBERS[1]!), { serving: false, reason: 'it hangs', why: undefined }])
       const hidden = { kind, deadline: SOON_S, peers: [CANARY] }
       Object.assign(status.peers[1]!, { conditions: { IntSet: 'unready' }, waits: { IntSet: hidden } })
+      if (isListedFirst) status.peers.reverse()
       return withRemedies(status).forecast!.state
     }
-    assert.deepEqual(['canary', 'permit'].map(stateFor), ['needs-operator', 'moving'])
+    for (const isListedFirst of [false, true]) {
+      const states = ['canary', 'permit'].map((kind) => stateFor(kind, isListedFirst))
+      assert.deepEqual(states, ['needs-operator', 'moving'])
+    }
   })
 
   describe('behind the permit', () => {
