@@ -22,7 +22,6 @@ type UnlistedKind =
   | 'roster'
   | 'stuck'
   | 'unchecked'
-  | 'unfinished'
 
 export type ObstacleKind = ProblemKind | UnlistedKind
 

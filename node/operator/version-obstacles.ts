@@ -195,7 +195,7 @@ function findPassedAborts(status: Status, pending: readonly Installation[]): Obs
 
 /** Finds the peers of earlier releases that wait for a permit because another member does not host one of the services. */
 function findMiscounts(status: Status, rolling: readonly Installation[]): Obstacle[] {
-  return rolling.flatMap(({ peer, object }) => {
+  return rolling.flatMap(({ peer, object }): Obstacle[] => {
     const { kind, peers: awaited = [] } = peer.objects[object]?.why ?? {}
     const members = kind === 'permit' ? status.peers.filter((one) => awaited.includes(one.peer)) : []
     const member = members.find((one) => findMiscountedService(peer, one) !== undefined)
@@ -248,16 +248,18 @@ function describePause(status: Status, pause: PauseStatus, pending: readonly Ins
 /** A server with a `finish` hook leaves a version only when that version is finished or replaced (SPEC X9). */
 function findUnfinished(status: Status, pending: readonly Installation[]): Obstacle[] {
   const waiting = pending.filter(({ from, object }) => from !== undefined && needsFinish(status, from, object))
-  return [...Map.groupBy(waiting, ({ from }) => from!.version)].map(([version, some]) => ({
-    kind: 'unfinished',
-    text: `version ${some[0]!.upgrade.version} cannot start until version ${version} is finished`,
-    peers: peersOf(some),
-    remedy: advise(
-      'proceed',
-      `once all members run version ${version}, give up its rollback`,
-      upstart`finish ${version}`
-    )
-  }))
+  return [...Map.groupBy(waiting, ({ from }) => from!.version)].map(
+    ([version, some]): Obstacle => ({
+      kind: 'unfinished',
+      text: `version ${some[0]!.upgrade.version} cannot start until version ${version} is finished`,
+      peers: peersOf(some),
+      remedy: advise(
+        'proceed',
+        `once all members run version ${version}, give up its rollback`,
+        upstart`finish ${version}`
+      )
+    })
+  )
 }
 
 /** The kinds of problems that stop the roll-out of the version in their subject. */
