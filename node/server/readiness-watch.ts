@@ -75,9 +75,11 @@ export async function watchReadiness({
     const [now, ready] = [performance.now(), code === 0]
     if (last.ready) [unreadySince, allowedMs] = [now, shortened(LAPSE_MS)]
     else [readySince, pendingMs] = [now, durationsMs.filter((ms) => ms > 0)]
+    const isEmpty = (!ready && hasNoProcess?.()) || undefined
+    // A unit that has been stopped for a while still gets the whole time for its start.
+    if (last.hasNoProcess && !isEmpty) [unreadySince, allowedMs] = [now, startMs]
     const overdue = !ready && (!hasRun || now - unreadySince >= allowedMs)
     const reason = ready ? '' : text
-    const isEmpty = (!ready && hasNoProcess?.()) || undefined
     const hasChanged = ready !== last.ready || overdue !== last.overdue || isEmpty !== last.hasNoProcess
     if (isDue || hasChanged || (reason !== last.reason && now - reportedAt >= OUTPUT_MS)) {
       last = {

@@ -56,6 +56,7 @@ type ObjectEvent = EventOf<
   | 'done'
   | 'measured'
   | 'died'
+  | 'repaired'
   | 'workers'
   | 'copy-lost'
   | 'quarantined'
@@ -348,6 +349,7 @@ export class Peer {
       case 'done':
       case 'measured':
       case 'died':
+      case 'repaired':
       case 'workers':
       case 'copy-lost':
       case 'quarantined':
@@ -358,11 +360,10 @@ export class Peer {
       case 'schedule-answer':
       case 'migrated':
       case 'stopping':
+      case 'adopt':
         return this.#onHostEvent(event)
       case 'clock':
         return this.#onClock(event)
-      case 'adopt':
-        return this.#onAdopt(event)
       case 'turn':
       case 'forced-restart':
       case 'deleted-files':
@@ -399,6 +400,8 @@ export class Peer {
         return object?.onMeasured(event, this.now)
       case 'died':
         return object?.onDied(event, this.now)
+      case 'repaired':
+        return object?.onRepaired(this.now)
       case 'workers':
         return object && recordWorkerCrashes(object, event)
       case 'copy-lost':
@@ -417,10 +420,11 @@ export class Peer {
     }
   }
 
-  #onHostEvent(event: EventOf<'schedule-answer' | 'migrated' | 'stopping'>): void {
+  #onHostEvent(event: EventOf<'schedule-answer' | 'migrated' | 'stopping' | 'adopt'>): void {
     this.#context.report('objectEvent')
     if (event.type === 'schedule-answer') this.#host.customSchedules.onAnswer(event, this.now)
     else if (event.type === 'migrated') this.#host.runs?.onEnded(event)
+    else if (event.type === 'adopt') this.#onAdopt(event)
     else this.#host.runs?.onStopping()
   }
 
@@ -441,7 +445,6 @@ export class Peer {
   }
 
   #onAdopt(event: EventOf<'adopt'>): void {
-    this.#context.report('objectEvent')
     this.#host.adopted.on(event, this.objects.get(event.name), this.removed.has(event.name))
   }
 

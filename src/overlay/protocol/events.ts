@@ -335,6 +335,8 @@ export type Event =
   | { type: 'quarantined'; object: string; version: number; reason: string }
   /** The workers of a version that keep crashing have changed. `crashing` is undefined if there are none. */
   | { type: 'workers'; object: string; version: number; crashing: CrashingWorkers | undefined }
+  /** A patch has repaired the host, so the object's earlier crashes and faults no longer count (C65). */
+  | { type: 'repaired'; object: string }
   /** The object's process exited unexpectedly. `interrupted` means that it was killed, and `again` that its disk was full. */
   | {
       type: 'died'

@@ -5,7 +5,6 @@
 import type { StatementSet } from '../../../statements/statement-set.ts'
 import type { Schema } from '../../../upgrade/version-schema.ts'
 import type { Done, EventOf } from '../../protocol/events.ts'
-import { isPlannedExit } from '../outages/outage-record.ts'
 import type { ServerReadiness } from '../servers/server-readiness.ts'
 import type { FutureSos, FutureSosOwner } from './future-sos.ts'
 import { RestartBackoff } from './restart-backoff.ts'
@@ -182,9 +181,9 @@ export class CurrentObject {
 
   /**
    * Schedules a restart with back-off, because there is no automatic rollback after the commit (L4).
-   * @param isUnit whether the process belongs to a systemd unit of its own
+   * @param isPlanned whether maintenance has stopped the process
    */
-  onFailed(failure: Failure, now: number, isUnit: boolean): void {
+  onFailed(failure: Failure, now: number, isPlanned: boolean): void {
     const { reason, interrupted, again } = failure
     this.#abandonReplacement()
     const cause = again === true ? 'space' : interrupted === true ? 'kill' : 'own'
@@ -193,8 +192,14 @@ export class CurrentObject {
     this.#owner.reason = reason
     if (this.#deaths.blameFutures) this.#futures.withhold(this.#deaths.count)
     const { state, host } = this.#owner
-    if (isPlannedExit(host.outage.record, failure, isUnit)) return
-    host.outbox.alarm('ObjectFailing', `${state.object} version ${state.current?.version}: ${reason}`)
+    if (!isPlanned) host.outbox.alarm('ObjectFailing', `${state.object} version ${state.current?.version}: ${reason}`)
+  }
+
+  /** Starts the count again, and ends the delay that the earlier crashes have caused. */
+  forgetCrashes(now: number): void {
+    this.#deaths = new RestartBackoff()
+    if (this.service === 'serving') this.#deaths.served(now, this.#isReady)
+    if (this.#state.name === 'failing') this.#state = { name: 'failing', restartAt: now }
   }
 
   /** Removes the past simulation objects of retired versions, and of all versions below them, from the running object (R6). */

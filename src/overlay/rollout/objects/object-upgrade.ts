@@ -26,6 +26,7 @@ import {
 } from '../../protocol/lifecycle.ts'
 import type { ObjectRecord } from '../../protocol/record.ts'
 import type { TrafficReport } from '../../protocol/traffic-report.ts'
+import { isPlannedExit } from '../outages/outage-record.ts'
 import { type Claim, LASTING_MS, type Work } from '../outages/outage-work.ts'
 import { UNCONFIRMED } from '../permits/own-permit.ts'
 import type { ObjectHost } from '../rollout-components.ts'
@@ -183,10 +184,17 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   }
 
   #onFailed(event: Failure, now: number): void {
-    this.#current.onFailed(event, now, this.server?.isUnit === true)
-    this.server?.onStopped(event.reason)
-    this.host.outage.onFault(this, event.reason)
+    const isPlanned = isPlannedExit(this.host.outage.record, event, this.server?.isUnit === true)
+    this.#current.onFailed(event, now, isPlanned)
+    this.server?.onStopped(isPlanned ? undefined : event.reason)
+    if (!isPlanned) this.host.outage.onFault(this, event.reason)
     if (this.server?.isUnit === false) this.host.outage.onProcessEnded(this)
+  }
+
+  onRepaired(now: number): void {
+    this.#current.forgetCrashes(now)
+    this.server?.readiness?.forgetFault(now)
+    this.host.outage.onRepaired()
   }
 
   onDone(event: Done, now: number): void {
@@ -551,15 +559,8 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     const { target, attempt } = this.#attempt()
     const { current, futures, object } = this.state
     const from = current === null ? null : { attempt: current.attempt, version: current.version, future: futures }
-    this.run({
-      command: 'transform',
-      object,
-      attempt,
-      version: target,
-      from,
-      ...this.#adopted,
-      ...this.server?.inPlace
-    })
+    const data = { ...this.#adopted, ...this.server?.inPlace }
+    this.run({ command: 'transform', object, attempt, version: target, from, ...data })
   }
 
   #prove(): void {
@@ -738,12 +739,8 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   #serving(now: number): void {
     this.#current.onServing(now)
     const { name } = this.state.phase
-    if (name !== 'activating' && name !== 'returning') {
-      if (name === 'idle') this.reason = ''
-      return
-    }
-    if (name === 'activating') this.reason = ''
-    this.#endSwitch()
+    if (name === 'idle' || name === 'activating') this.reason = ''
+    if (name === 'activating' || name === 'returning') this.#endSwitch()
   }
 
   #endSwitch(): void {

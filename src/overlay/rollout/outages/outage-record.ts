@@ -62,6 +62,10 @@ export const BLANK = { objects: [], trials: {}, id: '', note: '' } as const
 
 export const isOnHost = (work: WorkKind): boolean => work === 'maintenance' || work === 'reboot' || work === 'backup'
 
+/** Whether the last work of an outage is a command that may stop and start the host's services. */
+export const isMaintenance = (record: OutageRecord | undefined): boolean =>
+  record?.work === 'maintenance' || record?.work === 'reboot'
+
 /**
  * Whether an exit is the planned effect of maintenance, which is meant to stop and restart servers (SPEC X35). Maintenance explains
  * neither a crash, nor a hang, nor a lack of memory. The peer polls a unit, so it may see the restart only after the work has ended.
@@ -75,7 +79,7 @@ export function isPlannedExit(
   }: { interrupted?: boolean | undefined; again?: boolean | undefined; cause?: string | undefined },
   isUnit: boolean
 ): boolean {
-  if (record?.work !== 'maintenance' && record?.work !== 'reboot') return false
+  if (record === undefined || !isMaintenance(record)) return false
   const isInTime = record.stage === 'working' || (isUnit && record.stage !== 'handing over')
   return isInTime && interrupted === true && again !== true && cause === 'killed'
 }

@@ -33,6 +33,7 @@ import {
 import type { OwnPermit } from '../permits/own-permit.ts'
 import {
   BLANK,
+  isMaintenance,
   isOnHost,
   OUTAGE,
   type OutageRecord,
@@ -309,6 +310,11 @@ export class Outage {
     if (order?.object !== nameOf(object)) return
     this.report(order, 'failed', reason)
     this.#update({ order: undefined })
+  }
+
+  /** Called when the work on the host has repaired an object. A fault that remains is reported again. */
+  onRepaired(): void {
+    if (isMaintenance(this.record)) this.#hasFault = false
   }
 
   /** Called when the process of a server has ended, which is all the reversal that a version without `afterAbort` gets. */

@@ -13,7 +13,7 @@ import { propertiesOf, type WaitProperties } from '../../../wait-kinds.ts'
 import { BEGUN, type ObjectState } from '../../protocol/lifecycle.ts'
 import type { Unreadiness } from '../../protocol/turn.ts'
 import type { FutureSosOwner } from '../objects/future-sos.ts'
-import type { Trial } from '../outages/outage-record.ts'
+import { isMaintenance, type Trial } from '../outages/outage-record.ts'
 import type { OutageObject } from '../outages/outage-work.ts'
 import type { OtherMember } from '../rollout-components.ts'
 import { ServerAssessment } from './server-assessment.ts'
@@ -33,6 +33,8 @@ type Owner = FutureSosOwner &
     readonly waitProperties: WaitProperties
     onFirstReady(now: number): void
   }
+
+const NEVER = Number.POSITIVE_INFINITY
 
 export class ServerMember {
   /** These three values are undefined unless the current version is a server. */
@@ -179,13 +181,14 @@ export class ServerMember {
     // A run that has failed `alive` stays failed until it is ready again, also if the peer restarts in the meantime.
     const readyRun = event.ready ? event.run : event.hang === undefined ? owner.state.readyRun : undefined
     if (readyRun !== owner.state.readyRun) owner.persistState({ ...owner.state, readyRun })
-    if (event.overdue && owner.isServing && !isOld) outage.onFault(owner, `it is not ready: ${event.reason}`)
+    const isFault = event.overdue && !isOld && !readiness.isSpared(now)
+    if (isFault && owner.isServing) outage.onFault(owner, `it is not ready: ${event.reason}`)
     // A unit can restart unseen, as it does in a reboot.
     const isNewRun = event.run !== undefined && event.run !== (owner.state.handedOver?.run ?? event.run)
     if (event.hasNoProcess === true || isNewRun) outage.onProcessEnded(owner)
   }
 
-  /** @param fault why the server exited, unless the peer stopped it */
+  /** @param fault why the server exited, unless its stop was planned */
   onStopped(fault?: string): void {
     const [{ host, state }, { trial }] = [this.#owner, this]
     const hasExited = fault !== undefined
@@ -199,10 +202,17 @@ export class ServerMember {
     const [owner, { context }] = [this.#owner, this.#owner.host]
     const state = withoutRetriedKill(owner)
     if (state !== owner.state) owner.persistState(state)
+    const blameAt = this.readiness?.spare(this.#maintenance, now)
     const findExcuse = (isOverdue: boolean) => this.excuse.judge(this.recipe?.leader === true, isOverdue, now)
     const lookAt = context.group === null ? undefined : this.readiness?.excuse(findExcuse, now)
     const finishAt = this.finish?.advance(owner.isUp, !BEGUN.has(state.phase.name), now)
-    return Math.min(lookAt ?? Number.POSITIVE_INFINITY, finishAt ?? Number.POSITIVE_INFINITY)
+    return Math.min(blameAt ?? NEVER, lookAt ?? NEVER, finishAt ?? NEVER)
+  }
+
+  get #maintenance(): 'working' | 'over' | 'none' {
+    const { record, isHostAtWork } = this.#owner.host.outage
+    if (!isMaintenance(record)) return 'none'
+    return isHostAtWork ? 'working' : 'over'
   }
 
   /** Ends the trial of a ready server once that is due. Returns whether the other members may follow. */

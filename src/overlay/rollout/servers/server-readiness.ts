@@ -20,6 +20,8 @@ export type Excuse = 'valid' | 'over' | 'void'
 const [MANY_LAPSES, CALM_MS] = [5, 60_000]
 /** The least time that a server gets to catch up after the planned stop of another member, and how often it checks for that stop. */
 const [RECONNECT_MS, LOOK_MS] = [10_000, 1_000]
+/** How long the peer may need to notice that maintenance has stopped or started a server. */
+const NOTICE_MS = 10_000
 
 export class ServerReadiness {
   /** The last report about the server's present run. */
@@ -31,6 +33,8 @@ export class ServerReadiness {
   /** The reason why the server is not ready, if that is a fault. It is kept across restarts of the server until the server is ready. */
   #fault: string | undefined
   #excusedUntil = 0
+  /** Until when maintenance on the server's own host explains that it is not ready. */
+  #sparedUntil = 0
   /**
    * Whether the present process has been ready, and has not failed `alive` since. This is undefined until the peer has read the
    * state of a unit that it found running.
@@ -100,8 +104,33 @@ export class ServerReadiness {
     return now + shortened(LOOK_MS)
   }
 
+  /**
+   * Keeps a lapse from becoming a fault during maintenance, which may stop the server for any length of time. A new process then has
+   * its own time for a start. Returns the time of the next run.
+   */
+  spare(maintenance: 'working' | 'over' | 'none', now: number): number {
+    const wasSpared = this.#sparedUntil > 0
+    if (maintenance === 'working') this.#sparedUntil = Number.POSITIVE_INFINITY
+    else this.#sparedUntil = Math.min(this.#sparedUntil, now + shortened(NOTICE_MS))
+    if (maintenance !== 'none' && this.isSpared(now)) return this.#sparedUntil
+    this.#sparedUntil = 0
+    if (wasSpared && this.#fault === undefined) this.#blameIfOverdue(now)
+    return Number.POSITIVE_INFINITY
+  }
+
+  isSpared(now: number): boolean {
+    return now < this.#sparedUntil
+  }
+
+  /** Forgets a fault whose cause has been repaired. It stays if the server is already overdue, and is no longer spared. */
+  forgetFault(now: number): void {
+    this.#fault = undefined
+    this.#blameIfOverdue(now)
+  }
+
   #blameIfOverdue(now: number): void {
-    if (this.last!.overdue && now >= this.#excusedUntil) this.#fault = `its server is not ready: ${this.last!.reason}`
+    if (this.last?.overdue !== true || now < this.#excusedUntil || this.isSpared(now)) return
+    this.#fault = `its server is not ready: ${this.last.reason}`
   }
 
   onLapse(reason: string, now: number): void {
@@ -115,7 +144,7 @@ export class ServerReadiness {
     return count >= MANY_LAPSES && now < endsAt ? reason : undefined
   }
 
-  /** @param fault why the server exited, unless the peer stopped it */
+  /** @param fault why the server exited, unless its stop was planned */
   onStopped(fault: string | undefined): void {
     this.last = this.hang = this.#lapses = undefined
     this.#fault = fault
