@@ -5,6 +5,7 @@
 
 import { formatCount, shortPeer } from '../../src/format.ts'
 import { reportsTrouble } from '../../src/overlay/protocol/record.ts'
+import { hasBegun } from '../../src/overlay/protocol/turn.ts'
 import { formatTime } from '../../src/schedule/duration.ts'
 import type { WaitKind } from '../../src/wait-kinds.ts'
 import { affectsClients, remedyOf } from './earlier-releases.ts'
@@ -14,6 +15,7 @@ import { seeExplanation } from './peer-remedies.ts'
 import { findFailure, findHiddenWait, hasWorker, isStayingReady, isSwitching, nameIn, waitOf } from './peer-status.ts'
 import type { ProblemKind } from './problems/kinds.ts'
 import type { DescribedProblem } from './problems/problem.ts'
+import { runsServer } from './repairs.ts'
 import type { Concern, Forecast, LoggedUpgrade, PeerStatus, Status } from './status.ts'
 import { findTurnDeadline, isAwayAsPlanned } from './turns.ts'
 import { isRemoved } from './upgrade-end.ts'
@@ -234,7 +236,9 @@ function judgeRest(status: Status, upgrade: LoggedUpgrade, behind: readonly Host
       behind.some(({ peer }) => peer === one || (one.group !== null && one.group === peer.group))
     const turns = status.peers.filter(isAwaited).map((one) => findTurnDeadline(one, status.at))
     const ends = waits.map((one) => one.until ?? one.deadline)
-    return { ...describeWork(status, behind), until: earliest([...ends, ...turns]) }
+    const upgrading = behind.filter((one) => !isRestarting(status, one, upgrade.version))
+    if (upgrading.length === 0) return describeRestart(status, behind)
+    return { ...describeWork(status, upgrading, upgrade.version), until: earliest([...ends, ...turns]) }
   }
   const isInstalled = ({ peer, object }: Hosted): boolean => (peer.objects[object]?.version ?? 0) >= upgrade.version
   const until = earliest(waits.map((one) => (one.peers.length > 0 ? one.deadline : undefined)))
@@ -299,8 +303,28 @@ function describeBlocker(status: Status, graph: WaitGraph, { peer, object }: Blo
   }
 }
 
+/** Whether an object has the version already, and is only being started again. Only a server starts after its upgrade has ended. */
+function isRestarting(status: Status, { peer, object }: Hosted, version: number): boolean {
+  const record = peer.objects[object]
+  if (record === undefined || record.version < version) return false
+  if (isSwitching(record) || isStayingReady(record)) return false
+  if (hasBegun(peer.turn)) return true
+  if (record.serving) return false
+  // A replica is not ready while its primary restarts.
+  const isStoppedMember = ({ group, turn }: PeerStatus): boolean =>
+    group !== null && group === peer.group && hasBegun(turn)
+  return !runsServer(status, peer, object) || status.peers.some(isStoppedMember)
+}
+
+function describeRestart(status: Status, restarting: readonly Hosted[]): Verdict {
+  const { peer, object } = restarting.find((one) => hasBegun(one.peer.turn)) ?? restarting[0]!
+  const doing = hasBegun(peer.turn) ? `is in a planned ${peer.turn!.purpose}` : 'is not ready yet'
+  const cause = peer.missed ? null : peer.objects[object]!.reason || null
+  return { state: 'waiting', text: `${object} on ${nameIn(status, peer.peer)} ${doing}`, cause, peers: [peer.peer] }
+}
+
 /** Names the peer that is at work, or else one that waits. */
-function describeWork(status: Status, behind: readonly Hosted[]): Verdict {
+function describeWork(status: Status, behind: readonly Hosted[], version: number): Verdict {
   const isAtWork = ({ peer, object }: Hosted): boolean => {
     const record = peer.objects[object]
     return peer.missed || record?.phase !== 'waiting' || WORKING.has(record.why?.kind ?? '')
@@ -312,10 +336,19 @@ function describeWork(status: Status, behind: readonly Hosted[]): Verdict {
   const working = behind.filter(isAtWork)
   const { peer, object } = working.find(isFirst) ?? working[0] ?? behind[0]!
   const cause = peer.missed ? `its host is down for a planned ${peer.turn!.purpose}` : peer.objects[object]?.reason
+  const doing = working.length > 0 ? describeStep({ peer, object }, version) : 'is waiting'
   return {
     state: working.length > 0 ? 'moving' : 'waiting',
-    text: `${object} on ${nameIn(status, peer.peer)} ${working.length > 0 ? 'is being upgraded' : 'is waiting'}`,
+    text: `${object} on ${nameIn(status, peer.peer)} ${doing}`,
     cause: cause || null,
     peers: [peer.peer]
   }
+}
+
+/** A record does not tell the first start of a server or a worker from a later one. */
+function describeStep({ peer, object }: Hosted, version: number): string {
+  const record = peer.objects[object]
+  if (peer.missed) return 'is waiting'
+  if (record === undefined || record.version < version) return 'is being upgraded'
+  return isSwitching(record) || isStayingReady(record) ? 'is being upgraded' : 'is starting'
 }

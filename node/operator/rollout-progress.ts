@@ -9,6 +9,7 @@ import { countsOf } from '../../src/overlay/gossip/census-line.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
 import type { PeerRecord } from '../../src/overlay/protocol/record.ts'
 import { reportsTrouble } from '../../src/overlay/protocol/record.ts'
+import { hasBegun } from '../../src/overlay/protocol/turn.ts'
 import { abortOf } from '../../src/overlay/rollout/objects/target.ts'
 import { propertiesOf } from '../../src/wait-kinds.ts'
 import { hostsService, isCatchingUp, isStayingReady, waitOf, waitsIn } from './peer-status.ts'
@@ -111,6 +112,8 @@ export class RolloutProgress {
     // The next member of a cluster cannot start until an upgraded member has stayed ready, so that time is part of the pace.
     const unfinished = hosting
       .filter((record) => !this.#isUnreachable(record.peer))
+      // A restart or a patch is no part of a roll-out.
+      .filter((record) => !hasBegun(peer.annexOf(record.peer).turn))
       .map(({ peer: id, objects }) => ({ ...objects[object]!, objects, ...waitsIn(peer.annexOf(id)) }))
       .filter((one) => one.version === newest?.version)
       .filter((one) => one.phase === 'activating' || isCatchingUp(one) || isStayingReady(one))

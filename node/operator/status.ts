@@ -584,7 +584,8 @@ export interface Forecast {
   /**
    * - `done`: every peer that hosts a service of the version serves it or a later one, and no problem affects its clients.
    * - `moving`: a peer is at work, and the roll-out will end by itself unless a fault occurs.
-   * - `waiting`: the same, except that all remaining peers wait for a time or a condition of the schedule, or will follow when they return.
+   * - `waiting`: the same, except that all remaining peers wait for a time or a condition of the schedule, will follow when they return,
+   *   or have the version and are restarting.
    * - `needs-operator`: the roll-out will not end unless an operator acts.
    * - `replaced`: a later version has taken its place.
    * - `removed`: its services have been removed.

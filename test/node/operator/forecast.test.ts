@@ -93,6 +93,25 @@ describe('C51: the forecast', () => {
       assertWordingIsIgnored(status)
     })
 
+  for (const purpose of ['restart', 'maintenance', 'reboot', undefined] as const)
+    it(`a service that starts again after ${purpose ? `a planned ${purpose}` : 'its peer'} is not being upgraded`, async () => {
+      const starting: State = { ...DONE, serving: false, ...waits('ready') }
+      const told = fleetOf([starting, starting])
+      const since = Date.parse(told.at) / 1000
+      for (const peer of told.peers) {
+        peer.objects['IntSet']!.since = since
+        if (purpose !== undefined) peer.turn = { purpose, stage: 'recovering', since, basis: 'alone' }
+      }
+      told.tally.objects[0]!.leftMs = 240_000
+      const status = withRemedies(told)
+      assert.deepEqual([status.forecast!.state, status.forecast!.outcome], ['waiting', null])
+      const [first] = statusText(status).split('\n')
+      assert.doesNotMatch(first!, /upgrad|left/)
+      if (purpose !== undefined) assert.match(first!, new RegExp(`^no member of IntSet is ready.* planned ${purpose}$`))
+      await assertOneVerdict(status, page)
+      assertWordingIsIgnored(status)
+    })
+
   describe('S53: among independent hosts', () => {
     const independent = (...states: State[]): Status => {
       const status = fleetOf(states)
