@@ -5,10 +5,23 @@
 import { findOpenWindow } from '../../src/schedule/weekly-window.ts'
 import { appliesTo } from '../../src/statements/statement.ts'
 import { forecast } from './forecast.ts'
-import { hostsService, isGone, isSwitching, listUnseenMembers, nameOf, namesIn } from './peer-status.ts'
+import {
+  hasWorker,
+  hostsService,
+  isGone,
+  isStayingReady,
+  isSwitching,
+  listUnseenMembers,
+  nameOf,
+  namesIn
+} from './peer-status.ts'
 import type { PeerStatus, Status } from './status.ts'
+import { isAwayAsPlanned } from './turns.ts'
 import { listHosted } from './version-obstacles.ts'
 import { findNewestOf } from './version-remedies.ts'
+
+/** How long a timer may need to start, and its peer to spread the news. It also covers a difference between the clocks. */
+const START_MS = 60_000
 
 const listPresent = ({ peers }: Status): PeerStatus[] => peers.filter((one) => !isGone(one))
 const selfIn = ({ peers }: Status): PeerStatus => peers.find(({ self }) => self)!
@@ -22,7 +35,9 @@ export function findFleetObstacle(status: Status): string | undefined {
   if (status.tally.by !== 'records') return 'the fleet is too large for its peer to see the result of every host'
   const unseen = listUnseenMembers(status)
   if (unseen.length > 0) return `nothing is known about ${namesIn(status, unseen)}`
-  const lost = present.find(({ missed, patch }) => missed && patch?.last?.state !== 'working')
+  const isRebooting = (one: PeerStatus): boolean =>
+    one.patch?.last?.state === 'working' && isAwayAsPlanned(one, status.at)
+  const lost = present.find((one) => one.missed && !isRebooting(one))
   if (lost !== undefined) return `${nameOf(lost)} cannot be reached, so the result of its last patch is not known`
   const silent = present.find(({ patch }) => patch === undefined)
   if (silent !== undefined) return `${nameOf(silent)} does not publish its patches, and may run an earlier release`
@@ -65,17 +80,33 @@ export function findServiceObstacle(status: Status): string | undefined {
     ({ self, group }) => self || (group !== null && group === own.group)
   )) {
     const [down] = Object.entries(member.objects).find(([, { version, serving }]) => version > 0 && !serving) ?? []
-    if (down !== undefined) return `${down} does not serve on ${nameOf(member)}`
+    if (down !== undefined) return describeDown(member, down)
   }
   const hosted = Object.entries(own.objects).filter(([, { version, target }]) => version > 0 || target > 0)
   for (const [object] of hosted.filter(([name]) => hostsService(own, name))) {
     const newest = findNewestOf(status, object)
     if (newest === undefined) continue
-    const { state, outcome, done, of } = forecast(status, newest.hash)
+    const { state, outcome } = forecast(status, newest.hash)
     if (state === 'done' || state === 'removed' || (outcome === 'aborted' && isAtRest(status, object))) continue
-    return of > 0 && done === of ? `${object} has a problem` : `the roll-out of version ${newest.version} is unfinished`
+    return describeUnsettled(status, object, newest.version)
   }
   return undefined
+}
+
+const describeDown = (peer: PeerStatus, object: string): string => `${object} does not serve on ${nameOf(peer)}`
+
+/** The forecast is not done either while a version that every peer has installed is down or has a fault. */
+function describeUnsettled(status: Status, object: string, version: number): string {
+  const hosted = listHosted(status, object)
+  const isUpgrading = ({ objects: { [object]: record } }: PeerStatus): boolean =>
+    record === undefined || record.version < version || isSwitching(record) || isStayingReady(record)
+  if (hosted.some(isUpgrading)) return `the roll-out of version ${version} is unfinished`
+  const down = hosted.find(({ objects }) => !objects[object]!.serving)
+  if (down !== undefined) return describeDown(down, object)
+  const crashing = hosted.find(({ objects }) => objects[object]!.crashes !== undefined)
+  if (crashing !== undefined) return `${object} has crashed repeatedly on ${nameOf(crashing)}`
+  const starting = hosted.find((one) => hasWorker(one, object, 'starting'))
+  return starting ? `the workers of ${object} are starting on ${nameOf(starting)}` : `${object} has a problem`
 }
 
 /** A fleet may stay on the version before an aborted one for months, and still needs its patches. */
@@ -90,7 +121,9 @@ export function findFollower(status: Status): string | undefined {
   const follower = listPresent(status).find(({ self, group: other, patch: { timer, run } = {} }) => {
     const openedAt = timer && findOpenWindow(timer, Date.parse(status.at))
     if (self || group === null || other !== group || openedAt === undefined) return false
-    return run === undefined || 1000 * run.window !== openedAt || run.state === 'waiting' || run.state === 'asking'
+    // A timer that has not started with its window does not catch up.
+    if (run === undefined || 1000 * run.window !== openedAt) return Date.parse(status.at) < openedAt + START_MS
+    return run.state === 'waiting' || run.state === 'asking'
   })
   return follower && `it has a leader, so ${nameOf(follower)} goes first`
 }

@@ -21,6 +21,7 @@ import { type InstalledTimer, ownProcess, type PatchFiles } from '../../patching
 export const POLL_MS = 3_000
 /** How long a host waits for the other hosts to hear that it is asking. */
 const ANNOUNCEMENT_MS = 5_000
+const TOO_LATE = 'the window closed before its turn'
 
 export interface TimedTurn {
   unlessLeader: boolean
@@ -63,7 +64,8 @@ class TimerRun {
   /** Whether the updates that this run has found are still the ones to install. */
   #isPrepared = false
   #published = ''
-  #obstacle = 'its turn did not come'
+  /** What the run was last found to wait for. */
+  #obstacle = TOO_LATE
 
   constructor(host: TimerHost, timer: InstalledTimer, openedAt: number) {
     this.#host = host
@@ -75,7 +77,7 @@ class TimerRun {
     try {
       const outcome = await this.#patch()
       if (outcome === 'done') this.#publish('done')
-      else this.#publish('skipped', outcome === 'failed' ? 'the patch has failed' : this.#obstacle)
+      else this.#publish('skipped', outcome === 'failed' ? 'the patch has failed' : this.#describeMiss())
       return outcome !== 'failed'
     } catch (error) {
       // The fix of a refusal is meant for somebody who has typed the command, and may suggest --force.
@@ -99,7 +101,6 @@ class TimerRun {
       await host.sleep(ANNOUNCEMENT_MS)
       const status = await this.#readStatus()
       if (status === undefined || this.#leftMs <= 0 || this.#findObstacle(status, true) !== undefined) continue
-      this.#obstacle = 'its turn did not come'
       const askedAt = host.now()
       const outcome = await host.patch(this.#timer, {
         unlessLeader: !this.#isLeader && this.#isFirstHalf,
@@ -144,8 +145,15 @@ class TimerRun {
 
   /** The time that is left of the window. Nothing is left once the operator has removed or replaced the timer. */
   get #leftMs(): number {
-    const isInstalled = JSON.stringify(this.#host.files.read('timer')) === JSON.stringify(this.#timer)
-    return isInstalled ? this.#openedAt + this.#timer.withinMs - this.#host.now() : 0
+    return this.#isInstalled ? this.#openedAt + this.#timer.withinMs - this.#host.now() : 0
+  }
+
+  get #isInstalled(): boolean {
+    return JSON.stringify(this.#host.files.read('timer')) === JSON.stringify(this.#timer)
+  }
+
+  #describeMiss(): string {
+    return this.#isInstalled ? this.#obstacle : 'its timer was removed or replaced'
   }
 
   get #isFirstHalf(): boolean {
@@ -169,8 +177,8 @@ class TimerRun {
     for (; this.#leftMs > 0; await this.#host.sleep(POLL_MS)) {
       const status = await this.#readStatus()
       const obstacle = status === undefined ? 'its peer does not respond' : findObstacle(status)
+      this.#obstacle = obstacle ?? TOO_LATE
       if (obstacle === undefined) return true
-      this.#obstacle = obstacle
       this.#publish(this.#isLeader ? 'leader' : 'waiting', obstacle)
     }
     return false

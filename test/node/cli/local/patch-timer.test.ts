@@ -179,10 +179,40 @@ describe('the timers of host patch', () => {
     assert.ok(fleet.turns[2]!.at < OPENS + WINDOW_MS / 2, 'the leaders do not wait for each other')
   })
 
-  it('C66: a leader waits for the other hosts for half of the window', async () => {
-    const fleet = new TimedFleet([{ isLeader: true }, { isAsleep: true }])
-    assert.deepEqual(await fleet.run(), [0])
-    assert.equal(Math.floor((fleet.turns[0]!.at - OPENS) / 10_000), WINDOW_MS / 2 / 10_000)
+  it('C66: a leader waits for half of the window, but only briefly for a host that has missed its opening', async () => {
+    const waitFor = async (other: Plan): Promise<number> => {
+      const fleet = new TimedFleet([{ isLeader: true }, other])
+      assert.deepEqual(await fleet.run(), [0])
+      return 10_000 * Math.floor((fleet.turns[0]!.at - OPENS) / 10_000)
+    }
+    assert.equal(await waitFor({ downloadMs: WINDOW_MS }), WINDOW_MS / 2)
+    assert.equal(await waitFor({ isAsleep: true }), 60_000)
+  })
+
+  it('C66: a timer that gives up names what it was last waiting for, and not an earlier obstacle', async () => {
+    const reasonAfter = async (change: (host: Host) => unknown): Promise<string | undefined> => {
+      const fleet = new TimedFleet([{ downloadMs: WINDOW_MS }])
+      fleet.alter = (status) => {
+        if (fleet.now < OPENS + 30_000) status.joined = false
+        else change(fleet.hosts[0]!)
+      }
+      await fleet.run()
+      return fleet.hosts[0]!.report.run!.reason
+    }
+    assert.equal(await reasonAfter(() => undefined), 'the window closed before its turn')
+    const remove = (host: Host) => Object.assign(host, { timer: undefined })
+    assert.equal(await reasonAfter(remove), 'its timer was removed or replaced')
+  })
+
+  it('C66: a version that all peers have installed is no unfinished roll-out, whatever is wrong with it', () => {
+    const reasonWith = (record: object): string => {
+      const status = calmStatus()
+      status.peers[1]!.group = 'other'
+      Object.assign(status.peers[1]!.objects['IntSet']!, record)
+      return findServiceObstacle(status)!
+    }
+    assert.match(reasonWith({ serving: false }), /^IntSet does not serve on /)
+    assert.match(reasonWith({ crashes: 3 }), /^IntSet has crashed repeatedly on /)
   })
 
   it('C66: a failed patch stops every timer, and a failed download stops none', async () => {
@@ -283,6 +313,10 @@ describe('the timers of host patch', () => {
       return findFleetObstacle(status)
     }
     assert.match(withOther({ missed: true })!, /cannot be reached/)
+    const patching = { missed: true, patch: { last: { state: 'working' } } }
+    const turn = { purpose: 'reboot', stage: 'working', since: Date.parse(calmStatus().at) / 1000 }
+    assert.equal(withOther({ ...patching, turn }), undefined)
+    assert.match(withOther({ ...patching, turn: { ...turn, since: 0 } })!, /cannot be reached/)
     assert.match(withOther({ patch: undefined })!, /earlier release/)
     assert.equal(withOther({ patch: { last: { state: 'failed' } }, gone: true }), undefined, 'the host was removed')
     assert.match(
