@@ -1,5 +1,6 @@
 /** The steps and options that are about one peer or its host, with every value filled in that the status knows. */
 import { shortPeer } from '../../src/format.ts'
+import type { PatchSettings } from '../../src/overlay/protocol/annex-reports.ts'
 import {
   advise,
   ITS_HOST,
@@ -46,6 +47,19 @@ export const hostOf = (status: Peers, peer: string): RemedyPlace => ({
 
 /** Returns a remedy that consists of one repair on the host that has the problem. */
 export const onItsHost = (text: string, command?: RemedyCommand): Remedy => advise('repair', text, command, ITS_HOST)
+
+const USUAL_PATCH: PatchSettings = { isSecurity: false, mayReboot: true }
+
+export function patchCommand(names: readonly string[], { isSecurity, mayReboot }: PatchSettings): RemedyCommand {
+  const flags = [...(isSecurity ? ['--security'] : []), ...(mayReboot ? [] : ['--no-reboot'])]
+  return upstart`host patch ${[...names, ...flags]}`
+}
+
+/** Returns the settings of a host's timer, or else of any timer, or else of the host's last patch. */
+export function findPatchSettings({ peers }: Peers, host: PeerStatus | undefined): PatchSettings {
+  const timed = peers.find((one) => !isGone(one) && one.patch?.timer !== undefined)
+  return host?.patch?.timer ?? timed?.patch?.timer ?? host?.patch?.last?.settings ?? USUAL_PATCH
+}
 
 /** Names the host in each step whose author did not know it. */
 export const placeOn = (remedy: Remedy, host: RemedyPlace): Remedy =>

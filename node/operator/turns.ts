@@ -2,11 +2,11 @@
 
 import { formatSome } from '../../src/format.ts'
 import { explainsAbsence, isTurnOverdue, LONGEST_TURN_MS, type Turn } from '../../src/overlay/protocol/turn.ts'
-import { advise, formatOption, formatRemedy, upstart } from '../../src/remedy.ts'
+import { advise, formatOption, formatRemedy } from '../../src/remedy.ts'
 import { formatDuration, formatTime } from '../../src/schedule/duration.ts'
 import { shortened } from '../../src/waiting-times.ts'
 import { oneLine } from '../os/text-layout.ts'
-import { removePeer } from './peer-remedies.ts'
+import { findPatchSettings, patchCommand, removePeer } from './peer-remedies.ts'
 import { isGone, nameOf } from './peer-status.ts'
 import type { PeerStatus, Status } from './status.ts'
 
@@ -60,7 +60,8 @@ export function describeTurns({ peers, rosters, at }: Pick<Status, 'peers' | 'ro
 export function describeRebootNeeds({ peers }: Pick<Status, 'peers'>): string[] {
   const due = peers.filter((peer) => peer.rebootNeed !== undefined && peer.turn === undefined && !isGone(peer))
   return [...Map.groupBy(due, ({ rebootNeed }) => rebootNeed!)].map(([need, some]) => {
-    const remedy = formatRemedy(advise('repair', 'run', upstart`host patch`))
+    const settings = { ...findPatchSettings({ peers }, some[0]), mayReboot: true }
+    const remedy = formatRemedy(advise('repair', 'run', patchCommand([], settings)))
     return `note: ${formatSome(some.map(nameOf))} ${some.length === 1 ? 'needs' : 'need'} a reboot, because ${oneLine(need)}; ${remedy}`
   })
 }

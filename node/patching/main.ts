@@ -23,6 +23,8 @@ const OPTIONS = {
   'report-lock': FLAG,
   /** The peer has found that the last patch has failed. */
   resume: FLAG,
+  /** A service is down, and a managed unit has failed. */
+  'start-failed': FLAG,
   unattended: FLAG
 }
 const BRIEF_LOCK_WAIT_MS = 2_000
@@ -38,12 +40,12 @@ async function main(): Promise<void> {
   })
   const host = { system, boot: readBoot(), owned, isSecurity: values.security }
   if (step === 'patch') {
-    const { reboot: mayReboot, resume: isResumed, unattended: isUnattended } = values
+    const { reboot: mayReboot, resume: isResumed, 'start-failed': startsFailed, unattended: isUnattended } = values
     // The file belongs to the job of the operator's command.
     const report = (progress: PatchProgress): void =>
       isUnattended ? undefined : writeAtomically('progress.json', JSON.stringify(progress))
     const isInTurn = process.env['UPSTART_TURN'] !== undefined
-    return await patch(host, { mayReboot, isResumed, isUnattended, isInTurn }, report)
+    return await patch(host, { mayReboot, isResumed, startsFailed, isUnattended, isInTurn }, report)
   }
   if (step !== 'survey' && step !== 'download')
     throw new Error(`this release of upstart-peer does not know the step ${step}`)

@@ -6,7 +6,7 @@ import { chmodSync, existsSync, mkdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { z } from 'zod'
 import { errorMessage, hasCode } from '../../src/error-codes.ts'
-import { patchRunSchema, patchTimerSchema } from '../../src/overlay/protocol/annex-reports.ts'
+import { patchRunSchema, patchSettingsSchema, patchTimerSchema } from '../../src/overlay/protocol/annex-reports.ts'
 import { tryParseJson } from '../../src/text-decoding.ts'
 import { writeAtomically } from '../files/whole-file.ts'
 import { statusOf } from '../os/processes.ts'
@@ -23,6 +23,8 @@ const recordSchema = z.object({
   at: timeSchema,
   process: processSchema,
   isUnattended: z.boolean(),
+  /** Releases up to 0.5.0 omit this field. */
+  settings: patchSettingsSchema.optional(),
   stage: z.enum(['installing', 'restarting', 'rebooting', 'done']),
   /** Why the stage has failed. A patch that was killed cannot say so. */
   failure: z.string().optional(),

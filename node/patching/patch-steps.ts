@@ -27,6 +27,8 @@ export interface Survey extends UpdatePlan {
   otherUnits: string[]
   /** Whether the last patch has failed or was interrupted. Release 0.4.0 omits this field. */
   isUnfinished?: boolean
+  /** The managed units that have failed. Releases up to 0.5.0 omit this field. */
+  failedUnits?: string[]
 }
 
 export const hasWork = (found: Survey, mayReboot: boolean): boolean =>
@@ -59,6 +61,8 @@ export interface PatchInit {
   /** Whether the peer has found that the last patch has failed, although all of its steps may have succeeded. */
   isResumed: boolean
   isUnattended: boolean
+  /** Whether to start the managed units that have failed, because an earlier update may be why. @default false */
+  startsFailed?: boolean
   /** Whether `upstart maintain` has started this process, so that there is a permit to confirm. */
   isInTurn: boolean
 }
@@ -93,7 +97,8 @@ export async function survey(host: PatchedHost, isRefreshed: boolean): Promise<S
     rebootNeed: findRebootNeed(host.boot) ?? null,
     replaced,
     otherUnits: otherUnits.sort(),
-    isUnfinished: record !== undefined && (record instanceof Error || isUnfinished(record))
+    isUnfinished: record !== undefined && (record instanceof Error || isUnfinished(record)),
+    failedUnits: await listFailedUnits(host)
   }
 }
 
@@ -102,9 +107,18 @@ export async function download(host: PatchedHost): Promise<void> {
   await apt.download()
 }
 
-async function isActive({ system }: PatchedHost, unit: string): Promise<boolean> {
+async function readState({ system }: PatchedHost, unit: string): Promise<string> {
   const state = await output(system, ['systemctl', 'show', '--value', '--property', 'ActiveState', '--', unit])
-  return ['active', 'reloading'].includes(state.trim())
+  return state.trim()
+}
+
+const isActive = async (host: PatchedHost, unit: string): Promise<boolean> =>
+  ['active', 'reloading'].includes(await readState(host, unit))
+
+async function listFailedUnits(host: PatchedHost): Promise<string[]> {
+  const failed: string[] = []
+  for (const unit of listGrants(host.system).keys()) if ((await readState(host, unit)) === 'failed') failed.push(unit)
+  return failed
 }
 
 /** A repair of a failed patch continues its record, so that the versions and the units from before the failure stay known. */
@@ -116,7 +130,8 @@ async function beginRecord(host: PatchedHost, init: PatchInit, files: PatchFiles
   for (const unit of listGrants(host.system).keys())
     if (earlier.includes(unit) || (await isActive(host, unit))) running.push(unit)
   const identity = { id: randomUUID(), at: Date.now(), process: ownProcess(), isUnattended: init.isUnattended }
-  return { ...identity, stage: 'installing', updates, suspects, restarted: [], running }
+  const settings = { isSecurity: host.isSecurity === true, mayReboot: init.mayReboot }
+  return { ...identity, settings, stage: 'installing', updates, suspects, restarted: [], running }
 }
 
 function mergeUpdates(earlier: readonly Update[], later: readonly Update[]): Update[] {
@@ -165,10 +180,13 @@ export async function patch(
   }
 }
 
-/** Restarts the units that use replaced files, and starts those that this patch or the one that it repairs has left stopped. */
+/**
+ * Restarts the units that use replaced files, and starts those that this patch or the one that it repairs has left stopped. A unit
+ * that had failed before is only tried, because the cause of its failure may have nothing to do with a patch.
+ */
 async function restartUnits(
   host: PatchedHost,
-  { isInTurn }: PatchInit,
+  { isInTurn, startsFailed }: PatchInit,
   record: PatchRecord,
   store: (change: Partial<PatchRecord>) => void
 ): Promise<void> {
@@ -176,10 +194,12 @@ async function restartUnits(
   const updated = record.updates.map(({ name }) => withoutArchitecture(name))
   const suspects = new Set<string>()
   const restarted: string[] = []
+  const failed = startsFailed === true ? await listFailedUnits(host) : []
   // Each unit is examined just before its restart, because systemd may have restarted it together with another one.
   for (const unit of listUnits(host)) {
     const replaced = findReplacedFiles([unit], system.root)[unit]
-    const isStopped = record.running.includes(unit) && !(await isActive(host, unit))
+    const hadFailed = failed.includes(unit) && !record.running.includes(unit)
+    const isStopped = (hadFailed || record.running.includes(unit)) && !(await isActive(host, unit))
     if (replaced === undefined && !isStopped) continue
     const owners = replaced === undefined ? record.suspects : [...findOwners(replaced, system.root).values()].flat()
     for (const name of owners) if (updated.includes(name)) suspects.add(name)
@@ -189,9 +209,8 @@ async function restartUnits(
       throw new Error(`${unit} was not restarted, because this host no longer has its turn`)
     // A unit that has failed too often refuses to start.
     if (isStopped) system.perform(['systemctl', 'reset-failed', '--', unit])
-    if (!system.perform(['systemctl', isStopped ? 'restart' : 'try-restart', '--', unit]))
-      throw new Error(`${unit} did not start again`)
-    restarted.push(unit)
+    if (system.perform(['systemctl', isStopped ? 'restart' : 'try-restart', '--', unit])) restarted.push(unit)
+    else if (!hadFailed) throw new Error(`${unit} did not start again`)
   }
   store({ stage: 'done', suspects: [...suspects], restarted })
 }

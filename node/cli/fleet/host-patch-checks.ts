@@ -1,10 +1,12 @@
 /** What `host patch` verifies on each host before it changes any of them, and its advice when a member is missing. */
 
 import { Refusal, toRefusal, UsageRefusal } from '../../../src/errors.ts'
+import type { PatchSettings } from '../../../src/overlay/protocol/annex-reports.ts'
 import { advise, ITS_HOST, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { type FleetHost, peerOfHost } from '../../fleet/context-file.ts'
 import type { HostState } from '../../fleet/remote-host.ts'
 import { type PatchJob, RemotePatch } from '../../fleet/remote-patch.ts'
+import { patchCommand } from '../../operator/peer-remedies.ts'
 import { toUnreachable } from '../connection.ts'
 import type { HostOptions, HostSetup } from './host-setup.ts'
 import { checkEnabled, findUnsettledMember } from './host-turns.ts'
@@ -25,7 +27,8 @@ export async function checkPatchable(
   { reboot, security, every }: PatchOptions
 ): Promise<{ job: PatchJob; state: HostState }> {
   const job = await new RemotePatch(host.ssh!).readJob().catch(toUnreachable)
-  if (job instanceof Refusal) throw await refuseUnreachable(setup, host, job)
+  if (job instanceof Refusal)
+    throw await refuseUnreachable(setup, host, job, { isSecurity: security === true, mayReboot: reboot })
   if (!job.hasApt)
     throw new UsageRefusal('WrongPlatform', `${host.name} does not have apt, so no host was changed`, {
       fix: advise('repair', 'run its package manager in a turn', upstart`maintain -- dnf --assumeyes upgrade`, ITS_HOST)
@@ -50,14 +53,31 @@ const adviseOnLost = ({ name }: FleetHost): Remedy => [
   )
 ]
 
-async function refuseUnreachable(setup: HostSetup, host: FleetHost, cause: Refusal): Promise<Refusal> {
+async function refuseUnreachable(
+  setup: HostSetup,
+  host: FleetHost,
+  cause: Refusal,
+  settings: PatchSettings
+): Promise<Refusal> {
   const isDown = (await setup.statusOf(host).catch(toRefusal)) instanceof Refusal
   const others = setup.context.hosts.filter((one) => one.name !== host.name && !(isDown && one.group === host.group))
   const when = `to patch the other ${isDown ? 'groups' : 'hosts'} now`
   const rest =
     others.length === 0
       ? []
-      : [option('proceed', when, step('run', upstart`host patch ${others.map(({ name }) => name)}`))]
+      : [
+          option(
+            'proceed',
+            when,
+            step(
+              'run',
+              patchCommand(
+                others.map(({ name }) => name),
+                settings
+              )
+            )
+          )
+        ]
   if (!isDown)
     return new Refusal('Unreachable', `no host was changed, because ${cause.problem}`, {
       fix: [

@@ -21,12 +21,17 @@ const STATES = {
 export interface HostPatch extends Survey {
   name: string
   state: keyof typeof STATES
+  /** The failed units that its turn has to start. */
+  unitsToStart: string[]
   installed: string[]
   restarted: string[]
   rebooted: boolean
   /** Why its updates could not be found or downloaded. */
   failure?: string
 }
+
+export const needsTurn = (patch: Survey & Pick<HostPatch, 'unitsToStart'>, mayReboot: boolean): boolean =>
+  hasWork(patch, mayReboot) || patch.unitsToStart.length > 0
 
 const OMISSIONS = {
   hold: 'these updates are on hold',
@@ -48,13 +53,14 @@ export function describePlan(patches: readonly HostPatch[], mayReboot: boolean):
   const describe = (patch: HostPatch): string => {
     const { updates, isInterrupted, isUnfinished, rebootNeed, failure } = patch
     if (failure !== undefined) return `its updates are not known, because ${oneLine(failure)}`
-    if (!hasWork(patch, mayReboot)) return 'nothing to do'
+    if (!needsTurn(patch, mayReboot)) return 'nothing to do'
     const rows = updates.map(({ name, from, to }) => [name, from ?? '(new)', '→', to])
     return [
       formatCount(updates.length, 'update'),
       ...(rows.length === 0 ? [] : table(rows).split('\n')),
       ...(isInterrupted ? ['an interrupted installation has to be completed'] : []),
       ...(isUnfinished === true && !isInterrupted ? ['its last patch has failed, and has to be completed'] : []),
+      ...patch.unitsToStart.map((unit) => `${unit} has failed, and has to be started`),
       ...describeReplaced(patch),
       ...(mayReboot && rebootNeed !== null ? [`a reboot is due, because ${rebootNeed}`] : [])
     ].join('\n  ')

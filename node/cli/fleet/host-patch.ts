@@ -12,12 +12,12 @@ import { readRecipePackages } from '../../fleet/recipe-packages.ts'
 import type { TurnResult } from '../../fleet/remote-host.ts'
 import { type Locked, PATCH_LOG, type PatchJob, RemotePatch } from '../../fleet/remote-patch.ts'
 import { describeLockWait } from '../../patching/local-host.ts'
-import { ALL_GRANTED, hasWork, type Survey } from '../../patching/patch-steps.ts'
+import { ALL_GRANTED, type Survey } from '../../patching/patch-steps.ts'
 import type { Invocation } from '../command.ts'
 import type { Answer } from '../command-output.ts'
 import { toUnreachable } from '../connection.ts'
 import { checkPatchable, findWait, type PatchOptions } from './host-patch-checks.ts'
-import { describePatch, describePlan, describeStates, type HostPatch } from './host-patch-text.ts'
+import { describePatch, describePlan, describeStates, type HostPatch, needsTurn } from './host-patch-text.ts'
 import { parseTimer, scheduleHosts } from './host-patch-timers.ts'
 import { HostSetup } from './host-setup.ts'
 import { isDown, lostTurn, onAllHosts, takeTurn, type Visit, visitInOrder, withProgress } from './host-turns.ts'
@@ -120,7 +120,7 @@ class HostRun {
   }
 
   get isDue(): boolean {
-    return this.patch.failure === undefined && hasWork(this.patch, this.#options.reboot)
+    return this.patch.failure === undefined && needsTurn(this.patch, this.#options.reboot)
   }
 
   /** @throws Refusal if the host cannot be patched. */
@@ -163,15 +163,18 @@ class HostRun {
     const status = await setup.statusOf(host)
     const own = status instanceof Refusal ? undefined : status.peers.find(({ self }) => self)
     this.#hasFailed = own?.patch?.last?.state === 'failed'
+    this.isDown = this.#hasPeer && isDown(status)
+    const surveyed = found instanceof Refusal ? NOT_SURVEYED : found
     // Only a successful turn clears a failure, even if there is nothing to install.
     const survey = {
-      ...(found instanceof Refusal ? NOT_SURVEYED : found),
-      ...(this.#hasFailed && { isUnfinished: true })
+      ...surveyed,
+      ...(this.#hasFailed && { isUnfinished: true }),
+      // While all services serve, a failed unit belongs to none of them.
+      unitsToStart: this.isDown ? (surveyed.failedUnits ?? []) : []
     }
-    const state = found instanceof Refusal || hasWork(survey, this.#options.reboot) ? 'not patched' : 'nothing to do'
+    const state = found instanceof Refusal || needsTurn(survey, this.#options.reboot) ? 'not patched' : 'nothing to do'
     this.patch = { name: host.name, state, ...survey, installed: [], restarted: [], rebooted: false }
     if (found instanceof Refusal) this.patch.failure = found.problem
-    this.isDown = this.#hasPeer && isDown(status)
     const { stage = 'done', newerKernel } = this.#earlier?.progress ?? {}
     const isSameKernelDue = survey.rebootNeed === newerKernel
     // The progress of the last job is all that a host of release 0.4.0 remembers.
@@ -210,7 +213,7 @@ class HostRun {
     else setup.say(host, `waiting for its turn, because ${wait.reason}`)
     patch.state = 'unknown'
     const turnFlags = ['--for', exactDuration(this.#options.for), ...mode]
-    const flags = this.#flagsFor(this.#hasFailed && '--resume')
+    const flags = this.#flagsFor(this.#hasFailed && '--resume', patch.unitsToStart.length > 0 && '--start-failed')
     // The job may have started although the connection was lost.
     const lost = await this.#remote.start({ id, turnFlags, flags, owned, done }).catch(toUnreachable)
     const job = await this.#awaitJob()
@@ -272,6 +275,9 @@ class HostRun {
     const [setup, { host, patch }] = [this.#setup, this]
     const after = patch.state === 'nothing to do' ? patch.state : 'patched'
     patch.state = 'not ready'
+    // Nothing would start such a unit, so waiting is pointless.
+    const failed = patch.unitsToStart.find((unit) => patch.failedUnits?.includes(unit))
+    if (failed !== undefined) throw this.#refuseFailed(failed)
     if (this.#hasPeer) {
       await takeTurn(setup, host, 'wait')
       await setup.awaitPeer(host, true)
@@ -296,6 +302,13 @@ class HostRun {
         option('repair', null, step('make its boot loader start the newest kernel, and run this command again')),
         option('proceed', 'to keep the running kernel', step('pass --no-reboot'))
       ]
+    })
+  }
+
+  #refuseFailed(unit: string): Refusal {
+    const read = step('read its log', this.#remote.ssh.commandFor(`journalctl --unit ${unit}`))
+    return new Refusal('HostFailed', `${unit} had failed on ${this.host.name} before, and still does not start`, {
+      fix: [option('repair', null, read, step('correct the cause, and run this command again'))]
     })
   }
 

@@ -14,6 +14,7 @@ import { advise, type Remedy, upstart } from '../../../src/remedy.ts'
 import type { RestartOrder } from '../../../src/statements/restart-order.ts'
 import { shortened } from '../../../src/waiting-times.ts'
 import { findCase } from '../../operator/fleet-health.ts'
+import { suspectPatch } from '../../operator/patch-remedies.ts'
 import { findRosterObstacles, findUnreachable, type Obstacle } from '../../operator/peer-obstacles.ts'
 import { hostOf, seeOutput } from '../../operator/peer-remedies.ts'
 import { isDown, isSwitching, listWorkers, nameIn, nameOf, namer, namesIn } from '../../operator/peer-status.ts'
@@ -249,11 +250,15 @@ export class RestartPlan {
       const reason = isSuperseded ? 'another restart command has taken over' : namer(status.peers)(result!.reason)
       const needsOthers =
         !this.#isForced && !isSuperseded && this.#members.filter((member) => this.#isDown(member)).length > 1
+      // A hook that fails leaves the service running.
+      const hasStopped = !isSuperseded && peer.turn?.hasFailed === true
+      const patch = hasStopped ? suspectPatch(status, peer, this.object) : undefined
+      const remedy = [...(patch ? [patch.repair] : []), ...(needsOthers ? [forceRestart(this.object)] : [])]
       return {
         outcome: 'failed',
-        reason: `${nameOf(peer)}: ${reason}`,
+        reason: `${nameOf(peer)}: ${reason}${patch ? `; ${patch.clause}` : ''}`,
         peer: peer.peer,
-        ...(needsOthers && { remedy: [forceRestart(this.object)] })
+        ...(remedy.length > 0 && { remedy })
       }
     }
     return undefined

@@ -313,6 +313,10 @@ export class ObjectSupervisor {
     return this.#init.stateUsers?.withTasks(object, workers) ?? workers
   }
 
+  forgetWorkerCrashes(object: string): void {
+    this.#objects.get(object)?.workers.onRepaired()
+  }
+
   /** How long the workers of this peer, and then its servers and applications, may take to stop, in milliseconds. */
   get stopMs(): number {
     const all = [...this.#objects.values()]

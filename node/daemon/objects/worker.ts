@@ -136,6 +136,14 @@ export class Worker {
     return stopped
   }
 
+  /** Called when the cause of the earlier exits has been repaired. A worker without a process has to stay up again. */
+  onRepaired(): void {
+    this.#crashes = 0
+    this.exits = 0
+    this.#hasStayedUp &&= this.process !== undefined
+    this.#init.changed()
+  }
+
   #onStayedUp(): void {
     this.#hasStayedUp = true
     this.#init.changed()

@@ -145,6 +145,10 @@ export class Workers {
     await Promise.race([this.stop(), early.promise])
   }
 
+  onRepaired(): void {
+    for (const worker of this.#installed?.workers ?? []) worker.onRepaired()
+  }
+
   endWait(abandoned: number): void {
     if (this.#wait?.attempt === abandoned) this.#wait.end()
   }

@@ -46,7 +46,7 @@ const REBOOT_NEED_MS = 60_000
 const LOST_AFTER_MS = 60_000
 
 type Below = Pick<Resources, 'snapshot' | 'store' | 'options' | 'bundles' | 'sandbox'> &
-  Pick<RunningCore, 'core' | 'upcalls' | 'now' | 'changes'> &
+  Pick<RunningCore, 'core' | 'upcalls' | 'now' | 'changes' | 'post'> &
   Pick<Monitors, 'annex' | 'problems'> &
   Pick<ObjectsAndCalls, 'objects' | 'stateGuard'> &
   ClientReportsInit & { host: ServerHost }

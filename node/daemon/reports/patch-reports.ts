@@ -5,6 +5,7 @@
  * - A patch has succeeded only when its turn is over and the services that were serving before it are serving again.
  * - A lasting failure is remembered until the next patch. A repair by hand does not clear it, because the other hosts would then
  *   install the same update.
+ * - Only what happens after a repair counts against it.
  */
 import { existsSync } from 'node:fs'
 import { formatSome } from '../../../src/format.ts'
@@ -31,6 +32,7 @@ import {
   type PatchRecord
 } from '../../patching/patch-files.ts'
 import type { Monitors } from '../monitors.ts'
+import type { ObjectsAndCalls } from '../objects-and-calls.ts'
 import type { Resources } from '../resources.ts'
 import type { RunningCore } from '../running-core.ts'
 
@@ -61,13 +63,15 @@ export interface Services {
   /** The installed objects that are not serving, and those that have a fault. */
   down: string[]
   faulty: string[]
+  /** The systemd unit of each object that has one. */
+  units: Record<string, string>
 }
 
 export interface PatchWatchInit {
   files: PatchFiles
   stored: PatchVerdict | undefined
   store(verdict: PatchVerdict): void
-  /** Called when a patch has succeeded, with the objects whose crashes a failed patch had caused. */
+  /** Called when the work of a repair is over, with the objects whose earlier faults no longer count. */
   onRepaired(objects: readonly string[]): void
   observe(): Services
   findRebootNeed(): string | undefined
@@ -75,6 +79,8 @@ export interface PatchWatchInit {
 }
 
 type Ending = { state: 'working' | 'patched' } | { state: 'failed'; cause: PatchFailure; detail?: string | undefined }
+
+const NOT_READY = { state: 'failed', cause: 'not ready' } as const
 
 const toSeconds = (ms: number): number => Math.floor(ms / 1000)
 const firstNames = (names: readonly string[]): string[] =>
@@ -88,6 +94,8 @@ export class PatchWatch {
   /** The objects that had a fault when no patch and no other work was under way. */
   #faultyBefore: string[] | undefined
   #faultySince: number | undefined
+  /** The record whose repairs have been announced. A new process announces them again, because the last one may not have stored them. */
+  #announced: string | undefined
 
   constructor(init: PatchWatchInit) {
     this.#init = init
@@ -118,7 +126,11 @@ export class PatchWatch {
       ...(usable && { timer: settings as InstalledTimer }),
       ...(usable && run && !(run instanceof Error) && { run: describeRun(run, isRunAlive, known) })
     }
+    // Until its repair has taken effect, the failed patch remains the cause, and the version is not blamed.
+    const isHarmed = services.faulty.some((one) => this.#verdict.harmed?.includes(one))
     if (ending?.state === 'failed') this.problems = [this.#describeFailure(known, ending, services)]
+    else if (ending?.state === 'working' && isHarmed)
+      this.problems = [this.#describeFailure(known, NOT_READY, services)]
     else if (timer instanceof Error) this.problems = [describeSkipped(timer.message)]
     else this.problems = timer === undefined ? [] : this.#findTimerProblems(timer, failure, patchedAt, known)
   }
@@ -140,29 +152,40 @@ export class PatchWatch {
     return isAtWork ? { state: 'working' } : { state: 'failed', cause: 'interrupted' }
   }
 
-  #judgeServices(record: PatchRecord, { turn, down, faulty }: Services): Ending {
+  #judgeServices(record: PatchRecord, services: Services): Ending {
+    const { turn, down, faulty } = services
     const now = this.#init.now()
     const { outcome, excused } = this.#verdict
-    const notReady = { state: 'failed', cause: 'not ready' } as const
-    if (outcome !== undefined) return outcome === 'patched' ? { state: outcome } : notReady
+    if (outcome !== undefined) return outcome === 'patched' ? { state: outcome } : NOT_READY
     // An object that was down before keeps the turn from ending.
     const awaitsTurn = turn !== 'none' && !down.some((one) => excused.includes(one))
     const hasFault = faulty.some((one) => !excused.includes(one)) || (awaitsTurn && turn === 'stalled')
     if (turn === 'working' && this.#faultySince === undefined) return { state: 'working' }
+    if (turn !== 'working' && this.#announceRepairs(record, services)) return { state: 'working' }
     // Further work on a host that has shown a fault is a repair by hand.
     if (turn === 'working' || hasFault) {
       this.#faultySince ??= now
       if (turn === 'working' || now - this.#faultySince >= shortened(LASTING_MS))
         this.#remember({ outcome: 'not ready' })
-      return notReady
+      return NOT_READY
     }
     const detail = record.stage === 'rebooting' ? this.#init.findRebootNeed() : undefined
     if (detail !== undefined) return { state: 'failed', cause: 'reboot', detail }
     if (awaitsTurn || down.some((one) => !excused.includes(one)))
-      return this.#faultySince === undefined ? { state: 'working' } : notReady
-    this.#init.onRepaired(this.#verdict.harmed ?? [])
+      return this.#faultySince === undefined ? { state: 'working' } : NOT_READY
     this.#remember({ outcome: 'patched', patchedAt: record.at, harmed: [] })
     return { state: 'patched' }
+  }
+
+  /** Returns whether there was anything to announce, in which case what the peer has just seen is out of date. */
+  #announceRepairs({ id, restarted }: PatchRecord, { units }: Services): boolean {
+    if (this.#announced === id) return false
+    this.#announced = id
+    const { harmed = [], excused } = this.#verdict
+    const started = excused.filter((one) => restarted.includes(units[one] ?? ''))
+    const repaired = [...harmed, ...started]
+    if (repaired.length > 0) this.#init.onRepaired(repaired)
+    return repaired.length > 0
   }
 
   #noteHarm({ faulty }: Services): void {
@@ -235,7 +258,8 @@ const summarize = (record: PatchRecord | undefined, { state }: Ending): NonNulla
   installed: record?.updates.length ?? 0,
   packages: firstNames(record?.updates.map(({ name }) => name) ?? []),
   restarted: firstNames(record?.restarted ?? []),
-  rebooted: record?.stage === 'rebooting'
+  rebooted: record?.stage === 'rebooting',
+  ...(record?.settings && { settings: record.settings })
 })
 
 /** A reboot or a crash ends a run before it can store its result. */
@@ -249,7 +273,7 @@ function describeRun(
   return hasBegun ? { window, state: 'done' } : { window, state: 'skipped', reason: 'its timer was interrupted' }
 }
 
-function observe(core: RunningCore['core']): Services {
+function observe({ core, objects }: Pick<Below, 'core' | 'objects'>): Services {
   const { turn } = core.annexOf(core.id)
   const installed = Object.entries(readableObjects(core.objectRecords)).filter(([, { version }]) => version > 0)
   const after = turn?.hasFailed === true ? 'stalled' : 'recovering'
@@ -259,20 +283,35 @@ function observe(core: RunningCore['core']): Services {
     down: installed.filter(([, { serving }]) => !serving).map(([name]) => name),
     faulty: installed
       .filter(([, one]) => (isDown(one) && one.reason !== '') || one.crashes !== undefined)
-      .map(([name]) => name)
+      .map(([name]) => name),
+    units: Object.fromEntries(
+      installed.flatMap(([name]) => {
+        const unit = objects.unitOf(name)
+        return unit === undefined ? [] : [[name, unit.name]]
+      })
+    )
   }
 }
 
-type Below = Pick<Resources, 'snapshot'> & Pick<RunningCore, 'core' | 'now'> & Pick<Monitors, 'annex' | 'problems'>
+type Below = Pick<Resources, 'snapshot'> &
+  Pick<RunningCore, 'core' | 'now' | 'post'> &
+  Pick<Monitors, 'annex' | 'problems'> &
+  Pick<ObjectsAndCalls, 'objects'>
 
-export function publishPatches({ snapshot, core, now, annex, problems }: Below): void {
+export function publishPatches({ snapshot, core, now, post, objects, annex, problems }: Below): void {
   const files = new PatchFiles()
   const watch = new PatchWatch({
     files,
     stored: snapshot.get(PATCH_VERDICT) as PatchVerdict | undefined,
     store: (verdict) => annex.remember(PATCH_VERDICT, JSON.parse(JSON.stringify(verdict)), null),
-    onRepaired: (objects) => annex.forgetRestarts(objects),
-    observe: () => observe(core),
+    onRepaired: (repaired) => {
+      annex.forgetRestarts(repaired)
+      for (const object of repaired) {
+        objects.forgetWorkerCrashes(object)
+        post({ type: 'repaired', object })
+      }
+    },
+    observe: () => observe({ core, objects }),
     // A directory that cannot be read does not show that the reboot has worked.
     findRebootNeed: () => {
       try {

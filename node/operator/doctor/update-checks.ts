@@ -3,12 +3,14 @@ import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { errorMessage, unlessMissing } from '../../../src/error-codes.ts'
 import { formatSome } from '../../../src/format.ts'
-import { advise, upstart } from '../../../src/remedy.ts'
+import { advise, type Remedy, upstart } from '../../../src/remedy.ts'
 import { GRANTS_FILE, type Grant, listGrants, listUnknownKeys } from '../../agent/grants.ts'
 import { UNIT_NAME } from '../../agent/requests.ts'
 import { type Boot, findRebootNeed } from '../../os/reboot-need.ts'
 import type { QueriedSystem } from '../../os/system-query.ts'
+import { PatchFiles } from '../../patching/patch-files.ts'
 import { findReplacedFiles, PEER_UNIT } from '../../patching/replaced-files.ts'
+import { patchCommand } from '../peer-remedies.ts'
 import { type Finding, good, poor } from './finding.ts'
 
 export interface CheckedHost extends QueriedSystem {
@@ -19,7 +21,6 @@ export interface CheckedHost extends QueriedSystem {
 }
 
 const ABOUT = 'updates'
-const PATCH = advise('repair', 'patch the hosts from your own machine', upstart`host patch`)
 const APT_FILE = '/etc/apt/apt.conf.d/99upstart'
 
 /** The configuration of needrestart is a Perl program. This one runs it, and prints the units that it does not protect. */
@@ -77,6 +78,13 @@ function ask(host: CheckedHost, words: readonly [string, ...string[]]): string[]
   return output.split('\n').filter((line) => line !== '')
 }
 
+/** The advice keeps the settings of this host's timer. */
+function advisePatch(root: string): Remedy {
+  const timer = new PatchFiles(root).read('timer')
+  const command = timer === undefined || timer instanceof Error ? upstart`host patch` : patchCommand([], timer)
+  return advise('repair', 'patch the hosts from your own machine', command)
+}
+
 /** Any program may have left a package half installed, and no other package can then be upgraded. */
 function checkPackages({ root }: CheckedHost): Finding[] {
   const stanzas = unlessMissing(() => readFileSync(join(root, 'var/lib/dpkg/status'), 'utf8'), '').split('\n\n')
@@ -84,7 +92,13 @@ function checkPackages({ root }: CheckedHost): Finding[] {
     .filter((one) => /^Status: \S+ \S+ (half-|unpacked)/m.test(one))
     .flatMap((one) => /^Package: (\S+)/m.exec(one)?.[1] ?? [])
   if (unfinished.length === 0) return []
-  return [poor(ABOUT, `dpkg has not finished installing ${formatSome(unfinished)}, which blocks other updates`, PATCH)]
+  return [
+    poor(
+      ABOUT,
+      `dpkg has not finished installing ${formatSome(unfinished)}, which blocks other updates`,
+      advisePatch(root)
+    )
+  ]
 }
 
 function checkReboot({ boot }: CheckedHost): Finding[] {
@@ -97,7 +111,9 @@ function checkLibraries({ root, isRoot }: CheckedHost, grants: ReadonlyMap<strin
   if (!isRoot) return []
   const stale = Object.entries(findReplacedFiles([...grants.keys(), PEER_UNIT], root))
   if (stale.length === 0) return [good(ABOUT, 'no service of the fleet uses a replaced library')]
-  return stale.map(([unit, paths]) => poor(ABOUT, `${unit} still uses the replaced ${formatSome(paths)}`, PATCH))
+  return stale.map(([unit, paths]) =>
+    poor(ABOUT, `${unit} still uses the replaced ${formatSome(paths)}`, advisePatch(root))
+  )
 }
 
 function checkUnattended(host: CheckedHost, grants: ReadonlyMap<string, Grant>): Finding[] {

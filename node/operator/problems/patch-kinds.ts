@@ -2,8 +2,10 @@
 
 import { z } from 'zod'
 import { ITS_HOST, option, type Remedy, type RemedyStep, step, system, upstart } from '../../../src/remedy.ts'
+import { findRepairSettings, patchHost } from '../patch-remedies.ts'
+import { findPatchSettings, patchCommand } from '../peer-remedies.ts'
 import { isGone } from '../peer-status.ts'
-import type { Status } from '../status.ts'
+import type { PeerStatus, Status } from '../status.ts'
 import { reportedKind } from './kind-definition.ts'
 import type { Problem } from './problem.ts'
 
@@ -29,28 +31,24 @@ const CAUSES: Readonly<Record<PatchFailure, string>> = {
   unreadable: 'its record cannot be read'
 }
 
-/** A peer chooses its own name, but a wrong name can only make the command patch another host of the operator's fleet. */
-function patchAgain(
-  { subject }: Pick<Problem, 'subject'>,
-  { peers }: Status,
-  text = 'patch the host again'
-): RemedyStep {
-  const name = peers.find(({ peer }) => peer === subject.peer)?.name
-  return step(text, name == null ? upstart`host patch` : upstart`host patch ${name}`)
-}
+const hostIn = ({ subject }: Pick<Problem, 'subject'>, { peers }: Status): PeerStatus | undefined =>
+  peers.find(({ peer }) => peer === subject.peer)
 
 /** With its name, this host would get the update that has failed elsewhere. Without names, the command stops at the failed host. */
 function patchNow(problem: Pick<Problem, 'subject'>, status: Status, text: string): RemedyStep {
+  const host = hostIn(problem, status)
+  const settings = findPatchSettings(status, host)
   const hasFailed = status.peers.some((one) => !isGone(one) && one.patch?.last?.state === 'failed')
-  if (!hasFailed) return patchAgain(problem, status, text)
-  return step('repair the host whose patch has failed, and then patch the others', upstart`host patch`)
+  if (!hasFailed) return step(text, patchHost(host, settings))
+  return step('repair the host whose patch has failed, and then patch the others', patchCommand([], settings))
 }
 
 const TIMER_LOG = system`journalctl --unit upstart-autopatch`
 
 function remedyForFailure(problem: Problem<z.infer<typeof failedSchema>>, status: Status): Remedy {
   const { cause, package: name, from, isUnattended } = problem.facts
-  const again = patchAgain(problem, status)
+  const host = hostIn(problem, status)
+  const again = step('patch the host again', patchHost(host, findRepairSettings(status, host)))
   if (cause === 'interrupted' || cause === 'unreadable') return [option('repair', null, again)]
   if (cause === 'reboot')
     return [option('repair', null, step('make the boot loader start the newest kernel', null, ITS_HOST), again)]

@@ -9,21 +9,24 @@ import { option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { readTimeoutSetting } from '../earlier-releases.ts'
 import { failingShare, healthOfVersion, listCases, OUTAGE_SHARE } from '../fleet-health.ts'
 import { isOldCodeCrashing } from '../migration-runs.ts'
-import { hostOf, searchHost, seeOutput } from '../peer-remedies.ts'
+import { suspectPatch } from '../patch-remedies.ts'
+import { hostOf, placeOn, searchHost, seeOutput } from '../peer-remedies.ts'
 import { findFailure, findKills, isAboutCalls, isGone, nameIn, namesIn } from '../peer-status.ts'
 import { isHaltedByRehearsal } from '../rehearsal-status.ts'
 import { IF_FAULTY, remedyForKill } from '../remedies.ts'
-import type { Case, Symptom, VersionHealth } from '../status.ts'
+import type { Case, PeerStatus, Symptom, VersionHealth } from '../status.ts'
 import type { HaltStatus } from '../traffic-status.ts'
 import { isAwayAsPlanned } from '../turns.ts'
 import { leaveVersion, listLongMigrations, mayHang, replaceVersion, stepToDeploy } from '../version-remedies.ts'
 import { derivedKind, type Known } from './kind-definition.ts'
 import type { Problem, Subject } from './problem.ts'
+import { returnToBackup } from './state-kinds.ts'
 
 /** Symptoms that do not amount to an outage, as long as most calls succeed. */
 const MILD: ReadonlySet<Symptom> = new Set(['failing', 'slow'])
 /** Symptoms that something outside of the object can cause, such as a database that is down. */
 const OF_CALLS: ReadonlySet<Symptom> = new Set(['worse', 'failing', 'slow'])
+const OF_STARTS: ReadonlySet<Symptom> = new Set(['down', 'crashing'])
 
 type OfVersion = Required<Pick<Subject, 'object' | 'version'>>
 
@@ -59,6 +62,35 @@ function withAbsentMembers(remedy: Remedy, { subject }: Pick<Problem, 'subject'>
     option('repair', 'since the server may need the members that cannot be reached', ...steps),
     ...remedy.with(0, { ...remedy[0]!, when: remedy[0]!.when ?? 'otherwise' })
   ]
+}
+
+type Fault = Pick<Problem<{ symptom: Symptom }>, 'subject' | 'facts'>
+
+/** Returns the host of a service that does not start, or does not stay up. */
+const findFailingHost = ({ peers }: Known, { subject, facts }: Fault): PeerStatus | undefined =>
+  OF_STARTS.has(facts.symptom) ? peers.find(({ peer }) => peer === subject.peer) : undefined
+
+function findSuspectPatch(status: Known, fault: Fault): ReturnType<typeof suspectPatch> {
+  const host = findFailingHost(status, fault)
+  return host && suspectPatch(status, host, fault.subject.object!)
+}
+
+/** A version that fails after a planned stop has run on that host before, so the patch is then the first suspect. */
+function withPatch(remedy: Remedy, fault: Fault, status: Known): Remedy {
+  const repair = findSuspectPatch(status, fault)?.repair
+  if (repair === undefined) return remedy
+  if (findFailingHost(status, fault)!.turn?.hasFailed !== true) return [...remedy, repair]
+  return [repair, ...remedy.with(0, { ...remedy[0]!, when: remedy[0]!.when ?? 'otherwise' })]
+}
+
+/** No other release helps an application that has stopped starting because of its data. */
+function withRestore(remedy: Remedy, fault: Fault, status: Known): Remedy {
+  const host = findFailingHost(status, fault)
+  const { object, version } = versionIn(fault)
+  const isApplication = status.log.some((one) => one.version === version && (one.application ?? one.fromServiceFile))
+  if (host?.turn?.hasFailed !== true || !isApplication) return remedy
+  const restore = { ...returnToBackup(object), when: 'if its data is damaged, and you have a backup' }
+  return [...remedy, ...placeOn([restore], hostOf(status, host.peer))]
 }
 
 /** Such failures are a problem of their own, whose fix is to go forward. */
@@ -127,13 +159,16 @@ export const VERSION_KINDS = {
       [...Map.groupBy(alike, ({ facts }) => facts.symptom).values()]
         .map((some) => {
           const [first, ...others] = some.map(({ subject }) => subject.peer!)
+          const patch = findSuspectPatch(status, some[0]!)
+          const patched = patch === undefined ? '' : `; ${patch.clause}`
           const likewise = others.length === 0 ? '' : `; likewise on ${namesIn(status, others)}`
-          return `${nameIn(status, first!)} ${some[0]!.detail}${likewise}`
+          return `${nameIn(status, first!)} ${some[0]!.detail}${patched}${likewise}`
         })
         .join('; '),
     remedy: (problem, { status, peers }) => {
       const remedy = chooseRemedy(status, versionIn(problem), peers, !OF_CALLS.has(problem.facts.symptom))
-      return withAbsentMembers(withTimeoutAdvice(remedy, problem, status), problem, status)
+      const ofHost = withRestore(withPatch(remedy, problem, status), problem, status)
+      return withAbsentMembers(withTimeoutAdvice(ofHost, problem, status), problem, status)
     },
     affectsClients: () => true,
     example: {

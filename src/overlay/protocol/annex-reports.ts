@@ -202,11 +202,13 @@ export const MAX_PATCH_WINDOW_MS = 23 * 3_600_000
 const unixSecondsSchema = count.max(Date.UTC(9999, 0) / 1000)
 const patchNamesSchema = z.array(z.string().max(MAX_PATCH_NAME)).max(MAX_PATCH_NAMES)
 
+/** The options `--security` and `--no-reboot` of `host patch`. */
+export const patchSettingsSchema = z.object({ isSecurity: z.boolean(), mayReboot: z.boolean() })
+
 export const patchTimerSchema = z.object({
   every: z.string().regex(/^((Sun|Mon|Tue|Wed|Thu|Fri|Sat)[, ]){0,7}([01]\d|2[0-3]):[0-5]\d$/),
   withinMs: z.int().min(1).max(MAX_PATCH_WINDOW_MS),
-  isSecurity: z.boolean(),
-  mayReboot: z.boolean()
+  ...patchSettingsSchema.shape
 })
 
 /**
@@ -234,7 +236,9 @@ export const patchReportSchema = z.object({
       installed: count,
       packages: patchNamesSchema,
       restarted: patchNamesSchema,
-      rebooted: z.boolean()
+      rebooted: z.boolean(),
+      /** Releases up to 0.5.0 omit this field. */
+      settings: patchSettingsSchema.optional()
     })
     .optional(),
   /** When the host was last patched successfully, or was found to have nothing to do. */
@@ -250,6 +254,7 @@ export const migrationReportSchema = z.object({ version: versionSchema, changed:
 
 export type MigrationReport = Readonly<z.infer<typeof migrationReportSchema>>
 export type PatchReport = Readonly<z.infer<typeof patchReportSchema>>
+export type PatchSettings = Readonly<z.infer<typeof patchSettingsSchema>>
 export type PatchTimer = Readonly<z.infer<typeof patchTimerSchema>>
 export type PatchRun = Readonly<z.infer<typeof patchRunSchema>>
 export type VotingReport = Readonly<z.infer<typeof votingSchema>>

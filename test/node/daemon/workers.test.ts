@@ -92,6 +92,16 @@ describe('the workers of one application', () => {
     assert.deepEqual([1, 2, 3, 7, 5000].map(findRestartDelay), [500, 1000, 2000, 30_000, 30_000])
   })
 
+  it('C65: after a repair of the host, only new crashes count', async () => {
+    workers = open({ names: ['jobs'], crashes: 2, reason: 'it exited' })
+    exits = [1]
+    workers.start(committed(1))
+    assert.notEqual(crashing, undefined)
+    workers.onRepaired()
+    await untilLaunched(2)
+    assert.equal(crashing, undefined)
+  })
+
   for (const [what, given, count] of [
     ['crashes', [1, 1], 2],
     ['early exits with 0', [0, 0], 2],

@@ -54,6 +54,36 @@ describe('a problem of one host, or of the version', () => {
     assert.doesNotMatch(fixes(), /upstart logs/)
   })
 
+  describe('after a failed restart', () => {
+    const lastPatch = (change: object = {}): void => {
+      const at = Date.parse(status.at) / 1000 - 3600
+      const settings = { isSecurity: true, mayReboot: true }
+      const last = { at, installed: 3, packages: ['libstart'], restarted: [], rebooted: false, settings }
+      second.patch = { last: { ...last, state: 'patched', ...change } }
+    }
+    beforeEach(() => {
+      change(second, { serving: false, reason: 'it has exited' })
+      second.name = 'db-2'
+      second.turn = { purpose: 'restart', stage: 'recovering', since: Date.parse(status.at) / 1000, hasFailed: true }
+    })
+
+    it('C65: a recent patch is the first suspect, unless the service has started since', () => {
+      lastPatch()
+      assert.match(concerns()[0]!.cause!, /its host was patched 60m ago \(libstart and 2 other packages\)/)
+      assert.match(fixes(), /^if that patch is at fault[^;]*upstart host patch db-2 --security/)
+      for (const other of [{ at: 0 }, { rebooted: true }, { restarted: ['upstart-peer.service'] }, { installed: 0 }]) {
+        lastPatch(other)
+        assert.doesNotMatch(`${concerns()[0]!.cause} ${fixes()}`, /patch/)
+      }
+    })
+
+    it('the advice for an application mentions a restore', () => {
+      assert.doesNotMatch(fixes(), /upstart restore/)
+      status.log[1]!.application = 'release'
+      assert.match(fixes(), /if its data is damaged.*upstart restore BACKUP --service IntSet --replace/)
+    })
+  })
+
   it('a version that worked on the failing peers before is not the first suspect', () => {
     for (const peer of status.peers) serve(peer, { recent: FAILING, usual: WELL })
     assert.equal(health()[0]!.versions[0]!.origin, 'changed')

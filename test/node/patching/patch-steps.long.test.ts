@@ -143,6 +143,19 @@ describe('patching a host @long', function () {
     assert.equal(await startsIt(false), false)
   })
 
+  it('C65: on request, it starts a unit that had failed before, and does not fail if that unit stays down', async () => {
+    system.stopped.add('db.service')
+    assert.deepEqual((await survey(host, true)).failedUnits, ['db.service'])
+    const init = { mayReboot: false, isResumed: false, isInTurn: false, isUnattended: false, startsFailed: true }
+    system.succeeds = false
+    await patch(host, init, () => undefined)
+    assert.deepEqual([readRecord().stage, readRecord().restarted, readRecord().failure], ['done', [], undefined])
+    system.succeeds = true
+    await patch(host, init, () => undefined)
+    assert.deepEqual([readRecord().restarted, (await survey(host, false)).failedUnits], [['db.service'], []])
+    assert.deepEqual(readRecord().settings, { isSecurity: false, mayReboot: false })
+  })
+
   it('--security installs only the versions from a security archive, and refuses a host that has none', async () => {
     for (const name of ['server', 'fixed', 'ordinary', 'superseded', 'dependent']) system.install(name)
     for (const name of ['ordinary', 'superseded']) system.publish(name, '3')

@@ -20,8 +20,8 @@ const SUNDAY = Date.parse('2030-01-06T03:00Z')
 const TIMER = { every: 'Sun 03:00', withinMs: 120 * MINUTE_MS, isSecurity: true, mayReboot: true, since: SUNDAY - 1 }
 /** The id belongs to a later process, as it may after a reboot. */
 const DEAD = { pid: process.pid, started: 'earlier' }
-const CALM: Services = { turn: 'none', down: [], faulty: [] }
-const CRASHING: Services = { turn: 'stalled', down: ['IntSet'], faulty: ['IntSet'] }
+const CALM: Services = { turn: 'none', down: [], faulty: [], units: { IntSet: 'db.service' } }
+const CRASHING: Services = { ...CALM, turn: 'stalled', down: ['IntSet'], faulty: ['IntSet'] }
 
 describe('the result of a patch', () => {
   let root: string
@@ -78,6 +78,7 @@ describe('the result of a patch', () => {
     status.tally.objects[0]!.versions = [{ version: 1, run: 2, simulate: 0, failed: 0, phases: {} }]
     for (const { objects } of status.peers) Object.assign(objects['IntSet']!, { target: 0, phase: 'idle', reason: '' })
     status.peers[0]!.name = 'db-1'
+    status.peers[0]!.patch = watch.report
     status.peers[1]!.patch = ofOtherHost
     if (isCrashing) status.peers[0]!.objects['IntSet']!.crashes = 3
     return assess(
@@ -147,26 +148,64 @@ describe('the result of a patch', () => {
     files.noteCheck('current', now)
     assert.deepEqual([stateWith(), watch.report.patchedAt], ['failed', SUNDAY / 1000])
     record({ id: 'by hand' })
+    stateWith(CRASHING)
     assert.deepEqual([stateWith(CRASHING), stateWith({ turn: 'working' }), stateWith()], ['failed', 'failed', 'failed'])
     record({ id: 'corrected' })
-    assert.deepEqual([stateWith(), watch.problems], ['patched', []])
+    assert.deepEqual([stateWith(), stateWith(), watch.problems], ['working', 'patched', []])
   })
 
-  it('C65: the crashes under a failed patch are forgotten once a patch has succeeded', () => {
+  it('C65: the crashes under a failed patch are forgotten as soon as the work of its repair is over', () => {
     record({ stage: 'restarting', failure: 'db.service did not start again' })
     stateWith(CRASHING)
     startPeer()
     record({ id: 'corrected' })
-    assert.deepEqual([stateWith({ turn: 'recovering' }), ...repaired], ['working'])
+    assert.deepEqual([stateWith({ ...CRASHING, turn: 'working' }), ...repaired], ['working'])
+    assert.deepEqual(
+      listProblems(true).map(({ kind }) => kind),
+      ['patch-failed'],
+      'the version is not blamed during the repair'
+    )
+    assert.deepEqual([stateWith(CRASHING), ...repaired], ['working', 'IntSet'])
+    now += 2 * MINUTE_MS
+    assert.deepEqual([stateWith({ turn: 'recovering', down: ['IntSet'] }), watch.problems], ['working', []])
     assert.deepEqual([stateWith(), ...repaired], ['patched', 'IntSet'])
     record({ id: 'next' })
     assert.deepEqual([stateWith(), ...repaired], ['patched', 'IntSet'])
   })
 
-  it('C65: a service that was down before the patch is not expected to return', () => {
-    stateWith({ ...CRASHING, turn: 'none' })
+  it('C65: a fault after the work of a repair counts against it', () => {
     record({})
-    assert.equal(stateWith(CRASHING), 'patched')
+    stateWith(CRASHING)
+    record({ id: 'still broken' })
+    assert.deepEqual([stateWith(CRASHING), stateWith(CRASHING), ...repaired], ['working', 'failed', 'IntSet'])
+  })
+
+  it('C65: a service that was down before the patch is not expected to return, and counts as repaired if it was started', () => {
+    stateWith({ ...CRASHING, turn: 'none' })
+    record({ restarted: [] })
+    assert.deepEqual([stateWith(CRASHING), ...repaired], ['patched'])
+    record({ id: 'corrected' })
+    assert.deepEqual([stateWith(CRASHING), stateWith(CRASHING), ...repaired], ['working', 'patched', 'IntSet'])
+  })
+
+  it('C65: a repair has the settings of the failed patch, and other advice those of the timers', () => {
+    const failure: Partial<PatchRecord> = { stage: 'installing', failure: 'apt has failed', suspects: ['tzdata'] }
+    const adviceOf = (ofOtherHost?: PatchReport): string => {
+      stateWith()
+      const [problem] = listProblems(false, ofOtherHost)
+      assertRunnable(problem!.remedy!)
+      return /upstart host patch[^;,]*/.exec(problem!.fix)![0]
+    }
+    files.write('timer', TIMER)
+    files.noteCheck(new Error('no repository'), now)
+    assert.equal(adviceOf(), 'upstart host patch db-1 --security')
+    record(failure)
+    assert.equal(adviceOf(), 'upstart host patch db-1 --security', 'a record of release 0.5.0 has no settings')
+    record({ ...failure, settings: { isSecurity: false, mayReboot: false } })
+    assert.equal(adviceOf(), 'upstart host patch db-1 --no-reboot')
+    rmSync(join(files.directory, 'timer.json'))
+    record(failure)
+    assert.equal(adviceOf({ timer: TIMER }), 'upstart host patch db-1 --security')
   })
 
   it('C65: a service that its hand-over has made unready is still expected to return', () => {
@@ -193,7 +232,7 @@ describe('the result of a patch', () => {
     assert.match(listProblems(false)[0]!.fix, /upstart host patch db-1/)
     const last = { at: 0, state: 'failed' as const, installed: 1, packages: [], restarted: [], rebooted: false }
     const [problem] = listProblems(false, { last })
-    assert.match(problem!.fix, /repair the host whose patch has failed.*upstart host patch(?! db-1)/)
+    assert.match(problem!.fix, /repair the host whose patch has failed.*upstart host patch --security/)
     assertRunnable(problem!.remedy!)
   })
 

@@ -32,7 +32,8 @@ const newHost = () => ({
     isInterrupted: false,
     rebootNeed: null as string | null,
     replaced: {},
-    otherUnits: []
+    otherUnits: [],
+    failedUnits: [] as string[]
   },
   job: { hasApt: true, hasPatcher: true, hasRecord: true, isRunning: false, hasBooted: true, log: 'dpkg: error' },
   stage: 'rebooting',
@@ -77,6 +78,7 @@ function start(name: Name, init: JobInit): void {
   events.push(`patch ${name}`)
   Object.assign(host.job, { progress: { stage: host.stage, installed: ['libssl3'], restarted: [] } })
   Object.assign(host.survey, { updates: [], isInterrupted: host.stage === 'installing' })
+  if (host.isReady && init.flags.includes('--start-failed')) host.survey.failedUnits = []
   host.isServing = host.isReady
   host.turn = host.isReady ? undefined : { stage: 'recovering' }
   if (host.lostConnections > 0) throw new Refusal('Unreachable', 'the connection was lost')
@@ -217,6 +219,18 @@ describe('host patch', () => {
     hosts.c.failing = ''
     await run()
     assert.deepEqual([events[2], hosts.c.given!.flags], ['patch c', ['--reboot', '--resume']])
+  })
+
+  it('C65: a failed unit is started even if nothing is to be installed, and is not awaited if it fails again', async () => {
+    Object.assign(hosts.b, { isServing: false, isReady: false })
+    Object.assign(hosts.b.survey, { updates: [], failedUnits: ['db.service'] })
+    hosts.c.survey.failedUnits = ['unrelated.service']
+    assert.match((await run({ dryRun: true })).text, /b: 0 updates\n {2}db.service has failed, and has to be started/)
+    await assert.rejects(run(), /db.service had failed on b before, and still does not start/)
+    assert.deepEqual(events.slice(2), ['patch b'])
+    hosts.b.isReady = true
+    await run()
+    assert.deepEqual([hosts.b.given!.flags, hosts.c.given!.flags], [['--reboot', '--start-failed'], ['--reboot']])
   })
 
   it('names the holder of the lock of apt while it waits', async () => {

@@ -206,6 +206,20 @@ describe('the plan of a restart (SPEC X22)', () => {
     )
   })
 
+  it('C65: a restart that fails names the recent patch of its host', () => {
+    const group = new Group()
+    const plan = new RestartPlan(group.status, WISH)
+    group.respond(group.step(plan).orders[0]!, 'failed')
+    const at = Date.UTC(2027, 0) / 1000 - 7200
+    const last = { at, state: 'patched', installed: 1, packages: ['libstart'], restarted: [], rebooted: false }
+    Object.assign(group.peers[0]!, { patch: { last } })
+    assert.doesNotMatch(group.step(plan).end!.reason, /patch/, 'only a hook has failed')
+    Object.assign(group.peers[0]!, { turn: { purpose: 'restart', stage: 'recovering', hasFailed: true } })
+    const { reason, remedy } = group.step(plan).end!
+    assert.match(reason, /why; its host was patched \S+ ago \(libstart\)$/)
+    assert.deepEqual(remedy![0]!.steps[0]!.command!.argv, ['upstart', 'host', 'patch', 'a'])
+  })
+
   it('X5: a member that fails during the procedure overtakes one that is waiting for the permit', () => {
     const group = degraded('lapsed', 'lapsed', 'lapsed')
     const plan = new RestartPlan(group.status, WISH)

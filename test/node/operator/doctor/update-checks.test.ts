@@ -55,6 +55,8 @@ describe('the need for updates', () => {
     assert.deepEqual(describeRebootNeeds({ peers } as Status), [
       'note: a …one needs a reboot, because of this; run: upstart host patch'
     ])
+    Object.assign(peers[1]!, { patch: { timer: { isSecurity: true, mayReboot: false } } })
+    assert.match(describeRebootNeeds({ peers } as Status)[0]!, /upstart host patch --security$/)
   })
 
   it('replaced libraries and archives are named, but temporary files are not', () => {
