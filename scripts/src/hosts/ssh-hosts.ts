@@ -2,10 +2,11 @@
  * Debian hosts that an operator reaches by ssh, and the operator's shell. Each host has an unprivileged user with sudo, whose login
  * prints a message. The operator's ssh configuration has a remote command for that user, as people have to attach to tmux.
  */
-import { spawn } from 'node:child_process'
+import { type ChildProcessByStdio, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdir, writeFile } from 'node:fs/promises'
 import { basename, delimiter, dirname, join } from 'node:path'
+import type { Readable } from 'node:stream'
 import type { Image } from './image.ts'
 import { Machine, shell } from './machine.ts'
 import { BRIDGE } from './site.ts'
@@ -16,7 +17,7 @@ const USER = 'admin'
 
 /** The pages show no output, and `upstart status` exits with 0 whatever it says. */
 export const prints = (command: string, text: string): string =>
-  `said=$(${command}) || { echo "$said"; exit 1; }; echo "$said"; grep -qF '${text}' <<<"$said"`
+  `said=$(${command}) || { echo "$said"; exit 1; }; echo "$said"; grep -qF -e '${text}' <<<"$said"`
 
 /** `set -e` ignores a command that is negated with `!`, so this tests the result instead. */
 export const lacks = (command: string, text: string): string =>
@@ -93,16 +94,14 @@ export class SshHosts {
     }
   }
 
-  /** Runs commands in the operator's shell. `upstart host` logs in as the unprivileged user. @throws Error at the first failure */
-  async type(title: string, script: readonly string[]): Promise<void> {
-    this.#say(`\n## ${title}`)
+  get #environment(): NodeJS.ProcessEnv {
     const path = [
       join(this.#directory, 'bin'),
       join(ROOT, 'node_modules/.bin'),
       dirname(process.execPath),
       process.env['PATH']
     ].join(delimiter)
-    const env = {
+    return {
       ...process.env,
       PATH: path,
       LC_ALL: 'C.UTF-8',
@@ -111,10 +110,20 @@ export class SshHosts {
       npm_config_offline: 'true',
       ANSIBLE_SSH_EXECUTABLE: join(this.#directory, 'bin/ssh')
     }
+  }
+
+  /** Starts `upstart` in the operator's directory. The caller reads its output, and stops it. */
+  startUpstart(args: readonly string[]): ChildProcessByStdio<null, Readable, null> {
+    return spawn('upstart', args, { cwd: this.home, env: this.#environment, stdio: ['ignore', 'pipe', 'inherit'] })
+  }
+
+  /** Runs commands in the operator's shell. `upstart host` logs in as the unprivileged user. @throws Error at the first failure */
+  async type(title: string, script: readonly string[]): Promise<void> {
+    this.#say(`\n## ${title}`)
     const lines = script.map((line) => (line.includes('upstart host ') ? line.replaceAll('root@', `${USER}@`) : line))
     const child = spawn('bash', ['-e', '-o', 'pipefail', '-v', '-c', lines.join('\n')], {
       cwd: this.home,
-      env,
+      env: this.#environment,
       stdio: ['ignore', 'inherit', 'inherit']
     })
     const [code] = (await once(child, 'exit')) as [number | null]

@@ -1,7 +1,7 @@
 /**
  * `scripts/hosts --on timers`: the timers of `host patch --every` patch a Redis cluster while the operator cannot reach it, under a
  * client that records acknowledged writes. A broken update then reaches one host, and an attended `host patch` repairs it. The last
- * update makes the timers reboot the hosts.
+ * update makes the timers reboot the hosts. During the good updates, the status is read every second, and must show no problem.
  */
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
@@ -13,6 +13,7 @@ import type { Machine } from './machine.ts'
 import { INDEX, OLDER, REPOSITORY } from './patch-image.ts'
 import { OPERATOR, type Order } from './site.ts'
 import { lacks, prints, SshHosts } from './ssh-hosts.ts'
+import { StatusPoll } from './status-poll.ts'
 import { ClusterWatch, REDIS } from './unit-clients.ts'
 import { startRedis, waitFor } from './unit-servers.ts'
 import { Checks } from './verdict.ts'
@@ -156,19 +157,41 @@ export class TimerRun {
     await this.#onAll('systemctl start ssh')
   }
 
-  async #patchUnattended(watch: ClusterWatch): Promise<void> {
-    await this.#leaveToTimers('Leave the security updates to the timers', async (openedAt) => {
-      for (const machine of this.#hosts.machines) await this.#awaitRun(machine, openedAt, /"state":"(done|skipped)"/)
+  /** Polls the status from before the timers are installed until the last turn is over. */
+  async #expectNoProblem(update: string, patch: () => Promise<void>): Promise<void> {
+    const poll = await StatusPoll.start((args) => this.#hosts.startUpstart(args))
+    await patch().catch((error: unknown) => {
+      poll.stop()
+      throw error
     })
-    await this.#expectPatched('the good update', watch, 'libstart 2 ordinary 1')
+    const { statuses, unanswered, patching, earlier, problems } = await poll.finish()
+    const polls = `${statuses} statuses (${unanswered} polls had no response) showed the patches of ${patching} hosts`
+    const before = earlier.length === 0 ? '' : `; before it, they already showed ${earlier.join('; ')}`
+    this.#checks.note(
+      patching > 0 && problems.length === 0,
+      `during ${update}, ${polls}, and ${problems.join('; ') || 'no problem'}${before}`
+    )
+  }
+
+  async #patchUnattended(watch: ClusterWatch): Promise<void> {
+    const update = 'the good update'
+    await this.#expectNoProblem(update, async () => {
+      await this.#leaveToTimers('Leave the security updates to the timers', async (openedAt) => {
+        for (const machine of this.#hosts.machines) await this.#awaitRun(machine, openedAt, /"state":"(done|skipped)"/)
+      })
+      await this.#expectPatched(update, watch, 'libstart 2 ordinary 1')
+    })
   }
 
   async #rebootUnattended(watch: ClusterWatch): Promise<void> {
     await this.#onAll(...publish(SECURITY, 'libstart', 5, WITH_REBOOT))
-    await this.#leaveToTimers('Leave an update that needs a reboot to the timers', async () => {
-      for (const machine of this.#hosts.machines) await this.#awaitReboot(machine)
+    const update = 'the update with a reboot'
+    await this.#expectNoProblem(update, async () => {
+      await this.#leaveToTimers('Leave an update that needs a reboot to the timers', async () => {
+        for (const machine of this.#hosts.machines) await this.#awaitReboot(machine)
+      })
+      await this.#expectPatched(update, watch, 'libstart 5 ordinary 2')
     })
-    await this.#expectPatched('the update with a reboot', watch, 'libstart 5 ordinary 2')
     const runs = await this.#onAll(`cat ${STATE}/run.json`)
     const failed = runs.filter((one) => one.includes('"state":"skipped"'))
     this.#checks.note(failed.length === 0, `${failed.length} timers have taken their reboot for a failure`)
@@ -211,7 +234,10 @@ export class TimerRun {
     this.#checks.note(true, `this notification arrived: ${this.#notifications.find(isFailure)}`)
     const blame = this.#notifications.filter((text) => text.includes('upstart undo'))
     this.#checks.note(blame.length === 0, `${blame.length} notifications advised a rollback of Redis`)
-    await this.#hosts.type('See the failure', [prints('upstart status', 'libstart=2'), lacks('upstart status', 'undo')])
+    await this.#hosts.type('See the failure', [
+      ...['libstart=2', '--security'].map((text) => prints('upstart status', text)),
+      lacks('upstart status', 'undo')
+    ])
     const { stopped } = watch.takeReport()
     const expected = HOSTS.map((host) => `libstart ${host === stopped[0] ? 3 : 2} ordinary 1`)
     this.#checks.note(
