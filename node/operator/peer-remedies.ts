@@ -122,17 +122,17 @@ export function reviveStep(cause: string | undefined, place: RemedyPlace): Remed
   )
 }
 
-/** Returns the option that brings a peer back on another host. @param peer undefined if several peers are meant */
+/** Returns the option that brings a peer back on another host. The command takes no id, so the operator has to name a nameless peer. */
 export function replaceHost(
   status: Peers,
-  peer: string | undefined,
+  peer: string,
   when: string,
   text = 'restore its peer from a backup, on a new or reinstalled host'
 ): RemedyOption {
-  const name = peer && findUniqueName(status, peer)
+  const name = findUniqueName(status, peer)
   const command =
     name === undefined
-      ? upstart`host replace NAME DESTINATION --backup DIR`
+      ? upstart`host replace OLDHOST DESTINATION --backup DIR`
       : upstart`host replace ${name} DESTINATION --backup DIR`
   return option('repair', when, step(text, command))
 }

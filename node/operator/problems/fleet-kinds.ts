@@ -159,7 +159,9 @@ export const FLEET_KINDS = {
           reviveStep(cause, second === undefined ? hostOf(status, first) : ITS_HOST)
         ),
         seeExplanation(first, 'see whether other peers reach it'),
-        ...(second === undefined ? adviseOnLoss(status, first) : [replaceHost(status, undefined, 'if a host is lost')])
+        ...(second === undefined
+          ? adviseOnLoss(status, first)
+          : [replaceHost(status, first, `if the host of ${nameIn(status, first)} is lost`)])
       ]
     },
     affectsClients: ({ facts }, description) => facts.hostsObjects || isCutOff(description),
