@@ -4,12 +4,18 @@
  */
 
 import { formatCount, shortPeer } from '../../src/format.ts'
+import { reportsTrouble } from '../../src/overlay/protocol/record.ts'
+import { hasBegun } from '../../src/overlay/protocol/turn.ts'
 import { formatTime } from '../../src/schedule/duration.ts'
+import type { WaitKind } from '../../src/wait-kinds.ts'
 import { affectsClients, remedyOf } from './earlier-releases.ts'
 import { describeOfflineHosts, listOfflineHosts } from './offline-hosts.ts'
-import { describeProblem, type Obstacle } from './peer-obstacles.ts'
+import { describeProblem, type Obstacle, type ObstacleKind } from './peer-obstacles.ts'
 import { seeExplanation } from './peer-remedies.ts'
 import { findFailure, findHiddenWait, hasWorker, isStayingReady, isSwitching, nameIn, waitOf } from './peer-status.ts'
+import type { ProblemKind } from './problems/kinds.ts'
+import type { DescribedProblem } from './problems/problem.ts'
+import { runsServer } from './repairs.ts'
 import type { Concern, Forecast, LoggedUpgrade, PeerStatus, Status } from './status.ts'
 import { findTurnDeadline, isAwayAsPlanned } from './turns.ts'
 import { isRemoved } from './upgrade-end.ts'
@@ -18,7 +24,7 @@ import { findNewestOf } from './version-remedies.ts'
 import { type Blocker, WaitGraph } from './wait-graph.ts'
 
 /** The faults of a version, which decide the outcome even while other peers still go on. */
-const FAULTS: ReadonlyMap<string, Forecast['outcome']> = new Map([
+const FAULTS: ReadonlyMap<ObstacleKind, Forecast['outcome']> = new Map([
   ['killed', 'waits for you'],
   ['migration-failed', 'waits for you'],
   ['migration-unknown', 'waits for you'],
@@ -32,8 +38,8 @@ const FAULTS: ReadonlyMap<string, Forecast['outcome']> = new Map([
   ['old-code-fails', 'waits for you']
 ])
 /** The faults that show only once a peer has installed the version. */
-const FAULTS_IN_SERVICE = new Set(['killed', 'unhealthy', 'flapping'])
-const HOST_FAULTS = new Set([
+const FAULTS_IN_SERVICE: ReadonlySet<string> = new Set<ProblemKind>(['killed', 'unhealthy', 'flapping'])
+const HOST_FAULTS = new Set<ObstacleKind>([
   'alone',
   'unreachable',
   'postponed',
@@ -47,7 +53,7 @@ const HOST_FAULTS = new Set([
   'stuck'
 ])
 /** The kinds of waits during which a peer is at work, or is about to be. */
-const WORKING = new Set([
+const WORKING: ReadonlySet<string> = new Set<WaitKind>([
   'rehearsal',
   'assets',
   'check',
@@ -60,11 +66,18 @@ const WORKING = new Set([
   'migrateOnce'
 ])
 /** The kinds under which the status lists those obstacles that have another name there. */
-const PROBLEM_KINDS: Readonly<Record<string, string>> = { hold: 'pause', label: 'held', roster: 'held', group: 'held' }
+const PROBLEM_KINDS: Readonly<Partial<Record<ObstacleKind, ProblemKind>>> = {
+  hold: 'pause',
+  label: 'held',
+  roster: 'held',
+  group: 'held'
+}
 const URGENCY: readonly Forecast['state'][] = ['needs-operator', 'moving', 'waiting', 'done', 'replaced', 'removed']
 
 type Hosted = { peer: PeerStatus; object: string }
 type Verdict = Pick<Forecast, 'state' | 'text'> & Partial<Forecast>
+/** A verdict whose text, if it has one, follows the share of the upgraded peers. */
+type Progress = Omit<Verdict, 'text'> & { text?: string | undefined }
 
 /** @param name a version number or the hash of an entry. @param status must list its problems (see `withProblems`). */
 export function forecast(status: Status, name: string): Forecast {
@@ -123,7 +136,7 @@ function judgeProgress(status: Status, upgrade: LoggedUpgrade): Verdict {
       ? judgeReachable(status, upgrade, hosted)
       : judgeAll(status, upgrade, hosted, behind)
   const share = `version ${version} runs on ${done} of ${formatCount(of, 'peer')}`
-  return { ...verdict, done, of, text: verdict.text === '' ? share : `${share}; ${verdict.text}` }
+  return { ...verdict, done, of, text: verdict.text === undefined ? share : `${share}; ${verdict.text}` }
 }
 
 function judgeAll(
@@ -131,13 +144,13 @@ function judgeAll(
   upgrade: LoggedUpgrade,
   hosted: readonly Hosted[],
   behind: readonly Hosted[]
-): Verdict {
+): Progress {
   if (behind.length === 0) return judgeInstalled(status, upgrade, hosted)
   return withLostPeers(status, judgeRest(status, upgrade, behind), hosted)
 }
 
 /** Independent hosts go on without those that are offline, which need no operator either. */
-function judgeReachable(status: Status, upgrade: LoggedUpgrade, hosted: readonly Hosted[]): Verdict {
+function judgeReachable(status: Status, upgrade: LoggedUpgrade, hosted: readonly Hosted[]): Progress {
   const reachable = hosted.filter(({ peer }) => !peer.missed)
   // A host on which the version has failed will not follow when it returns.
   const failed = hosted.filter(({ peer, object }) => peer.missed && findFailure(peer.objects[object], upgrade.version))
@@ -146,7 +159,8 @@ function judgeReachable(status: Status, upgrade: LoggedUpgrade, hosted: readonly
   const verdict = judgeInstalled(status, upgrade, reachable)
   if (verdict.state !== 'done') return verdict
   const offline = listOfflineHosts(status, upgrade)
-  const text = describeOfflineHosts(status, offline).join('; ')
+  const clauses = describeOfflineHosts(status, offline)
+  const text = clauses.length === 0 ? undefined : clauses.join('; ')
   const { following } = offline
   return following.length === 0 ? { ...verdict, text } : { state: 'waiting', text, peers: following, following }
 }
@@ -167,7 +181,7 @@ const findFaults = (status: Status, { version }: LoggedUpgrade): Obstacle[] =>
     .filter(({ subject }) => subject.version === version)
     .map((one) => describeProblem(status, one))
 
-function judgeInstalled(status: Status, upgrade: LoggedUpgrade, hosted: readonly Hosted[]): Verdict {
+function judgeInstalled(status: Status, upgrade: LoggedUpgrade, hosted: readonly Hosted[]): Progress {
   const [fault] = findFaults(status, upgrade)
   if (fault !== undefined) return describe(status, fault)
   const { by, objects } = status.tally
@@ -180,7 +194,7 @@ function judgeInstalled(status: Status, upgrade: LoggedUpgrade, hosted: readonly
   const harm = findHarm(status, ({ object, peers }) =>
     hosted.some((one) => (object ? object === one.object : peers.includes(one.peer.peer)))
   )
-  return harm ?? { state: 'done', outcome: 'done', text: '' }
+  return harm ?? { state: 'done', outcome: 'done' }
 }
 
 /** Finds a concern that affects clients, and that therefore keeps a roll-out from counting as done. */
@@ -196,14 +210,14 @@ function judgeRest(status: Status, upgrade: LoggedUpgrade, behind: readonly Host
   const blockers = behind.map(({ peer, object }) => {
     // The record of a peer that has not received the version says nothing about it.
     if (!peer.missed && peer.head.version < upgrade.version) return undefined
-    const { phase, version = 0, reason } = peer.objects[object] ?? {}
-    const hasGivenUp = phase === 'idle' && version < upgrade.version && reason !== ''
+    const record = peer.objects[object]
+    const staysBehind = record?.phase === 'idle' && record.version < upgrade.version
+    const hasGivenUp = staysBehind && reportsTrouble(record)
     return hasGivenUp ? { peer: peer.peer, object } : graph.findBlocker(peer, object)
   })
   const obstacles = [
     ...findFaults(status, upgrade),
-    ...findVersionObstacles(status, listInstallations(status, [upgrade])).filter((one) => !isPlanned(status, one)),
-    ...findAilingGroup(status, upgrade, behind)
+    ...findVersionObstacles(status, listInstallations(status, [upgrade])).filter((one) => !isPlanned(status, one))
   ]
   const waits = behind.flatMap(({ peer, object }) =>
     peer.missed ? [] : (findHiddenWait(peer, object) ?? waitOf(peer, object))
@@ -214,13 +228,17 @@ function judgeRest(status: Status, upgrade: LoggedUpgrade, behind: readonly Host
   const blocker = blockers.find((one) => one !== undefined)
   // The obstacle that holds the peers at present comes before one that they have yet to reach.
   const present = blocker && obstacles.find(({ peers }) => peers.includes(blocker.peer))
-  const obstacle = present ?? (blocker && describeBlocker(status, graph, blocker)) ?? obstacles[0]
+  const current = present ?? (blocker && describeBlocker(status, graph, blocker))
+  const informed = behind.filter(({ peer }) => peer.head.version >= upgrade.version)
+  const obstacle = current ?? obstacles[0] ?? findLaterObstacle(status, informed)
   if (obstacle === undefined) {
     const isAwaited = (one: PeerStatus): boolean =>
       behind.some(({ peer }) => peer === one || (one.group !== null && one.group === peer.group))
     const turns = status.peers.filter(isAwaited).map((one) => findTurnDeadline(one, status.at))
     const ends = waits.map((one) => one.until ?? one.deadline)
-    return { ...describeWork(status, behind), until: earliest([...ends, ...turns]) }
+    const upgrading = behind.filter((one) => !isRestarting(status, one, upgrade.version))
+    if (upgrading.length === 0) return describeRestart(status, behind)
+    return { ...describeWork(status, upgrading, upgrade.version), until: earliest([...ends, ...turns]) }
   }
   const isInstalled = ({ peer, object }: Hosted): boolean => (peer.objects[object]?.version ?? 0) >= upgrade.version
   const until = earliest(waits.map((one) => (one.peers.length > 0 ? one.deadline : undefined)))
@@ -233,32 +251,21 @@ function judgeRest(status: Status, upgrade: LoggedUpgrade, behind: readonly Host
   }
 }
 
-/**
- * An ordinary version of a server needs all other members to be up, which is unlikely while two of them keep crashing. A server
- * that keeps its process may take the version without a permit, if only its hooks change, so its own wait decides.
- */
-function findAilingGroup(
-  status: Status,
-  { replaces, servers = [] }: LoggedUpgrade,
-  behind: readonly Hosted[]
-): Obstacle[] {
-  if (replaces.length > 0) return []
-  const faults = behind.flatMap(({ peer: { peer, group, objects }, object }) => {
-    if (objects[object]?.crashes === undefined) return []
-    const fault = status.fleetProblems?.find(
-      ({ kind, subject, severity }) =>
-        kind === 'unhealthy' && severity === 'bad' && subject.peer === peer && subject.object === object
-    )
-    const isServer = servers.some((one) => one.object === object)
-    return fault !== undefined && group !== null && isServer ? [{ fault, group }] : []
-  })
-  const [first] = [...Map.groupBy(faults, ({ group }) => group).values()].find((some) => some.length > 1) ?? []
-  return first === undefined ? [] : [describeProblem(status, first.fault)]
+/** Finds the problem that will hold the peers once they ask for the permit. They may yet get one, so that decides no outcome. */
+function findLaterObstacle(status: Status, behind: readonly Hosted[]): Obstacle | undefined {
+  const graph = new WaitGraph(status, { looksAhead: true })
+  const blockers = behind.flatMap(({ peer, object }) => graph.findBlocker(peer, object) ?? [])
+  const [problem] = blockers.flatMap((blocker) => findOwnProblem(status, graph, blocker) ?? [])
+  return problem && describeProblem(status, problem)
 }
+
+const findOwnProblem = (status: Status, graph: WaitGraph, { peer, object }: Blocker): DescribedProblem | undefined =>
+  graph.findProblem(peer, object) ??
+  status.fleetProblems?.find(({ subject, severity }) => subject.peer === peer && severity === 'bad')
 
 /** A host that comes back may know the outcome of its run, or hand over. */
 const isRunOutOfReach = ({ peers }: Status, { kind, peers: ids }: Obstacle): boolean =>
-  ['migration-unknown', 'migration-hand-over'].includes(kind) &&
+  (kind === 'migration-unknown' || kind === 'migration-hand-over') &&
   peers.some(({ peer, missed }) => missed && ids.includes(peer))
 
 const isPlanned = ({ peers, at }: Status, { kind, peers: ids }: Obstacle): boolean =>
@@ -283,8 +290,7 @@ function describeBlocker(status: Status, graph: WaitGraph, { peer, object }: Blo
   const host = status.peers.find((one) => one.peer === peer)
   const target = host?.objects[object]?.target ?? 0
   const problem =
-    graph.findProblem(peer, object) ??
-    status.fleetProblems?.find(({ subject, severity }) => subject.peer === peer && severity === 'bad') ??
+    findOwnProblem(status, graph, { peer, object }) ??
     status.fleetProblems?.find(({ peers, subject }) => peers.includes(peer) && subject.version === target) ??
     graph.findProblem(peer)
   if (problem !== undefined) return describeProblem(status, problem)
@@ -297,8 +303,28 @@ function describeBlocker(status: Status, graph: WaitGraph, { peer, object }: Blo
   }
 }
 
+/** Whether an object has the version already, and is only being started again. Only a server starts after its upgrade has ended. */
+function isRestarting(status: Status, { peer, object }: Hosted, version: number): boolean {
+  const record = peer.objects[object]
+  if (record === undefined || record.version < version) return false
+  if (isSwitching(record) || isStayingReady(record)) return false
+  if (hasBegun(peer.turn)) return true
+  if (record.serving) return false
+  // A replica is not ready while its primary restarts.
+  const isStoppedMember = ({ group, turn }: PeerStatus): boolean =>
+    group !== null && group === peer.group && hasBegun(turn)
+  return !runsServer(status, peer, object) || status.peers.some(isStoppedMember)
+}
+
+function describeRestart(status: Status, restarting: readonly Hosted[]): Verdict {
+  const { peer, object } = restarting.find((one) => hasBegun(one.peer.turn)) ?? restarting[0]!
+  const doing = hasBegun(peer.turn) ? `is in a planned ${peer.turn!.purpose}` : 'is not ready yet'
+  const cause = peer.missed ? null : peer.objects[object]!.reason || null
+  return { state: 'waiting', text: `${object} on ${nameIn(status, peer.peer)} ${doing}`, cause, peers: [peer.peer] }
+}
+
 /** Names the peer that is at work, or else one that waits. */
-function describeWork(status: Status, behind: readonly Hosted[]): Verdict {
+function describeWork(status: Status, behind: readonly Hosted[], version: number): Verdict {
   const isAtWork = ({ peer, object }: Hosted): boolean => {
     const record = peer.objects[object]
     return peer.missed || record?.phase !== 'waiting' || WORKING.has(record.why?.kind ?? '')
@@ -310,10 +336,19 @@ function describeWork(status: Status, behind: readonly Hosted[]): Verdict {
   const working = behind.filter(isAtWork)
   const { peer, object } = working.find(isFirst) ?? working[0] ?? behind[0]!
   const cause = peer.missed ? `its host is down for a planned ${peer.turn!.purpose}` : peer.objects[object]?.reason
+  const doing = working.length > 0 ? describeStep({ peer, object }, version) : 'is waiting'
   return {
     state: working.length > 0 ? 'moving' : 'waiting',
-    text: `${object} on ${nameIn(status, peer.peer)} ${working.length > 0 ? 'is being upgraded' : 'is waiting'}`,
+    text: `${object} on ${nameIn(status, peer.peer)} ${doing}`,
     cause: cause || null,
     peers: [peer.peer]
   }
+}
+
+/** A record does not tell the first start of a server or a worker from a later one. */
+function describeStep({ peer, object }: Hosted, version: number): string {
+  const record = peer.objects[object]
+  if (peer.missed) return 'is waiting'
+  if (record === undefined || record.version < version) return 'is being upgraded'
+  return isSwitching(record) || isStayingReady(record) ? 'is being upgraded' : 'is starting'
 }

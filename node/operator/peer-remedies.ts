@@ -1,5 +1,6 @@
 /** The steps and options that are about one peer or its host, with every value filled in that the status knows. */
 import { shortPeer } from '../../src/format.ts'
+import type { PatchSettings } from '../../src/overlay/protocol/annex-reports.ts'
 import {
   advise,
   ITS_HOST,
@@ -46,6 +47,19 @@ export const hostOf = (status: Peers, peer: string): RemedyPlace => ({
 
 /** Returns a remedy that consists of one repair on the host that has the problem. */
 export const onItsHost = (text: string, command?: RemedyCommand): Remedy => advise('repair', text, command, ITS_HOST)
+
+const USUAL_PATCH: PatchSettings = { isSecurity: false, mayReboot: true }
+
+export function patchCommand(names: readonly string[], { isSecurity, mayReboot }: PatchSettings): RemedyCommand {
+  const flags = [...(isSecurity ? ['--security'] : []), ...(mayReboot ? [] : ['--no-reboot'])]
+  return upstart`host patch ${[...names, ...flags]}`
+}
+
+/** Returns the settings of a host's timer, or else of any timer, or else of the host's last patch. */
+export function findPatchSettings({ peers }: Peers, host: PeerStatus | undefined): PatchSettings {
+  const timed = peers.find((one) => !isGone(one) && one.patch?.timer !== undefined)
+  return host?.patch?.timer ?? timed?.patch?.timer ?? host?.patch?.last?.settings ?? USUAL_PATCH
+}
 
 /** Names the host in each step whose author did not know it. */
 export const placeOn = (remedy: Remedy, host: RemedyPlace): Remedy =>
@@ -108,6 +122,21 @@ export function reviveStep(cause: string | undefined, place: RemedyPlace): Remed
   )
 }
 
+/** Returns the option that brings a peer back on another host. The command takes no id, so the operator has to name a nameless peer. */
+export function replaceHost(
+  status: Peers,
+  peer: string,
+  when: string,
+  text = 'restore its peer from a backup, on a new or reinstalled host'
+): RemedyOption {
+  const name = findUniqueName(status, peer)
+  const command =
+    name === undefined
+      ? upstart`host replace OLDHOST DESTINATION --backup DIR`
+      : upstart`host replace ${name} DESTINATION --backup DIR`
+  return option('repair', when, step(text, command))
+}
+
 /** Returns the option that stops the fleet from waiting for a lost peer: `exclude` for a roster member, and `leave` otherwise. */
 export function removePeer(
   { rosters, peers }: Pick<Status, 'rosters' | 'peers'>,
@@ -120,7 +149,7 @@ export function removePeer(
   if (lost?.absent.includes(peer) === false) return { ...remedyForLostMajority({ peers }, group!, lost)[0]!, when }
   if (lost !== undefined) {
     const need = `its group needs ${lost.needed} of its ${lost.remaining + lost.absent.length} members`
-    return option('repair', when, step(`restore its peer from a backup, because ${need}`))
+    return replaceHost({ peers }, peer, when, `restore its peer from a backup, because ${need}`)
   }
   // The end of an id selects only a peer whose record is known.
   const id = peers.some((one) => one.peer === peer) ? endOf(peer) : peer

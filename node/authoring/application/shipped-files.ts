@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import { Refusal } from '../../../src/errors.ts'
+import { UsageRefusal } from '../../../src/errors.ts'
 import { checkSizes, type FoundFile } from '../pack/file-trees.ts'
 import { describeFiles } from '../pack/secrets.ts'
 import { compareWithCommit } from './commit-differences.ts'
@@ -119,7 +119,7 @@ export async function collectFiles(
       ? { files: screened.files, hasUncommitted: false, notes: [] }
       : await compareWithCommit(selection, screened.files, settings, left)
   if (files.every(({ type }) => type === 'directory'))
-    throw new Refusal('Usage', `${service.path}: there are no files to ship`, { fix: 'correct "exclude"' })
+    throw new UsageRefusal('CannotShip', `${service.path}: there are no files to ship`, { fix: 'correct "exclude"' })
   const initial = await collectInitialFiles(service, selection, left)
   refuseLfsPointers(service, [...files, ...initial.files])
   const all = [...notes, ...listNotes(service, selection, files, left), ...initial.notes, ...screened.notes, ...ofCache]

@@ -13,7 +13,7 @@ import {
 } from '../../names.ts'
 import { MAX_GAP_TEXT, rankedFindingSchema, rehearsalResultSchema } from '../../upgrade/peer-rehearsal.ts'
 import { byObjectSchema, lenient, MAX_AWAITED } from './record.ts'
-import { turnSchema } from './turn.ts'
+import { awaitedMembersSchema, turnSchema } from './turn.ts'
 
 export const MAX_FAULTS = 8
 export const MAX_FAULT_TEXT = 200
@@ -176,7 +176,9 @@ const waitSchema = z.object({
   isLaunching: lenient(z.literal(true)),
   hasFailed: lenient(z.literal(true)),
   /** The awaited peers. This is present only if the record states the fault of a server instead of the wait. */
-  peers: lenient(z.array(peerIdSchema).max(MAX_AWAITED))
+  peers: lenient(z.array(peerIdSchema).max(MAX_AWAITED)),
+  /** Whom the upgrade of a group's member waits for once it asks for the permit. Releases up to 0.5.0 lack this field. */
+  awaits: lenient(awaitedMembersSchema)
 })
 export type ReportedWait = Readonly<z.infer<typeof waitSchema>>
 
@@ -200,11 +202,13 @@ export const MAX_PATCH_WINDOW_MS = 23 * 3_600_000
 const unixSecondsSchema = count.max(Date.UTC(9999, 0) / 1000)
 const patchNamesSchema = z.array(z.string().max(MAX_PATCH_NAME)).max(MAX_PATCH_NAMES)
 
+/** The options `--security` and `--no-reboot` of `host patch`. */
+export const patchSettingsSchema = z.object({ isSecurity: z.boolean(), mayReboot: z.boolean() })
+
 export const patchTimerSchema = z.object({
   every: z.string().regex(/^((Sun|Mon|Tue|Wed|Thu|Fri|Sat)[, ]){0,7}([01]\d|2[0-3]):[0-5]\d$/),
   withinMs: z.int().min(1).max(MAX_PATCH_WINDOW_MS),
-  isSecurity: z.boolean(),
-  mayReboot: z.boolean()
+  ...patchSettingsSchema.shape
 })
 
 /**
@@ -232,7 +236,9 @@ export const patchReportSchema = z.object({
       installed: count,
       packages: patchNamesSchema,
       restarted: patchNamesSchema,
-      rebooted: z.boolean()
+      rebooted: z.boolean(),
+      /** Releases up to 0.5.0 omit this field. */
+      settings: patchSettingsSchema.optional()
     })
     .optional(),
   /** When the host was last patched successfully, or was found to have nothing to do. */
@@ -248,6 +254,7 @@ export const migrationReportSchema = z.object({ version: versionSchema, changed:
 
 export type MigrationReport = Readonly<z.infer<typeof migrationReportSchema>>
 export type PatchReport = Readonly<z.infer<typeof patchReportSchema>>
+export type PatchSettings = Readonly<z.infer<typeof patchSettingsSchema>>
 export type PatchTimer = Readonly<z.infer<typeof patchTimerSchema>>
 export type PatchRun = Readonly<z.infer<typeof patchRunSchema>>
 export type VotingReport = Readonly<z.infer<typeof votingSchema>>

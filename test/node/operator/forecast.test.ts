@@ -93,6 +93,25 @@ describe('C51: the forecast', () => {
       assertWordingIsIgnored(status)
     })
 
+  for (const purpose of ['restart', 'maintenance', 'reboot', undefined] as const)
+    it(`a service that starts again after ${purpose ? `a planned ${purpose}` : 'its peer'} is not being upgraded`, async () => {
+      const starting: State = { ...DONE, serving: false, ...waits('ready') }
+      const told = fleetOf([starting, starting])
+      const since = Date.parse(told.at) / 1000
+      for (const peer of told.peers) {
+        peer.objects['IntSet']!.since = since
+        if (purpose !== undefined) peer.turn = { purpose, stage: 'recovering', since, basis: 'alone' }
+      }
+      told.tally.objects[0]!.leftMs = 240_000
+      const status = withRemedies(told)
+      assert.deepEqual([status.forecast!.state, status.forecast!.outcome], ['waiting', null])
+      const [first] = statusText(status).split('\n')
+      assert.doesNotMatch(first!, /upgrad|left/)
+      if (purpose !== undefined) assert.match(first!, new RegExp(`^no member of IntSet is ready.* planned ${purpose}$`))
+      await assertOneVerdict(status, page)
+      assertWordingIsIgnored(status)
+    })
+
   describe('S53: among independent hosts', () => {
     const independent = (...states: State[]): Status => {
       const status = fleetOf(states)
@@ -162,13 +181,72 @@ describe('C51: the forecast', () => {
   })
 
   it('needs the operator if an unready server waits for the canary that it holds up, but not if it may go first', () => {
-    const stateFor = (kind: string) => {
+    const stateFor = (kind: string, isListedFirst: boolean) => {
       const status = fleetOf([waits('permit', {}, MEMBERS[1]!), { serving: false, reason: 'it hangs', why: undefined }])
       const hidden = { kind, deadline: SOON_S, peers: [CANARY] }
       Object.assign(status.peers[1]!, { conditions: { IntSet: 'unready' }, waits: { IntSet: hidden } })
+      if (isListedFirst) status.peers.reverse()
       return withRemedies(status).forecast!.state
     }
-    assert.deepEqual(['canary', 'permit'].map(stateFor), ['needs-operator', 'moving'])
+    for (const isListedFirst of [false, true]) {
+      const states = ['canary', 'permit'].map((kind) => stateFor(kind, isListedFirst))
+      assert.deepEqual(states, ['needs-operator', 'moving'])
+    }
+  })
+
+  describe('behind the permit', () => {
+    const ROLLING: Schedule = { ...FREELY, constraints: [{ kind: 'rolling', unavailable: 1 }] }
+    const [FIRST, SECOND] = MEMBERS as [string, string]
+    const awaiting = (peers: string[], limit = 1) => ({ until: SOON_S, awaits: { peers, limit } })
+    const crashing = (facts: State['facts']): State => ({ ...waits('after', facts), crashes: 3 })
+    const verdictOn = ({ forecast }: Status) => [forecast!.state, forecast!.outcome]
+
+    it('members that keep crashing need the operator before they ask, if each has named the other', async () => {
+      const status = fleetOf([crashing(awaiting([SECOND])), crashing(awaiting([FIRST]))], ROLLING)
+      assert.deepEqual(verdictOn(status), ['needs-operator', null])
+      assert.match(status.forecast!.cause!, /crashed 3 times/)
+      await assertOneVerdict(status, page)
+      assertWordingIsIgnored(status)
+    })
+
+    it('the same members go on if they name nobody, or fewer members than may be down', () => {
+      const verdictFor = (first: State['facts'], second: State['facts']) =>
+        verdictOn(fleetOf([crashing(first), crashing(second)], ROLLING))
+      assert.deepEqual(verdictFor(awaiting([]), awaiting([FIRST])), ['waiting', null])
+      assert.deepEqual(verdictFor(awaiting([SECOND], 2), awaiting([FIRST], 2)), ['waiting', null])
+    })
+
+    it('J3: crashing members of an earlier release are assumed to wait for each other, if the schedule needs a permit', () => {
+      const states = [crashing({ until: SOON_S }), crashing({ until: SOON_S })]
+      assert.deepEqual(verdictOn(fleetOf(states, ROLLING)), ['needs-operator', null])
+      assert.deepEqual(verdictOn(fleetOf(states, FREELY)), ['waiting', null])
+    })
+
+    it('two unready servers block each other, whichever release they run, unless one of them needs no permit', () => {
+      const verdictFor = (publish: (other: string) => ReportedWait | undefined) => {
+        const hanging: State = { serving: false, reason: 'it hangs', why: undefined }
+        const status = fleetOf([hanging, hanging], ROLLING)
+        for (const peer of status.peers) {
+          const wait = publish(peer.peer === FIRST ? SECOND : FIRST)
+          Object.assign(peer, { conditions: { IntSet: 'unready' }, waits: wait && { IntSet: wait } })
+        }
+        return verdictOn(withRemedies(status))
+      }
+      const permit = (other: string) => ({ kind: 'permit', peers: [other] })
+      const awaited = (peers: string[]) => (other: string) => ({ ...permit(other), awaits: { peers, limit: 1 } })
+      const BLOCKED = ['needs-operator', 'waits for you']
+      assert.deepEqual(
+        verdictFor((other) => awaited([other])(other)),
+        BLOCKED
+      )
+      assert.deepEqual(verdictFor(permit), BLOCKED, 'release 0.5.0')
+      assert.deepEqual(
+        verdictFor(() => undefined),
+        BLOCKED,
+        'release 0.4.0'
+      )
+      assert.equal(verdictFor(awaited([]))[1], null)
+    })
   })
 
   it('J3: reads the deadline of a peer of an earlier release from its sentence', () => {

@@ -22,8 +22,10 @@ import type { Done, HookCommand } from '../../protocol/events.ts'
 import { BEGUN } from '../../protocol/lifecycle.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
 import {
+  type AwaitedMembers,
   MAX_RESTART_RESULTS,
   MAX_TURN_TEXT,
+  NO_AWAITED_MEMBERS,
   type OrderMark,
   type RestartResult,
   type TurnBasis
@@ -31,6 +33,7 @@ import {
 import type { OwnPermit } from '../permits/own-permit.ts'
 import {
   BLANK,
+  isMaintenance,
   isOnHost,
   OUTAGE,
   type OutageRecord,
@@ -205,6 +208,13 @@ export class Outage {
     return this.#host.permit.findObstacle(limit, repairOf(claim), this.keepsPermit, now) ?? 'permit'
   }
 
+  /** Returns whom `admit` would make the work wait for. @param unsteady an object whose members also count between their crashes */
+  findAwaitedMembers(claim: Claim, now: number, unsteady?: string): AwaitedMembers {
+    if (claim.limit === null || claim.isForced === true) return NO_AWAITED_MEMBERS
+    if (this.#isStopped(claim, now)) return NO_AWAITED_MEMBERS
+    return this.#host.permit.findAwaitedMembers(claim.limit, repairOf(claim), unsteady)
+  }
+
   #isStopped({ objects, isAlwaysCounted }: Claim, now: number): boolean {
     return isAlwaysCounted !== true && objects.every((object) => conditionOf(object, now) === 'stopped')
   }
@@ -300,6 +310,11 @@ export class Outage {
     if (order?.object !== nameOf(object)) return
     this.report(order, 'failed', reason)
     this.#update({ order: undefined })
+  }
+
+  /** Called when the work on the host has repaired an object. A fault that remains is reported again. */
+  onRepaired(): void {
+    if (isMaintenance(this.record)) this.#hasFault = false
   }
 
   /** Called when the process of a server has ended, which is all the reversal that a version without `afterAbort` gets. */

@@ -15,6 +15,7 @@ import { findRestore } from '../../../upgrade/restore.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import { shortened } from '../../../waiting-times.ts'
 import { describeDuplicates } from '../../membership/duplicate-election.ts'
+import { type AwaitedMembers, NO_AWAITED_MEMBERS } from '../../protocol/turn.ts'
 import type { FutureSosOwner } from '../objects/future-sos.ts'
 import { chooseData, UNCOVERED } from '../objects/restores.ts'
 import { findPause } from '../objects/target.ts'
@@ -44,12 +45,13 @@ export class Decision {
   readonly #owner: DecisionOwner
   readonly #timer = new SoakTimer()
   /** After a failure that was not the version's fault, the earliest time of the next attempt and the reason for the delay. */
-  #notBefore = 0
-  #obstacle = ''
+  #postponement: { obstacle: string; notBefore: number } | undefined
   /** Whether the last verdict was a wait with an end time. Records have no field for that, because earlier releases would reject it. */
   isWaitTimed = false
   /** Whether only the outage of this peer was in the way at the last verdict. */
   awaitsOutage = false
+  /** Whom the permit would have waited for at the last verdict. Only the member of a group that publishes its waits has this. */
+  awaitedMembers: AwaitedMembers | undefined
   /** This is undefined until the object has to take turns with independent hosts. */
   pace: Pace | undefined
   /** Why the object must not leave its current directory now (Y40, Y41). */
@@ -72,12 +74,11 @@ export class Decision {
   postpone(obstacle: string, now: number): void {
     // The driver decides how long a process that it has found after the stop holds the next attempt back (Y41).
     if (this.#dataUse?.kind === 'database') return
-    this.#notBefore = now + shortened(TRY_AGAIN_MS)
-    this.#obstacle = obstacle
+    this.#postponement = { obstacle, notBefore: now + shortened(TRY_AGAIN_MS) }
   }
 
   endPostponement(): void {
-    this.#notBefore = 0
+    this.#postponement = undefined
   }
 
   onDataUse(reason: Reason | undefined): void {
@@ -91,7 +92,8 @@ export class Decision {
 
   /** Returns why the last attempt was postponed, until the next attempt has had its chance. */
   findPostponement(now: number): string | undefined {
-    return this.#obstacle !== '' && now < this.#notBefore + shortened(TRY_AGAIN_MS) ? this.#obstacle : undefined
+    const last = this.#postponement
+    return last !== undefined && now < last.notBefore + shortened(TRY_AGAIN_MS) ? last.obstacle : undefined
   }
 
   /** Returns what the upgrade asks of the outage, or undefined for a first installation, which stops nothing. */
@@ -134,8 +136,10 @@ export class Decision {
    */
   consider(target: LineageVersion, now: number, attempt?: number, keepsProcess = false): Verdict & { wish?: Claim } {
     const verdict = this.#considerOwnTurn(target, now, attempt, keepsProcess)
-    if (!hasIndependentHosts(target.upgrade)) return verdict
     const { host, state, isUp } = this.#owner
+    if (host.context.group !== null && host.context.annex.publishesWaits === true)
+      this.awaitedMembers = keepsProcess ? NO_AWAITED_MEMBERS : this.#findAwaitedMembers(target, now, attempt)
+    if (!hasIndependentHosts(target.upgrade)) return verdict
     if (!verdict.go) {
       this.pace?.withdraw()
       const checkInMs = host.checkOnHosts(verdict.reason.peers ?? [], target.entry, state.object, now)
@@ -183,6 +187,15 @@ export class Decision {
     if (typeof reason === 'string') return reason === 'permit' ? { ...verdict, wish: claim } : verdict
     const waits = { go: false, progress: verdict.progress, reason, inMs: verdict.forMs } as const
     return obstacle === undefined ? { ...waits, wish: claim } : waits
+  }
+
+  #findAwaitedMembers(target: LineageVersion, now: number, attempt: number | undefined): AwaitedMembers {
+    const { host, state, server } = this.#owner
+    const claim = this.claim(target, now)
+    if (claim === undefined || server?.assessment.skipsTurn(attempt, claim, now)) return NO_AWAITED_MEMBERS
+    // A version that replaces another is the cure for members that keep crashing, and each crash is their chance to take it.
+    const isOrdinary = target.entry.manifest.replaces === undefined
+    return host.outage.findAwaitedMembers(claim, now, isOrdinary ? state.object : undefined)
   }
 
   #restartTimersAfterRun(target: LineageVersion): void {
@@ -289,7 +302,9 @@ export class Decision {
     const mustRecover = target.entry.manifest.replaces !== undefined && host.outage.affects(this.#owner)
     if (host.departure.isRequested && !mustRecover)
       return wait({ kind: 'turn', sentence: 'this peer is leaving the fleet' })
-    if (now < this.#notBefore) return wait({ kind: 'turn', sentence: this.#obstacle }, this.#notBefore - now)
+    const postponed = this.#postponement
+    if (postponed !== undefined && now < postponed.notBefore)
+      return wait({ kind: 'turn', sentence: postponed.obstacle }, postponed.notBefore - now)
     if (host.forced !== undefined && !this.#isForced(target))
       return wait({ kind: 'turn', sentence: `waits for the forced ${host.forced.purpose}` })
     const obstacle = host.deletedFiles?.findObstacle(state.object) ?? this.#owner.obstacle(target.version)
