@@ -6,7 +6,7 @@ import { createHash } from 'node:crypto'
 import { fstatSync } from 'node:fs'
 import { join } from 'node:path'
 import { isSystemError } from '../../../src/error-codes.ts'
-import { Refusal } from '../../../src/errors.ts'
+import { Refusal, UsageRefusal } from '../../../src/errors.ts'
 import { advise, upstart } from '../../../src/remedy.ts'
 import { partsOf, readFully, readPart } from '../../files/file-contents.ts'
 import { HeldFile } from '../../files/held-directory.ts'
@@ -46,7 +46,7 @@ export function withContents<File extends Named>(file: File, contents: Buffer) {
 
 function refuseUnreadable(service: Place, path: string, cause: unknown): never {
   if (!isSystemError(cause)) throw cause
-  throw new Refusal('Usage', `${path} cannot be shipped: ${obstacle(cause)}`, {
+  throw new UsageRefusal('CannotShip', `${path} cannot be shipped: ${obstacle(cause)}`, {
     fix: `make it readable, or add it to "exclude" in ${service.path}`,
     cause
   })

@@ -51,7 +51,7 @@ export class StraySearch {
     const directory = objects.directoryOf(object, current.attempt)
     const process = await host.warmInspection(MODULE, [], [directory])
     const late = () => new Error(`it took more than ${exactDuration(LIMIT_MS)}`)
-    return (await within(process.run(directory, module, rules), LIMIT_MS, late).finally(() =>
+    return (await within(process.run(directory, module!, rules), LIMIT_MS, late).finally(() =>
       process.kill()
     )) as StrayFiles
   }

@@ -195,7 +195,7 @@ describe('C51: the forecast', () => {
   })
 
   describe('behind the permit', () => {
-    const ROLLING: Schedule = { ...FREELY, constraints: [{ kind: 'rolling', unavailable: 1 }] }
+    const ROLLING: Schedule = { ...FREELY, constraints: [{ kind: 'rolling', by: 'group', unavailable: 1 }] }
     const [FIRST, SECOND] = MEMBERS as [string, string]
     const awaiting = (peers: string[], limit = 1) => ({ until: SOON_S, awaits: { peers, limit } })
     const crashing = (facts: State['facts']): State => ({ ...waits('after', facts), crashes: 3 })

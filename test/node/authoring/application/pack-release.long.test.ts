@@ -165,7 +165,7 @@ describe('the bundles of a large application', function () {
   })
 
   it('U36: a release brings all of its files if no reachable peer has the bundle that held them', async () => {
-    status.log[0]!.available = false
+    delete status.log[0]!.available
     assert.deepEqual(await deploy('f'), { isSmall: false, files: [], rollback: [] })
   })
 

@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Checkout } from '../../../../node/authoring/application/git.ts'
 import { buildContents } from '../../../../node/authoring/application/release-contents.ts'
+import { readWhole } from '../../../../node/authoring/application/release-files.ts'
 import { readServiceFile } from '../../../../node/authoring/application/service-file.ts'
 import type { Refusal } from '../../../../src/errors.ts'
 import { initialPath, PRESUMED_FILE } from '../../../../src/upgrade/initial-contents.ts'
@@ -202,7 +203,7 @@ include: [out/lib]\nexclude: ['*.map', /docs]`,
     symlinkSync('lib/a.js', join(top, 'shared/main.js'))
     symlinkSync('../shared', app.path('common'))
     symlinkSync(app.path('server.js'), app.path('start.js'))
-    const found = (await build()).files.map(({ path, target, contents }) => [path, target ?? contents?.toString()])
+    const found = (await build()).files.map((one) => [one.path, one.target ?? readWhole(one).toString()])
     const { 'common/lib/a.js': copied, 'common/main.js': inner, 'start.js': own } = Object.fromEntries(found)
     assert.deepEqual([copied, inner, own], ['shared', 'lib/a.js', 'server.js'])
     app.write({ [FILE]: `${BASE}data: [common/db]` })

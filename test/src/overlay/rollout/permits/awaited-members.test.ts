@@ -19,7 +19,11 @@ describe('C51: the members that stand between a peer and its permit', () => {
   })
 
   it('an upgrade names them while it still waits for its schedule, and only for as long as they are in its way', () => {
-    hosts.ship('Cart', { kind: 'class', when: { kind: 'manual' }, constraints: [{ kind: 'rolling', unavailable: 1 }] })
+    hosts.ship('Cart', {
+      kind: 'class',
+      when: { kind: 'manual' },
+      constraints: [{ kind: 'rolling', by: 'group', unavailable: 1 }]
+    })
     assert.partialDeepStrictEqual(published().waits, { Cart: { kind: 'manual', awaits: { peers: ['peer-b'] } } })
     setMaintenance('peer-b', false)
     assert.deepEqual(published().waits!['Cart']!.awaits, { peers: [], limit: 1 })
