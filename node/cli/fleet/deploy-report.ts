@@ -186,7 +186,8 @@ export class DeployReport {
       terminal
     ] as const
     const isBrief = options.verbose !== true
-    const isShown = terminal.screen?.() !== undefined || terminal.isPiped?.() === true
+    const hasScreen = terminal.screen?.() !== undefined
+    const isShown = hasScreen || terminal.isPiped?.() === true
     const progress = isBrief && isShown ? await openPeerProgress(terminal) : undefined
     const interrupt = (): void => {
       if (options.undoOnFailure === true) this.#steps.say('warning: the version is no longer rolled back if it fails')
@@ -199,7 +200,7 @@ export class DeployReport {
     this.#progress = progress
     // The offline hosts may follow days later, so the command is finished once the reachable hosts are.
     const withoutOffline: Review = (forecast, status, isLast) => {
-      if (isBrief && progress === undefined) this.#tellWaits(status, version, forecast)
+      if (isBrief && !hasScreen) this.#tellWaits(status, version, forecast)
       const revised = forecast.following === undefined ? forecast : { ...forecast, outcome: 'done' as const }
       return review?.(revised, status, isLast) ?? revised
     }
