@@ -26,6 +26,9 @@ const HANG_MS = 150_000
 
 const connectAnew: Connect = (root, peers, credentials) => createClient({ root, peers, credentials })
 
+/** Most announcements of steps come before `deploy` has changed anything, so a kill after them would show little. */
+const countLines = (output: string): number => output.split('\n').filter((line) => !line.startsWith('> ')).length
+
 export class Commands {
   readonly #trace: Trace
   /** The connection for polling the status, since a handshake costs more than the status itself. */
@@ -68,7 +71,7 @@ export class Commands {
       for (const stream of [child.stdout, child.stderr])
         stream.on('data', (text) => {
           result.output += text
-          if (result.output.split('\n').length > lines) child.kill('SIGKILL')
+          if (countLines(result.output) > lines) child.kill('SIGKILL')
         })
       const [code] = await once(child, 'close')
       return code ?? (child.killed ? 'killed' : 128)
