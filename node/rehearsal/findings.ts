@@ -58,6 +58,8 @@ export interface Finding {
   after: Moment
   /** A method, a route, a table, a key prefix, a file or a step. */
   subject: string
+  /** The subject as earlier releases name it. Their peers must compute the same id, and their acceptances still hold. @default subject */
+  idSubject?: string
   /** The fields or columns that differ. */
   fields: string[]
   /** The HTTP statuses that requests get instead of their earlier ones. */
@@ -120,7 +122,9 @@ export const worstFirst = (a: Finding, b: Finding): number =>
 const ID_HASH_LENGTH = 8
 
 /** Returns the id that release 0.4.0 gives to a finding. It names the fields of stored data, but not those of a response. */
-function broadId(service: string, { kind, after, subject, fields, unit }: Finding): string {
+function broadId(service: string, finding: Finding): string {
+  const { kind, after, fields, unit } = finding
+  const subject = finding.idSubject ?? finding.subject
   if (kind === 'irreversible') return formatId([service, 'no-rollback'])
   const what = `${after === 'rollback' ? 'rollback-' : ''}${kind.replace(' ', '-')}`
   const namesFields = RANKS[kind] === 'data' || kind === 'stored' || kind === 'field lost'

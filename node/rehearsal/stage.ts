@@ -25,6 +25,13 @@ import type { SharedCode } from './shared-code.ts'
 export const CONVERSION = 'conversion of all entries'
 /** The maximum number of output lines that a failure includes. */
 const MAX_SAID = 1000
+const MAX_LISTED = 8
+
+/** Returns the name that release 0.5.0 gives to the start of a version. */
+function nameEarlierStart({ links }: VersionPlan): string {
+  const served = links.map((link) => link.version)
+  return `start of versions ${served.length > MAX_LISTED ? `${served[0]} to ${served.at(-1)}` : served.join(', ')}`
+}
 
 export interface Run {
   version: VersionPlan
@@ -67,6 +74,8 @@ export class Stage {
   step = ''
   /** How often the code has tried to call another object during the current run. */
   outwardCalls = 0
+  /** The names that earlier releases give to some steps. The id of a finding keeps that name. */
+  readonly earlierNames = new Map<string, string>()
   readonly #plan: StagePlan
   readonly #code: SharedCode | undefined
   #said: string[] = []
@@ -145,6 +154,7 @@ export class Stage {
       start: `start of version ${currentOf(version).version}`,
       health: 'health probe'
     }
+    this.earlierNames.set(steps.start, nameEarlierStart(version))
     await this.#withTrial({ version, directory, from }, { ...isolated, call }, steps, async (trial) => {
       // The object's code may need the network as soon as it is imported.
       if (isMigrationOnly !== true) await trial.warm()

@@ -61,7 +61,15 @@ export class Steps {
         const found = { kind: 'failure', after, subject: failure.step, count: 1, of: 1, unit: 'call' } as const
         // A peer publishes this message when the upgrade itself fails, and it says which line the service file lacks.
         const cause = (error as Error).name === 'StrayFiles' ? { cause: failure.reason } : {}
-        const finding = { ...found, ...cause, fields: [], halts: true, examples: [failure.reason] }
+        const idSubject = this.stage.earlierNames.get(failure.step)
+        const finding = {
+          ...found,
+          ...cause,
+          ...(idSubject && { idSubject }),
+          fields: [],
+          halts: true,
+          examples: [failure.reason]
+        }
         const hasCalledOutward = isIsolated && this.stage.outwardCalls > 0
         const excuse = mayLackNeeds(this.#plan) ? LACKS_NEEDS : hasCalledOutward ? CALLS_OUTWARD : given
         this.findings.push(excuse === undefined ? finding : excused(finding, excuse))

@@ -7,7 +7,7 @@ import { DatabaseSync } from 'node:sqlite'
 import { Encoded } from '../../../node/encoding/encoded-value.ts'
 import { Interrupted } from '../../../node/host/hosted-process.ts'
 import type { ObjectPlan, Outward, TransformPlan } from '../../../node/host-protocol/host.ts'
-import { summarize } from '../../../node/rehearsal/findings.ts'
+import { findingId, summarize } from '../../../node/rehearsal/findings.ts'
 import inspect from '../../../node/rehearsal/inspection.ts'
 import type { RehearsalPlan } from '../../../node/rehearsal/plan.ts'
 import { rehearseObject } from '../../../node/rehearsal/rehearsal.ts'
@@ -118,6 +118,13 @@ describe("a failed step in a peer's rehearsal", () => {
     const report = await rehearse({ starts: { 3: callOutward } }, { declared: LEGACY })
     assert.deepEqual(halts(report), [false])
     assert.match(report.skipped[0]!, /^the stored values, because the rollback failed/)
+  })
+
+  it('L24: a failed start has the id that release 0.5.0 gives it, so its acceptance holds on every peer', async () => {
+    const [finding] = (await rehearse({ starts: { 2: fail } })).findings
+    const { idSubject: _, ...ofEarlier } = finding!
+    assert.match(summarize(finding!), /start of version 2/)
+    assert.equal(findingId('Shop', finding!), findingId('Shop', { ...ofEarlier, subject: 'start of versions 2, 1' }))
   })
 
   it('counts as skipped if the process was killed from outside', async () => {
