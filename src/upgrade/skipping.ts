@@ -9,7 +9,7 @@ import { memoize } from '../caches.ts'
 import type { Entry } from './manifest.ts'
 import { decodeMigration, decodeVersion } from './module-names.ts'
 import { findRestore } from './restore.ts'
-import { findSharedCode } from './shared-code.ts'
+import { listSharedEntries } from './shared-code.ts'
 import type { LineageVersion, Schema, Step } from './version-schema.ts'
 
 export interface HeldVersion {
@@ -119,8 +119,9 @@ export const listSuperseded = memoize((schema: Schema): ReadonlySet<Entry> => {
       const { kind, isOfApplication, runsRevert } = decodeVersion(upgrade)
       const changesData = runsRevert || findRestore(upgrade) !== undefined
       const isSkipped = isOfApplication && !changesData && laterReleases >= CURRENT_RELEASES
+      const isNewest = entry === versions.at(-1)!.entry
       if (isSkipped) superseded.add(entry)
-      else for (const hash of [entry.hash, ...findSharedCode(upgrade).files]) inUse.add(hash)
+      else for (const hash of [entry.hash, ...listSharedEntries(upgrade, isNewest)]) inUse.add(hash)
       if (schema.replaced.has(entry.hash)) continue
       const isAppendedRevert = changesData && entry.manifest.replaces === undefined
       if (kind === 'release') laterReleases += 1

@@ -59,9 +59,14 @@ export function listObsolete(logged: Logged): ReadonlySet<string> {
   return new Set([...removed].filter((object) => log.schema.next(object, oldestReplaceable.version - 1) === undefined))
 }
 
-/** Returns the newest entry that has a service which has not been removed. */
-export const findNewestEntry = (logged: Logged): Entry | undefined =>
-  logged.log.chain.findLast((entry) => !isAllRemoved(logged, entry))
+/** Returns the newest entry that has a service which has not been removed, and the entries that it refers to. */
+export function listNewestCode(logged: Logged): Entry[] {
+  const { log } = logged
+  const newest = log.chain.findLast((entry) => !isAllRemoved(logged, entry))
+  if (newest === undefined) return []
+  const shared = newest.manifest.classes.flatMap((upgrade) => listSharedEntries(upgrade, true))
+  return [newest, ...shared.flatMap((hash) => log.get(hash) ?? [])]
+}
 
 /** Returns the priority of each needed bundle. Within each base priority, the oldest version is fetched first. */
 export function neededBundles(logged: Logged, objects: Iterable<NeedingObject>): Map<string, number> {
@@ -73,10 +78,7 @@ export function neededBundles(logged: Logged, objects: Iterable<NeedingObject>):
     needed.set(sha256, Math.min(needed.get(sha256) ?? Number.POSITIVE_INFINITY, base + entry.version))
   }
   // New peers install the newest version, so every peer stores it for them.
-  const newestEntry = findNewestEntry(logged)
-  add(newestEntry, OTHERS)
-  for (const upgrade of newestEntry?.manifest.classes ?? [])
-    for (const hash of listSharedEntries(upgrade, true)) add(log.get(hash), OTHERS)
+  for (const entry of listNewestCode(logged)) add(entry, OTHERS)
   for (const object of objects) {
     const { current, futures, simulated, handedOver } = object.state
     const lineage = object.state.object

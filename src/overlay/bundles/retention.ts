@@ -21,8 +21,8 @@ import type { PeerContext } from '../protocol/peer-context.ts'
 import { isWrittenOff, type SignedRecord } from '../protocol/record.ts'
 import { isKeeper } from './keepers.ts'
 import {
-  findNewestEntry,
   isAllRemoved,
+  listNewestCode,
   listObsolete,
   neededBundles,
   neededByEarlierReleases,
@@ -102,20 +102,21 @@ export class BundleRetention {
   }
 
   /**
-   * Why this peer must stay in the fleet, or undefined if it can leave. It must stay if it has the only copy of the newest bundle,
-   * which every peer needs, or of an older bundle that neighbours are still fetching (SPEC O12).
+   * Why this peer must stay in the fleet, or undefined if it can leave. It must stay if it has the only copy of a bundle that every
+   * peer needs, or of an older bundle that neighbours are still fetching (SPEC O12).
    */
   get soleCopy(): string | undefined {
     const { log, statements, neighbours, time } = this.#context
     const { pieces } = this
     const staying = neighbours.filter((peer) => statements.leaveOrders(peer).length === 0)
     if (staying.length === 0) return undefined
+    const newest = listNewestCode(this.#context)
     const sole = log.chain.findLast((entry) => {
       const { sha256 } = entry.manifest.bundle
       const [held, all] = pieces.pieceCounts(sha256)
       if (held < all || staying.some((peer) => pieces.isSeeder(peer, sha256))) return false
       const requestedAt = pieces.lastRequestedAt(sha256)
-      return entry === findNewestEntry(this.#context) || (requestedAt > 0 && time < requestedAt + FETCHING_MS)
+      return newest.includes(entry) || (requestedAt > 0 && time < requestedAt + FETCHING_MS)
     })
     return sole === undefined ? undefined : `waits until a neighbour holds the bundle of version ${sole.version}`
   }

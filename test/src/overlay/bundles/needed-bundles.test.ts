@@ -12,8 +12,8 @@ const CLASS = 'IntSet'
 const NEWEST = 7
 const hashOf = (version: number): string => version.toString(16).padStart(64, '0')
 
-/** The files of each release are in version 2, and its rollback restores the release before it. */
-function createLog(): UpgradeLog {
+/** The files of each release are in version 2, and its rollback restores the release before it. @param restored what the newest rollback restores */
+function createLog(restored = NEWEST - 1): UpgradeLog {
   const log = new UpgradeLog(hashOf(0))
   for (let version = 1; version <= NEWEST; version++) {
     const { classes, bundle } = testManifest(hashOf(0))
@@ -23,7 +23,10 @@ function createLog(): UpgradeLog {
       transform: encodeModule(CLASS, { role: 'install' }).slice(2),
       past: 'subtype' as const
     }
-    const shared = version > 2 ? { files: [hashOf(2)], rollback: [hashOf(2), hashOf(version - 1)] } : {}
+    const shared =
+      version > 2
+        ? { files: [hashOf(2)], rollback: [hashOf(2), hashOf(version === NEWEST ? restored : version - 1)] }
+        : {}
     const upgrade = withSharedCode({ ...classes[0]!, object, ...(version > 1 && later) }, shared)
     const [hash, parent] = [hashOf(version), hashOf(version - 1)]
     const manifest = testManifest(hashOf(0), {
@@ -63,5 +66,9 @@ describe('the bundles of releases that share their files', () => {
 
   it('U36: a release that holds files of a current one keeps its keepers', () => {
     assert.deepEqual([...listSuperseded(log.schema)].map(({ version }) => version).sort(), [3, 4, 5])
+  })
+
+  it('U36: so does the release that the rollback of a correction restores', () => {
+    assert.deepEqual([...listSuperseded(createLog(4).schema)].map(({ version }) => version).sort(), [3, 5])
   })
 })

@@ -96,6 +96,23 @@ describe('leaving (SPEC O12)', () => {
     assert.ok(endsBy(lone))
   })
 
+  it('O12, U36: it also waits for a bundle that holds files of the newest release', () => {
+    const lone = new LonePeer()
+    const first = lone.installed()
+    const constraints = [{ kind: 'sharesCode', files: [first.hash], rollback: [] } as const]
+    const second = lone.inject({ when: { kind: 'after', delayMs: 1e9 }, constraints })
+    const hears = (message: Message) => lone.step({ type: 'message', from: 'peer-n', message })
+    const hasBundle = ({ manifest }: typeof first) =>
+      hears({ kind: 'have', bundle: manifest.bundle.sha256, pieces: new Uint8Array([1]) })
+    lone.step({ type: 'connected', peer: 'peer-n' })
+    hears({ kind: 'neighbour', what: 'ask', urgent: true })
+    lone.state({ what: 'leave', peer: 'peer-a' })
+    hasBundle(second)
+    assert.match(lone.peer.leaving ?? '', /bundle of version 1$/)
+    hasBundle(first)
+    assert.equal(lone.record?.left, true)
+  })
+
   it('O12: it also waits for an earlier bundle that a neighbour is fetching', () => {
     const lone = new LonePeer()
     const [first, second] = [lone.installed(), lone.inject()].map(({ manifest }) => manifest.bundle.sha256)
