@@ -4,14 +4,15 @@
  * set that time, and a file that has changed within the last tick of the clock gets no entry.
  */
 import { hash } from 'node:crypto'
-import { mkdirSync, readdirSync, readFileSync, realpathSync, statSync } from 'node:fs'
+import { existsSync, fstatSync, mkdirSync, readdirSync, readFileSync, realpathSync, statSync } from 'node:fs'
 import { homedir } from 'node:os'
-import { dirname, join } from 'node:path'
+import { basename, dirname, isAbsolute, join } from 'node:path'
 import { errorMessage, isSystemError } from '../../../src/error-codes.ts'
+import { HeldFile } from '../../files/held-directory.ts'
 import { removeFile } from '../../files/removed-trees.ts'
 import { writeAtomically } from '../../files/whole-file.ts'
 import { RELEASE } from '../../startup/package.ts'
-import type { FoundFile } from '../pack/file-trees.ts'
+import { type FoundFile, isInside } from '../pack/file-trees.ts'
 import { examineFile, readExamined } from './file-examination.ts'
 import type { FileFacts, ReleaseFile } from './release-files.ts'
 import type { ServiceFile } from './service-file.ts'
@@ -26,15 +27,38 @@ const MAX_CACHES = 16
 /** Another release of upstart may conclude other facts from the same contents. */
 const checksumOf = (text: string): string => hash('sha256', `${RELEASE}\n${text}`)
 
-function locate(directory: string): string {
-  const home = process.env['XDG_CACHE_HOME'] || join(homedir(), '.cache')
-  return join(home, 'upstart', 'files', hash('sha256', realpathSync(directory)).slice(0, 32))
+/** The user of a container may have no home directory. */
+function listHomeCaches(): string[] {
+  try {
+    return [join(homedir(), '.cache')]
+  } catch (error) {
+    if (isSystemError(error)) return []
+    throw error
+  }
 }
 
-/** A cache that is missing, unreadable or damaged only costs time. */
-function load(directory: string): Map<string, Entry> {
+/** Resolves the symlinks of a path that may not exist yet. */
+const toRealPath = (path: string): string =>
+  existsSync(path) ? realpathSync(path) : join(toRealPath(dirname(path)), basename(path))
+
+/**
+ * Returns undefined if every place for caches is inside the application, where the next release would ship the cache. CI systems
+ * often move that place into the checkout.
+ */
+function locate({ directory, path }: ServiceFile): string | undefined {
+  const real = realpathSync(directory)
+  const homes = [process.env['XDG_CACHE_HOME'] ?? '', ...listHomeCaches()].filter(isAbsolute)
+  const caches = homes.map((home) => join(home, 'upstart', 'files')).find((one) => !isInside(real, toRealPath(one)))
+  // Several service files in one directory may ship different files.
+  return caches && join(caches, hash('sha256', join(real, basename(path))).slice(0, 32))
+}
+
+/** A cache that is missing, unreadable or damaged only costs time. One of another user must not decide what is signed. */
+function load(path: string): Map<string, Entry> {
   try {
-    const [checksum, text = ''] = readFileSync(locate(directory), 'utf8').split('\n')
+    using file = new HeldFile(path)
+    if (fstatSync(file.descriptor).uid !== process.geteuid?.()) return new Map()
+    const [checksum, text = ''] = readFileSync(file.descriptor, 'utf8').split('\n')
     return new Map(checksum === checksumOf(text) ? JSON.parse(text) : [])
   } catch (error) {
     if (isSystemError(error)) return new Map()
@@ -50,15 +74,17 @@ function removeOldest(directory: string): void {
 
 export class FileCache {
   readonly #service: ServiceFile
-  readonly #isUsed: boolean
+  /** It is undefined if nothing is cached. */
+  readonly #path: string | undefined
   readonly #earlier: ReadonlyMap<string, Entry>
   readonly #entries = new Map<string, Entry>()
   #hasNews = false
 
   constructor(service: ServiceFile, files: readonly FoundFile[]) {
     this.#service = service
-    this.#isUsed = files.reduce((sum, { bytes }) => sum + bytes, 0) >= LEAST_CACHED_BYTES
-    this.#earlier = this.#isUsed ? load(service.directory) : new Map()
+    const isLarge = files.reduce((sum, { bytes }) => sum + bytes, 0) >= LEAST_CACHED_BYTES
+    this.#path = isLarge ? locate(service) : undefined
+    this.#earlier = this.#path === undefined ? new Map() : load(this.#path)
   }
 
   /** Adds the facts to a regular file. @param committedId the id of its contents in the commit, if it is committed */
@@ -83,9 +109,9 @@ export class FileCache {
 
   /** @returns a note if the cache cannot be written */
   save(): string[] {
-    if (!this.#isUsed || !this.#hasNews) return []
+    const path = this.#path
+    if (path === undefined || !this.#hasNews) return []
     try {
-      const path = locate(this.#service.directory)
       const text = JSON.stringify([...this.#entries])
       mkdirSync(dirname(path), { recursive: true, mode: 0o700 })
       writeAtomically(path, `${checksumOf(text)}\n${text}`, {

@@ -1,7 +1,16 @@
 /** SPEC U31: which files `deploy` reads, and that it misses no change. */
 import assert from 'node:assert/strict'
 import { generateKeyPairSync, hash } from 'node:crypto'
-import { mkdtempSync, readdirSync, readFileSync, statSync, truncateSync, utimesSync, writeFileSync } from 'node:fs'
+import {
+  chownSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  statSync,
+  truncateSync,
+  utimesSync,
+  writeFileSync
+} from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { writeArchive } from '../../../../node/authoring/application/release-archive.ts'
@@ -23,7 +32,7 @@ const countRead = (): number => Number(/^rchar: (\d+)/.exec(readFileSync('/proc/
 describe('the cache of the files of a release', () => {
   let top: string
   let app: Repository
-  const { XDG_CACHE_HOME: usual } = process.env
+  const usual = { ...process.env }
   beforeEach(() => {
     top = mkdtempSync(join(tmpdir(), 'upstart-cache-'))
     process.env['XDG_CACHE_HOME'] = join(top, 'cache')
@@ -31,17 +40,18 @@ describe('the cache of the files of a release', () => {
     app.write({ [FILE]: 'name: Desk\ncommand: node server.js\nhosts: one\n', 'server.js': 'one', large: LARGE })
   })
   afterEach(() => {
-    if (usual === undefined) delete process.env['XDG_CACHE_HOME']
-    else process.env['XDG_CACHE_HOME'] = usual
+    for (const name of ['XDG_CACHE_HOME', 'HOME'])
+      if (usual[name] === undefined) delete process.env[name]
+      else process.env[name] = usual[name]
     removeDirectory(top)
   })
 
   const quiet = { progress: () => undefined, failure: () => undefined }
-  async function build() {
+  async function build(file = FILE) {
     const hasStamp = (name: string): boolean => stampOf(statSync(app.path(name))) !== undefined
     await until('the files are old enough to be cached', () => ['large', 'server.js'].every(hasStamp))
     const before = countRead()
-    const contents = await buildContents(await readServiceFile(app.path(FILE)), quiet)
+    const contents = await buildContents(await readServiceFile(app.path(file)), quiet)
     return { ...contents, hasReadLarge: countRead() - before >= LARGE.length }
   }
 
@@ -90,6 +100,31 @@ describe('the cache of the files of a release', () => {
     assert.equal((await build()).sha256, sha256)
     process.env['XDG_CACHE_HOME'] = path
     assert.match((await build()).notes.join(), /reads every file again, .*ENOTDIR/)
+  })
+
+  it('U31: the cache is never inside the application, wherever CI has put the caches', async () => {
+    app.commit('first')
+    for (const home of [top, app.directory]) {
+      Object.assign(process.env, { XDG_CACHE_HOME: app.path('caches'), HOME: home })
+      const [first, second] = [await build(), await build()]
+      assert.deepEqual([second.sha256, second.hasReadLarge], [first.sha256, home !== top])
+      assert.equal(app.git('status', '--porcelain', '--ignored'), '')
+    }
+  })
+
+  it('two service files in one directory keep their own hashes', async () => {
+    app.write({ 'other.yaml': 'name: Other\ncommand: node server.js\nhosts: one\nexclude: [large]\n', other: LARGE })
+    await build()
+    await build('other.yaml')
+    assert.equal((await build()).hasReadLarge, false)
+  })
+
+  it('U31: the cache of another user is not believed', async function () {
+    if (process.geteuid?.() !== 0) this.skip()
+    await build()
+    const directory = join(top, 'cache/upstart/files')
+    chownSync(join(directory, readdirSync(directory)[0]!), 1, 1)
+    assert.equal((await build()).hasReadLarge, true)
   })
 
   it('U31: a file that changes after its check is never packed', async () => {
