@@ -12,7 +12,7 @@ import { type LoadedEntry, splitBundle } from '../pack/former-code.ts'
 import { type Packed, type PackOptions, pack } from '../pack/pack.ts'
 import { packWithRollback } from '../pack/pack-rollback.ts'
 import { gatherPieces } from './packed-release.ts'
-import { canShareCode, refuseSharedRollback } from './peer-features.ts'
+import { listUnsharing, refuseSharedRollback } from './peer-features.ts'
 import { listSameApi } from './release-adapters.ts'
 import {
   chooseShared,
@@ -39,13 +39,16 @@ const MAX_LOADED_BYTES = 16 * 2 ** 20
 
 /** The schedule needs room for one more constraint, in addition to the guard that `pack` may add. */
 const mayShare = ({ history, definition }: Release): boolean =>
-  canShareCode(history.fleet.status) && definition.classes[0]!.schedule.constraints.length + 2 <= MAX_CONSTRAINTS
+  listUnsharing(history).length === 0 && definition.classes[0]!.schedule.constraints.length + 2 <= MAX_CONSTRAINTS
 
 async function findShared({ contents, history }: Release): Promise<SharedFiles> {
   const readable = await history.findReadable()
   const list = readable && (await history.listOf(readable))
   if (list === undefined) return NOTHING_SHARED
-  return chooseShared(contents.files, { list, chain: history.fleet.chain.map(({ envelope }) => envelope) })
+  const { status, chain } = history.fleet
+  // A bundle may be forgotten because it holds a secret. No peer could delete it while new releases refer to it.
+  const files = list.files.filter(({ storedIn = 0 }) => status.log[storedIn - 1]?.forget !== true)
+  return chooseShared(contents.files, { list: { ...list, files }, chain: chain.map(({ envelope }) => envelope) })
 }
 
 /** Whether the rollback leaves the files of the restored version in that version's bundle. */

@@ -3,9 +3,11 @@ import { Refusal } from '../../../src/errors.ts'
 import { formatSome } from '../../../src/format.ts'
 import { advise, option, step, upstart } from '../../../src/remedy.ts'
 import { FEATURES, listFeatures } from '../../../src/upgrade/application-description.ts'
+import { listSharedEntries } from '../../../src/upgrade/shared-code.ts'
 import { isGone, nameOf } from '../../operator/peer-status.ts'
-import type { PeerStatus, Status } from '../../operator/status.ts'
-import { listEarlierHosts, type ReleaseHosts } from './release-hosts.ts'
+import type { PeerStatus } from '../../operator/status.ts'
+import type { ReleaseHistory } from './release-history.ts'
+import { isAtLeast, listEarlierHosts, type ReleaseHosts } from './release-hosts.ts'
 import type { ServiceFile } from './service-file.ts'
 
 /** The first release whose peers run applications with their own code, instead of the copy in the bundle. */
@@ -46,9 +48,23 @@ export function checkPeerFeatures({ settings, placeOf }: ServiceFile, hosts: Rel
   }
 }
 
-/** Whether every known peer keeps the bundles that a release refers to (SPEC U36). */
-export const canShareCode = ({ peers }: Pick<Status, 'peers'>): boolean =>
-  listEarlierHosts({ peers: peers.filter((peer) => !isGone(peer)), labels: undefined }, OWN_RUNTIME).length === 0
+/** Returns the known peers that may not keep the bundles that a release refers to (SPEC U36). */
+export function listUnsharing({ fleet, newest }: ReleaseHistory): PeerStatus[] {
+  const peers = fleet.status.peers.filter((peer) => !isGone(peer))
+  const hasShared = newest !== undefined && listSharedEntries(newest.upgrade, true).length > 0
+  // If an offline peer runs release 0.5.0, the newest version already waits for its update.
+  if (hasShared) return listEarlierHosts({ peers, labels: undefined }, OWN_RUNTIME)
+  return peers.filter((peer) => !isAtLeast(peer, OWN_RUNTIME))
+}
+
+/** Returns a note if a large release cannot leave out the files of the previous one. */
+export function describeUnsharing(history: ReleaseHistory): string[] {
+  const peers = listUnsharing(history)
+  if (peers.length === 0 || history.newest === undefined) return []
+  return [
+    `each release contains all of its files, which takes longer, until upstart-peer ${OWN_RUNTIME} or newer is known to run on ${namesOf(peers)}`
+  ]
+}
 
 /** @throws Refusal PeerTooOld if a host has joined that could not roll back to a version which refers to earlier bundles */
 export function refuseSharedRollback(version: number, hosts: ReleaseHosts): void {

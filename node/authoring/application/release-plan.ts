@@ -21,9 +21,9 @@ import { checkLost } from './lost-releases.ts'
 import { checkNativeCode } from './native-code.ts'
 import type { ReleaseRecord } from './packed-release.ts'
 import { checkPassedAborts } from './passed-aborts.ts'
-import { checkPeerFeatures, describeLackingProtections } from './peer-features.ts'
+import { checkPeerFeatures, describeLackingProtections, describeUnsharing } from './peer-features.ts'
 import { type AdapterOptions, type AdapterPlan, planAdapters, readAdapters } from './release-adapters.ts'
-import { hashAsArchive } from './release-archive.ts'
+import { hashAsArchive, LEAST_SHARED_BYTES, measureArchived } from './release-archive.ts'
 import { buildContents, type ReleaseContents } from './release-contents.ts'
 import { type Correction, describeCorrection, findCorrection, findIrreversibleRelease } from './release-correction.ts'
 import { type FleetUpgrades, isLost, ReleaseHistory, type ServiceVersion } from './release-history.ts'
@@ -148,9 +148,15 @@ function describeClass(service: ServiceFile, { files }: ReleaseContents, schedul
   return { object, schedule, ...(needs !== undefined && { needs }) }
 }
 
-const describeHosts = (service: ServiceFile, hosts: ReleaseHosts): string[] => [
+const describeHosts = ({
+  service,
+  hosts,
+  history,
+  contents
+}: Pick<Release, 'service' | 'hosts' | 'history' | 'contents'>): string[] => [
   ...describeIdleWorkers(service, hosts),
-  ...describeLackingProtections(hosts)
+  ...describeLackingProtections(hosts),
+  ...(measureArchived(contents.files) >= LEAST_SHARED_BYTES ? describeUnsharing(history) : [])
 ]
 
 function describeReplaced(correction: Correction | undefined) {
@@ -244,6 +250,6 @@ export async function planRelease(
     restored,
     faulty,
     texts,
-    notes: [lost, corrected ?? [], aborts, contents.notes, ancestry, notes, describeHosts(service, hosts)].flat()
+    notes: [lost, corrected ?? [], aborts, contents.notes, ancestry, notes, describeHosts(release)].flat()
   }
 }

@@ -1,17 +1,23 @@
 import assert from 'node:assert/strict'
 import {
-  canShareCode,
   checkPeerFeatures,
   describeLackingProtections,
+  listUnsharing,
   refuseSharedRollback
 } from '../../../../node/authoring/application/peer-features.ts'
 import { parseServiceFile } from '../../../../node/authoring/application/service-file.ts'
 import type { PeerStatus } from '../../../../node/operator/status.ts'
+import { withSharedCode } from '../../../../src/upgrade/shared-code.ts'
 
 const service = (more = '') => parseServiceFile('file', Buffer.from(`name: Desk\ncommand: x\nhosts: each\n${more}`))
 const peer = (name: string, release: string, more = {}) =>
   ({ peer: `id-${name}`, name, release, ...more }) as PeerStatus
 const hosts = (...peers: PeerStatus[]) => ({ peers, labels: undefined })
+
+function historyOf(peers: PeerStatus[], files: string[] = []) {
+  const upgrade = withSharedCode({ schedule: { when: { kind: 'immediately' }, constraints: [] } }, { files })
+  return { fleet: { status: { peers } }, newest: { upgrade } } as never
+}
 
 describe('the features of the hosts of a release', () => {
   const mixed = hosts(peer('old', '0.5.0+ed1b6303'), peer('new', '0.6.0+1a2b'))
@@ -37,11 +43,17 @@ describe('the features of the hosts of a release', () => {
     const [old, present] = mixed.peers as [PeerStatus, PeerStatus]
     const fleets = [[present], [present, { ...old, left: true }], [present, old], [present, { ...old, missed: true }]]
     assert.deepEqual(
-      fleets.map((peers) => canShareCode({ peers })),
+      fleets.map((peers) => listUnsharing(historyOf(peers)).length === 0),
       [true, true, false, false]
     )
     refuseSharedRollback(3, hosts(present))
     assert.throws(() => refuseSharedRollback(3, mixed), { name: 'PeerTooOld', message: /on old .*--no-undo/ })
+  })
+
+  it('U36: an offline peer whose release is not known may run 0.5.0, unless the releases refer to earlier bundles already', () => {
+    const offline = peer('off', '', { release: null, missed: true })
+    const { peers } = hosts(peer('new', '0.6.0'), offline)
+    assert.deepEqual([listUnsharing(historyOf(peers)), listUnsharing(historyOf(peers, ['entry']))], [[offline], []])
   })
 
   it('U35: the notes name only the hosts that lack something', () => {
