@@ -136,6 +136,8 @@ export type Action = { atMs: number } & (
       effort?: Effort
       /** Makes the version a release from a service file, whose hosts are independent unless its schedule has `rolling`. */
       isRelease?: boolean
+      /** Makes the release refer to the bundle before it, or to the same bundles as that one. Its rollback needs both. */
+      sharesCode?: 'previous' | 'same'
       /** Gives the release a `migrateOnce`. */
       migrateOnce?: MigrationPlan
       /** The earlier version whose code this version restores, as the rollback of an application does. */

@@ -13,8 +13,15 @@ import type { PermitState } from '../../src/overlay/rollout/permits/permits.ts'
 import type { Statement } from '../../src/statements/statement.ts'
 import type { Entry } from '../../src/upgrade/manifest.ts'
 import { decodeVersion } from '../../src/upgrade/module-names.ts'
+import { listSharedEntries } from '../../src/upgrade/shared-code.ts'
 import { groupCount } from '../inventory.ts'
-import { hasStatement, hasStored, type MachineObserver, type ObservedMachine } from '../machine/observer.ts'
+import {
+  hasStatement,
+  hasStored,
+  type MachineObserver,
+  type ObservedMachine,
+  storedObject
+} from '../machine/observer.ts'
 import type { ServedVersions } from '../machine/reference-object.ts'
 import type { SigningWorld } from '../machine/simulated-signatures.ts'
 import { objectOfClass } from '../names.ts'
@@ -248,6 +255,7 @@ export class Checkers implements MachineObserver {
       .slice(old ?? current.version - 1, current.version - 1)
       .filter(({ manifest }) => manifest.classes.some(({ to }) => objectOfClass(to) === state.object))
     const replaced = this.#replacedOn(machine)
+    this.#checkSharedCode(machine, state.object, current.entry)
     // A release from a service file converts the data of any earlier release (L26).
     const isRelease = (one: Entry | undefined): boolean =>
       one?.manifest.classes.every((upgrade) => decodeVersion(upgrade).kind === 'release') === true
@@ -263,6 +271,21 @@ export class Checkers implements MachineObserver {
         machine,
         `it commits version ${current.version}, although it knows that the upgrade log forks there`
       )
+  }
+
+  /** Checks that a machine has the bundles that a version refers to, and those of its rollback unless it knows a later version (U36). */
+  #checkSharedCode(machine: ObservedMachine, object: string, hash: string): void {
+    const world = this.#world
+    const entry = world.entryOf(hash)
+    const upgrade = entry?.manifest.classes.find(({ to }) => objectOfClass(to) === object)
+    if (entry === undefined || upgrade === undefined) return
+    const isLater = (one: Entry): boolean => one.version > entry.version && machine.durable.has(entryKey(one))
+    const isNewest = !world.entries.some(isLater) && !world.rivals.some(isLater)
+    for (const shared of listSharedEntries(upgrade, isNewest)) {
+      const { version, manifest } = world.entryOf(shared)!
+      if (!machine.disk.isUnpacked(manifest.bundle.sha256))
+        this.violation('M12', machine, `it has version ${entry.version} without the bundle of version ${version}`)
+    }
   }
 
   #onUpgradeBegins(machine: ObservedMachine, state: ObjectState): void {
@@ -354,6 +377,8 @@ export class Checkers implements MachineObserver {
 
   onServing(machine: ObservedMachine, object: string, version: number): void {
     this.#canaries.onServing(object, version)
+    const current = storedObject(machine, object)?.current
+    if (current != null) this.#checkSharedCode(machine, object, current.entry)
     if (this.servers?.isServer(version) !== true) this.onUp(machine, object)
   }
 

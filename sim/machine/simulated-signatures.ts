@@ -21,6 +21,7 @@ import { type ClassUpgrade, type Entry, MIN_PIECE_BYTES } from '../../src/upgrad
 import { encodeModule } from '../../src/upgrade/module-names.ts'
 import type { Acceptance, AcceptanceBody } from '../../src/upgrade/peer-rehearsal.ts'
 import type { Needs } from '../../src/upgrade/permissions.ts'
+import { findSharedCode, withSharedCode } from '../../src/upgrade/shared-code.ts'
 import { hash53, hash64, hashFraction, objectName, objectOfClass } from '../names.ts'
 import { matches } from '../network/topology.ts'
 import type { Effort, ScheduleCode, ServerVersion, UpgradeAction } from '../scenario.ts'
@@ -66,6 +67,13 @@ function transformOf({ server, isRelease, repeats }: EntryRequest, className: st
   const role = repeats === undefined ? 'install' : 'restore'
   if (isRelease === true) return encodeModule(className, { role }).slice('./'.length)
   return server === undefined || server.migrates === true ? 'transform.js' : null
+}
+
+function withCodeOf(parent: Entry | undefined, upgrade: ClassUpgrade, { sharesCode }: EntryRequest): ClassUpgrade {
+  if (sharesCode === undefined || parent === undefined) return upgrade
+  const inherited = findSharedCode(parent.manifest.classes[0]!).files
+  const files = sharesCode === 'same' && inherited.length > 0 ? inherited : [parent.hash]
+  return withSharedCode(upgrade, { files, rollback: [...inherited, parent.hash] })
 }
 
 /** The first version of an application has no migration, so peers recognize it by its program and its interface. */
@@ -496,7 +504,9 @@ export class SigningWorld {
         version,
         parent: parent?.hash ?? this.fleet,
         description: `simulated upgrade ${version}${salt}`,
-        classes: request.lineages.map((lineage) => this.#classUpgrade(lineage, version, request)),
+        classes: request.lineages.map((lineage) =>
+          withCodeOf(parent, this.#classUpgrade(lineage, version, request), request)
+        ),
         ...(request.replaces === undefined ? {} : { replaces: request.replaces.map((one) => one.hash) }),
         bundle: {
           length: request.pieces * pieceLength,

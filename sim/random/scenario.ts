@@ -20,6 +20,7 @@ import { drawHostility, drawStatements, drawTickets } from './events.ts'
 import { withIndependentHosts } from './independent-hosts.ts'
 import { withMigrations } from './migrations.ts'
 import { addPeerConditions, laterUpgrades, REGIONS } from './schedules.ts'
+import { withSharingReleases } from './shared-code.ts'
 import { withTurns } from './turns.ts'
 
 /** Derives a new seed from the current time in seconds. The seed is short enough to retype. */
@@ -39,10 +40,12 @@ const fitting = (drawn: number, peers = 0): number =>
 export function drawScenario(seed: number, peers?: number): RandomScenario {
   const drawn = drawGroupScenario(seed, peers)
   const independent = withIndependentHosts(drawn.scenario)
-  const scenario = withMigrations(independent)
+  const migrating = withMigrations(independent)
+  const scenario = withSharingReleases(migrating)
   const features = [
     ...(independent === drawn.scenario ? [] : ['independent hosts']),
-    ...(scenario === independent ? [] : ['migrateOnce'])
+    ...(migrating === independent ? [] : ['migrateOnce']),
+    ...(scenario === migrating ? [] : ['shared code'])
   ]
   return { scenario, summary: [drawn.summary, ...features].join(', ') }
 }

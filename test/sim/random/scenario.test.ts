@@ -3,6 +3,7 @@ import assert from 'node:assert/strict'
 import { FIRST_SEED_WITH_INDEPENDENT_HOSTS } from '../../../sim/random/independent-hosts.ts'
 import { FIRST_SEED_WITH_MIGRATIONS } from '../../../sim/random/migrations.ts'
 import { drawScenario, freshSeed } from '../../../sim/random/scenario.ts'
+import { FIRST_SEED_WITH_SHARED_CODE } from '../../../sim/random/shared-code.ts'
 
 describe('sim/random/scenario', () => {
   it('a fleet of a given size has only complete groups, because a single leftover member would wait forever', () => {
@@ -35,6 +36,15 @@ describe('sim/random/scenario', () => {
       ).length
     assert.equal(countFrom(FIRST_SEED_WITH_MIGRATIONS - 40), 0)
     assert.ok(countFrom(FIRST_SEED_WITH_MIGRATIONS) > 0)
+  })
+
+  it('M11: only seeds above a threshold have releases that refer to earlier bundles', () => {
+    const countFrom = (first: number): number =>
+      Array.from({ length: 40 }, (_, at) => drawScenario(first + at).scenario).filter(({ actions }) =>
+        actions.some((one) => one.what === 'upgrade' && one.sharesCode !== undefined)
+      ).length
+    assert.equal(countFrom(FIRST_SEED_WITH_SHARED_CODE - 40), 0)
+    assert.ok(countFrom(FIRST_SEED_WITH_SHARED_CODE) > 0)
   })
 
   it('fresh seeds differ from second to second', () => {
