@@ -184,7 +184,8 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   }
 
   #onFailed(event: Failure, now: number): void {
-    const isPlanned = isPlannedExit(this.host.outage.record, event, this.server?.isUnit === true)
+    const isCommanded = isPlannedExit(this.host.outage.record, event, this.server?.isUnit === true)
+    const isPlanned = isCommanded && this.server?.readiness?.spareExit(now) !== false
     this.#current.onFailed(event, now, isPlanned)
     this.server?.onStopped(isPlanned ? undefined : event.reason)
     if (!isPlanned) this.host.outage.onFault(this, event.reason)

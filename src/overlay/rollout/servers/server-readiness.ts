@@ -35,6 +35,8 @@ export class ServerReadiness {
   #excusedUntil = 0
   /** Until when maintenance on the server's own host explains that it is not ready. */
   #sparedUntil = 0
+  /** Whether an exit has been put down to maintenance since its work ended. */
+  #hasLateExit = false
   /**
    * Whether the present process has been ready, and has not failed `alive` since. This is undefined until the peer has read the
    * state of a unit that it found running.
@@ -110,6 +112,7 @@ export class ServerReadiness {
    */
   spare(maintenance: 'working' | 'over' | 'none', now: number): number {
     const wasSpared = this.#sparedUntil > 0
+    this.#hasLateExit &&= maintenance === 'over'
     if (maintenance === 'working') this.#sparedUntil = Number.POSITIVE_INFINITY
     else this.#sparedUntil = Math.min(this.#sparedUntil, now + shortened(NOTICE_MS))
     if (maintenance !== 'none' && this.isSpared(now)) return this.#sparedUntil
@@ -120,6 +123,16 @@ export class ServerReadiness {
 
   isSpared(now: number): boolean {
     return now < this.#sparedUntil
+  }
+
+  /**
+   * Returns whether maintenance explains that a command has stopped the server. The peer may notice one stop late. After that, a
+   * watchdog that keeps restarting an unready server would get it a new time for its start again and again.
+   */
+  spareExit(now: number): boolean {
+    const isSpared = this.isSpared(now) || !this.#hasLateExit
+    this.#hasLateExit = true
+    return isSpared
   }
 
   /** Forgets a fault whose cause has been repaired. It stays if the server is already overdue, and is no longer spared. */

@@ -82,6 +82,21 @@ describe('a unit under maintenance', () => {
     }
   })
 
+  it('X35: a watchdog that keeps restarting an unready unit after the work does not hide its fault', () => {
+    const restart = () => {
+      member.passes(3 * NOTICE_MS)
+      exit(true)
+      report()
+    }
+    request(member)
+    report()
+    request(member, null)
+    restart()
+    assert.deepEqual(shown(), STARTING)
+    restart()
+    assert.deepEqual(shown(), [undefined, true, undefined])
+  })
+
   it('C65: only the crashes after a repair count, also when the peer restarts', () => {
     for (let crashes = 0; crashes < 3; crashes++) exit(false)
     report(STOPPED)
