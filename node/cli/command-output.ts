@@ -130,15 +130,22 @@ interface Failure {
   remedy?: Remedy
 }
 
+/** A command may add its own words to a refusal, which does not change the cause. */
+function findUsageKind(error: unknown): UsageKind | undefined {
+  if (error instanceof UsageRefusal) return error.kind
+  return error instanceof Refusal && error.code === 'Usage' ? findUsageKind(error.cause) : undefined
+}
+
 /** Describes an error for output. File system and network errors are identified by their code, and our own errors by their name. */
 export function failureOf(thrown: unknown): Failure {
   const error = blamingDisk(thrown)
   if (error instanceof CallError) return { name: error.name, message: oneLine(error.message), executed: error.executed }
+  const kind = findUsageKind(error)
   // The finding of a check may contain a table.
   if (error instanceof Refusal)
     return {
       name: error.name,
-      ...(error instanceof UsageRefusal && { kind: error.kind }),
+      ...(kind && { kind }),
       message: error.code === 'CheckFailed' ? error.message : oneLine(error.message),
       ...(error.remedy === undefined ? {} : { remedy: error.remedy })
     }

@@ -166,7 +166,7 @@ class SecretsChange {
   async #checkPrevious(hosts: readonly Examined[]): Promise<void> {
     // After a change that has stopped halfway, the hosts that it has not reached would go back one change too far.
     if (this.#steps.options.host === undefined && new Set(hosts.map(({ state }) => state.checksum)).size > 1)
-      throw new Refusal('Usage', 'nothing was changed, because the hosts do not all have the same file', {
+      throw new UsageRefusal('SecretsDiffer', 'nothing was changed, because the hosts do not all have the same file', {
         fix: 'name each host that should return to its previous file with --host NAME'
       })
     for (const { name, host } of hosts) {

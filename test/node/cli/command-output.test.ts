@@ -1,7 +1,7 @@
 /** How the parts of a command's result are put together. */
 import assert from 'node:assert/strict'
 import { exitCodeOf, failureOf, withNotes, writeFailure } from '../../../node/cli/command-output.ts'
-import { UsageRefusal } from '../../../src/errors.ts'
+import { Refusal, UsageRefusal } from '../../../src/errors.ts'
 
 describe('the notes of a result', () => {
   it('the JSON has every note of the text, also if several steps add notes', () => {
@@ -19,6 +19,12 @@ describe('the error of a command', () => {
     const error = new UsageRefusal('NoHost', 'no host runs Cart')
     assert.deepEqual(failureOf(error), { name: 'Usage', kind: 'NoHost', message: 'no host runs Cart' })
     assert.equal(exitCodeOf(error), 2)
+  })
+
+  it('keeps that kind if a command adds its own words, but not under another name', () => {
+    const cause = new UsageRefusal('PeerTooOld', 'web-1 is too old')
+    assert.equal(failureOf(new Refusal('Usage', 'the update stopped at web-1', { cause })).kind, 'PeerTooOld')
+    assert.equal(failureOf(new Refusal('HostFailed', 'the update stopped at web-1', { cause })).kind, undefined)
   })
 
   it('is written after the progress line has been cleared', () => {
