@@ -53,9 +53,10 @@ export async function backupCommand(to: string, options: BackupOptions, terminal
     (made) => made.verdict
   )
   const { shortfall, damage = [], lastGood } = verdict
-  const flaws = [...damage.map(({ object, detail }) => `${object} has a damaged database: ${detail}`), shortfall ?? []]
-  const reason = flaws.flat().join(', and ')
-  if (reason === '') return answer
+  const flaws = damage.map(({ object, detail }) => `${object} has a damaged database: ${detail}`)
+  if (shortfall !== undefined) flaws.push(shortfall)
+  if (flaws.length === 0) return answer
+  const reason = flaws.join(', and ')
   const problem = `${to} was written, but must not replace the last complete backup: ${reason}`
   const remedy =
     damage.length === 0 ? INCOMPLETE_BACKUP_REMEDY : adviseOnDamage(damage[0]!.object, describeLastGood(lastGood), data)

@@ -15,6 +15,7 @@ import {
   type PatchReport,
   type PatchRun
 } from '../../../src/overlay/protocol/annex-reports.ts'
+import { reportsTrouble } from '../../../src/overlay/protocol/record.ts'
 import { listClosedWindows } from '../../../src/schedule/weekly-window.ts'
 import { shortened } from '../../../src/waiting-times.ts'
 import { isDown, readableObjects } from '../../operator/peer-status.ts'
@@ -282,7 +283,7 @@ function observe({ core, objects }: Pick<Below, 'core' | 'objects'>): Services {
     turn: core.turn?.held?.stage === 'working' ? 'working' : core.outage === undefined ? 'none' : held,
     down: installed.filter(([, { serving }]) => !serving).map(([name]) => name),
     faulty: installed
-      .filter(([, one]) => (isDown(one) && one.reason !== '') || one.crashes !== undefined)
+      .filter(([, one]) => (isDown(one) && reportsTrouble(one)) || one.crashes !== undefined)
       .map(([name]) => name),
     units: Object.fromEntries(
       installed.flatMap(([name]) => {
