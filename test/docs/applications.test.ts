@@ -4,12 +4,12 @@ import { parseServiceFile } from '../../node/authoring/application/service-file.
 import { blocksOf, readPage } from './pages.ts'
 
 describe('docs/tasks/applications.md', () => {
-  it('has a valid service file for Django, a shared database, Rails, Next.js and Go', () => {
+  it('has a valid service file for Django, Rails, Next.js, Go and a shared database', () => {
     const files = blocksOf(readPage('docs/tasks/applications.md')).filter(({ text }) => text.startsWith('name: '))
     const services = files.map(({ text, line }) => parseServiceFile(`line ${line}`, Buffer.from(text)).settings)
     assert.deepEqual(
       services.map(({ command }) => /desk\.wsgi|shop\.wsgi|rails|next|bin\/desk/.exec(command)?.[0]),
-      ['desk.wsgi', 'shop.wsgi', 'rails', 'next', 'bin/desk']
+      ['desk.wsgi', 'rails', 'next', 'bin/desk', 'shop.wsgi']
     )
   })
 })
