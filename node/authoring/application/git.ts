@@ -90,6 +90,14 @@ export async function readBlobs(directory: string, ids: readonly string[]): Prom
   return blobs
 }
 
+/** Returns the sizes of file contents in the repository, or 0 for those that this clone does not have. */
+export async function measureBlobs(directory: string, ids: readonly string[]): Promise<number[]> {
+  const input = ids.map((id) => `${id}\n`).join('')
+  const output = await runGit(directory, ['cat-file', '--batch-check'], { input, isNo: () => false })
+  const lines = output!.toString('latin1').split('\n', ids.length)
+  return lines.map((line) => Number(line.split(' ')[2] ?? 0))
+}
+
 /** Begins to compute the id of contents with this length. @param like another id of the same repository */
 export const beginBlob = (length: number, like: string): Hash =>
   createHash(like.length === SHA1_DIGITS ? 'sha1' : 'sha256').update(`blob ${length}\0`)

@@ -8,11 +8,11 @@ import { join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { withoutCompanionSuffix } from '../../../src/upgrade/application-paths.ts'
 import { initialPath, PRESUMED_FILE } from '../../../src/upgrade/initial-contents.ts'
-import { isFile } from '../pack/file-trees.ts'
+import { type FoundFile, isFile } from '../pack/file-trees.ts'
 import { describeFiles, isEnvironmentFile } from '../pack/secrets.ts'
 import { withContents } from './file-examination.ts'
 import { EXECUTABLE, listParents, PLAIN, type Selection } from './file-selection.ts'
-import { type Checkout, isRegular, listTree, MODES, readBlobs, resolveCommit } from './git.ts'
+import { type Checkout, isRegular, listTree, MODES, measureBlobs, readBlobs, resolveCommit } from './git.ts'
 import type { CommittedFile } from './git-files.ts'
 import { readLfsPointer } from './lfs-pointers.ts'
 import type { ReleaseRecord } from './packed-release.ts'
@@ -62,16 +62,28 @@ function findObstacle(path: string, { mode }: CommittedFile, selection: Selectio
   return selection.isNeverShipped(path) ? 'never shipped' : undefined
 }
 
+const listCommittedData = (selection: Selection): [string, CommittedFile][] =>
+  [...selection.listing.committed].filter(([path]) => selection.paths.isData(path) && !selection.isExcluded(path))
+
+/** Returns the files that `collectInitialFiles` would read, with their sizes in the commit. */
+export async function measureInitialFiles(selection: Selection): Promise<FoundFile[]> {
+  const wanted = listCommittedData(selection).filter(([path, one]) => findObstacle(path, one, selection) === undefined)
+  const files: FoundFile[] = []
+  for (const [directory, group] of Map.groupBy(wanted, ([, { directory }]) => directory)) {
+    const ids = group.map(([, { id }]) => id)
+    for (const [at, bytes] of (await measureBlobs(directory, ids)).entries())
+      files.push({ path: group[at]![0], type: 'file', bytes, mode: PLAIN, tree: null })
+  }
+  return files
+}
+
 /** @param left receives the files that hold secrets, each with a description */
 export async function collectInitialFiles(
   service: ServiceFile,
   selection: Selection,
   left: Map<string, string>
 ): Promise<InitialFiles> {
-  const { listing, paths } = selection
-  const committed = new Map(
-    [...listing.committed].filter(([path]) => paths.isData(path) && !selection.isExcluded(path))
-  )
+  const committed = new Map(listCommittedData(selection))
   const omitted = new Map<string, string>()
   for (const [path, entry] of committed) {
     const obstacle = findObstacle(path, entry, selection)

@@ -9,7 +9,7 @@ import { compareWithCommit } from './commit-differences.ts'
 import { FileCache } from './file-cache.ts'
 import { listParents, PLAIN, Selection } from './file-selection.ts'
 import type { Checkout } from './git.ts'
-import { collectInitialFiles, type InitialFiles } from './initial-files.ts'
+import { collectInitialFiles, type InitialFiles, measureInitialFiles } from './initial-files.ts'
 import { refuseLfsPointers } from './lfs-pointers.ts'
 import type { ReleaseFile } from './release-files.ts'
 import type { ServiceFile } from './service-file.ts'
@@ -105,7 +105,7 @@ export async function collectFiles(
 ): Promise<ShippedFiles> {
   const selection = new Selection(service, checkout, commit)
   await selection.walk()
-  checkBundleSize(service, selection.files)
+  checkBundleSize(service, [...selection.files, ...(await measureInitialFiles(selection))])
   const left = new Map(selection.environments.map((path) => [path, ENVIRONMENT_FILE]))
   const cache = new FileCache(service, selection.files)
   const examined = await examineFiles(selection, cache, left)

@@ -135,6 +135,15 @@ describe('the cache of the files of a release', () => {
     }
   })
 
+  it('U3: the files that are committed below "data" count towards the limit', async () => {
+    const settings = 'name: Desk\ncommand: node server.js\nhosts: one\ndata: [seeds]\ninclude: [large]\n'
+    app.commit('first', { [FILE]: settings, '.gitignore': 'large\n', 'seeds/rows': LARGE })
+    truncateSync(app.path('large'), MAX_BUNDLE_BYTES - 20 * MIB)
+    const before = countRead()
+    await assert.rejects(build(), { name: 'Oversize' })
+    assert.ok(countRead() - before < MIB)
+  })
+
   it('U3: an application that exceeds the limit, even only by its headers, is refused before its files are read', async () => {
     for (const bytes of [2 * MAX_BUNDLE_BYTES, MAX_BUNDLE_BYTES - 1000]) {
       truncateSync(app.path('large'), bytes)
