@@ -13,12 +13,15 @@ import { makeDirectories } from '../files/directories.ts'
 import { copyTimes } from '../files/file-attributes.ts'
 import { removeFile } from '../files/removed-trees.ts'
 import { copyFile } from '../files/single-files.ts'
+import { freeBytes } from '../files/state-files.ts'
 import { isMissing, parentsOf, statusOf } from '../library/program/installation-record.ts'
 import { isDatabase } from './sqlite-columns.ts'
 
 /** Caches such as Bootsnap's never remove an entry, so they start again from nothing at this size. */
 const MAX_MIB = 512
 const MAX_FILES = 100_000
+/** The space that the copies leave to the version that is serving, and to the copy of its data. */
+const RESERVE_BYTES = 256 * 2 ** 20
 
 export class KeptCaches {
   readonly #context: Pick<InPlaceContext, 'original' | 'log'>
@@ -48,6 +51,8 @@ export class KeptCaches {
     const bytes = [...files.values()].reduce((sum, { size }) => sum + size, 0)
     if (bytes > MAX_MIB * 1024 * 1024 || files.size > MAX_FILES)
       return log(`the files in "caches" are dropped, because they exceed ${MAX_MIB} MiB or ${MAX_FILES} files`)
+    if (files.size > 0 && freeBytes(directory) < bytes + RESERVE_BYTES)
+      return log('the files in "caches" are dropped, because the disk has too little free space')
     for (const [path, status] of files)
       if (isVacant(directory, path)) await copyIfWhole(join(original, path), join(directory, path), status)
   }
@@ -66,7 +71,7 @@ async function copyIfWhole(from: string, to: string, status: Stats): Promise<voi
     makeDirectories(dirname(to))
     await copyFile(bytePath(from), to)
   } catch (error) {
-    if (hasCode(error, 'ENOENT', 'EACCES')) return
+    if (hasCode(error, 'ENOENT', 'ENOTDIR', 'EISDIR', 'EACCES')) return
     throw error
   }
   const now = statusOf(from)

@@ -1,8 +1,10 @@
 /** SPEC Y30: the files in `caches` outlive a release and a rollback. */
 import assert from 'node:assert/strict'
-import { statSync, symlinkSync, truncateSync, utimesSync } from 'node:fs'
+import fs, { statfsSync, statSync, symlinkSync, truncateSync, utimesSync } from 'node:fs'
+import { syncBuiltinESMExports } from 'node:module'
 import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
+import { mock } from 'node:test'
 import { KeptCaches } from '../../../node/application/kept-caches.ts'
 import { type Files, Site, writeFiles } from '../library/program/application-fixture.ts'
 
@@ -56,6 +58,25 @@ describe('Y30: the caches of an application', function () {
     database.exec('PRAGMA journal_mode = WAL; CREATE TABLE entries (key)')
     await site.upgrade(await release({ code: '2' }))
     assert.deepEqual(site.read(), { code: '2', 'var/compiled/a/b': 'cached' })
+  })
+
+  it('do not fail a release if one is named like the journal of a directory', async () => {
+    site.write({ 'var/compiled/a-journal': 'cached' })
+    await site.upgrade(await release({ code: '2' }))
+    assert.equal(site.read()['var/compiled/a/b'], 'cached')
+  })
+
+  it('are dropped if the disk is nearly full', async () => {
+    const nearlyFull = { ...statfsSync(site.root), bsize: 4096, bavail: 25_000, bfree: 25_000 }
+    const next = await release({ code: '2' })
+    mock.method(fs, 'statfsSync', () => nearlyFull)
+    syncBuiltinESMExports()
+    await site.upgrade(next).finally(() => {
+      mock.restoreAll()
+      syncBuiltinESMExports()
+    })
+    assert.deepEqual(site.read(), { code: '2' })
+    assert.match(site.said.join('\n'), /"caches" are dropped, because the disk/)
   })
 
   it('start again from nothing once they are too large', async () => {
