@@ -95,14 +95,17 @@ export class FreshDirectory {
     await syncAll(new Map(copies.flatMap(([path, status]) => (status?.isFile() === true ? [[path, status.dev]] : []))))
   }
 
-  /** Moves the data here from the private copy, adds the initial contents, and takes the place of that copy. */
+  /**
+   * Takes the place of the private copy, moves the data here, and adds the initial contents. In this order, a failure leaves no data
+   * in the directory that the host takes back.
+   */
   takeOver(paths: ApplicationPaths): void {
     const { original, directory, log } = this.#context
-    moveData(directory, this.path, paths)
-    createDataDirectories(this.path, this.#code.application.data)
-    this.#received = placeInitialContents(this.path, paths, readMigration(original), log, this.#installed)
     move(directory, this.leftover)
     move(this.path, directory)
+    moveData(this.leftover, directory, paths)
+    createDataDirectories(directory, this.#code.application.data)
+    this.#received = placeInitialContents(directory, paths, readMigration(original), log, this.#installed)
   }
 
   /** Records what the application's command did, says what was dropped, and returns the outcome. */

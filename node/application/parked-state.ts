@@ -21,6 +21,7 @@ import {
   type InstallationRecord,
   isMissing,
   listParked,
+  parentsOf,
   RECORD,
   readRecord,
   statusOf,
@@ -42,6 +43,7 @@ export class CodeSplit {
   /** The shipped directories that the state needs, with their permissions. Each comes after its subdirectories. */
   readonly mixed = new Map<string, number>()
   readonly #directory: string
+  readonly #owner: number
   readonly #record: InstallationRecord
   readonly #stamps: Stamps
   readonly #paths: ApplicationPaths
@@ -57,6 +59,7 @@ export class CodeSplit {
 
   private constructor(directory: string, record: InstallationRecord, data: readonly string[]) {
     this.#directory = directory
+    this.#owner = lstatSync(directory).uid
     this.#record = record
     this.#stamps = readStamps(record)
     this.#paths = new ApplicationPaths({ data, scratch: [] })
@@ -82,7 +85,8 @@ export class CodeSplit {
   #classify(path: string): 'code' | 'mixed' | 'rest' {
     if (path === RECORD) return 'code'
     const status = this.#paths.isData(path) ? undefined : statusOf(`${this.#directory}/${path}`)
-    if (status === undefined) return 'rest'
+    // A later version could neither replace nor touch what another account has put here.
+    if (status?.uid !== this.#owner) return 'rest'
     if (!status.isDirectory()) {
       if (!this.#isIntact(path, status)) return 'rest'
       this.#times.set(path, status.mtimeMs)
@@ -123,13 +127,19 @@ function moveEntry(from: string, to: string): void {
   const status = lstatSync(source)
   const isLocked = status.isDirectory() && (status.mode & 0o200) === 0
   if (isLocked) chmodSync(source, status.mode | 0o200)
-  move(source, target)
+  try {
+    move(source, target)
+  } catch (error) {
+    if (isLocked) chmodSync(source, status.mode)
+    throw error
+  }
   if (isLocked) chmodSync(target, status.mode)
 }
 
 /**
  * Parks the state of an attempt whose processes have exited, and leaves its code in `LENT_CODE`. Everything that needs space is
  * written before the state is touched. From then on `PARKING` exists, and a further call completes the work.
+ * @throws Error if an entry cannot be moved, such as a directory of another account. The state is then whole again.
  */
 export default async function parkState(attempt: string): Promise<null> {
   const [directory, parking, parked] = [join(attempt, 'files/object'), join(attempt, PARKING), join(attempt, PARKED)]
@@ -144,7 +154,14 @@ export default async function parkState(attempt: string): Promise<null> {
   if (existsSync(parked)) {
     split ??= CodeSplit.of(parking, (readMigration(parking) ?? readMigration(parked))?.data)!
     const [from, to] = [bytePath(parking), bytePath(parked)]
-    for (const path of split.rest) moveEntry(`${from}/${path}`, `${to}/${path}`)
+    try {
+      for (const path of split.rest) moveEntry(`${from}/${path}`, `${to}/${path}`)
+    } catch (error) {
+      await syncDirectories([parked, parking], mergeInto(to, from))
+      moveDurably(parking, directory)
+      removeTreeSync(parked)
+      throw error
+    }
     await syncDirectories([parked, parking], ['.', ...split.mixed.keys()])
     moveDurably(parked, directory)
   }
@@ -182,19 +199,25 @@ export async function unparkState(directory: string, code: ShippedCode, record: 
   const deleted = record.parked!.deleted
   for (const path of deleted) removeTreeSync(join(lent, path))
   const merged = mergeInto(bytePath(directory), bytePath(lent))
-  await syncDirectories([lent], [...new Set([...merged, ...deleted.map(dirname)])])
+  // The service may have replaced the parent of a deleted file with a file or a symlink.
+  const emptied = deleted.map(dirname).filter((path) => isRealDirectory(lent, path))
+  await syncDirectories([lent], [...new Set([...merged, ...emptied])])
   removeTreeSync(directory)
   moveDurably(lent, directory)
   const { dropped = {}, history = [] } = record
   installed.record({ dropped: new Map(Object.entries(dropped)), history }, directory)
 }
 
-/** Moves the entries of a directory over those of another one. Returns the directories that both have. */
+const isRealDirectory = (root: string, path: string): boolean =>
+  [...parentsOf(path).reverse(), path].every((one) => statusOf(join(root, one))?.isDirectory() === true)
+
+/** Moves the entries of a parked state, except for its record, over those of its code. Returns the directories that both have. */
 function mergeInto(from: string, to: string, below = '.'): string[] {
   const merged = [below]
   const { mode } = lstatSync(systemPath(from))
-  chmodSync(systemPath(from), 0o700)
+  chmodSync(systemPath(from), mode | 0o700)
   for (const bytes of readdirSync(systemPath(from), 'latin1')) {
+    if (below === '.' && bytes === RECORD) continue
     const [source, target] = [`${from}/${bytes}`, `${to}/${bytes}`]
     const shipped = lstatSync(systemPath(target), { throwIfNoEntry: false })
     if (shipped?.isDirectory() === true && lstatSync(systemPath(source)).isDirectory())

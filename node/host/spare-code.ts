@@ -4,7 +4,7 @@
  *
  * An application has run in the directory, so this class only renames and removes it. Sandboxed processes do the rest.
  */
-import { existsSync, lstatSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs'
+import { existsSync, lstatSync, mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, extname, join } from 'node:path'
 import { z } from 'zod'
 import { unlessCode } from '../../src/error-codes.ts'
@@ -15,6 +15,7 @@ import { LENT_CODE, PARKING, readSeal, sealFileOf } from '../host-protocol/code-
 import { within } from '../host-protocol/deadlines.ts'
 import type { Host } from '../host-protocol/host.ts'
 import type { Handlers } from '../host-protocol/ipc.ts'
+import { RECORD } from '../library/program/installation-record.ts'
 
 const PARKING_MODULE = join(import.meta.dirname, `../application/parked-state${extname(import.meta.filename)}`)
 const PARKING_MS = 600_000
@@ -52,9 +53,12 @@ type Park = (attempt: string) => Promise<unknown>
 
 const isDirectory = (path: string): boolean => lstatSync(path, { throwIfNoEntry: false })?.isDirectory() === true
 
-/** Returns false if the two places are on different file systems, or if the application has locked the directory. */
+/**
+ * Returns false if the two places are on different file systems, if the application has locked the directory, or if another process,
+ * such as that of a rehearsal, has just taken or returned the spare directory.
+ */
 const tryMove = (from: string, to: string): boolean =>
-  unlessCode(() => move(from, to), null, 'EXDEV', 'EACCES') !== null
+  unlessCode(() => move(from, to), null, 'EXDEV', 'EACCES', 'ENOENT', 'ENOTEMPTY', 'EEXIST') !== null
 
 /** The latest return of each spare directory that this process has begun, by its path. It never rejects. */
 const returns = new Map<string, Promise<unknown>>()
@@ -115,8 +119,8 @@ export class SpareCode {
   }
 
   async #takeBack(lent: string): Promise<void> {
-    const hasFiles = isDirectory(lent) && unlessCode(() => readdirSync(lent).length > 0, false, 'EACCES')
-    if (hasFiles && !existsSync(this.#path)) {
+    // An update that has failed leaves no record. Its directory may fill the disk, or make every later update fail too.
+    if (isDirectory(lent) && existsSync(join(lent, RECORD))) {
       makeDirectories(dirname(this.#path))
       if (tryMove(lent, this.#path)) return
     }

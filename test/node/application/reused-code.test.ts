@@ -1,12 +1,14 @@
 /** SPEC Y43: a host installs a version by its differences, in a directory in which an application has already run. */
 import assert from 'node:assert/strict'
 import fs, {
+  chownSync,
   existsSync,
   linkSync,
   lstatSync,
   readdirSync,
   readFileSync,
   rmSync,
+  statfsSync,
   symlinkSync,
   utimesSync,
   writeFileSync
@@ -20,6 +22,7 @@ import { CodeDirectory } from '../../../node/application/code-directory.ts'
 import parkState from '../../../node/application/parked-state.ts'
 import { StrayFinder } from '../../../node/application/stray-files.ts'
 import { formatStamp } from '../../../node/files/copied-files.ts'
+import { LOCAL_SYSTEMS } from '../../../node/files/file-sync.ts'
 import { sealHandlers, sealsIn } from '../../../node/host/spare-code.ts'
 import { readRecord, writeRecord } from '../../../node/library/program/installation-record.ts'
 import { FIRST_INSTALLATION } from '../../../src/http-method.ts'
@@ -68,6 +71,20 @@ async function crashAfter(changes: number, work: () => Promise<unknown>): Promis
   }
 }
 
+/** Calls `before` ahead of each rename that `work` makes. */
+async function watchRenames(before: (from: string) => void, work: () => Promise<unknown>): Promise<void> {
+  const { renameSync } = fs
+  mock.method(fs, 'renameSync', (from: fs.PathLike, to: fs.PathLike) => {
+    before(String(from))
+    renameSync(from, to)
+  })
+  syncBuiltinESMExports()
+  await work().finally(() => {
+    mock.restoreAll()
+    syncBuiltinESMExports()
+  })
+}
+
 const start = ({ Class }: Version, directory: string): Promise<void> =>
   Reflect.get(Class, FIRST_INSTALLATION)({ peer: 'peer', group: null, version: 1, directory, log: () => undefined })
 
@@ -79,11 +96,19 @@ describe('the reused directories of a large application', function () {
   })
   afterEach(() => site.remove())
 
+  /** The temporary directory of a test may be in memory, where no file gets a stamp. */
+  function moveToDisk(context: Mocha.Context): void {
+    if (!LOCAL_SYSTEMS.has(statfsSync('/var/tmp').type)) context.skip() // lacks: ext4, XFS or btrfs
+    site.remove()
+    site = new Site(true, '/var/tmp')
+  }
+
   const large = (files: Files, more = {}) => site.version({ ...LARGE, ...files }, { ...DATA, ...more })
   const statusOf = (path: string) => lstatSync(join(site.live, path))
   const spare = (): string => join(site.root, 'spare-code/App')
 
-  it('Y43: unchanged files stay with their times, and a changed file gets a new time even if it was there before @long', async () => {
+  it('Y43: unchanged files stay with their times, and a changed file gets a new time even if it was there before @long', async function () {
+    moveToDisk(this)
     const [one, two] = [await large({ app: '1', 'old/file': '' }), await large({ app: '2', 'new/file': '' })]
     await site.install(one)
     const [ballast, first] = [statusOf(BALLAST), statusOf('app')]
@@ -131,7 +156,8 @@ describe('the reused directories of a large application', function () {
     assert.equal(readTree(site.live)['lib/code'], 'shipped')
   })
 
-  it('Y43: nothing that the application has left in the directory survives, even with a forged record @long', async () => {
+  it('Y43: nothing that the application has left in the directory survives, even with a forged record @long', async function () {
+    moveToDisk(this)
     const files = { same: 'shipped', linked: 'shipped', 'folder/file': 'shipped' }
     const version = await large(files)
     await site.install(version)
@@ -154,6 +180,74 @@ describe('the reused directories of a large application', function () {
     assert.deepEqual(readTree(site.live), expected)
     assert.equal(statusOf('linked').nlink, 1)
     assert.deepEqual(readTree(outside), { file: 'outside', link: 'shipped' })
+  })
+
+  it('Y43: a release that fails while it takes over the data leaves none in the spare directory @long', async () => {
+    const data = ['a', 'db/rows']
+    await site.install(await large({}, { data }))
+    site.write({ a: 'private', 'db/rows': 'private' })
+    await assert.rejects(site.upgrade(await large({ db: 'a file' }, { data })), /db contains data/)
+    assert.ok(existsSync(join(spare(), BALLAST)))
+    assert.ok(!Object.values(readTree(spare())).includes('private'))
+  })
+
+  it('Y43: a directory whose update has failed is not kept', async () => {
+    const next = await site.version({ app: '2' }, DATA)
+    const attempt = join(site.root, 'attempt')
+    const times = () => assert.fail('the disk is full')
+    await assert.rejects(CodeDirectory.update(join(attempt, '.code'), next, times), /the disk is full/)
+    await site.spare!.reclaim(attempt, parkState)
+    assert.deepEqual([existsSync(spare()), readdirSync(attempt)], [false, []])
+  })
+
+  it('Y43: of two processes that borrow or return the directory at once, neither fails', async () => {
+    const attempt = join(site.root, 'attempt')
+    const returned = { '.upstart-files.json': '{}', theirs: '' }
+    writeFiles(spare(), returned)
+    await watchRenames(
+      () => rmSync(spare(), { recursive: true }),
+      () => site.spare!.lend(attempt)
+    )
+    writeFiles(join(attempt, '.code'), { '.upstart-files.json': '{}', ours: '' })
+    await watchRenames(
+      () => writeFiles(spare(), returned),
+      () => site.spare!.reclaim(attempt, parkState)
+    )
+    assert.deepEqual([readTree(spare()), readdirSync(attempt)], [{ theirs: '' }, []])
+  })
+
+  it('Y43: a state with an entry that cannot be moved stays whole', async () => {
+    await site.install(await site.version({ app: '1', 'db/schema': '' }, DATA))
+    site.write({ 'db/rows': 'row', 'one/file': '', 'two/file': '' })
+    const [attempt, whole, record] = [join(site.live, '../..'), readTree(site.live), readRecord(site.live)]
+    let moves = 0
+    const refuse = (from: string): void => {
+      if (from.includes('/.parking/') && ++moves === 4) throw new Error('this entry belongs to another account')
+    }
+    await assert.rejects(
+      watchRenames(refuse, () => parkState(attempt)),
+      /another account/
+    )
+    assert.deepEqual([readTree(site.live), readRecord(site.live)], [whole, record])
+    assert.equal(site.spare!.isHalfParked(attempt), false)
+  })
+
+  it('Y43: what belongs to another account stays with the state, even if it is as it was shipped', async function () {
+    if (process.getuid?.() !== 0) return this.skip() // lacks: root
+    await site.install(await site.version({ app: '1', own: '', 'lib/file': '' }, DATA))
+    for (const path of ['app', 'lib']) chownSync(join(site.live, path), 1234, 1234)
+    await parkState(join(site.live, '../..'))
+    assert.deepEqual(readTree(join(site.live, '../../.code')), { own: '' })
+  })
+
+  it('Y43: a parked state gets its code back although the service has replaced a directory with a symlink', async () => {
+    const version = await site.version({ app: '1', 'log/old/.keep': '' }, DATA)
+    await site.install(version)
+    rmSync(join(site.live, 'log'), { recursive: true })
+    symlinkSync('missing', join(site.live, 'log'))
+    await parkState(join(site.live, '../..'))
+    await start(version, site.live)
+    assert.deepEqual(readTree(site.live), { app: '1', db: 'not a file', log: 'not a file' })
   })
 
   it('Y43: a host stores only the first seal of a process', () => {

@@ -31,7 +31,7 @@ export function writeFiles(directory: string, files: Files): void {
 
 /** One host's directories. `live` is the directory of the version that was committed last. */
 export class Site {
-  readonly root = mkdtempSync(join(tmpdir(), 'application-'))
+  readonly root: string
   readonly said: string[] = []
   /** Whether other hosts have shown that the next rollback needs no `revert`. */
   isRevertNeedless = false
@@ -39,13 +39,15 @@ export class Site {
   #held = { reached: 0, isSkipping: false }
   #made = 0
   readonly #versions: Version[] = []
-  #attempt = this.#newPath()
+  #attempt: string
   /** The directories of the earlier versions, oldest first. */
   readonly replaced: string[] = []
   /** It is undefined for a host that reuses no directory, as those of release 0.5.0 do. */
   readonly spare: SpareCode | undefined
 
-  constructor(reusesCode = false) {
+  constructor(reusesCode = false, parent = tmpdir()) {
+    this.root = mkdtempSync(join(parent, 'application-'))
+    this.#attempt = this.#newPath()
     this.spare = reusesCode ? new SpareCode(this.root, 'App') : undefined
   }
 
