@@ -6,9 +6,9 @@ import { decodeModule } from '../../src/upgrade/module-names.ts'
 import { SpareCode } from '../host/spare-code.ts'
 import type { Inspector } from './inspector.ts'
 import type { RehearsalPlan } from './plan.ts'
-import type { Run } from './stage.ts'
+import type { CodeLender, Run } from './stage.ts'
 
-export class SharedCode {
+export class SharedCode implements CodeLender {
   readonly #plan: RehearsalPlan
   readonly #spare: SpareCode
   readonly #inspector: Inspector
@@ -27,9 +27,10 @@ export class SharedCode {
     this.#inspector = inspector
   }
 
-  /** @param perform resolves or rejects once the processes of the run have exited */
   async lendTo(run: Run, perform: (run: Run) => Promise<void>): Promise<void> {
-    const { directory, version } = run
+    const { directory, version, from = directory } = run
+    // A state whose parking was interrupted looks empty, and a migration would lose nothing there.
+    if (this.#spare.isHalfParked(from)) await this.#reclaim(from)
     if (this.#whole.has(directory)) return await perform(run)
     await this.#spare.lendToParked(directory)
     const migrated: Run['migrated'] = async (outcome) => {

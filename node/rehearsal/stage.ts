@@ -20,7 +20,6 @@ import { type Inspector, NotInspected } from './inspector.ts'
 import type { RehearsalPlan } from './plan.ts'
 import type { Target } from './player.ts'
 import type { Leg } from './report.ts'
-import type { SharedCode } from './shared-code.ts'
 
 export const CONVERSION = 'conversion of all entries'
 /** The maximum number of output lines that a failure includes. */
@@ -50,6 +49,12 @@ export interface Run {
   stopped?(): Promise<void>
 }
 
+/** Gives a state its code for the length of a run. */
+export interface CodeLender {
+  /** @param perform resolves or rejects once the processes of the run have exited */
+  lendTo(run: Run, perform: (run: Run) => Promise<void>): Promise<void>
+}
+
 export const currentOf = ({ links }: VersionPlan) => links.find(({ role }) => role === 'current')!
 
 /**
@@ -77,13 +82,13 @@ export class Stage {
   /** The names that earlier releases give to some steps. The id of a finding keeps that name. */
   readonly earlierNames = new Map<string, string>()
   readonly #plan: StagePlan
-  readonly #code: SharedCode | undefined
+  readonly #code: CodeLender | undefined
   #said: string[] = []
   #directories = 0
   #runs = 0
 
   /** @param code @default each state has its own code */
-  constructor(plan: StagePlan, code?: SharedCode) {
+  constructor(plan: StagePlan, code?: CodeLender) {
     this.#plan = plan
     this.#code = code
   }
