@@ -1,5 +1,5 @@
 /** The author of one application, who keeps every migration and makes no mistake that would lose a row. */
-import { cpSync } from 'node:fs'
+import { cpSync, rmSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { Repository } from '../../../../test/harness/repository.ts'
 import type { Application, Change, Defect, Habits } from './episode.ts'
@@ -17,6 +17,9 @@ export interface Edition {
 }
 
 const FIRST: Edition = { number: 1, tables: ['table1'], format: 0, databases: ['rows-1.db'], dropped: [] }
+
+/** With a file of this size, an application counts as large (SPEC Y43). */
+const BALLAST_BYTES = 8 * 2 ** 20
 
 function applyChange(last: Edition, change: Change): Edition {
   const number = last.number + 1
@@ -39,6 +42,7 @@ export class Author {
     this.#application = application
     this.#habits = habits
     cpSync(join(import.meta.dirname, 'service'), this.directory, { recursive: true })
+    if (habits.isLarge === true) new Repository(this.directory).write({ ballast: Buffer.alloc(BALLAST_BYTES) })
     this.#commit(FIRST, null)
   }
 
@@ -62,13 +66,16 @@ export class Author {
     const code = {
       ...edition,
       database: edition.databases.at(-1),
+      ballastBytes: this.#habits.isLarge === true ? BALLAST_BYTES : undefined,
       migratesAtStart: this.#habits.migrates === 'start',
       hasBrokenWorker: defect?.kind === 'worker',
       hasErrors: defect?.kind === 'errors',
       // Each key begins with the name of its host.
       failsOn: defect?.kind !== 'fails' ? null : defect.host === null ? '' : hostName(defect.host)
     }
+    rmSync(join(this.directory, 'own'), { recursive: true, force: true })
     new Repository(this.directory).commit(`[edition ${edition.number}]`, {
+      [`own/${edition.number}`]: '',
       'edition.json': JSON.stringify(code),
       'upstart-service.yaml': JSON.stringify(this.#describe(edition), null, 2)
     })

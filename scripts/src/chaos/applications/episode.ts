@@ -20,6 +20,8 @@ export interface Habits {
   hasWorker?: boolean
   /** Whether the service file has `skipNoopMigrate`, if it has `migrate`. @default false */
   skipsNoopMigrate?: boolean
+  /** Whether the code is so large that hosts reuse its directory, and that its bundles share files. @default false */
+  isLarge?: boolean
 }
 
 /**
@@ -180,17 +182,19 @@ export function drawApplicationEpisode(seed: number): ApplicationEpisode {
   const steps: Step[] = []
   for (let left = random.between(4, 6); left > 0; left--)
     steps.push({ ...drawDeed(random, mix, steps), isAwaited: random.chance(0.85) })
-  return withSkipping(withWorkers({ seed, habits, steps }))
+  const episode = withWorkers({ seed, habits, steps })
+  return withHabit(withHabit(episode, 'skipsNoopMigrate', 66), 'isLarge', 67)
 }
 
-/** This draw has a generator of its own too. */
-function withSkipping(episode: ApplicationEpisode): ApplicationEpisode {
-  if (!new Generator(episode.seed, 66).chance(0.5)) return episode
+/** Gives a habit to half of the episodes. Each of these draws has a generator of its own too. */
+function withHabit(
+  episode: ApplicationEpisode,
+  habit: 'skipsNoopMigrate' | 'isLarge',
+  stream: number
+): ApplicationEpisode {
+  if (!new Generator(episode.seed, stream).chance(0.5)) return episode
   const { Shelf, Mail } = episode.habits
-  return {
-    ...episode,
-    habits: { Shelf: { ...Shelf, skipsNoopMigrate: true }, Mail: { ...Mail, skipsNoopMigrate: true } }
-  }
+  return { ...episode, habits: { Shelf: { ...Shelf, [habit]: true }, Mail: { ...Mail, [habit]: true } } }
 }
 
 /** The draws come from a generator of their own, so that every seed keeps its other steps. */

@@ -108,5 +108,6 @@ describe('the episodes of scripts/chaos --applications', () => {
     assert.deepEqual(sorted(releases.map(({ change }) => change)), ['file', 'format', 'table', 'text'])
     assert.deepEqual(sorted(releases.flatMap(({ defect }) => defect?.kind ?? [])), ['errors', 'fails', 'worker'])
     assert.deepEqual(sorted(episodes.map(({ habits }) => habits.Shelf.migrates)), ['command', 'start', 'with-revert'])
+    assert.deepEqual(sorted(episodes.map(({ habits }) => habits.Shelf.isLarge)), [true, undefined])
   })
 })

@@ -1,8 +1,15 @@
 // An application of `scripts/chaos`. Its argument is `migrate`, `revert`, `serve` or `work`.
 import { randomUUID } from 'node:crypto'
+import { existsSync, readdirSync, statSync } from 'node:fs'
 import { createServer } from 'node:http'
 import { setTimeout as delay } from 'node:timers/promises'
 import { edition, listTables, migrate, open, readFormat, revert } from './database.mjs'
+
+/** The directory `own` has one file, which no other commit has. */
+const hasWrongFiles = () =>
+  !existsSync('own') ||
+  readdirSync('own').join() !== String(edition.number) ||
+  statSync('ballast', { throwIfNoEntry: false })?.size !== edition.ballastBytes
 
 /** A write adds its key to each table that this commit knows. The list of rows works whatever the format of the data is. */
 function respond(database, { method, url }) {
@@ -15,7 +22,8 @@ function respond(database, { method, url }) {
     const rows = listTables(database).flatMap(listRows)
     const format = readFormat(database)
     const isUnmigrated = format < edition.format || edition.tables.some((one) => !listTables(database).includes(one))
-    return { edition: edition.number, format, isWritable, isUnmigrated, rows: rows.map(({ row }) => row) }
+    const faults = { isUnmigrated, hasWrongFiles: hasWrongFiles() }
+    return { edition: edition.number, format, isWritable, ...faults, rows: rows.map(({ row }) => row) }
   }
   if (!isWritable) throw new Error('the data has a newer format')
   database.exec('BEGIN IMMEDIATE')
