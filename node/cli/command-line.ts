@@ -4,7 +4,11 @@ import { Command, CommanderError, Option } from 'commander'
 import { Refusal } from '../../src/errors.ts'
 import { option, step, upstart } from '../../src/remedy.ts'
 import type { Credentials } from '../client.ts'
+import { plainVariables } from '../config/environment.ts'
 import { applyTestSpeed } from '../config/test-speed.ts'
+import { takePassphrase } from '../keys/passphrase.ts'
+import { StandardOutput } from '../os/standard-output.ts'
+import { RELEASE } from '../startup/package.ts'
 import { addCommand } from './command.ts'
 import { CHAPTERS, GROUPS } from './command-list.ts'
 import {
@@ -231,4 +235,19 @@ export async function run(args: readonly string[], init: ProgramInit): Promise<n
     writeFailure(terminal, json, failure)
     return exitCodeOf(failure)
   }
+}
+
+/** libp2p takes 0.3 s to load, so only commands that connect to a fleet load it. */
+const connectClient: Connect = async (root, peers, credentials) => {
+  const { createClient } = await import('../client.ts')
+  return createClient({ root, peers, credentials })
+}
+
+/** Like `run`, but with the environment and the output streams of this process. */
+export async function runAsProcess(args: readonly string[]): Promise<number> {
+  takePassphrase()
+  Object.assign(process.env, plainVariables(process.env))
+  const output = new StandardOutput()
+  const terminal = { ...processTerminal, closed: output.closed }
+  return await output.finish('upstart', await run(args, { connect: connectClient, release: RELEASE, terminal }))
 }

@@ -1,25 +1,21 @@
-/** The entry point of the `upstart` command (SPEC C). */
+/** The entry point of the `upstart` command (SPEC C). It loads `command-line.ts` in the fastest available way. */
 
-import { plainVariables } from '../config/environment.ts'
-import { takePassphrase } from '../keys/passphrase.ts'
-import { StandardOutput } from '../os/standard-output.ts'
-import { RELEASE } from '../startup/package.ts'
-import { run } from './command-line.ts'
-import { processTerminal } from './command-output.ts'
-import type { Connect } from './connection.ts'
+type Program = typeof import('./command-line.ts')
 
-/** libp2p takes 0.3 s to load, so only commands that connect to a fleet load it. */
-const connect: Connect = async (root, peers, credentials) => {
-  const { createClient } = await import('../client.ts')
-  return createClient({ root, peers, credentials })
+/**
+ * Whether this is certainly `deploy` for the service file of this directory. Such a release loads the most modules, and unlike
+ * other commands it imports none of an author's, which a prebuilt file cannot do.
+ */
+function isPlainRelease([command, ...others]: readonly string[]): boolean {
+  const mayNameService = (word: string): boolean => !word.startsWith('-') || word.startsWith('--class')
+  const { existsSync } = process.getBuiltinModule('node:fs')
+  return command === 'deploy' && !others.some(mayNameService) && existsSync('upstart-service.yaml')
 }
 
-takePassphrase()
-Object.assign(process.env, plainVariables(process.env))
-const output = new StandardOutput()
-const code = await run(process.argv.slice(2), {
-  connect,
-  release: RELEASE,
-  terminal: { ...processTerminal, closed: output.closed }
-})
-process.exitCode = await output.finish('upstart', code)
+const args = process.argv.slice(2)
+const prebuilt = isPlainRelease(args)
+  ? (await import('../startup/prebuilt-programs.ts')).loadPrebuilt<Program>('command')
+  : undefined
+const { runAsProcess } = prebuilt?.program ?? (await import('./command-line.ts'))
+process.exitCode = await runAsProcess(args)
+prebuilt?.saveCompiled(process.exitCode === 0)

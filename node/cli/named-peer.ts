@@ -54,7 +54,7 @@ export function similarPeer(text: string, { peers }: Status): string {
   const suggested = didYouMean(text, [...new Set(named)])
   if (suggested !== '') return suggested
   return didYouMean(
-    text.replace(/^.*…/, '').slice(-SHOWN),
+    text.replace(/^.*\u2026/, '').slice(-SHOWN),
     peers.map(({ peer }) => peer.slice(-SHOWN))
   )
 }

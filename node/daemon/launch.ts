@@ -1,6 +1,6 @@
 /** The entry point of the `upstart-peer` daemon. It loads `main.ts` in the fastest available way, and tunes V8 after the start. */
 import { flushCompileCache } from 'node:module'
-import { loadPrebuiltDaemon } from '../startup/prebuilt-daemon.ts'
+import { type DaemonProgram, loadPrebuilt } from '../startup/prebuilt-programs.ts'
 import { useCompiledCode } from './compile-cache.ts'
 
 /**
@@ -18,8 +18,8 @@ function tuneForTransfers(): void {
 
 const args = process.argv.slice(2)
 useCompiledCode(args)
-const prebuilt = loadPrebuiltDaemon()
-const { runDaemon } = prebuilt ?? (await import('./main.ts'))
+const prebuilt = loadPrebuilt<DaemonProgram>('daemon')
+const { runDaemon } = prebuilt?.program ?? (await import('./main.ts'))
 runDaemon(args, (hasObjects) =>
   setImmediate(() => {
     // Save the compiled code now rather than at exit, because the daemon may be killed.

@@ -4,7 +4,7 @@
  * and for the published package. If they are missing or out of date, the dependencies are loaded normally.
  *
  * The package's own sources remain separate modules, because a checkout must run without a build and `upstart pack` copies
- * individual modules into upgrade bundles. Only the daemon also has a prebuilt file (`prebuilt-daemon.ts`).
+ * individual modules into upgrade bundles. Only the daemon and `deploy` also have prebuilt files (`prebuilt-programs.ts`).
  */
 import { registerHooks } from 'node:module'
 

@@ -83,7 +83,7 @@ export async function describeHalt(steps: Steps, status: Status, waited: WaitRes
 export function omitQuoted(output: readonly string[], causes: readonly string[]): string[] {
   const isQuoted = (line: string): boolean => {
     const text = line
-      .replace(/^\s*\w*Error: |…$/g, '')
+      .replace(/^\s*\w*Error: |\u2026$/g, '')
       .replaceAll(/\s+/g, ' ')
       .trim()
     return text.length >= SHORTEST_QUOTE && causes.some((one) => one.includes(text))

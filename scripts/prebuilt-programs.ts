@@ -1,7 +1,7 @@
 /**
- * Bundles the daemon's own modules into one file, so that a peer restarts faster (see node/startup/prebuilt-daemon.ts). With a
- * directory argument, it writes the file for the published package. Without an argument, it writes the file for a checkout if
- * the file is missing or outdated.
+ * Bundles the daemon and the command line into one file each, so that they start faster (see node/startup/prebuilt-programs.ts).
+ * With a directory argument, it writes the files for the published package. Without an argument, it writes those files of a
+ * checkout that are missing or outdated.
  */
 import { hash } from 'node:crypto'
 import { existsSync, readFileSync } from 'node:fs'
@@ -11,13 +11,21 @@ import type { Plugin } from 'esbuild'
 import { makeDirectories } from '../node/files/directories.ts'
 import { writeAtomically } from '../node/files/whole-file.ts'
 import { stampOf } from '../node/startup/bundled-dependencies.ts'
-import { currentHeaderOf, PREBUILT_FILE, type PrebuiltHeader } from '../node/startup/prebuilt-daemon.ts'
+import {
+  currentHeaderOf,
+  type PrebuiltHeader,
+  type PrebuiltName,
+  prebuiltFileOf
+} from '../node/startup/prebuilt-programs.ts'
 
-const ENTRY = 'node/daemon/main.ts'
-/** Every start runs much of these libraries before an object serves. All other libraries are loaded when they are first used. */
-const INCLUDED = [
+interface Program {
+  entry: string
+  /** The libraries of which every run needs much. All other libraries are loaded when they are first used. */
+  included: readonly string[]
+}
+
+const COMMON = [
   'zod',
-  'pino',
   '@tufjs/models',
   '@tufjs/canonical-json',
   'uint8arrays',
@@ -25,17 +33,31 @@ const INCLUDED = [
   'croner',
   'fastest-levenshtein'
 ]
-const isIncluded = (path: string): boolean => INCLUDED.some((name) => path === name || path.startsWith(`${name}/`))
+const PROGRAMS: Record<PrebuiltName, Program> = {
+  daemon: { entry: 'node/daemon/main.ts', included: [...COMMON, 'pino'] },
+  command: { entry: 'node/cli/command-line.ts', included: COMMON }
+}
+/** These files only define commands, and import each implementation when its command runs. Only `deploy` runs prebuilt. */
+const DEFINITIONS =
+  /\/node\/cli\/\w+\/((authoring|fleet|local|turn|upgrade)-commands|adopt|rehearse|doctor|membership)\.ts$/
+/** The namespace of this library has the same members as its default export. */
+const LIKE_DEFAULT = 'fast-check'
 
 process.chdir(join(import.meta.dirname, '..'))
 
-async function bundle(sources: PrebuiltHeader['sources']): Promise<string> {
+async function bundle({ entry, included }: Program, sources: PrebuiltHeader['sources']): Promise<string> {
+  const isIncluded = (path: string): boolean => included.some((name) => path === name || path.startsWith(`${name}/`))
   const { build } = await import('esbuild')
   const plugin: Plugin = {
-    name: 'daemon',
+    name: 'prebuilt',
     setup({ onResolve, onLoad }) {
       onResolve({ filter: /^[^.]/ }, ({ path, importer }) =>
         isIncluded(path) || !importer.endsWith('.ts') ? null : { path, external: true }
+      )
+      onResolve({ filter: /^\./ }, ({ path, importer, kind }) =>
+        kind === 'dynamic-import' && DEFINITIONS.test(importer) && path !== './deploy.ts'
+          ? { path, external: true }
+          : null
       )
       // Half of Zod consists of translated messages. Zod imports the English messages separately.
       onLoad({ filter: /\/zod\/v4\/locales\/index\.js$/ }, () => ({ contents: 'export {}' }))
@@ -49,7 +71,7 @@ async function bundle(sources: PrebuiltHeader['sources']): Promise<string> {
     }
   }
   const { outputFiles } = await build({
-    entryPoints: [`./${ENTRY}`],
+    entryPoints: [`./${entry}`],
     write: false,
     bundle: true,
     platform: 'node',
@@ -67,7 +89,7 @@ async function bundle(sources: PrebuiltHeader['sources']): Promise<string> {
     legalComments: 'inline',
     // Libraries see the `import.meta` of the entry point, from which they can find other packages.
     banner: {
-      js: `(function (require, importMetaOf) { "use strict"; const module = {}, importMeta = importMetaOf("${ENTRY}");`
+      js: `(function (require, importMetaOf) { "use strict"; const module = {}, importMeta = importMetaOf("${entry}");`
     },
     footer: { js: 'return module.exports })' },
     plugins: [plugin]
@@ -81,18 +103,19 @@ async function bundle(sources: PrebuiltHeader['sources']): Promise<string> {
  */
 function checkImports(code: string): string {
   for (const [, variable, library] of code.matchAll(/(\w+)\s*=\s*__toESM\(\s*require\(\s*"([^"]+)"/g))
-    if (!isBuiltin(library!) && code.includes(`${variable}.default`))
-      throw new Error(`the daemon uses the default export of ${library}; use a named import instead`)
+    if (!isBuiltin(library!) && library !== LIKE_DEFAULT && code.includes(`${variable}.default`))
+      throw new Error(`a prebuilt program uses the default export of ${library}; use a named import instead`)
   return code
 }
 
 const [directory = 'node_modules/.libraries'] = process.argv.slice(2)
 const isPublished = process.argv.length > 2
-const file = join(directory, PREBUILT_FILE)
-if (isPublished || !existsSync(file) || currentHeaderOf(readFileSync(file, 'utf8')) === undefined) {
+for (const [name, program] of Object.entries(PROGRAMS)) {
+  const file = join(directory, prebuiltFileOf(name as PrebuiltName))
+  if (!isPublished && existsSync(file) && currentHeaderOf(readFileSync(file, 'utf8')) !== undefined) continue
   const inputs = [relative('.', import.meta.filename), 'node_modules/.package-lock.json']
   const sources = Object.fromEntries(inputs.map((path) => [path, stampOf(path)]))
-  const code = await bundle(sources)
+  const code = await bundle(program, sources)
   const header: PrebuiltHeader = { id: hash('sha256', code), sources: isPublished ? {} : sources }
   makeDirectories(directory)
   writeAtomically(file, `//${JSON.stringify(header)}\n${code}`, { mode: 0o644 })

@@ -1,11 +1,11 @@
 /**
- * Runs the daemon from one prebuilt file instead of from several hundred modules. `scripts/prebuilt-daemon.ts` generates
- * that file.
+ * Runs the daemon, or a release with `deploy`, from one prebuilt file instead of from several hundred modules.
+ * `scripts/prebuilt-programs.ts` generates those files.
  *
  * Node's compile cache stores a module before any of its functions has run, so every start compiles those functions again. This
  * loader instead saves the compiled code after a start, when it includes everything that a start runs.
  *
- * Stack traces from that file name no source files. To see them in a checkout, delete `node_modules/.libraries/daemon.cjs`.
+ * Stack traces from such a file name no source files. To see them in a checkout, delete `node_modules/.libraries/*.cjs`.
  */
 import { createRequire, getCompileCacheDir } from 'node:module'
 import { dirname, join } from 'node:path'
@@ -32,14 +32,20 @@ export interface DaemonProgram {
   runDaemon(args: string[], started: (hasObjects: boolean) => void): void
 }
 
-export interface PrebuiltDaemon extends DaemonProgram {
-  /** Saves the compiled code for the next start, unless code from a start of the same kind has already been saved. */
-  saveCompiled(hasObjects: boolean): void
+export interface Prebuilt<Program> {
+  /** The exports of the entry point. */
+  program: Program
+  /**
+   * Saves the compiled code for the next start, unless code from a run of the same kind has already been saved.
+   * @param isTypical whether this run has used most of the code that later runs need
+   */
+  saveCompiled(isTypical: boolean): void
 }
 
-export const PREBUILT_FILE = 'daemon.cjs'
-const CACHE_FILE = 'daemon'
-/** A cache file begins with a checksum, because V8 does not notice damage, and with a byte that tells whether objects had started. */
+export type PrebuiltName = 'daemon' | 'command'
+
+export const prebuiltFileOf = (name: PrebuiltName): string => `${name}.cjs`
+/** A cache file begins with a checksum, because V8 does not notice damage, and with a byte that tells whether the run was typical. */
 const [CHECKSUM_BYTES, HEADER_BYTES] = [4, 5]
 
 /** Returns the header of a prebuilt file, or undefined if a source or a package has changed since the file was generated. */
@@ -73,25 +79,23 @@ const requireLibrary = createRequire(import.meta.url)
 /** Built-in modules skip the module resolution, because the prebuilt file asks for them several hundred times. */
 const load = (name: string): unknown => process.getBuiltinModule(name) ?? requireLibrary(name)
 
-function cacheFile(): string | undefined {
+function cacheFile(name: PrebuiltName): string | undefined {
   const directory = getCompileCacheDir()
-  return directory === undefined ? undefined : join(directory, CACHE_FILE)
+  return directory === undefined ? undefined : join(directory, name)
 }
 
-function readCache(id: string): Buffer | undefined {
-  const file = cacheFile()
+function readCache(file: string | undefined, id: string): Buffer | undefined {
   const cache = file === undefined ? undefined : readOptional(file)
   const isIntact = cache !== undefined && cache.length > HEADER_BYTES && cache.readUInt32LE() === checksumOf(cache, id)
   return isIntact ? cache : undefined
 }
 
-function writeCache(script: Script, id: string, hasObjects: boolean): void {
-  const file = cacheFile()
+function writeCache(file: string | undefined, script: Script, id: string, isTypical: boolean): void {
   if (file === undefined) return
-  const cache = Buffer.concat([Buffer.alloc(CHECKSUM_BYTES), Buffer.of(Number(hasObjects)), script.createCachedData()])
+  const cache = Buffer.concat([Buffer.alloc(CHECKSUM_BYTES), Buffer.of(Number(isTypical)), script.createCachedData()])
   cache.writeUInt32LE(checksumOf(cache, id))
   try {
-    // A crash or another peer that shares the cache may leave a torn file, which the checksum detects.
+    // A crash or another process that shares the cache may leave a torn file, which the checksum detects.
     writeFileSync(file, cache, { mode: 0o600 })
   } catch (error) {
     // A full disk, for example, only makes the next start slower.
@@ -100,25 +104,25 @@ function writeCache(script: Script, id: string, hasObjects: boolean): void {
 }
 
 /** Returns undefined if the prebuilt file is missing or out of date. */
-export function loadPrebuiltDaemon(): PrebuiltDaemon | undefined {
-  const filename = fileURLToPath(DIRECTORY + PREBUILT_FILE)
+export function loadPrebuilt<Program>(name: PrebuiltName): Prebuilt<Program> | undefined {
+  const filename = fileURLToPath(DIRECTORY + prebuiltFileOf(name))
   const text = readOptional(filename)?.toString()
   const id = text === undefined ? undefined : currentHeaderOf(text)?.id
   if (text === undefined || id === undefined) return undefined
-  const cache = readCache(id)
+  const file = cacheFile(name)
+  const cache = readCache(file, id)
   // The header is left out, because it may change in length while the code stays the same.
   const script = new Script(text.slice(text.indexOf('\n')), {
     filename,
     ...(cache === undefined ? {} : { cachedData: cache.subarray(HEADER_BYTES) })
   })
-  const define = script.runInThisContext() as (require: typeof load, meta: typeof metaOf) => DaemonProgram
-  const { runDaemon } = define(load, metaOf)
+  const define = script.runInThisContext() as (require: typeof load, meta: typeof metaOf) => Program
   const isAccepted = script.cachedDataRejected === false
-  const coversObjects = cache?.[CHECKSUM_BYTES] === 1
+  const wasTypical = cache?.[CHECKSUM_BYTES] === 1
   return {
-    runDaemon,
-    saveCompiled: (hasObjects) => {
-      if (!isAccepted || (hasObjects && !coversObjects)) writeCache(script, id, hasObjects)
+    program: define(load, metaOf),
+    saveCompiled: (isTypical) => {
+      if (!isAccepted || (isTypical && !wasTypical)) writeCache(file, script, id, isTypical)
     }
   }
 }

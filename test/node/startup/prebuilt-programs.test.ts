@@ -3,9 +3,9 @@ import { mkdtempSync, rmSync, utimesSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { stampOf } from '../../../node/startup/bundled-dependencies.ts'
-import { currentHeaderOf } from '../../../node/startup/prebuilt-daemon.ts'
+import { currentHeaderOf } from '../../../node/startup/prebuilt-programs.ts'
 
-describe('the prebuilt daemon of a checkout', () => {
+describe('a prebuilt program of a checkout', () => {
   let root: string
   before(() => {
     root = `${mkdtempSync(join(tmpdir(), 'prebuilt-'))}/`
