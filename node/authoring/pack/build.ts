@@ -3,13 +3,14 @@
  * nothing but the bundle. Imports of `upstart-peer` resolve to machine-independent names, so that the same sources build to the
  * same bytes everywhere.
  */
-import { readFile } from 'node:fs/promises'
+import { readFileSync } from 'node:fs'
 import { basename, dirname, extname, join, relative, resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { type BuildResult, build, type Metafile, type Plugin } from 'esbuild'
 import { Refusal } from '../../../src/errors.ts'
 import { pathSchema } from '../../../src/names.ts'
 import { ROOT_MARK } from '../../host-protocol/root-mark.ts'
+import { PACKAGE_DIRECTORY } from '../../startup/package.ts'
 import { BUNDLED_ENTRY_POINTS } from '../types/own-package.ts'
 import { AS_PROGRAM, collectAssets } from './assets.ts'
 import { packageOf } from './file-trees.ts'
@@ -29,6 +30,31 @@ const CORE = resolve(import.meta.dirname, '../../../src')
  */
 type Own = 'copied' | 'linked'
 
+const APPLICATION_ENTRY = `../node/application/compiled-entry${EXTENSION}`
+/** The name of the module that has that entry point and everything that it imports. No file has this name. */
+const APPLICATION_RUNTIME = 'application-runtime.js'
+
+const TARGET = { bundle: true, platform: 'node', format: 'esm', target: 'node24', legalComments: 'none' } as const
+const define = { __dirname: 'import.meta.dirname', __filename: 'import.meta.filename' }
+
+let applicationRuntime: Promise<Uint8Array> | undefined
+
+/**
+ * Builds the code that the modules of every application contain. A release and its rollback both need it, and it takes most of
+ * their build time, so it is built once, and `deploy` starts that ahead.
+ */
+export function buildApplicationRuntime(): Promise<Uint8Array> {
+  applicationRuntime ??= build({
+    ...TARGET,
+    absWorkingDir: PACKAGE_DIRECTORY,
+    entryPoints: [join(CORE, APPLICATION_ENTRY)],
+    write: false,
+    logLevel: 'silent',
+    define
+  }).then(({ outputFiles }) => outputFiles[0]!.contents)
+  return applicationRuntime
+}
+
 const ownPackage = (own: Own): Plugin => ({
   name: 'upstart-peer',
   setup({ onResolve, onLoad }) {
@@ -45,7 +71,7 @@ const ownPackage = (own: Own): Plugin => ({
     )
     for (const namespace of ['program', 'generated'])
       onResolve({ filter: /^upstart-peer\/application$/, namespace }, () =>
-        core(`../node/application/compiled-entry${EXTENSION}`)
+        core(own === 'copied' ? APPLICATION_RUNTIME : APPLICATION_ENTRY)
       )
     onResolve({ filter: /^\./, namespace: 'upstart-peer' }, ({ importer, path }) => core(join(dirname(importer), path)))
     // The examples and fixtures in this repository import the package's sources by path. These imports must resolve to the same
@@ -55,7 +81,7 @@ const ownPackage = (own: Own): Plugin => ({
       return inside.startsWith('..') ? null : core(inside)
     })
     onLoad({ filter: /.*/, namespace: 'upstart-peer' }, async ({ path }) => ({
-      contents: await readFile(join(CORE, path), 'utf8'),
+      contents: path === APPLICATION_RUNTIME ? await buildApplicationRuntime() : readFileSync(join(CORE, path)),
       loader: EXTENSION === '.ts' ? 'ts' : 'js',
       resolveDir: dirname(join(CORE, path))
     }))
@@ -243,15 +269,11 @@ async function bundled(
       sourcemap: hasMaps ? 'linked' : false,
       sourcesContent: false,
       metafile: true,
-      bundle: true,
+      ...TARGET,
       packages,
-      platform: 'node',
-      format: 'esm',
-      target: 'node24',
-      legalComments: 'none',
       logLevel: 'silent',
       plugins,
-      define: { __dirname: 'import.meta.dirname', __filename: 'import.meta.filename' },
+      define,
       banner: { js: ROOT_MARK + BANNER }
     })
   } catch (cause) {

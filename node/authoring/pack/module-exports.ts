@@ -4,6 +4,8 @@
  */
 import { type ChildProcess, fork } from 'node:child_process'
 import { hash } from 'node:crypto'
+import { flushCompileCache, getCompileCacheDir } from 'node:module'
+import { dirname } from 'node:path'
 import { serialize } from 'node:v8'
 import { errorCode } from '../../../src/error-codes.ts'
 import { Refusal, receivedRefusal } from '../../../src/errors.ts'
@@ -88,14 +90,32 @@ interface Reader {
 let idle: Reader | undefined
 
 function start(): Reader {
+  const compiled = getCompileCacheDir()
+  const env = { ...process.env, ...(compiled !== undefined && { NODE_COMPILE_CACHE: dirname(compiled) }) }
   // Modules may print while they are imported. Send that to stderr, because stdout is reserved for the command's own output.
-  const child = fork(import.meta.filename, ['--inspect'], { execArgv: [...LOADING], stdio: ['ignore', 2, 2, 'ipc'] })
+  const child = fork(import.meta.filename, ['--inspect'], {
+    env,
+    execArgv: [...LOADING],
+    stdio: ['ignore', 2, 2, 'ipc']
+  })
   const reader = { child, ended: ended(child) }
   const drop = () => {
     if (idle === reader) idle = undefined
   }
   reader.ended.then(drop, drop)
   return reader
+}
+
+/** An idle child must not keep this process alive. The child exits when this process does. */
+function setAside(reader: Reader): void {
+  idle = reader
+  reader.child.unref()
+  reader.child.channel?.unref()
+}
+
+/** Starts the child ahead of the first request, so that it loads while this process does other work. */
+export function prepareInspection(): void {
+  if (idle === undefined) setAside(start())
 }
 
 /**
@@ -110,12 +130,7 @@ export async function inspect(inspections: readonly Inspection[]): Promise<unkno
   child.channel?.ref()
   try {
     const answer = await requestExports(reader, inspections)
-    if (!answer.isBusy && idle === undefined) {
-      idle = reader
-      // An idle child must not keep this process alive. The child exits when this process does.
-      child.unref()
-      child.channel?.unref()
-    }
+    if (!answer.isBusy && idle === undefined) setAside(reader)
     if (!answer.ok) throw receivedRefusal(answer.name, answer.message)
     return answer.found as unknown[]
   } finally {
@@ -277,5 +292,7 @@ if (process.argv[2] === '--inspect' && process.argv[1] === import.meta.filename 
     const isBusy = process.getActiveResourcesInfo().some((one) => !IDLE_RESOURCES.has(one))
     process.send!({ ...outcome, isBusy } satisfies InspectionResult)
   })
-  process.on('disconnect', () => process.exit())
+  flushCompileCache()
+  // A normal exit would add the inspected modules to the compile cache, although their paths never recur.
+  process.on('disconnect', () => process.kill(process.pid, 'SIGKILL'))
 }

@@ -13,6 +13,8 @@ import { packRelease } from '../../authoring/application/pack-release.ts'
 import { type FleetUpgrades, ReleaseHistory } from '../../authoring/application/release-history.ts'
 import { planRelease, type Release } from '../../authoring/application/release-plan.ts'
 import type { ServiceFile } from '../../authoring/application/service-file.ts'
+import { buildApplicationRuntime } from '../../authoring/pack/build.ts'
+import { prepareInspection } from '../../authoring/pack/module-exports.ts'
 import { unpackUpgrade } from '../../authoring/pack/parent-files.ts'
 import { openUpgradeFile, readEntry, writeUpgradeFile } from '../../bundles/upgrade-file.ts'
 import { removeFile } from '../../files/removed-trees.ts'
@@ -175,6 +177,10 @@ class ReleaseDeployment {
 
 export async function deployRelease(steps: Steps<DeployOptions>, service: ServiceFile): Promise<Answer> {
   const { options } = steps
+  // Other processes do this work while the command waits for the fleet. The packing reports a failure.
+  prepareInspection()
+  void Promise.allSettled([buildApplicationRuntime()])
+  await using _connection = steps.keepConnection()
   await using reader = new FleetReader(steps)
   const fleet = await reader.read(service.settings.name)
   if (findRemovedName(fleet.status, [service.settings.name])) throw refuseRemovedName(service.settings.name)

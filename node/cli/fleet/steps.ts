@@ -11,6 +11,7 @@ import { type Connect, type Connection, toUnreachable, withConnection } from '..
 import type { FleetOptions } from '../fleet-selection.ts'
 import type { SigningOptions } from '../options.ts'
 import { STATEMENT_DEFAULTS, type StatementOptions } from '../rollout/statement.ts'
+import { KeptConnection } from './kept-connection.ts'
 
 const POLL_MS = 500
 
@@ -28,6 +29,7 @@ export class Steps<Options extends StepOptions = StepOptions> {
   /** Whether a pipe gets a line for each step. */
   logsSteps = false
   #lastProgress = ''
+  #kept: KeptConnection | undefined
 
   constructor(invocation: Invocation, options: Options) {
     this.#invocation = invocation
@@ -88,7 +90,15 @@ export class Steps<Options extends StepOptions = StepOptions> {
   readonly connect: Connect = (root, addresses) => {
     const { ticket, identity } = this.options
     const credentials = ticket === undefined || identity === undefined ? undefined : { ticket, key: identity }
-    return this.#invocation.connect(root, addresses, credentials)
+    const open = (): Promise<Connection> => this.#invocation.connect(root, addresses, credentials)
+    const isToFleet = addresses.join() === this.options.peer?.join()
+    return isToFleet && this.#kept !== undefined ? this.#kept.borrow(addresses.join(), open) : open()
+  }
+
+  /** Lets steps that follow each other at once use one connection to the fleet, until the result is disposed of. */
+  keepConnection(): AsyncDisposable {
+    this.#kept = new KeptConnection()
+    return this.#kept
   }
 
   /** Lets the later steps turn to these addresses if none of the given peers responds. */
