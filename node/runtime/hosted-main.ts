@@ -188,7 +188,8 @@ const conversation: IpcChannel = new IpcChannel(new Socket({ fd: PIPE, readable:
       await Promise.all([import('./transform.ts'), import('../sqlite/changed-keys.ts')])
       await Promise.all([import('../application/peer-runtime.ts'), import('../application/stale-files.ts')])
       await Promise.all([import('../../src/schedule/custom-api.ts'), import('./command-runner.ts')])
-      await import('../application/unsaved-files.ts')
+      await Promise.all([import('../application/unsaved-files.ts'), import('../application/lasting-strays.ts')])
+      await import('../application/parked-state.ts')
       flushCompileCache()
     },
     probe: async ([module]: [string]) => {

@@ -184,7 +184,7 @@ export class Selection {
     if (isIgnored) return void this.ignored.push(path)
     if (position.isIncluded) this.built.add(path)
     try {
-      const status = lstatSync(join(this.#service.directory, path))
+      const status = lstatSync(`${this.#service.directory}/${path}`)
       if (status.isSymbolicLink()) await this.#addSymlink(path, position)
       else await this.#add(path, status, position)
     } catch (cause) {
@@ -274,7 +274,7 @@ export class Selection {
       const isInstalled = tree !== null && position.isWhole && !isTracked
       const isOfRun = tree === null && this.paths.isScratch(path) && !isTracked && !isIncluded
       const mode = (status.mode & 0o100) === 0 ? PLAIN : EXECUTABLE
-      if ([path, outside ?? ''].some(isEnvironmentFile)) {
+      if (isEnvironmentFile(path) || (outside !== undefined && isEnvironmentFile(outside))) {
         if (!isInstalled) this.environments.push(path)
       } else if (!isOfRun)
         this.files.push({ path, type: 'file', bytes: status.size, mode, tree, stamp: stampFile(status), ...origin })
@@ -282,15 +282,15 @@ export class Selection {
     // Sockets and FIFOs are only meaningful to the process that created them.
     if (!status.isDirectory()) return
     const real = outside ?? join(above.at(-1)!, basename(path))
-    if (above.some((one) => one === real || isInside(real, one)))
+    if (outside !== undefined && above.some((one) => one === real || isInside(real, one)))
       throw new Refusal('UnsafePath', `${path} is a symlink to one of its own parent directories`, {
         fix: `remove the symlink, or add it to "exclude" in ${this.#service.path}`
       })
     const names = readdirSync(real).sort()
     const inner = tree ?? (holdsPackages(path, names) && !this.paths.containsData(path) ? path : null)
     const count = this.files.push({ path, type: 'directory', bytes: 0, mode: EXECUTABLE, tree: inner, ...origin })
-    for (const name of names)
-      await this.#visit(`${path}/${name}`, { ...position, tree: inner, above: [...above, real] })
+    const below = { ...position, tree: inner, above: [...above, real] }
+    for (const name of names) await this.#visit(`${path}/${name}`, below)
     // A directory that holds only leftovers, such as bytecode, would hide a Python module of the same name.
     if (this.files.length === count && names.length > 0 && !this.paths.isScratch(path)) this.files.pop()
   }

@@ -144,7 +144,10 @@ async function isShared(directory: string, { path, bytes }: FoundFile, lenders: 
 
 function hostCodeNotes(module: string, program: Program, files: readonly FoundFile[]): string[] {
   if (program.role === 'transform' || program.role === 'unit') return []
-  const paths = files.filter(({ type }) => type === 'file').map(({ path }) => relative(program.directory ?? '.', path))
+  const base = join(program.directory ?? '.')
+  const paths = files
+    .filter(({ type }) => type === 'file')
+    .map(({ path }) => (base === '.' ? path : relative(base, path)))
   const note = adviseOnHostCode(program.command, paths)
   return note === undefined ? [] : [`${basename(module).split('.')[0]}: ${note}`]
 }
