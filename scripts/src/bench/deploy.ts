@@ -40,10 +40,15 @@ function median(numbers: readonly number[]): number {
 
 const medianOf = (runs: readonly Deployed[], figure: keyof Deployed): number => median(runs.map((one) => one[figure]))
 
-async function repeat<Name extends string, Result>(works: Record<Name, () => Promise<Result>>) {
+async function repeat<Name extends string>(works: Record<Name, () => Promise<Deployed>>) {
   const names = Object.keys(works) as Name[]
-  const results = Object.fromEntries(names.map((name) => [name, [] as Result[]])) as Record<Name, Result[]>
-  for (let round = 0; round < rounds; round++) for (const name of names) results[name].push(await works[name]())
+  const results = Object.fromEntries(names.map((name) => [name, [] as Deployed[]])) as Record<Name, Deployed[]>
+  for (let round = 1; round <= rounds; round++) {
+    for (const name of names) results[name].push(await works[name]())
+    console.error(
+      `round ${round}: ${names.map((name) => `${name} ${results[name].at(-1)!.seconds.toFixed(2)} s`).join(', ')}`
+    )
+  }
   return results
 }
 
