@@ -271,7 +271,7 @@ class DataCopier {
     const [top, object = '', attempt, name] = path.split('/', 4)
     const current = top === 'objects' ? this.#attempts.get(object) : undefined
     if (current === undefined || attempt === undefined) return false
-    return attempt === current ? name === INPUT : /^\d+$/.test(attempt)
+    return attempt === current ? name === INPUT : /^\d+(\.trial)?$/.test(attempt)
   }
 }
 

@@ -119,7 +119,7 @@ describe('backup and restore', () => {
 
   it('D34: copies of a state for its next version are left out', async () => {
     const data = makePeer('p1')
-    for (const copy of ['3/.input', '4/.input', '3/files/object/.input'])
+    for (const copy of ['3/.input', '4/.input', '4.trial/files', '3/files/object/.input'])
       mkdirSync(join(data, 'objects/Cart', copy), { recursive: true })
     await save(data, 'backup')
     const namesIn = (path: string) => readdirSync(at('backup/objects/Cart', path)).sort()
