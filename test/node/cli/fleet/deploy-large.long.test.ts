@@ -9,6 +9,7 @@ import { readEntry } from '../../../../node/bundles/upgrade-file.ts'
 import { findSharedCode } from '../../../../src/upgrade/shared-code.ts'
 import { until } from '../../../harness/fleet.ts'
 import { freePort } from '../../../harness/free-port.ts'
+import { removeDirectory } from '../../../harness/removal.ts'
 import { Repository } from '../../../harness/repository.ts'
 import { ContextFleet } from '../context-fleet.ts'
 import { inProcess } from '../in-process.ts'
@@ -47,9 +48,9 @@ describe('upstart deploy, of a large application', function () {
   let port: number
   const environment = { ...process.env }
 
-  async function start(name: string): Promise<void> {
+  async function start(name: string, admit: string[] | null = []): Promise<void> {
     port = await freePort()
-    await fleet.start(name, [], { proxy: [`Desk=127.0.0.1:${port}`], hasProcesses: true })
+    await fleet.start(name, admit, { proxy: [`Desk=127.0.0.1:${port}`], hasProcesses: true })
   }
 
   before(async () => {
@@ -104,7 +105,7 @@ describe('upstart deploy, of a large application', function () {
     assert.equal((await upstart('deploy')).unchanged, true)
   })
 
-  it('U36: a new host stores the previous release, so it can roll back alone', async () => {
+  it('U36: a new host and its backup have the earlier bundles, so an empty host that restores it can roll back alone', async () => {
     app.git('rm', '--quiet', 'public/b.js')
     app.commit('Say c', release('c'))
     await upstart('deploy')
@@ -124,6 +125,12 @@ describe('upstart deploy, of a large application', function () {
       120_000
     )
     await fleet.stop('a')
+    await fleet.upstart('backup saved --data b')
+    await fleet.stop('b')
+    removeDirectory(fleet.path('b'))
+    await fleet.upstart('restore saved --data b')
+    await start('b', null)
+    await untilServes('b', 3)
     assert.equal(await request('/release'), `c ${DIGEST}`)
     await until('the previous assets are served', async () => (await request('/static/b.js')) === 'b', 120_000)
     await upstart('undo')
