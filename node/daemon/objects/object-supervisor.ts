@@ -446,6 +446,7 @@ export class ObjectSupervisor {
       warmProcess: (versions, ahead) => this.#warmProcess(hosted, attempt, versions, ahead ? 'ahead' : 'proving'),
       warmTransform: (from) => this.#plans.warmTransform(object, attempt, version, from),
       tryMigrate: (from, signal) => this.#plans.tryMigrate(object, { attempt, version }, from, signal),
+      countTasks: () => this.#init.stateUsers?.tasks.countIfIdle(object),
       log: (message, fields) => outward(object).log(message, fields),
       progress: (fraction) => progress?.(object, fraction),
       copyLost: () => post({ type: 'copy-lost', object, attempt }),
@@ -484,9 +485,6 @@ export class ObjectSupervisor {
     const versions = { past, current: version, future: future.filter((one) => one > version) }
     const attempt = this.#attempt(hosted, command)
     await this.#overlaps.consider(hosted.name, attempt.number, version, hosted.service.running)
-    // A task that is still running could reverse a migration after the trial has copied the data.
-    const hasTasks = (this.#init.stateUsers?.tasks.of(hosted.name).length ?? 0) > 0
-    await attempt.tryMigrate?.(hasTasks ? undefined : hosted.service.running, future)
     const catchUp = () => attempt.warm(hosted.service.running, versions, future)
     let leftMs = await catchUp()
     const overlaps = await this.#overlaps.allowsUpgrade(hosted.name, attempt.number, hosted.service.running)

@@ -78,6 +78,8 @@ export interface UpgradeAttemptInit {
   warmTransform(from: OldState): Promise<TransformProcess>
   /** Tries an application's `migrate` on a copy. It returns undefined if the version does not ask for that. */
   tryMigrate?(from: OldState, signal: AbortSignal): Promise<MigrateTrial | undefined>
+  /** Returns a number that grows with each task, or undefined while a task of the object is running. */
+  countTasks?(): number | undefined
   log(message: string, fields: Record<string, Value>): void
   progress(fraction: number): void
   /** Called when a copy that was waiting for its upgrade has stopped tracking the object. */
@@ -95,8 +97,7 @@ export interface UpgradeAttemptInit {
 export type Assessment = Pick<Done, 'keepsProcess' | 'isReadyUnproven' | 'hookFailure'>
 
 /** The interface through which the supervisor uses an attempt. `server-attempt.ts` contains the other implementation. */
-export type Attempt = Omit<UpgradeAttempt, 'prove' | 'overlap' | 'tryMigrate'> & {
-  tryMigrate?: UpgradeAttempt['tryMigrate']
+export type Attempt = Omit<UpgradeAttempt, 'prove' | 'overlap'> & {
   /** For a server, it resolves with the reason if the previous version had to be killed in this step. */
   prove(versions: Versions): Promise<unknown>
   /** Stops the processes that the attempt needed only before its commit. */
@@ -121,8 +122,8 @@ export class UpgradeAttempt {
   readonly #driver = new AttemptDriver()
   /** The most recent `copy` or `overlap`. It is tracked here because the object's command queue does not wait for it. */
   #copying: Promise<unknown> = Promise.resolve()
-  /** The trial of `migrate`. It holds only until tasks may run again, because a task could reverse a migration. */
-  #trial: MigrateTrial | undefined
+  /** The trial of `migrate`. It holds only until the next task, because a task could reverse a migration. */
+  #trial: { result: MigrateTrial | undefined; tasks: number } | undefined
   readonly #interrupted = new AbortController()
 
   constructor(init: UpgradeAttemptInit) {
@@ -141,9 +142,11 @@ export class UpgradeAttempt {
 
   /** Copies the state, and keeps the copy up to date until `warm` is called. Kills any process that an earlier `warm` started. */
   async copy(old: Running | undefined, future: readonly number[]): Promise<void> {
+    // An attempt may have gone back to waiting because another process is using the data.
     this.#trial = undefined
     this.#copying = (async () => {
       await this.#driver.discardProcess()
+      if (!this.hasTransform) await this.#tryMigrate(old, future)
       if (old !== undefined) await this.#copyState(old, future)
       // Reset the progress, because the object now waits for its upgrade and `status` shows the reason instead.
       this.#init.progress(0)
@@ -163,25 +166,32 @@ export class UpgradeAttempt {
     })
   }
 
-  /** Finds out whether `migrate` can stay out of the downtime. No task may start between this call and `transform`. */
-  async tryMigrate(old: Running | undefined, future: readonly number[]): Promise<void> {
+  /**
+   * Finds out whether `migrate` can stay out of the downtime, unless that is known. It comes before the first copy, which borrows the
+   * spare directory of code until the commit.
+   */
+  async #tryMigrate(old: Running | undefined, future: readonly number[]): Promise<void> {
+    const tasks = this.#init.countTasks?.()
+    if (old !== undefined && tasks === this.#trial?.tasks) return
     this.#trial = undefined
-    if (old === undefined) return
+    if (old === undefined || tasks === undefined) return
     const { attempt, version, process } = old
     // The object cannot restart until this command returns.
     const died = new AbortController()
     void process.ended.then(() => died.abort())
     const signal = AbortSignal.any([died.signal, this.#interrupted.signal])
-    this.#trial = await this.#init.tryMigrate?.({ attempt, version, future }, signal)
+    this.#trial = { result: await this.#init.tryMigrate?.({ attempt, version, future }, signal), tasks }
   }
 
   /**
-   * Preloads the code of the new version and of the transform function, and brings the copy up to date.
+   * Preloads the code of the new version and of the transform function, and brings the copy up to date. No task may start between this
+   * call and `transform`.
    * @param future the versions of the old object's future simulation objects
    * @returns the estimated time needed to apply the changes that the copy still lacks, in milliseconds
    */
   async warm(old: Running | undefined, versions: Versions, future: readonly number[]): Promise<number> {
     await this.#copying
+    await this.#tryMigrate(old, future)
     await importAll([
       this.#driver.warmProcess(() => this.#init.warmProcess(versions, old !== undefined)),
       old === undefined ? undefined : this.#prepareTransform(old, future)
@@ -297,7 +307,7 @@ export class UpgradeAttempt {
     const { isHandWritten = false } = await this.#driver.warmTransform(warm)
     const [, outcome] = await Promise.all([
       isHandWritten ? this.#init.beforeMigration?.(from) : undefined,
-      this.#driver.migrate(warm, this.#init.progress, this.#state.name === 'caught up', this.#trial)
+      this.#driver.migrate(warm, this.#init.progress, this.#state.name === 'caught up', this.#trial?.result)
     ])
     if (outcome === undefined || outcome.isDataChanged || outcome.replaced.length > 0) return
     if (outcome.isStateless === true || this.#init.isStartHarmless?.(from) === true)

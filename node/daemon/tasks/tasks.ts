@@ -66,6 +66,11 @@ export class Tasks {
     return [...this.#running].filter(({ facts }) => facts.object === object)
   }
 
+  /** Returns `launches`, unless a task of the object is running. */
+  countIfIdle(object: string): number | undefined {
+    return this.of(object).length === 0 ? this.launches : undefined
+  }
+
   /** Returns the objects that run an application, or are installing their first version of one. */
   listApplications(): string[] {
     const { core } = this.#init
