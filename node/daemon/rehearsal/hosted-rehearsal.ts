@@ -1,9 +1,10 @@
 /** Connects a rehearsal to the running peer: its upgrade log, the serving object, and the limits of its host. */
 import { join } from 'node:path'
+import { errorMessage } from '../../../src/error-codes.ts'
 import type { UpgradeLog } from '../../../src/upgrade/log.ts'
 import { Schema } from '../../../src/upgrade/version-schema.ts'
 import { compiledIn } from '../../host/process-host.ts'
-import { SpareCode, sealsIn } from '../../host/spare-code.ts'
+import { parkIn, SpareCode, sealsIn } from '../../host/spare-code.ts'
 import type { ObjectSupervisor } from '../objects/object-supervisor.ts'
 import { takeSnapshot } from '../objects/snapshot.ts'
 import type { Resources } from '../resources.ts'
@@ -55,9 +56,14 @@ export async function rehearseHosted(
   const spare = new SpareCode(hostDirectory, object)
   const omitsCode = subject.isRelease === true && spare.measure(from) !== undefined
   if (omitsCode) await spare.untilReturned()
+  const reclaimCode = (state: string): Promise<void> =>
+    spare.reclaim(state, parkIn(host)).catch((error: unknown) => {
+      logs.objects.warn({ object, reason: errorMessage(error) }, 'the code of a rehearsal could not be kept for reuse')
+    })
   const rehearsed = await rehearseOnPeer({
     ...order,
     spareCodeIn: omitsCode ? hostDirectory : undefined,
+    reclaimCode: omitsCode ? reclaimCode : undefined,
     peer: core.id,
     group,
     entry,

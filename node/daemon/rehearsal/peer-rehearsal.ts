@@ -7,6 +7,7 @@
  * It has to start again, because only root can raise the priority of a running process.
  */
 
+import { globSync } from 'node:fs'
 import { freemem } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -29,7 +30,7 @@ import { unpackRollback } from '../../rehearsal/rollback.ts'
 import type { RehearsalSettings } from '../../rehearsal/settings.ts'
 import { neededBytes } from './needed-space.ts'
 import type { RehearsalJob } from './rehearsal-main.ts'
-import { NICENESS, RehearsalProcess, removeRehearsal } from './rehearsal-process.ts'
+import { endRehearsal, NICENESS, RehearsalProcess, removeRehearsal } from './rehearsal-process.ts'
 import type { CollectedWrites, RequestSample } from './request-sample.ts'
 import {
   describeInterrupted,
@@ -78,6 +79,8 @@ export interface PeerRehearsalInit extends Pick<Plan, 'spareCodeIn'> {
   sample: RequestSample
   /** Copies the live state. @param onInstant is called at the instant that the copy shows */
   snapshot(to: string, signal: AbortSignal, onInstant: () => void): Promise<unknown>
+  /** Takes the spare directory of code back from a state that still has it. It never rejects. */
+  reclaimCode?: ((state: string) => Promise<void>) | undefined
   log(message: string): void
   /** Cancels the rehearsal. */
   signal: AbortSignal
@@ -170,10 +173,19 @@ async function runOnce(init: PeerRehearsalInit, run: Run): Promise<Rehearsed | t
     if (cause === STARVED) return STARVED
     return describeInterrupted(subject, explainEnd(cause), run.interim ?? run.earlier)
   } finally {
+    // Any other abort leaves no time or no resources for this.
+    if (!signal.aborted || signal.reason === STARVED) await returnCode(init)
     // Other peers wait for the result only until the time limit, so a slow removal must not delay it.
     const leftMs = Math.max(0, Math.floor(run.begun + init.limitMs - performance.now()))
     await removeRehearsal(host.directory, AbortSignal.any([signal, AbortSignal.timeout(leftMs)]))
   }
+}
+
+/** The next run, or the release itself, would otherwise write all files again. */
+async function returnCode({ host: { directory }, reclaimCode }: PeerRehearsalInit): Promise<void> {
+  if (reclaimCode === undefined) return
+  await endRehearsal(directory)
+  for (const state of globSync('{snapshot,work/*/state}', { cwd: directory })) await reclaimCode(join(directory, state))
 }
 
 function watchBounds({ host, limitMs }: PeerRehearsalInit, { begun }: Run, end: (why: Skipped) => void): Disposable {

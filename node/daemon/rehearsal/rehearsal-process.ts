@@ -83,9 +83,14 @@ async function lowerPriority(pid: number): Promise<void> {
   await lowerSessionPriority(pid, NICENESS)
 }
 
+/** Resolves when no process of a rehearsal is left. */
+export async function endRehearsal(directory: string): Promise<void> {
+  if (existsSync(directory)) await endSurvivors(directory, undefined, () => undefined)
+}
+
 /** Kills the processes of a rehearsal, and deletes its copies. Once `urgent` has aborted, their space is freed at once. */
 export async function removeRehearsal(directory: string, urgent?: AbortSignal): Promise<void> {
   if (!existsSync(directory)) return
-  await endSurvivors(directory, undefined, () => undefined)
+  await endRehearsal(directory)
   await removeGradually(directory, { isUrgent: () => urgent?.aborted === true })
 }

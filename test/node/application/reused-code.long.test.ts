@@ -66,20 +66,23 @@ for (const [name, flags] of [
     /** Checks that the ballast was written only twice, and that nothing is lost. */
     async function check(release: number): Promise<void> {
       await settle(release)
-      for (const path of find(`{objects/Till/*/files/object,host/spare-code/Till}/${BALLAST}`))
-        copies.add(`${lstatSync(path).ino} ${lstatSync(path).birthtimeMs}`)
-      assert.equal(copies.size, Math.min(release, 2))
+      const present = find(`{objects/Till/*/files/object,host/spare-code/Till}/${BALLAST}`)
+      for (const path of present) copies.add(`${lstatSync(path).ino} ${lstatSync(path).birthtimeMs}`)
+      // A busy host kills a rehearsal and starts it again. The spare directory is lost if it is being updated just then.
+      const restarts = till().daemon.stderr.filter((line) => line.includes('too busy for a rehearsal'))
+      assert.equal(present.length, Math.min(release, 2))
+      assert.ok(copies.size <= 2 + restarts.length, `${copies.size} copies after release ${release}`)
       assert.equal(await (await fetch(`http://127.0.0.1:${till().port}/code`)).text(), 'shipped')
       assert.deepEqual(await fleet.listLost(till()), [])
       await fleet.sell(till())
     }
 
-    it('Y43: releases, their rehearsals and "migrateOnce" share two directories, and kept states have no code', async () => {
+    it('Y43: releases, rehearsals, trials and "migrateOnce" share two directories, and kept states have no code', async () => {
       await deploy(1)
       await check(1)
-      await deploy(2, 'migrate: test -f sales.txt\nskipNoopMigrate: true')
+      await deploy(2, 'rehearse: none')
       await check(2)
-      await deploy(3, `migrate: echo 3 > migrated.txt\nmigrateOnce: test -f ${BALLAST}`)
+      await deploy(3, `migrate: echo 3 > migrated.txt\nskipNoopMigrate: true\nmigrateOnce: test -f ${BALLAST}`)
       await check(3)
       const kept = listPreviousStates(data()).map(({ path }) => join(path, 'files/object'))
       assert.ok(existsSync(join(kept.at(-1)!, 'sales.txt')))

@@ -122,6 +122,17 @@ describe('the limits of a rehearsal on a peer', () => {
     assert.deepEqual(skipped, ['the host has too little free memory'])
   })
 
+  it('Y43: gives the spare directory back before it removes its states', async () => {
+    const reclaimed: string[] = []
+    const snapshot = async (to: string) => {
+      for (const state of [to, join(to, '../work/1/state')]) mkdirSync(state, { recursive: true })
+      throw new Error('EIO')
+    }
+    await rehearse({ snapshot, reclaimCode: async (state: string) => void reclaimed.push(fs.realpathSync(state)) })
+    const expected = ['snapshot', 'work/1/state'].map((path) => join(fs.realpathSync(work), 'rehearsal', path))
+    assert.deepEqual(reclaimed.sort(), expected)
+  })
+
   it('stops at the time limit, even if a step never finishes', async () => {
     assert.deepEqual(await skippedBy({ limitMs: 1_000 }), ['the rehearsal did not finish within 1s'])
   })
