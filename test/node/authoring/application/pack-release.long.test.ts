@@ -176,16 +176,19 @@ describe('the bundles of a large application', function () {
     await undo()
     removeDirectory(bundleOf(7))
     await assertInstalls(moduleOf(9), 'f')
-    app.commit('Say h', { 'server.js': 'h' })
-    assert.match((await plan()).release.notes.join('\n'), /contains all of its files, .* until upstart-peer 0\.6\.0/)
   })
 
   it('U36: a release takes no files from a forgotten bundle, so the peers can delete it after the next one', async () => {
+    for (const file of files.splice(0)) await file.close()
+    status.log = []
     peer.release = '0.6.0'
-    await deploy('i')
-    assert.deepEqual((await deploy('j')).files, [10])
-    status.log[9]!.forget = true
-    assert.deepEqual(await deploy('k'), { isSmall: false, files: [], rollback: [10, 11] })
-    assert.deepEqual(await deploy('l'), { isSmall: true, files: [12], rollback: [12] })
+    app.write({ [FILE]: SETTINGS })
+    await deploy('h')
+    status.log[0]!.forget = true
+    assert.deepEqual(await deploy('i'), { isSmall: false, files: [], rollback: [1] })
+    assert.deepEqual(await deploy('j'), { isSmall: true, files: [2], rollback: [2] })
+    peer.release = '0.5.0'
+    app.commit('Say k', { 'server.js': 'k' })
+    assert.match((await plan()).release.notes.join('\n'), /contains all of its files, .* until upstart-peer 0\.6\.0/)
   })
 })
