@@ -47,7 +47,7 @@ async function findShared({ contents, history }: Release): Promise<SharedFiles> 
   if (list === undefined) return NOTHING_SHARED
   const { status, chain } = history.fleet
   // A bundle may be forgotten because it holds a secret. No peer could delete it while new releases refer to it.
-  const files = list.files.filter(({ storedIn = 0 }) => status.log[storedIn - 1]?.forget !== true)
+  const files = list.files.filter(({ storedIn = 0 }) => !status.log[storedIn - 1]?.ordered?.includes('forget'))
   return chooseShared(contents.files, { list: { ...list, files }, chain: chain.map(({ envelope }) => envelope) })
 }
 

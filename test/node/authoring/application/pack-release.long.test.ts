@@ -184,7 +184,7 @@ describe('the bundles of a large application', function () {
     peer.release = '0.6.0'
     app.write({ [FILE]: SETTINGS })
     await deploy('h')
-    status.log[0]!.forget = true
+    status.log[0]!.ordered = ['forget']
     assert.deepEqual(await deploy('i'), { isSmall: false, files: [], rollback: [1] })
     assert.deepEqual(await deploy('j'), { isSmall: true, files: [2], rollback: [2] })
     peer.release = '0.5.0'
