@@ -37,7 +37,8 @@ describe('MigrationRunner', () => {
       started.resolve()
       return { ended: ended.promise, stop: end('stop', 0), kill: end('kill', null) }
     }
-    const version = { className: 'Shop', upgrade: { object: 'shop.js' }, entry: { manifest: { bundle: {} } } }
+    const upgrade = { object: 'shop.js', schedule: { constraints: [] } }
+    const version = { className: 'Shop', upgrade, entry: { manifest: { bundle: {} } } }
     const runner = new MigrationRunner({
       options: { data: directory },
       host: { startCommand },
