@@ -2,7 +2,6 @@
  * Finds the services of which no member is ready. A planned stop may excuse each of those members, so that none of them has a
  * fault, but it never makes an outage look healthy (SPEC X4).
  */
-import { hasBegun } from '../../src/overlay/protocol/turn.ts'
 import { shortened } from '../../src/waiting-times.ts'
 import { hostsService, isCatchingUp, isDown, isGone, isStayingReady, isSwitching } from './peer-status.ts'
 import type { PeerStatus, Status } from './status.ts'
@@ -34,7 +33,7 @@ export function findUnreadyGroups(status: Pick<Status, 'peers' | 'log' | 'at'>):
       const sinceMs = 1000 * Math.max(...records.map(({ since = 0 }) => since))
       const isLasting = Date.parse(status.at) - sinceMs >= shortened(LASTING_MS)
       const isServer = status.log.some(({ servers = [] }) => servers.some((one) => one.object === object))
-      const isStopped = members.every(({ turn }) => hasBegun(turn))
+      const isStopped = members.every(({ turn }) => turn !== undefined && turn.stage !== 'waiting')
       return isLasting || isServer || isStopped ? [{ object, group, members, isLasting }] : []
     })
   )
