@@ -26,11 +26,11 @@ export function headlineOf(status: Status): Headline {
   return { state: 'asks', text, cause, fix: formatRemedy(remedy), remedy, leftMs: null }
 }
 
-/** States a forecast in one line, without its cause and its remedy. */
+/** States a forecast in one line, without its cause and its remedy. The cause may be a restart or a patch, long after the roll-out. */
 export function formatForecast({ state, text, until }: Forecast): string {
   if (state !== 'needs-operator')
     return `${text}${state === 'waiting' && until !== null ? ` until ${formatTime(Date.parse(until))}` : ''}`
-  return `the roll-out needs you: ${text}`
+  return `an operator is needed: ${text}`
 }
 
 /** Says whether an operator is needed. It says "nothing needs you" only if every peer has reported on itself, and no service is down. */

@@ -27,7 +27,7 @@ export async function assertOneVerdict(status: Status, page: (status: Status) =>
   if (!isNeeded) assert.equal(status.headline!.state, forecast.of === 0 ? 'done' : state, `headline: ${about}`)
   if (outcome === null && forecast.of > 0) assert.equal(continuesByItself, true, about)
   const explained = describePeer(status, status.peers[0]!, [], Number.POSITIVE_INFINITY).text
-  assert.equal(explained.includes('the roll-out needs you: '), state === 'needs-operator', `explain: ${about}`)
+  assert.equal(explained.includes('an operator is needed: '), state === 'needs-operator', `explain: ${about}`)
   // `deploy` prints the result of `wait`.
   const waited = readOutcome(status, upgrade?.hash ?? status.fork[0]!.hash)
   assert.deepEqual([waited.outcome ?? null, waited.forecast], [outcome, forecast])
