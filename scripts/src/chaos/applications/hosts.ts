@@ -19,6 +19,8 @@ export interface Host {
   readonly kills: number[]
 }
 
+export const GROUP = 'shop'
+
 export const hostName = (index: number): string => `p${index + 1}`
 
 export class Hosts {
@@ -50,7 +52,7 @@ export class Hosts {
     const flags = ['--config', configuration, ...(hasMail ? ['--label', 'mail=here'] : [])]
     const program = join(CHECKOUT, 'node/bin/upstart-peer.js')
     const bootstrap = this.all.map(({ daemon }) => daemon.addresses[0]!)
-    const daemon = await this.daemons.spawn({ name, group: 'shop', bootstrap, program, nodeFlags: NODE_FLAGS, flags })
+    const daemon = await this.daemons.spawn({ name, group: GROUP, bootstrap, program, nodeFlags: NODE_FLAGS, flags })
     const host = { name, daemon, ports, isUp: true, kills: [] }
     this.all.push(host)
     this.#onChange(`the peer ${name} (${daemon.peer.slice(-8)}) has joined`)

@@ -5,7 +5,7 @@ import { decodeVersion } from '../../../../src/upgrade/module-names.ts'
 import { slowdown } from '../patience.ts'
 import type { Edition } from './author.ts'
 import { type Application, type ApplicationEpisode, MAX_HOSTS, type Step } from './episode.ts'
-import type { Host } from './hosts.ts'
+import { GROUP, type Host } from './hosts.ts'
 import { givenUpByKeptData, givenUpByRestore, givenUpByRevert } from './row-law.ts'
 import { NO_WAIT, type Site } from './site.ts'
 
@@ -55,12 +55,19 @@ export class Operator {
       case 'kill-workers':
         return hosts.killWorkers(host)
       case 'restart':
-        return void (await this.#site.commands.run('restart', step.application, '--for', '2m'))
+        return await this.#restart(step.application)
       case 'backup':
         return await this.#backUp(host)
       case 'restore':
         return await this.#restore(host)
     }
+  }
+
+  /** The hosts take turns under a roster. It is signed each time, since a host may have joined. */
+  async #restart(application: Application): Promise<void> {
+    const { commands } = this.#site
+    await commands.run('roster', '--group', GROUP)
+    await commands.run('restart', application, '--for', '2m')
   }
 
   /** Aborts the newest version of the fleet, if it belongs to the application. */
