@@ -462,8 +462,8 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
 }
 
 /**
- * Splits a reason into the problem and the fix, at the first "; ". This is needed only for reasons that arrive as a single
- * string from another peer, another process or a file. Within a process, the two are separate fields.
+ * Splits a reason into the problem and the fix, at the first "; ". It only lays out a string whose format has no second field:
+ * a record, an error on the wire or in `--json`, or a message of zod. No decision may depend on the result.
  */
 export function splitReason(text: string): { problem: string; fix: string | undefined } {
   const end = text.indexOf('; ')
@@ -538,7 +538,19 @@ export class UsageRefusal extends Refusal {
   }
 }
 
-/** Reconstructs a refusal from another process, which sends only the name and the message. */
+/** The two parts of an error's message. */
+export interface ErrorParts {
+  problem: string
+  fix?: string | undefined
+}
+
+/** Reads the fields by their names, because a built upgrade has its own copy of the Refusal class. */
+export function partsOf(error: unknown): ErrorParts {
+  const { message = String(error), problem = message, fix } = Object(error) as Partial<Refusal>
+  return { problem, fix }
+}
+
+/** Reconstructs a refusal from a protocol that earlier releases speak too, and that carries only the name and the message. */
 export function receivedRefusal(name: string, message: string): Refusal {
   const { problem, fix } = splitReason(message)
   return new Refusal(name as RefusalName, problem, { fix })

@@ -6,7 +6,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Logger } from 'pino'
 import { errorMessage, hasCode } from '../../src/error-codes.ts'
-import { Refusal } from '../../src/errors.ts'
+import { partsOf, Refusal } from '../../src/errors.ts'
 import type { AlarmName, AlarmSubject } from '../../src/overlay/protocol/alarms.ts'
 import type { Effect, Event } from '../../src/overlay/protocol/events.ts'
 import type { BundleTable, Entry } from '../../src/upgrade/manifest.ts'
@@ -26,7 +26,7 @@ export interface BundleEffectsInit {
   post(event: Event): void
   /** Removes another bundle, so that a write to this bundle fits. Resolves with false if none may be removed. */
   makeRoom(bundle: string): Promise<boolean>
-  alarm(name: AlarmName, text: string, about?: AlarmSubject): void
+  alarm(name: AlarmName, text: string, about?: AlarmSubject, fix?: string): void
 }
 
 export class BundleEffects {
@@ -92,9 +92,9 @@ export class BundleEffects {
       const isStored = await bundles.store(this.#table(bundle), index, bytes, this.#init.makeRoom)
       post({ type: 'piece-stored', bundle, index, from, outcome: isStored ? 'stored' : 'wrong' })
     } catch (error) {
-      const reason = errorMessage(error)
-      log.error({ bundle, index, reason }, 'a bundle piece could not be stored')
-      alarm(error instanceof Refusal ? error.code : 'StoreFailed', reason, { bundle, piece: index })
+      log.error({ bundle, index, reason: errorMessage(error) }, 'a bundle piece could not be stored')
+      const { problem, fix } = partsOf(error)
+      alarm(error instanceof Refusal ? error.code : 'StoreFailed', problem, { bundle, piece: index }, fix)
       post({ type: 'piece-stored', bundle, index, from, outcome: 'failed', full: hasCode(error, 'NoSpace') })
     }
   }
@@ -115,8 +115,9 @@ export class BundleEffects {
       await this.afterUnpacking?.(bundle)
       post({ type: 'unpacked', bundle, ok: true, reason: '' })
     } catch (error) {
-      if (hasCode(error, 'WrongBundle')) this.#postWrong(bundle, error)
-      else post({ type: 'unpacked', bundle, ok: false, full: hasCode(error, 'NoSpace'), reason: errorMessage(error) })
+      if (hasCode(error, 'WrongBundle')) return this.#postWrong(bundle, error)
+      const { problem, fix } = partsOf(error)
+      post({ type: 'unpacked', bundle, ok: false, full: hasCode(error, 'NoSpace'), reason: problem, fix })
     }
   }
 

@@ -7,7 +7,7 @@
 
 import type { EventEmitter } from 'node:events'
 import { errorMessage } from '../../src/error-codes.ts'
-import { attempt, Refusal, receivedRefusal, toRefusal } from '../../src/errors.ts'
+import { attempt, Refusal, toRefusal } from '../../src/errors.ts'
 import { type Action, type Batch, batchOf } from '../../src/overlay/batch.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
 import type { AlarmName, AlarmSubject } from '../../src/overlay/protocol/alarms.ts'
@@ -184,8 +184,8 @@ export class EventLoop {
   }
 
   /** Reports a problem to operators, both in the peer's log and in `status`. */
-  alarm(name: AlarmName, text: string, about?: AlarmSubject): void {
-    this.#perform({ type: 'alarm', name, text, about })
+  alarm(name: AlarmName, text: string, about?: AlarmSubject, fix?: string): void {
+    this.#perform({ type: 'alarm', name, text, about, fix })
   }
 
   #ask(eventOf: (request: number) => Event): Promise<string> {
@@ -362,15 +362,16 @@ export class EventLoop {
   }
 
   /** Logs and stores an alarm. The core refers to peers by id suffixes, which are replaced with peer names here. */
-  #onAlarm({ name, text, about }: Extract<Effect, { type: 'alarm' }>): void {
+  #onAlarm({ name, text, about, fix }: Extract<Effect, { type: 'alarm' }>): void {
     const { peer, logs } = this.#init
     const known = peer.view
       .all()
       .map(({ record }) => ({ peer: record.peer, name: peer.annexOf(record.peer).name ?? null }))
     const named = namer(known)(text)
-    logs.overlay.warn({ alarm: name }, named)
-    this.openAlarms.raise({ name, text: named, about }, this.now())
-    this.alarms.push({ at: new Date(this.time()).toISOString(), name, text: named })
+    const whole = fix === undefined ? named : `${named}; ${fix}`
+    logs.overlay.warn({ alarm: name }, whole)
+    this.openAlarms.raise({ name, text: named, about, fix }, this.now())
+    this.alarms.push({ at: new Date(this.time()).toISOString(), name, text: whole })
     if (this.alarms.length > MAX_ALARMS) this.alarms.shift()
   }
 
@@ -402,7 +403,7 @@ export class EventLoop {
     const request = this.#requests.get(effect.request)
     this.#requests.delete(effect.request)
     if (effect.ok) request?.resolve(effect.text)
-    else request?.reject(receivedRefusal(effect.refusal ?? 'Malformed', effect.text))
+    else request?.reject(new Refusal(effect.refusal ?? 'Malformed', effect.text))
   }
 }
 

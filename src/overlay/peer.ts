@@ -521,7 +521,7 @@ export class Peer {
     if (event.ok) return
     if (event.full === true) this.#components.retention.freeSpace(event.bundle)
     const name = event.wrong === true ? 'WrongBundle' : 'UnpackFailed'
-    this.#context.outbox.alarm(name, event.reason, { bundle: event.bundle })
+    this.#context.outbox.alarm(name, event.reason, { bundle: event.bundle }, event.fix)
   }
 
   #boot(bundles: EventOf<'boot'>['bundles']): void {

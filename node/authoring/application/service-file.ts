@@ -8,7 +8,7 @@ import { basename, dirname, isAbsolute, join, normalize, resolve } from 'node:pa
 import { isScalar, isSeq, visit } from 'yaml'
 import { z } from 'zod'
 import { didYouMean } from '../../../src/did-you-mean.ts'
-import { attempt, Refusal } from '../../../src/errors.ts'
+import { attempt, Refusal, splitReason } from '../../../src/errors.ts'
 import { deepest, describeIssue, show } from '../../../src/field-issues.ts'
 import { nameSchema } from '../../../src/names.ts'
 import { DURATION_FORM, parseDuration } from '../../../src/schedule/duration.ts'
@@ -380,12 +380,12 @@ export function parseServiceFile(path: string, bytes: Buffer): ServiceFile {
   if (parsed.success)
     return { path, directory: resolve(dirname(path)), settings: parsed.data, placeOf: (key) => read.placeOf([key]) }
   const { path: keys, message } = deepest(parsed.error.issues)
-  const [problem, ...fix] = message.split('; ')
+  const { problem, fix } = splitReason(message)
   const name = keys.filter((key) => typeof key === 'string').join('.')
   // A missing key has no line, so it is reported at the start of the file.
   const place = read.document.has(keys[0]) ? read.placeOf(keys) : `${path}:1:1`
   throw new Refusal('Malformed', `${place}: ${name}: ${problem}`, {
-    fix: fix.join('; ') || 'correct the value (docs/reference/service-file.md)'
+    fix: fix ?? 'correct the value (docs/reference/service-file.md)'
   })
 }
 

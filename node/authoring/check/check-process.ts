@@ -7,7 +7,7 @@ import { flushCompileCache, getCompileCacheDir } from 'node:module'
 import { dirname, join } from 'node:path'
 import { setFlagsFromString } from 'node:v8'
 import { errorCode } from '../../../src/error-codes.ts'
-import { Refusal, receivedRefusal } from '../../../src/errors.ts'
+import { type ErrorParts, partsOf, Refusal, type RefusalName } from '../../../src/errors.ts'
 import { type CheckReport, check, type Effort, interceptionsOf } from '../../../src/spec/check.ts'
 import { isModelled } from '../../../src/spec/histories/kept-steps.ts'
 import { stepsOf } from '../../../src/spec/histories/shorten.ts'
@@ -50,7 +50,7 @@ interface Work {
   stuckMs?: number
 }
 
-type Outcome = { result: ClassReport[] | Replay } | { failed: { name: string; message: string } }
+type Outcome = { result: ClassReport[] | Replay } | { failed: ErrorParts & { name: RefusalName } }
 
 /** Histories of this size are enough to reveal most violations. */
 const SUGGEST_BOUNDS = { mutators: 4, alike: 1 }
@@ -92,7 +92,7 @@ async function runChild(work: Work, progress: Progress): Promise<ClassReport[] |
     awaitOutcome<Outcome>(startChild(), { ...work, stateDirectory }, progress)
   )
   if ('result' in outcome) return outcome.result
-  if ('failed' in outcome) throw receivedRefusal(outcome.failed.name, outcome.failed.message)
+  if ('failed' in outcome) throw new Refusal(outcome.failed.name, outcome.failed.problem, { fix: outcome.failed.fix })
   const stuck = stuckIn(work.directory)
   if (stuck !== null) throw new Refusal('Malformed', `the code under check hangs: ${stuck}`)
   throw new Refusal('Malformed', `the code under check made its process exit (${outcome.exit})`, {
@@ -322,7 +322,8 @@ if (process.argv[2] === '--check' && process.argv[1] === import.meta.filename &&
     } catch (error) {
       const { name, message } = error as Error
       const isOurs = errorCode(error) === name
-      send({ failed: { name: isOurs ? name : 'Malformed', message: isOurs ? message : `${name}: ${message}` } })
+      if (isOurs) send({ failed: { name: name as RefusalName, ...partsOf(error) } })
+      else send({ failed: { name: 'Malformed', problem: `${name}: ${message}` } })
     } finally {
       // Stay alive until the parent kills this process. A normal exit would add the code under check to the compile cache.
       process.channel?.ref()

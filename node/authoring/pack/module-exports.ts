@@ -8,7 +8,7 @@ import { flushCompileCache, getCompileCacheDir } from 'node:module'
 import { dirname } from 'node:path'
 import { serialize } from 'node:v8'
 import { errorCode } from '../../../src/error-codes.ts'
-import { Refusal, receivedRefusal } from '../../../src/errors.ts'
+import { type ErrorParts, partsOf, Refusal, type RefusalName } from '../../../src/errors.ts'
 import { forwardedBy } from '../../../src/versions/adapter.ts'
 import { metricsFault } from '../../../src/versions/class-metrics.ts'
 import { versionsLike } from '../../../src/versions/form-methods.ts'
@@ -62,7 +62,7 @@ export interface Inspection {
   name: string
 }
 
-type Outcome = { ok: true; found: unknown } | { ok: false; name: string; message: string }
+type Outcome = { ok: true; found: unknown } | ({ ok: false; name: RefusalName } & ErrorParts)
 /** The child's response. `isBusy` is true if a module has left handles open, in which case the process cannot be reused. */
 type InspectionResult = Outcome & { isBusy: boolean }
 
@@ -131,7 +131,7 @@ export async function inspect(inspections: readonly Inspection[]): Promise<unkno
   try {
     const answer = await requestExports(reader, inspections)
     if (!answer.isBusy && idle === undefined) setAside(reader)
-    if (!answer.ok) throw receivedRefusal(answer.name, answer.message)
+    if (!answer.ok) throw new Refusal(answer.name, answer.problem, { fix: answer.fix })
     return answer.found as unknown[]
   } finally {
     if (idle !== reader) child.kill('SIGKILL')
@@ -276,8 +276,8 @@ async function inspectModules(inspections: Inspection[]): Promise<Outcome> {
     } catch (error) {
       const { name, message } = error as Error
       // The built upgrade has its own copy of the Refusal class, so `instanceof` does not work.
-      if (errorCode(error) === name) return { ok: false, name, message }
-      return { ok: false, name: 'Malformed', message: `${inspection.name}: importing it failed: ${message}` }
+      if (errorCode(error) === name) return { ok: false, name: name as RefusalName, ...partsOf(error) }
+      return { ok: false, name: 'Malformed', problem: `${inspection.name}: importing it failed: ${message}` }
     }
   }
   return { ok: true, found }

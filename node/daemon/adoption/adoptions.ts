@@ -8,7 +8,7 @@ import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Logger } from 'pino'
 import { errorMessage, hasCode } from '../../../src/error-codes.ts'
-import { Refusal, receivedRefusal } from '../../../src/errors.ts'
+import { Refusal } from '../../../src/errors.ts'
 import { HTTP_METHOD } from '../../../src/http-method.ts'
 import type { Peer } from '../../../src/overlay/peer.ts'
 import type { AdoptionOrder } from '../../../src/overlay/protocol/events.ts'
@@ -345,7 +345,7 @@ export class AdoptionRequests {
     const { core, objects, listeners, returning, sandbox } = this.#init
     const adoption = core.adoptions.get(name)
     const object = core.objects.get(name)
-    if (object === undefined && hasData(adoption)) throw receivedRefusal('Usage', notHosted(name))
+    if (object === undefined && hasData(adoption)) throw new Refusal('Usage', notHosted(name))
     const current = object?.state.current ?? null
     const phase = object?.state.phase
     const hosts = (record: { peer: string; objects: Readonly<Record<string, { version: number }>> }): boolean =>

@@ -2,7 +2,6 @@
  * Decides which alarms are still problems (SPEC C50). An alarm about a state lasts exactly as long as that state. Only an alarm
  * about a past event ends with time. Other alarms are not problems of their own, because the status derives those from the records.
  */
-import { splitReason } from '../../../src/errors.ts'
 import type { Peer } from '../../../src/overlay/peer.ts'
 import type { AlarmName, AlarmSubject } from '../../../src/overlay/protocol/alarms.ts'
 import { advise, ITS_HOST } from '../../../src/remedy.ts'
@@ -37,6 +36,7 @@ interface Raised {
   name: AlarmName
   text: string
   about?: AlarmSubject | undefined
+  fix?: string | undefined
 }
 
 /** Keeps the last alarm of each name and subject until it has ended, so that a flood of other alarms cannot displace it. */
@@ -70,9 +70,7 @@ export class OpenAlarms {
   }
 }
 
-function toProblem({ name, text, about: { bundle, piece: _, ...subject } = {} }: Raised): OwnProblem {
-  // Only the errors of the bundle store end with a fix. The text of another alarm may quote hosted code.
-  const { problem: detail, fix } = bundle === undefined ? { problem: text, fix: undefined } : splitReason(text)
+function toProblem({ name, text: detail, fix, about: { bundle: _, piece: __, ...subject } = {} }: Raised): OwnProblem {
   const advice = fix === undefined ? {} : { advice: advise('repair', fix, null, ITS_HOST) }
   return { kind: 'alarm', subject: { ...subject, name }, severity: 'poor', facts: { name }, detail, ...advice }
 }

@@ -7,7 +7,7 @@
  */
 import { basename } from 'node:path'
 import { didYouMean } from '../../../src/did-you-mean.ts'
-import { Refusal, receivedRefusal } from '../../../src/errors.ts'
+import { Refusal } from '../../../src/errors.ts'
 import type { ObjectState } from '../../../src/overlay/protocol/lifecycle.ts'
 import type { PhaseName } from '../../../src/overlay/protocol/record.ts'
 import { isApplicationVersion } from '../../../src/upgrade/module-names.ts'
@@ -146,7 +146,7 @@ export class Tasks {
     const number = this.#history.begin(object, version, since)
     const start = () =>
       this.#launch(object, current, number, request, caller).catch((cause: Error) => {
-        throw cause instanceof Refusal ? cause : receivedRefusal('TaskRefused', cause.message)
+        throw cause instanceof Refusal ? cause : new Refusal('TaskRefused', cause.message, { cause })
       })
     const task = new RunningTask({
       number,

@@ -279,6 +279,7 @@ export type Event =
       pieces?: Uint8Array
       full?: boolean
       reason: string
+      fix?: string | undefined
     }
   /**
    * The pieces that this bundle shares with other local bundles have been reused. `pieces` is a bit field of all the pieces
@@ -490,7 +491,7 @@ export type Effect =
   | { type: 'migrate-once'; step: 'start' | 'stop'; run: string; object: string; entry: string }
   /** The response to an operator's request. It contains only plain values, because it is sent to another process. */
   | { type: 'answer'; request: number; ok: boolean; refusal?: RefusalName; text: string }
-  | { type: 'alarm'; name: AlarmName; text: string; about?: AlarmSubject | undefined }
+  | { type: 'alarm'; name: AlarmName; text: string; about?: AlarmSubject | undefined; fix?: string | undefined }
   /**
    * Measures this node's load in calls per second. For each threshold, a `load` event reports whether the load is initially
    * above or below it, and further events report every crossing. The list replaces the previous list, and an empty list stops

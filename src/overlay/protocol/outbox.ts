@@ -60,8 +60,8 @@ export class Outbox {
     return true
   }
 
-  alarm(name: AlarmName, text: string, about?: AlarmSubject): void {
-    this.#queue({ type: 'alarm', name, text, about })
+  alarm(name: AlarmName, text: string, about?: AlarmSubject, fix?: string): void {
+    this.#queue({ type: 'alarm', name, text, about, fix })
   }
 
   /** Responds to an operator's request with a confirmation or a refusal. */

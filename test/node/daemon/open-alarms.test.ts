@@ -48,6 +48,18 @@ describe('the end of an alarm (SPEC C50)', () => {
     assert.deepEqual(open(0), [])
   })
 
+  it('C50: the advice of an alarm is its fix, and never a part of its cause', () => {
+    const bundle = lone.inject(MANUAL).manifest.bundle.sha256
+    const reason = 'the file "a; b" cannot be written'
+    const fail = (fix?: string) => {
+      lone.step({ type: 'unpacked', bundle, ok: false, reason, fix })
+      const { detail, advice } = alarms.problems(0)[0]!
+      return [detail, advice?.[0]?.steps[0]?.text]
+    }
+    assert.deepEqual(fail(), [reason, undefined])
+    assert.deepEqual(fail('free some space'), [reason, 'free some space'])
+  })
+
   for (const end of ['installed', 'replaced'])
     it(`C50: an adapter that did not start is a problem until its version is ${end}`, () => {
       const entry = lone.inject(MANUAL)
