@@ -64,13 +64,13 @@ for (const [name, flags] of [
     }
 
     /** Checks that the ballast was written only twice, and that nothing is lost. */
-    async function check(release: number): Promise<void> {
+    async function check(release: number, directories = 2): Promise<void> {
       await settle(release)
       const present = find(`{objects/Till/*/files/object,host/spare-code/Till}/${BALLAST}`)
       for (const path of present) copies.add(`${lstatSync(path).ino} ${lstatSync(path).birthtimeMs}`)
       // A busy host kills a rehearsal and starts it again. The spare directory is lost if it is being updated just then.
       const restarts = till().daemon.stderr.filter((line) => line.includes('too busy for a rehearsal'))
-      assert.equal(present.length, Math.min(release, 2))
+      assert.equal(present.length, directories)
       assert.ok(copies.size <= 2 + restarts.length, `${copies.size} copies after release ${release}`)
       assert.equal(await (await fetch(`http://127.0.0.1:${till().port}/code`)).text(), 'shipped')
       assert.deepEqual(await fleet.listLost(till()), [])
@@ -79,7 +79,7 @@ for (const [name, flags] of [
 
     it('Y43: releases, rehearsals, trials and "migrateOnce" share two directories, and kept states have no code', async () => {
       await deploy(1)
-      await check(1)
+      await check(1, 1)
       await deploy(2, 'rehearse: none')
       await check(2)
       await deploy(3, `migrate: echo 3 > migrated.txt\nskipNoopMigrate: true\nmigrateOnce: test -f ${BALLAST}`)
@@ -108,6 +108,7 @@ for (const [name, flags] of [
       await deploy(6, 'migrate: echo > sales.txt\nrehearse: none')
       await settle(6)
       await sign([0], 'undo', '--restore-data', '--yes')
-      await check(5)
+      // The state that was given up keeps its code, so no directory is spare.
+      await check(5, 1)
     })
   })
