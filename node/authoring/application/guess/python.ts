@@ -7,6 +7,7 @@ import { type Database, type Findings, type Framework, guessed, noteIf } from '.
 import { NodePackage } from './node-package.ts'
 import { findFrontEndBuild } from './package-managers.ts'
 import type { Project } from './project.ts'
+import { findPythonServer } from './python-server.ts'
 import { renamePrograms } from './shell-edits.ts'
 
 const PACKAGES = 'packages'
@@ -77,16 +78,20 @@ function findPackages(project: Project, target: string, command: string): Findin
   return {
     guesses: guessed(source, { variables: { PYTHONPATH: target }, build, include: [target] }),
     notes: [
-      'the hosts need the same version of Python as this machine',
+      '"build" runs the python3 of your shell, and the hosts need the same version in /usr/bin or /usr/local/bin',
       ...noteIf(source === 'poetry.lock', '"build" needs the plugin poetry-plugin-export')
     ]
   }
 }
 
+function readRequirements(project: Project): string {
+  const files = [findRequirements(project) ?? [], project.list('requirements/{base,common}.txt')].flat()
+  return files.map((file) => project.readCode(file)).join('\n')
+}
+
 /** Returns the database server for which the project installs a driver. */
 function findDriver(project: Project): Database | undefined {
-  const files = [findRequirements(project) ?? [], project.list('requirements/{base,common}.txt')].flat()
-  const [name] = DRIVER.exec(files.map((file) => project.readCode(file)).join('\n')) ?? []
+  const [name] = DRIVER.exec(readRequirements(project)) ?? []
   return name === undefined ? undefined : assumeServer(name.toLowerCase())
 }
 
@@ -105,7 +110,10 @@ export function readPython(project: Project): Framework {
   return {
     data: findData(project, django),
     forHosts: forPythonHosts,
-    findCommands: () => [django?.findCommands() ?? {}, findAlembicMigration(project)],
+    findCommands: () => [
+      django?.findCommands() ?? findPythonServer(project, readRequirements(project)),
+      findAlembicMigration(project)
+    ],
     findBuild: ({ command = '' }) => [
       findPackages(project, target, command),
       findFrontEndBuild(NodePackage.find(project)),

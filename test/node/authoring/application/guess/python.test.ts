@@ -195,6 +195,19 @@ describe('init --app in another Python project', () => {
     assert.match(reverse!, /^python3 -m alembic downgrade .*UPSTART_PREVIOUS_CODE/)
   })
 
+  it('without a Procfile, it finds the application of Flask or FastAPI', () => {
+    const commandOf = (files: Record<string, string>) => guess({ 'requirements.txt': 'flask', ...files }).command
+    const gunicorn = 'python3 -m gunicorn --bind 127.0.0.1:$PORT'
+    const [flask, fastApi] = ['site = Flask(__name__)\n', 'app = FastAPI()\n']
+    assert.equal(commandOf({ 'app.py': flask }), `${gunicorn} app:site`)
+    assert.equal(commandOf({ 'app/__init__.py': `def create_app():\n    ${flask}` }), `${gunicorn} 'app:create_app()'`)
+    assert.equal(
+      commandOf({ 'app/main.py': fastApi, 'requirements.txt': 'fastapi[standard]' }),
+      'python3 -m uvicorn --host 127.0.0.1 --port $PORT app.main:app'
+    )
+    assert.equal(commandOf({ ...FLASK, 'app.py': flask }), 'python3 -m gunicorn app:app')
+  })
+
   it('a SQLite file for something else does not make the migration of a database server pass', () => {
     const alembic = 'sqlalchemy.url = postgresql+psycopg://desk:hunter2@db/desk'
     const { data, migrate, notes } = guess({ ...FLASK, 'alembic.ini': alembic, 'app.py': "open('cache.db')" })
