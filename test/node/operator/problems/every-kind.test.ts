@@ -91,7 +91,8 @@ describe('every kind of problem', () => {
       assert.doesNotMatch(`${text} ${fix}`, /undefined|NaN|\[object/)
       for (const command of COMMANDS) {
         const printed = await print(status, ...command)
-        const shown = command[0] === 'status' ? formatRemedy(usualOptions(remedy)) : fix
+        const isBrief = command[0] === 'status' || command[0] === 'wait'
+        const shown = isBrief ? formatRemedy(usualOptions(remedy)) : fix
         assert.ok(
           isPrinted(command[0] === 'status' ? heading : text, printed) && isPrinted(shown, printed),
           `${command[0]} lacks "${text}":\n${printed}`
