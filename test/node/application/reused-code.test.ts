@@ -97,8 +97,8 @@ describe('the reused directories of a large application', function () {
   afterEach(() => site.remove())
 
   /** The temporary directory of a test may be in memory, where no file gets a stamp. */
-  function moveToDisk(context: Mocha.Context): void {
-    if (!LOCAL_SYSTEMS.has(statfsSync('/var/tmp').type)) context.skip() // lacks: ext4, XFS or btrfs
+  function moveToDisk(this: Mocha.Context): void {
+    if (!LOCAL_SYSTEMS.has(statfsSync('/var/tmp').type)) this.skip() // lacks: ext4, XFS or btrfs
     site.remove()
     site = new Site(true, '/var/tmp')
   }
@@ -108,7 +108,7 @@ describe('the reused directories of a large application', function () {
   const spare = (): string => join(site.root, 'spare-code/App')
 
   it('Y43: unchanged files stay with their times, and a changed file gets a new time even if it was there before @long', async function () {
-    moveToDisk(this)
+    moveToDisk.call(this)
     const [one, two] = [await large({ app: '1', 'old/file': '' }), await large({ app: '2', 'new/file': '' })]
     await site.install(one)
     const [ballast, first] = [statusOf(BALLAST), statusOf('app')]
@@ -157,7 +157,7 @@ describe('the reused directories of a large application', function () {
   })
 
   it('Y43: nothing that the application has left in the directory survives, even with a forged record @long', async function () {
-    moveToDisk(this)
+    moveToDisk.call(this)
     const files = { same: 'shipped', linked: 'shipped', 'folder/file': 'shipped' }
     const version = await large(files)
     await site.install(version)

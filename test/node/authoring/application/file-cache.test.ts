@@ -120,7 +120,7 @@ describe('the cache of the files of a release', () => {
   })
 
   it('U31: the cache of another user is not believed', async function () {
-    if (process.geteuid?.() !== 0) this.skip()
+    if (process.geteuid?.() !== 0) this.skip() // lacks: root
     await build()
     const directory = join(top, 'cache/upstart/files')
     chownSync(join(directory, readdirSync(directory)[0]!), 1, 1)
