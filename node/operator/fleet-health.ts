@@ -5,7 +5,7 @@
  */
 
 import type { ObjectHealth } from '../../src/overlay/protocol/annex.ts'
-import { reportsTrouble } from '../../src/overlay/protocol/record.ts'
+import { reportsTrouble } from '../../src/overlay/protocol/recorded-kill.ts'
 import type { TrafficReport } from '../../src/overlay/protocol/traffic-report.ts'
 import {
   type CallCounts,

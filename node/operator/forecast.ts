@@ -4,7 +4,7 @@
  */
 
 import { formatCount, shortPeer } from '../../src/format.ts'
-import { reportsTrouble } from '../../src/overlay/protocol/record.ts'
+import { reportsTrouble } from '../../src/overlay/protocol/recorded-kill.ts'
 import { hasBegun } from '../../src/overlay/protocol/turn.ts'
 import { formatTime } from '../../src/schedule/duration.ts'
 import type { WaitKind } from '../../src/wait-kinds.ts'

@@ -3,7 +3,8 @@
  * wait is judged once. Endless retries of something that keeps failing are no progress, and neither is the expiry of a pause.
  */
 
-import { type ObjectRecord, reportsTrouble } from '../../src/overlay/protocol/record.ts'
+import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
+import { reportsTrouble } from '../../src/overlay/protocol/recorded-kill.ts'
 import { type AwaitedMembers, NO_AWAITED_MEMBERS } from '../../src/overlay/protocol/turn.ts'
 import { isRunHalted } from './migration-runs.ts'
 import {

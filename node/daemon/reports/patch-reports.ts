@@ -15,7 +15,7 @@ import {
   type PatchReport,
   type PatchRun
 } from '../../../src/overlay/protocol/annex-reports.ts'
-import { reportsTrouble } from '../../../src/overlay/protocol/record.ts'
+import { reportsTrouble } from '../../../src/overlay/protocol/recorded-kill.ts'
 import { listClosedWindows } from '../../../src/schedule/weekly-window.ts'
 import { shortened } from '../../../src/waiting-times.ts'
 import { isDown, readableObjects } from '../../operator/peer-status.ts'

@@ -4,7 +4,7 @@
  */
 
 import { splitReason } from '../../../src/errors.ts'
-import { reportsTrouble } from '../../../src/overlay/protocol/record.ts'
+import { reportsTrouble } from '../../../src/overlay/protocol/recorded-kill.ts'
 import { advise, ITS_HOST, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { remedyOf } from '../earlier-releases.ts'
 import { KEPT_STATE } from '../kept-state-problems.ts'

@@ -248,9 +248,3 @@ export function tellsFailure({ objects }: PeerRecord): boolean {
   for (const object in objects) if (objects[object]!.failed.length > 0) return true
   return false
 }
-
-/**
- * Whether something has gone wrong with an object that does not serve, or that stays behind its newest version. Records cannot gain a
- * field, and every release gives a reason in just that case.
- */
-export const reportsTrouble = ({ reason }: Pick<ObjectRecord, 'reason'>): boolean => reason !== ''

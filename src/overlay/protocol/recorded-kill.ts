@@ -1,4 +1,4 @@
-/** Reads the kill of a server from a record. Records cannot gain new fields, so a kill uses two existing fields (SPEC X4). */
+/** Reads kills and other trouble from a record. Records cannot gain new fields, so a kill uses two existing fields (SPEC X4). */
 import type { ObjectRecord } from './record.ts'
 
 /**
@@ -20,3 +20,9 @@ export const CRASHES_FOR_KILL = 2
 /** Returns the number of consecutive crashes, if the object is unstable. */
 export const crashesOf = ({ crashes, why }: Pick<ObjectRecord, 'crashes' | 'why'>): number | undefined =>
   why?.kind === 'killed' ? undefined : crashes
+
+/**
+ * Whether something has gone wrong with an object that does not serve, or that stays behind its newest version. Records cannot gain a
+ * field, and every release gives a reason in just that case.
+ */
+export const reportsTrouble = ({ reason }: Pick<ObjectRecord, 'reason'>): boolean => reason !== ''

@@ -4,8 +4,8 @@ import { failsMore } from '../../schedule/traffic-comparison.ts'
 import type { Head } from '../../upgrade/log.ts'
 import type { Entry } from '../../upgrade/manifest.ts'
 import { BEGUN } from './lifecycle.ts'
-import { type ObjectRecord, type PeerRecord, reportsTrouble } from './record.ts'
-import { crashesOf } from './recorded-kill.ts'
+import type { ObjectRecord, PeerRecord } from './record.ts'
+import { crashesOf, reportsTrouble } from './recorded-kill.ts'
 
 type Shows = Pick<PeerRecord, 'head' | 'objects'>
 
