@@ -126,7 +126,8 @@ export class Activities {
     const unaware: Activity = { state: 'waiting', text: `has not received version ${wanted} yet` }
     if (record === undefined) return unaware
     const { version, phase, reason, serving } = record
-    const share = peer.self ? this.#status.objects[object]?.progress : undefined
+    // While the calls finish, the last report is that of the preparation.
+    const share = peer.self && phase !== 'draining' ? this.#status.objects[object]?.progress : undefined
     if (phase === 'warming' && hasWorker(peer, object, 'stopping'))
       return { state: 'active', text: 'serving, while its workers finish their jobs' }
     if (isSwitching(record)) return { state: 'active', text: this.#describePhase(object, record), share }
@@ -176,8 +177,11 @@ export class Activities {
   }
 
   #describePhase(object: string, { phase, version, target }: ObjectRecord): string {
-    const { servers = [], migrates } = this.#status.log.find((one) => one.version === (target || version)) ?? {}
+    const upgrade = this.#status.log.find((one) => one.version === (target || version))
+    const { servers = [], migrates, application } = upgrade ?? {}
     const isServer = servers.some((one) => one.object === object)
+    // The manifest of an application does not say whether "migrate" exists, and the host may skip it.
+    if (phase === 'transforming' && application !== undefined) return 'switching versions, and migrating if necessary'
     // Every upgrade passes through this phase, even if it leaves the data as it is.
     if (phase === 'transforming' && !(migrates?.includes(object) ?? !isServer)) return 'switching to the new version'
     return (isServer ? SERVER_PHASES : PHASES)[phase as keyof typeof PHASES] ?? phase

@@ -148,7 +148,8 @@ function hostCodeNotes(module: string, program: Program, files: readonly FoundFi
   const paths = files
     .filter(({ type }) => type === 'file')
     .map(({ path }) => (base === '.' ? path : relative(base, path)))
-  const note = adviseOnHostCode(program.command, paths)
+  const isApplication = program.role === 'object' && program.application !== undefined
+  const note = adviseOnHostCode(program.command, paths, { isApplication })
   return note === undefined ? [] : [`${basename(module).split('.')[0]}: ${note}`]
 }
 

@@ -59,9 +59,15 @@ function lastCommandOf(line: string): string[] {
  * Returns a note for the author if the command starts code that is installed on the host.
  * @param files the paths of the bundled files, relative to the directory in which the command runs
  */
-export function adviseOnHostCode(command: string | readonly string[], files: readonly string[]): string | undefined {
+export function adviseOnHostCode(
+  command: string | readonly string[],
+  files: readonly string[],
+  { isApplication = false } = {}
+): string | undefined {
   const { code, kind } = findStarted(command) ?? {}
   if (code === undefined) return undefined
+  // A module such as gunicorn only serves the application's own code.
+  if (isApplication && kind === 'module') return undefined
   const names = kind === 'module' ? [code.split('.')[0], `${code}.py`] : []
   const isBundled =
     kind === 'module'
@@ -69,6 +75,8 @@ export function adviseOnHostCode(command: string | readonly string[], files: rea
       : !isAbsolute(code) && (kind === 'script' || code.includes('/'))
   if (isBundled) return undefined
   const twin = files.find((path) => basename(path) === basename(code))
+  if (isApplication && twin === undefined)
+    return `the command starts ${code}, which is installed on each host, so a release does not change it. To ship that program, put it into the application's directory with "build" and "include", and write its path in "command"`
   const fix =
     twin === undefined
       ? 'To upgrade the program through the fleet, add it to the bundle and refer to it by a path that begins with "./"'

@@ -102,7 +102,7 @@ export function findUnopened(host: string, status: Status, wanted: readonly stri
   }
   return wanted.every((text) => isReported(text) || isOfRemoved(status, text))
     ? undefined
-    : `${host} has not opened its listeners yet`
+    : `${host} is still opening its listeners`
 }
 
 /**

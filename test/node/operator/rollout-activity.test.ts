@@ -36,6 +36,17 @@ const HALT = { object: 'IntSet', version: 2, blamesVersion: true, text: 'calls f
 const HALTED: Partial<Status> = { halts: [{ ...HALT, cause: 'errors' }] }
 
 describe('what a peer is doing during a roll-out', () => {
+  it('does not claim that an application migrates, and shows no share while calls finish', () => {
+    const status = statusOf({ phase: 'draining', target: 2 }, { phase: 'transforming', target: 2 })
+    status.log[1]!.application = 'release'
+    status.peers[0]!.self = true
+    status.objects['IntSet'] = { ...status.objects['IntSet']!, progress: 0.72 }
+    assert.deepEqual(shown(status), [
+      'active | finishing its calls in flight',
+      'active | switching versions, and migrating if necessary'
+    ])
+  })
+
   it('tells a canary from the peers that wait for it, and for its soak', () => {
     const step = { text: '', state: 'now' as const, peers: { known: 1, run: 0 }, reason: '', dueAt: null }
     const rollouts = [{ object: 'IntSet', className: 'IntSet', version: 2, steps: [step] }]

@@ -79,6 +79,12 @@ describe('upstart init of a packaged service', function () {
     for (const command of bundled) assert.equal(adviseOnHostCode(command, ['notesd', 'app.py']), undefined)
   })
 
+  it('Y1: the advice for an application names its keys, and accepts a server module of the host', () => {
+    const advise = (command: string) => adviseOnHostCode(command, ['app.py'], { isApplication: true })
+    assert.equal(advise('python3 -m gunicorn app:app'), undefined)
+    assert.match(advise('notesd')!, /starts notesd.*"build" and "include"/)
+  })
+
   it('never suggests that the service has no data', async () => {
     unit('ExecStart=/usr/bin/sleep 1')
     assert.match((await upstart(INIT)).error, /: --writes PATH$/m)
