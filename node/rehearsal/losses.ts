@@ -63,7 +63,7 @@ export const isBookkeeping = ({ unit, subject }: Pick<Finding, 'unit' | 'subject
 
 function findingOf(found: Found): Finding {
   const finding: Finding = { after: 'rollback', fields: [], halts: true, examples: [], ...found }
-  return isBookkeeping(finding) ? excused(finding, 'the table belongs to a migration tool') : finding
+  return isBookkeeping(finding) ? excused(finding, 'this is expected in the table of a migration tool') : finding
 }
 
 const keyOfCollection = ({ name, unit }: Collection): string => `${unit} ${name}`
