@@ -58,20 +58,24 @@ async function measureReleases(directory: string): Promise<string> {
   await using plain = new PlainService(tiny.directory, join(directory, 'plain'))
   if (values.packages === undefined) large.generatePackages(Number(values.mb) * MIB, Number(values.files))
   else await large.copyPackages(values.packages)
+  for (const one of [tiny, large]) one.isRehearsed = false
   await tiny.release()
   const first = await large.release()
   // The second release on a host writes its spare directory.
   for (const one of [tiny, large]) await one.release()
-  const rehearsed = await repeat({ tiny: () => tiny.release(), large: () => large.release() })
-  for (const one of [tiny, large]) one.omitRehearsal()
+  await large.copyCheckout()
   await plain.release()
+  // The cleanup after a large release must not slow down the next measurement.
+  const settle = (): Promise<void> => large.untilIdle()
   const bare = await repeat({
     tiny: () => tiny.release(),
-    plain: () => plain.release(),
-    large: () => large.release(),
-    fresh: () => large.releaseFromFreshCheckout(),
-    hashing: () => large.hash()
+    large: () => large.release().finally(settle),
+    fresh: () => large.releaseFromFreshCheckout().finally(settle),
+    hashing: () => large.hash(),
+    plain: () => plain.release()
   })
+  for (const one of [tiny, large]) one.isRehearsed = true
+  const rehearsed = await repeat({ tiny: () => tiny.release(), large: () => large.release().finally(settle) })
   while (large.releases < Number(values.releases)) await large.release()
   const disk = await large.measureDisk()
   const undone = await large.undo()

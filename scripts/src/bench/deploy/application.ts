@@ -1,10 +1,11 @@
 /** An application with a practice fleet of its own, for `scripts/bench deploy`. */
 import { execFile } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
-import { mkdirSync, readFileSync, rmSync } from 'node:fs'
+import { existsSync, mkdirSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import type { Status } from '../../../../node/operator/status.ts'
+import { until } from '../../../../test/harness/fleet.ts'
 import { Repository } from '../../../../test/harness/repository.ts'
 
 export interface Deployed {
@@ -14,12 +15,15 @@ export interface Deployed {
 }
 
 const UPSTART = join(import.meta.dirname, '../../../../node/bin/upstart.js')
+const IDLE_MS = 120_000
 const SERVICE = 'name: Notes\ncommand: node server.js\ndata: [notes.db]\nhosts: one\n'
 const server = (release: number): string => `const db = new (require('node:sqlite').DatabaseSync)('notes.db')
 db.exec('PRAGMA journal_mode=WAL; CREATE TABLE IF NOT EXISTS notes (text)')
 require('node:http').createServer((_, response) => response.end('ok')).listen(process.env.PORT, '127.0.0.1')
 // release ${release}
 `
+
+const cacheOf = (checkout: string): string => `${checkout}.cache`
 
 export const run = promisify(execFile)
 
@@ -31,12 +35,15 @@ export async function timed(work: () => Promise<unknown>): Promise<Deployed> {
 
 export class BenchApplication implements AsyncDisposable {
   releases = 0
+  isRehearsed = true
+  readonly #checkout: string
   readonly #top: string
   readonly #app: Repository
   #settings = SERVICE
 
   private constructor(top: string) {
     this.#top = top
+    this.#checkout = join(top, 'checkout')
     this.#app = new Repository(join(top, 'app')).write({ '.gitignore': 'node_modules\nnotes.db*\n' })
   }
 
@@ -67,24 +74,25 @@ export class BenchApplication implements AsyncDisposable {
     this.#settings += 'include: [node_modules]\n'
   }
 
-  omitRehearsal(): void {
-    this.#settings += 'rehearse: none\n'
-  }
-
   /** Changes one line, and deploys it. */
   async release(): Promise<Deployed> {
     this.#commit()
     return await this.#upstart(this.directory, 'deploy')
   }
 
-  /** The copy has other inodes and another path, so nothing is cached for it. */
+  /** Makes the second checkout, whose files have other inodes and times. */
+  async copyCheckout(): Promise<void> {
+    await run('cp', ['-a', '--no-preserve=timestamps', this.directory, this.#checkout])
+    // The peer's syncs would otherwise wait for the copy.
+    await run('sync', ['--file-system', this.#checkout])
+  }
+
+  /** Deploys from the second checkout with an empty cache, as a job in CI does. */
   async releaseFromFreshCheckout(): Promise<Deployed> {
     this.#commit()
-    const copy = join(this.#top, `checkout-${this.releases}`)
-    await run('cp', ['-a', this.directory, copy])
-    // The peer's syncs would otherwise wait for the copy.
-    await run('sync', ['--file-system', copy])
-    return await this.#upstart(copy, 'deploy').finally(() => rmSync(copy, { recursive: true }))
+    await run('git', ['pull', '--quiet', '--ff-only', this.directory], { cwd: this.#checkout })
+    rmSync(cacheOf(this.#checkout), { recursive: true, force: true })
+    return await this.#upstart(this.#checkout, 'deploy')
   }
 
   async undo(): Promise<Deployed> {
@@ -99,10 +107,18 @@ export class BenchApplication implements AsyncDisposable {
 
   /** Returns the allocated bytes. */
   async measureDisk(): Promise<{ peer: number; application: number }> {
+    // `du` would miss the spare directory while the peer moves it.
+    await this.untilIdle()
     // `du` fails if the peer removes a file meanwhile, but its sum is right all the same.
     const measure = async (path: string): Promise<number> =>
       Number.parseInt((await run('sh', ['-c', 'du -sB1 --exclude .git "$0" | cut -f1', path])).stdout, 10)
     return { peer: await measure(join(this.#top, '.upstart')), application: await measure(this.directory) }
+  }
+
+  /** Waits until the peer has taken its spare directory back from the previous version, which is its last work after a release. */
+  async untilIdle(): Promise<void> {
+    const spare = join(this.#top, '.upstart/bench-1/host/spare-code/Notes')
+    await until('the peer has a spare directory', () => existsSync(spare), IDLE_MS)
   }
 
   async readSandbox(): Promise<string> {
@@ -113,14 +129,14 @@ export class BenchApplication implements AsyncDisposable {
   #commit(): void {
     this.releases += 1
     this.#app.commit(`Release ${this.releases}`, {
-      'upstart-service.yaml': this.#settings,
+      'upstart-service.yaml': this.#settings + (this.isRehearsed ? '' : 'rehearse: none\n'),
       'server.js': server(this.releases)
     })
   }
 
   async #upstart(cwd: string, ...args: string[]): Promise<Deployed> {
     const report = join(this.#top, 'memory')
-    const env = { ...process.env, XDG_CACHE_HOME: join(this.#top, 'cache') }
+    const env = { ...process.env, XDG_CACHE_HOME: cacheOf(cwd) }
     const words = ['-f', '%M', '-o', report, process.execPath, UPSTART, ...args]
     const { seconds } = await timed(() => run('/usr/bin/time', words, { cwd, env }))
     return { seconds, memoryBytes: 1024 * Number(readFileSync(report, 'utf8')) }
