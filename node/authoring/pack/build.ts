@@ -37,6 +37,9 @@ const APPLICATION_RUNTIME = 'application-runtime.js'
 const TARGET = { bundle: true, platform: 'node', format: 'esm', target: 'node24', legalComments: 'none' } as const
 const define = { __dirname: 'import.meta.dirname', __filename: 'import.meta.filename' }
 
+/** esbuild keeps only the positions that a module's own map has. A full map of the runtime would take 40% of each bundle. */
+const LEAST_MAP = JSON.stringify({ version: 3, sources: [`upstart-peer:${APPLICATION_RUNTIME}`], mappings: 'AAAA' })
+
 let applicationRuntime: Promise<Uint8Array> | undefined
 
 /**
@@ -50,7 +53,8 @@ export function buildApplicationRuntime(): Promise<Uint8Array> {
     entryPoints: [join(CORE, APPLICATION_ENTRY)],
     write: false,
     logLevel: 'silent',
-    define
+    define,
+    footer: { js: `//# sourceMappingURL=data:application/json;base64,${btoa(LEAST_MAP)}` }
   }).then(({ outputFiles }) => outputFiles[0]!.contents)
   return applicationRuntime
 }
