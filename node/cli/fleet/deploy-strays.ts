@@ -65,7 +65,7 @@ function refuseLost(found: readonly HostStrays[], undone: string, mayBeShipped: 
   throw new Refusal('StrayFiles', `nothing was ${undone}, because on ${hosts} ${first.problem}`, {
     fix: [
       option('repair', null, step(first.fix!)),
-      option('force', 'to release to the other hosts anyway', step('pass --no-host-check'))
+      option('force', 'to release anyway, although such a host will halt', step('pass --no-host-check'))
     ]
   })
 }
