@@ -610,6 +610,9 @@ export class Machine implements ObservedMachine, HostContext {
   onRuns(version: number): void {
     this.#context.checkers.onRuns(this, version)
   }
+  versionAfter(object: string, version: number): number {
+    return this.#context.world.versionAfter(object, version)
+  }
   onDown(object: string): void {
     this.#context.checkers.onDown(this, object)
     this.#context.onStopped(this.index, object)

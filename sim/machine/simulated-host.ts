@@ -60,6 +60,8 @@ export interface HostContext {
   onEvent(event: Event): void
   /** Called before code of this version runs. */
   onRuns(version: number): void
+  /** Returns the object's next version. The versions in between belong to other objects. */
+  versionAfter(object: string, version: number): number
   /** Called when the object stops serving for an upgrade. */
   onDown(object: string): void
   onServing(object: string, version: number): void
@@ -392,9 +394,15 @@ export class SimulatedHost {
       })
   }
 
+  /** The code that simulates a past version is in the bundle of the object's next version. */
+  #onRunsChain({ object, version, past, future }: Extract<HostCommand, { command: 'start' | 'prove' }>): void {
+    const bringing = past.map((one) => this.#context.versionAfter(object, one))
+    for (const one of [version, ...bringing, ...future]) this.#context.onRuns(one)
+  }
+
   #beginStart(hosted: SimulatedObject, command: Extract<HostCommand, { command: 'start' }>): string | undefined {
     const { attempt, version } = command
-    for (const one of [version, ...needs(command.past), ...command.future]) this.#context.onRuns(one)
+    this.#onRunsChain(command)
     this.#installInPlace(hosted, attempt, version)
     const directory = hosted.attempts.get(attempt)
     if (hosted.open !== null) return `attempt ${hosted.open.attempt} is open (${hosted.open.state})`
@@ -447,7 +455,7 @@ export class SimulatedHost {
 
   #beginProve(hosted: SimulatedObject, command: Extract<HostCommand, { command: 'prove' }>): string | undefined {
     const { attempt, version } = command
-    for (const one of [version, ...needs(command.past), ...command.future]) this.#context.onRuns(one)
+    this.#onRunsChain(command)
     if (hosted.open !== null) return `attempt ${hosted.open.attempt} is open (${hosted.open.state})`
     hosted.open = { attempt, version, past: command.past, future: command.future, state: 'proving' }
     return hosted.attempts.get(command.inPlace ?? attempt)?.complete ? undefined : 'its migration has not finished'
@@ -626,9 +634,6 @@ export class SimulatedHost {
     for (const contents of [held, hosted.acknowledged]) contents.forget(gone)
   }
 }
-
-/** Returns the bundles that past simulation objects need. The code that simulates version p is in the bundle of version p + 1. */
-const needs = (past: readonly number[]): number[] => past.map((version) => version + 1)
 
 export function describeCommand(command: HostCommand): string {
   const attempt = attemptOf(command)

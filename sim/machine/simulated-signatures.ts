@@ -268,6 +268,14 @@ export class SigningWorld {
     return chained === undefined ? rivals : [chained, ...rivals]
   }
 
+  /** Returns the first later version that changes an object, or a version that was never signed if there is none. */
+  versionAfter(object: string, version: number): number {
+    const isOfObject = ({ manifest }: Entry): boolean => manifest.classes.some(({ to }) => objectOfClass(to) === object)
+    let next = version + 1
+    while (this.entriesOf(next).length > 0 && !this.entriesOf(next).some(isOfObject)) next += 1
+    return next
+  }
+
   entryOf(hash: string): Entry | undefined {
     return this.entries.find((one) => one.hash === hash) ?? this.rivals.find((one) => one.hash === hash)
   }
