@@ -1,9 +1,10 @@
 /** Converts errors to HTTP responses in the problem details format (RFC 9457). */
-import { type ServerResponse, STATUS_CODES } from 'node:http'
+import type { ServerResponse } from 'node:http'
 import type { FastifyError } from 'fastify'
 import { PHRASES } from '../../src/earlier-releases.ts'
 import { CallError, type CallErrorName, type Executed, encodeError } from '../../src/errors.ts'
 import { tokensIn } from './message.ts'
+import { STATUS_CODES } from './node-http.ts'
 
 export interface Problem {
   status: number

@@ -3,7 +3,6 @@
  * the requests and enforces timeouts on its clients. Responses always use HTTP/1.1, and the listener converts them for older
  * clients.
  */
-import { STATUS_CODES } from 'node:http'
 import { type Connection, readFrom } from './connection.ts'
 import { type BodyReader, failureHeaders, pairsIn, readRequestHead } from './framing.ts'
 import {
@@ -16,6 +15,7 @@ import {
   type HttpRequest,
   type HttpResponse
 } from './message.ts'
+import { STATUS_CODES } from './node-http.ts'
 import { HttpError, type Problem, problemResponse, serviceProblemOf, untranslatable, withholdCause } from './problem.ts'
 import { lasting } from './reused-buffer.ts'
 import { StreamedBody } from './streamed-body.ts'

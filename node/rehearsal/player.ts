@@ -5,9 +5,10 @@
  */
 import { createHash } from 'node:crypto'
 import { once } from 'node:events'
-import { type IncomingMessage, request } from 'node:http'
+import type { IncomingMessage } from 'node:http'
 import { Encoded } from '../encoding/encoded-value.ts'
 import type { ObjectProcess } from '../host-protocol/host.ts'
+import { request } from '../http1/node-http.ts'
 import { filledIn, placeholdersIn, type RecordedRequest, readBody, valueIn } from '../http1/recorded-request.ts'
 import { isCall, isCondition, isReadingMethod, routeOf, type Sample, type SampledCall } from './samples.ts'
 

@@ -79,7 +79,8 @@ const conversation: IpcChannel = new IpcChannel(new Socket({ fd: PIPE, readable:
       modules.push(...plan.links)
       await offerRuntime(plan)
       object = await reported('import failed', ObjectRuntime.warm(plan, outward))
-      if (plan.ahead) await ahead(runObjectOnce)
+      // The clients of an application send requests over connections, and make no calls.
+      if (plan.ahead) await ahead(() => runObjectOnce(!runtime().isApplication))
       flushCompileCache()
       return object.isApplication
     },

@@ -33,7 +33,8 @@ const link: LinkPlan = {
   intercepts: []
 }
 
-export async function runObjectOnce(): Promise<void> {
+/** @param takesCalls whether to run calls, in addition to the start and the stop */
+export async function runObjectOnce(takesCalls: boolean): Promise<void> {
   newCallId()
   const look = (value: unknown): unknown => value
   const construct = () => ({ look, change: look }) as HostedObject
@@ -44,6 +45,11 @@ export async function runObjectOnce(): Promise<void> {
   await runtime.start()
   await runtime.health()
   runtime.serve()
+  if (takesCalls) await runCalls(runtime)
+  await runtime.stop(1_000)
+}
+
+async function runCalls(runtime: ObjectRuntime): Promise<void> {
   const [near, far] = duplexPair()
   const ends = { maxFrameBytes: 1e6, maxQueuedBytes: 1e9, closed: () => undefined, lost: () => new Error('it ended') }
   const daemon = new IpcChannel(near, { ...ends, handlers: {} })
@@ -56,7 +62,6 @@ export async function runObjectOnce(): Promise<void> {
   for (let done = 0; done < CALLS; done += AT_ONCE)
     await Promise.all(Array.from({ length: AT_ONCE }, () => call('look')))
   daemon.end('it has run')
-  await runtime.stop(1_000)
 }
 
 /** Runs every step of an incremental copy once. @param hasCode whether to run a transform function at the end */

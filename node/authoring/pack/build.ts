@@ -40,6 +40,20 @@ const define = { __dirname: 'import.meta.dirname', __filename: 'import.meta.file
 /** esbuild keeps only the positions that a module's own map has. A full map of the runtime would take 40% of each bundle. */
 const LEAST_MAP = JSON.stringify({ version: 3, sources: [`upstart-peer:${APPLICATION_RUNTIME}`], mappings: 'AAAA' })
 
+/**
+ * The first build starts esbuild's process, which is written in Go, and by default spends a third of a small build on garbage
+ * collection. The setting is removed again, so that it does not reach the user's own build.
+ */
+function withRareCollection<Result>(startBuild: () => Result): Result {
+  if ('GOGC' in process.env) return startBuild()
+  process.env['GOGC'] = '500'
+  try {
+    return startBuild()
+  } finally {
+    delete process.env['GOGC']
+  }
+}
+
 let applicationRuntime: Promise<Uint8Array> | undefined
 
 /**
@@ -47,15 +61,17 @@ let applicationRuntime: Promise<Uint8Array> | undefined
  * their build time, so it is built once, and `deploy` starts that ahead.
  */
 export function buildApplicationRuntime(): Promise<Uint8Array> {
-  applicationRuntime ??= build({
-    ...TARGET,
-    absWorkingDir: PACKAGE_DIRECTORY,
-    entryPoints: [join(CORE, APPLICATION_ENTRY)],
-    write: false,
-    logLevel: 'silent',
-    define,
-    footer: { js: `//# sourceMappingURL=data:application/json;base64,${btoa(LEAST_MAP)}` }
-  }).then(({ outputFiles }) => outputFiles[0]!.contents)
+  applicationRuntime ??= withRareCollection(() =>
+    build({
+      ...TARGET,
+      absWorkingDir: PACKAGE_DIRECTORY,
+      entryPoints: [join(CORE, APPLICATION_ENTRY)],
+      write: false,
+      logLevel: 'silent',
+      define,
+      footer: { js: `//# sourceMappingURL=data:application/json;base64,${btoa(LEAST_MAP)}` }
+    })
+  ).then(({ outputFiles }) => outputFiles[0]!.contents)
   return applicationRuntime
 }
 

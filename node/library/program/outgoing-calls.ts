@@ -1,7 +1,8 @@
 /** Lets a hosted program call other objects. The program sends each call as an HTTP request to a Unix socket. */
 import { AsyncLocalStorage } from 'node:async_hooks'
-import { createServer, type Server } from 'node:http'
+import type { Server } from 'node:http'
 import type { CallRequest, ObjectContext } from '../../../src/versions/author-api.ts'
+import { createServer } from '../../http1/node-http.ts'
 import { refusedProblem, sendProblem } from '../../http1/problem.ts'
 import { disconnectSignal, performCall, readBody } from './http-call.ts'
 

@@ -77,6 +77,15 @@ describe('the modules that are loaded at startup', () => {
       []
     )
   })
+
+  it('the code that runs an application does not load the WebSocket client of Node.js', async () => {
+    const listClients = async (module: string): Promise<string> => {
+      const code = `await import('${module}'); console.log(process.moduleLoadList.filter((one) => /undici/.test(one)).join())`
+      return (await promisify(execFile)(process.execPath, ['--input-type=module', '-e', code])).stdout.trim()
+    }
+    assert.notEqual(await listClients('node:http'), '')
+    assert.equal(await listClients(import.meta.resolve('../../../node/application/peer-runtime.ts')), '')
+  })
 })
 
 describe('a start that is refused', function () {
