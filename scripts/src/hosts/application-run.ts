@@ -1,5 +1,5 @@
-/** `scripts/hosts --on applications`: `secrets`, `logs` and `run` for a small application, over ssh and with the guides' account. */
-import { writeFile } from 'node:fs/promises'
+/** `scripts/hosts --on applications`: `secrets`, `logs`, `run` and releases of an application, over ssh and with the guides' account. */
+import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Order } from './site.ts'
 import { lacks, prints, SshHosts } from './ssh-hosts.ts'
@@ -11,6 +11,8 @@ const FILE = '/etc/upstart-peer/shop.env'
 /** Every value of the secret begins with this, and nothing else does. */
 const MARK = 'hunter'
 const WORKER = 'sleep 902'
+/** With this many files, releases share their code in bundles and on the hosts. */
+const LIBRARY_FILES = 600
 
 const FILES = {
   'upstart-service.yaml': `name: Shop
@@ -63,11 +65,15 @@ export class ApplicationRun {
   async run(): Promise<boolean> {
     await this.#hosts.boot()
     for (const [name, text] of Object.entries(FILES)) await writeFile(join(this.#hosts.home, name), text)
+    await mkdir(join(this.#hosts.home, 'library'))
+    for (let at = 0; at < LIBRARY_FILES; at++)
+      await writeFile(join(this.#hosts.home, `library/${at}.js`), `// File ${at}\n`.repeat(200))
     await this.#setUp()
     await this.#changeSecrets()
     await this.#runTasks()
     await this.#cutConnection()
     await this.#holdDatabase()
+    await this.#reuseCode()
     await this.#loseHost()
     return this.#checks.conclude(this.#order)
   }
@@ -190,6 +196,28 @@ export class ApplicationRun {
       prints(`upstart run --host web-1 -- python3 -c '${list}'`, 'late')
     ])
     this.#checks.note(true, 'A database that root has open: the release has waited, and has kept its row')
+  }
+
+  /** The unit's mounts and its account must let the peer move the spare directory. */
+  async #reuseCode(): Promise<void> {
+    const machine = this.#hosts.machines[0]!
+    const identify = (): Promise<string> => machine.run("upstart run -- stat --format '%i %y' library/0.js")
+    const hasSpare = async (): Promise<boolean> =>
+      (await machine.run("find /var/lib/upstart-peer -path '*/spare-code/Shop' -prune")) !== ''
+    const before = await identify()
+    await waitFor('the spare directory', hasSpare)
+    await this.#hosts.type('A rehearsed release', [
+      "sed -i '/^rehearse:/d' upstart-service.yaml",
+      "echo '// Version 3' >> server.cjs",
+      exitsWith(0, 'upstart deploy')
+    ])
+    const between = await identify()
+    await waitFor('the spare directory', hasSpare)
+    const code = 'upstart run --host web-1 -- tail -n 1 server.cjs'
+    await this.#step('Its rollback', ['upstart undo', 'upstart wait --for 3m', prints(code, 'Version 2')], ['2', '2'])
+    const after = await identify()
+    const text = `the inode and the time of an unchanged file were ${before}, then ${between}, and then ${after}`
+    this.#checks.note(after === before && between !== before, `Two directories of code take turns: ${text}`)
   }
 
   async #loseHost(): Promise<void> {

@@ -28,7 +28,8 @@ const USAGE = `scripts/hosts: runs the manual's commands on Debian hosts with sy
       production   Set up three hosts and upgrade them to version 2 with six commands. Under load, renew the tickets,
                    replace a host and update the release. Then run the manual's other commands for such a fleet.
       applications Send secrets to an application on two hosts, also faulty ones and with a host down. Run tasks
-                   with a pipe, a terminal and a cut connection, and release while root has the database open.
+                   with a pipe, a terminal and a cut connection, release while root has the database open, and
+                   roll back without writing unchanged files.
       maintenance  Under load, replace the certificate of an etcd cluster, reboot all hosts, maintain two hosts at the
                    same moment, and change a setting. At most one member may be down at a time.
       units        Upgrade Redis, PostgreSQL and NATS under Debian's own units, with kills and reboots at each step.
