@@ -147,7 +147,8 @@ export class ApplicationRun {
       said(`upstart-peer has ${MARK}-2 in /application/files/object`),
       `echo "stty rows 31 cols 97; ${run} sh -c 'test -t 0 && stty size && read word && echo got \\$word; exit 3'" > ../console`,
       `type_word() { for _ in $(seq 600); do grep -q '31 97' ../said && break; sleep 0.2; done; echo hello; }`,
-      exitsWith(3, "script -qec 'sh ../console' /dev/null < <(type_word)"),
+      // A process substitution would be a child of `script`, which stops relaying when any of its children exits.
+      exitsWith(3, "type_word | script -qec 'sh ../console' /dev/null"),
       said('31 97'),
       said('got hello')
     ])
