@@ -44,7 +44,7 @@ export interface PackedFiles {
   trees: readonly string[]
   /** The other archives in the bundle that hold the contents of some of this archive's files. */
   lenders?: readonly string[]
-  /** The list next to the archive. Whoever copies a module takes along the files that it names. */
+  /** The name of the list next to the archive. The module has to name it, so that a copy of the module includes the list. */
   list?: string
 }
 
