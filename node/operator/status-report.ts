@@ -257,6 +257,7 @@ function loggedUpgrade(peer: Peer, entry: Entry, usage: Usage): LoggedUpgrade {
     replaces: manifest.replaces ?? [],
     aborted: log.schema.replaced.has(hash) || (statements.abort(hash) !== undefined && !isAllRemoved(peer, entry)),
     ...(application && { application }),
+    ...(application === 'rollback' && { restores: decodeVersion(manifest.classes[0]!).repeats }),
     retired: statements.retired(hash) !== undefined,
     ordered: listCommandsInEffect(statements, entry),
     servers: listServers(peer, entry),

@@ -283,6 +283,8 @@ export interface LoggedUpgrade {
   fromServiceFile?: true
   /** Present if the version belongs to an application, which an abort of another service does not stop. Release 0.5.0 omits it. */
   application?: 'release' | 'rollback' | undefined
+  /** For the rollback of an application, the version whose code it has. */
+  restores?: number | undefined
   /** The run that decides whether hosts may start the release. It is present only if the release has `migrateOnce`. */
   migrateOnce?: RunStatus
   /** For a rollback, the release with its code, while the `migrateOnce` of that release has not succeeded. */

@@ -13,7 +13,7 @@ import { describeWorker, isGone, listWorkers, nameOf, namesIn } from '../../oper
 import { remedyForPause } from '../../operator/remedies.ts'
 import { Activities, compareNames, figureOf } from '../../operator/rollout-activity.ts'
 import { describePatches, lacksRollback } from '../../operator/service-summary.ts'
-import type { Concern, PeerStatus, Status } from '../../operator/status.ts'
+import type { Concern, LoggedUpgrade, PeerStatus, Status } from '../../operator/status.ts'
 import { describeRebootNeeds, describeTurns } from '../../operator/turns.ts'
 import { unobservedIn } from '../../operator/unobserved.ts'
 import { findNewestInUse } from '../../operator/upgrade-end.ts'
@@ -44,6 +44,19 @@ function verdictLine(status: Status): string {
   return `${verdictOf(status)}: ${text}${leftMs === null ? '' : `; about ${formatDuration(leftMs)} left at this pace`}`
 }
 
+/** Follows a rollback to the release whose code it has. The restored version may be a rollback too. */
+function findRestored({ log }: Status, { restores }: LoggedUpgrade): LoggedUpgrade | undefined {
+  let restored = log.find(({ version }) => version === restores)
+  for (const one of log.toReversed()) if (one.version === restored?.restores) restored = one
+  return restored
+}
+
+function remarkOnRollback(status: Status, newest: LoggedUpgrade): string {
+  const restored = findRestored(status, newest)
+  if (restored !== undefined) return `; it restores ${restored.description}`
+  return lacksRollback(status) ? '; it has no rollback' : ''
+}
+
 function newestLines(status: Status): string[] {
   const newest = findNewestInUse(status)
   if (newest === undefined) return removedLines(status)
@@ -52,7 +65,7 @@ function newestLines(status: Status): string[] {
     .map(({ name }) => name)
     .join(', ')
   return [
-    `version ${newest.version}: ${newest.description} (${classes})${lacksRollback(status) ? '; it has no rollback' : ''}`,
+    `version ${newest.version}: ${newest.description} (${classes})${remarkOnRollback(status, newest)}`,
     ...(status.forecast?.following === undefined ? [] : [status.forecast.text]),
     ...removedLines(status)
   ]
