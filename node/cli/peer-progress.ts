@@ -101,8 +101,12 @@ function layOut({ title, lines, note }: ProgressFrame, screen: Screen): string[]
   ]
 }
 
+/** A command may follow the peers in several stages, and its clock runs through all of them. */
+const starts = new WeakMap<Terminal, number>()
+
 function appendChanges(terminal: Terminal): PeerProgress {
-  const startedAt = performance.now()
+  const startedAt = starts.get(terminal) ?? performance.now()
+  starts.set(terminal, startedAt)
   const printed = new Map<string, string>()
   let lastNote: string | undefined
   const changeOf = ({ label = '', text }: PeerLine): string => `${label}\n${text}`

@@ -128,7 +128,8 @@ export class TrafficWatch {
     const hasMovedOn = (peer?.objects[object]?.version ?? 0) > this.#version
     const isOver = isLast || hasMovedOn || watchedMs >= limitMs || this.#isQuiet(watched)
     if (served < needed && !isOver) {
-      const text = `${forecast.text}; ${name} has responded to ${served} of the ${needed} real calls that are awaited`
+      const watch = `${name} is watched for up to ${formatDuration(limitMs)}, or until it has had ${needed} real calls`
+      const text = `${forecast.text}; ${watch} (${served} so far)`
       return { ...forecast, state: 'moving', outcome: null, text }
     }
     if (!isSuspect || 2 * recent.failed <= served) return forecast

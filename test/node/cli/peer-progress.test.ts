@@ -1,5 +1,6 @@
 /** Tests the display of what each peer is doing, on a terminal and in a pipe. */
 import assert from 'node:assert/strict'
+import { mock } from 'node:test'
 import { openPeerProgress, type PeerLine } from '../../../node/cli/peer-progress.ts'
 import { FakeScreen } from './fake-screen.ts'
 
@@ -27,6 +28,24 @@ describe('the progress of peers', () => {
     progress.show({ title: '', lines: [done('a'), waiting('b', '7s left')], note: 'no response' })
     progress.show({ title: '', lines: [done('a'), waiting('b', '6s left')], note: 'no response' })
     assert.deepEqual(printed, ['a  waiting (9s left)', 'b  waiting (9s left)', 'a  serving', 'no response'])
+  })
+
+  it('the clock in a pipe goes on when a command shows the peers again', async () => {
+    const printed: string[] = []
+    const terminal = {
+      out: () => assert.fail('stdout is for results'),
+      error: (text: string) => void printed.push(text)
+    }
+    const now = mock.method(performance, 'now', () => 0)
+    try {
+      await openPeerProgress(terminal)
+      now.mock.mockImplementation(() => 50_000)
+      const later = await openPeerProgress(terminal)
+      later.show({ title: '', lines: [done('a')] })
+    } finally {
+      now.mock.restore()
+    }
+    assert.deepEqual(printed, ['  0:50  a  serving\n'])
   })
 
   it('a pipe gets one line when many peers make the same change', async () => {
