@@ -1,6 +1,6 @@
 /** Finds the patch that may have broken a service, and the command that corrects it (SPEC C65). */
 import { formatCount } from '../../src/format.ts'
-import type { PatchReport, PatchSettings } from '../../src/overlay/protocol/annex-reports.ts'
+import type { PatchSettings } from '../../src/overlay/protocol/annex-reports.ts'
 import { option, type RemedyCommand, type RemedyOption, step } from '../../src/remedy.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
 import { findPatchSettings, patchCommand } from './peer-remedies.ts'
@@ -8,9 +8,6 @@ import type { PeerStatus, Status } from './status.ts'
 
 /** An older patch is no likelier a cause than anything else on the host. */
 const RECENT_MS = 7 * 86_400_000
-const PEER_UNIT = 'upstart-peer.service'
-
-type Fleet = Pick<Status, 'peers' | 'log' | 'at'>
 
 /** A repair has the settings of the patch that it corrects, which may have installed more than a timer would. */
 export const findRepairSettings = (status: Pick<Status, 'peers'>, host: PeerStatus | undefined): PatchSettings =>
@@ -20,26 +17,19 @@ export const findRepairSettings = (status: Pick<Status, 'peers'>, host: PeerStat
 export const patchHost = (host: PeerStatus | undefined, settings: PatchSettings): RemedyCommand =>
   patchCommand(host?.name == null ? [] : [host.name], settings)
 
-/** Finds a recent patch that did not restart a service, and so has not shown that the service can still start. */
-function findUntriedPatch({ log, at }: Fleet, host: PeerStatus, object: string): PatchReport['last'] {
-  const last = host.patch?.last
-  if (last?.state !== 'patched' || last.installed === 0 || last.rebooted) return undefined
-  if (Date.parse(at) - 1000 * last.at > RECENT_MS) return undefined
-  const { servers = [] } = log.find(({ version }) => version === host.objects[object]?.version) ?? {}
-  const unit = servers.find((one) => one.object === object)?.unit ?? PEER_UNIT
-  return last.restarted.includes(unit) ? undefined : last
-}
-
 /** Returns a clause and an option if a patch may be why a service does not start on a host. */
 export function suspectPatch(
-  status: Fleet,
+  status: Pick<Status, 'peers' | 'at'>,
   host: PeerStatus,
   object: string
 ): { clause: string; repair: RemedyOption } | undefined {
-  const last = findUntriedPatch(status, host, object)
-  if (last === undefined) return undefined
-  const { at, installed, packages } = last
-  const age = formatDuration(Math.max(1000, Date.parse(status.at) - 1000 * at))
+  const untried = host.untriedPatches?.[object]
+  // A version that was installed after the patch is the more recent change.
+  if (untried === undefined || untried.version !== host.objects[object]?.version) return undefined
+  const { at, installed, packages } = untried
+  const ageMs = Date.parse(status.at) - 1000 * at
+  if (ageMs > RECENT_MS) return undefined
+  const age = formatDuration(Math.max(1000, ageMs))
   const others = installed > packages.length ? ` and ${formatCount(installed - packages.length, 'other package')}` : ''
   const command = patchHost(host, findRepairSettings(status, host))
   return {

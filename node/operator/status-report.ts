@@ -411,6 +411,7 @@ function peerStatus(
     ...(annex.recentTasks && { recentTasks: annex.recentTasks }),
     ...(boot && { boot }),
     ...(annex.patch && { patch: annex.patch }),
+    ...(annex.untriedPatches && { untriedPatches: annex.untriedPatches }),
     ...(turn === undefined ? {} : { turn }),
     ...(restarts === undefined ? {} : { restarts }),
     ...(ports === undefined ? {} : { ports: [...ports] })

@@ -15,6 +15,7 @@ import type {
   ReportedTask,
   ReportedTurn,
   ReportedWait,
+  UntriedPatch,
   VotingReport,
   WorkerKill,
   WorkerReport
@@ -209,6 +210,8 @@ export interface PeerStatus {
   rebootNeed?: string
   /** The last patch of the peer's host, and its timer. Releases up to 0.4.0 omit this field. */
   patch?: PatchReport
+  /** For a few objects, the patch after which they have not been started. Releases up to 0.5.0 omit this field. */
+  untriedPatches?: Readonly<Record<string, UntriedPatch>>
   /** The states from before hand-written migrations that the peer still keeps. Omitted if there are none. */
   previousStates?: ReportedPreviousState[]
   /** For each application, its latest releases on this peer, as pairs of versions, by whether `migrate` has changed the data. */

@@ -6,6 +6,7 @@
  * - A lasting failure is remembered until the next patch. A repair by hand does not clear it, because the other hosts would then
  *   install the same update.
  * - Only what happens after a repair counts against it.
+ * - A patch that has not restarted a service remains the suspect for its next start, even if an attempt at a repair follows.
  */
 import { existsSync } from 'node:fs'
 import { formatSome } from '../../../src/format.ts'
@@ -13,7 +14,8 @@ import {
   MAX_PATCH_NAME,
   MAX_PATCH_NAMES,
   type PatchReport,
-  type PatchRun
+  type PatchRun,
+  type UntriedPatch
 } from '../../../src/overlay/protocol/annex-reports.ts'
 import { reportsTrouble } from '../../../src/overlay/protocol/recorded-kill.ts'
 import { listClosedWindows } from '../../../src/schedule/weekly-window.ts'
@@ -32,6 +34,7 @@ import {
   PatchFiles,
   type PatchRecord
 } from '../../patching/patch-files.ts'
+import { PEER_UNIT } from '../../patching/replaced-files.ts'
 import type { Monitors } from '../monitors.ts'
 import type { ObjectsAndCalls } from '../objects-and-calls.ts'
 import type { Resources } from '../resources.ts'
@@ -44,6 +47,8 @@ const POLL_MS = 1_000
 /** After a boot, a service may crash for a while until what it depends on has started. */
 const LASTING_MS = 60_000
 const MISSED_WINDOWS = 2
+/** A host with many services would otherwise fill its annex. */
+const MAX_UNTRIED = 4
 
 export interface PatchVerdict {
   /** The record that was judged. */
@@ -55,6 +60,7 @@ export interface PatchVerdict {
   harmed?: string[]
   /** When the last successful patch began, in Unix milliseconds. */
   patchedAt?: number | undefined
+  untried?: Record<string, UntriedPatch>
 }
 
 /** What the peer sees of its services. */
@@ -66,6 +72,8 @@ export interface Services {
   faulty: string[]
   /** The systemd unit of each object that has one. */
   units: Record<string, string>
+  /** The version of each installed object. */
+  versions: Record<string, number>
 }
 
 export interface PatchWatchInit {
@@ -90,6 +98,7 @@ const firstNames = (names: readonly string[]): string[] =>
 export class PatchWatch {
   report: PatchReport = {}
   problems: OwnProblem[] = []
+  untried: Record<string, UntriedPatch> | undefined
   readonly #init: PatchWatchInit
   #verdict: PatchVerdict
   /** The objects that had a fault when no patch and no other work was under way. */
@@ -117,6 +126,8 @@ export class PatchWatch {
     if (isFine && services.turn !== 'working' && services.turn !== 'handing over') this.#faultyBefore = services.faulty
     const [check, timer] = [files.read('check'), files.read('timer')]
     const known = record instanceof Error ? undefined : record
+    if (known !== undefined && ending?.state === 'patched') this.#forgetTried(known, services)
+    this.untried = selectUntried(this.#verdict, services)
     const { currentAt = 0, failure } = check instanceof Error ? {} : (check ?? {})
     const patchedAt = Math.max(this.#verdict.patchedAt ?? 0, isFine ? currentAt : 0)
     const usable = timer instanceof Error ? undefined : timer
@@ -174,8 +185,33 @@ export class PatchWatch {
     if (detail !== undefined) return { state: 'failed', cause: 'reboot', detail }
     if (awaitsTurn || down.some((one) => !excused.includes(one)))
       return this.#faultySince === undefined ? { state: 'working' } : NOT_READY
-    this.#remember({ outcome: 'patched', patchedAt: record.at, harmed: [] })
+    this.#remember({
+      outcome: 'patched',
+      patchedAt: record.at,
+      harmed: [],
+      untried: this.#addUntried(record, services)
+    })
     return { state: 'patched' }
+  }
+
+  /** A patch cannot be the cause if it has installed nothing, or if the object was down before it. */
+  #addUntried(record: PatchRecord, { versions }: Services): Record<string, UntriedPatch> {
+    const { untried = {}, excused } = this.#verdict
+    const { at, installed, packages } = summarize(record, { state: 'patched' })
+    if (installed === 0) return untried
+    const exposed = Object.entries(versions).filter(([object]) => !excused.includes(object))
+    const added = exposed.map(([object, version]) => [object, { at, installed, packages, version }] as const)
+    return { ...untried, ...Object.fromEntries(added) }
+  }
+
+  /** A restart clears the suspicion only once the object serves, because systemd also starts a unit that then crashes. */
+  #forgetTried({ stage, restarted }: PatchRecord, { down, faulty, units, versions }: Services): void {
+    const isRestarted = (object: string): boolean =>
+      stage === 'rebooting' || restarted.includes(units[object] ?? PEER_UNIT)
+    const isWell = (object: string): boolean => object in versions && ![...down, ...faulty].includes(object)
+    const all = Object.entries(this.#verdict.untried ?? {})
+    const left = all.filter(([object]) => !(isRestarted(object) && isWell(object)))
+    if (left.length < all.length) this.#remember({ untried: Object.fromEntries(left) })
   }
 
   /** Returns whether there was anything to announce, in which case what the peer has just seen is out of date. */
@@ -245,6 +281,15 @@ export class PatchWatch {
   }
 }
 
+/** Returns the suspects that are published. Those of objects that have a fault come first. */
+function selectUntried({ untried = {} }: PatchVerdict, { faulty, versions }: Services): PatchWatch['untried'] {
+  const selected = Object.entries(untried)
+    .filter(([object, { version }]) => version === versions[object])
+    .toSorted(([a], [b]) => Number(faulty.includes(b)) - Number(faulty.includes(a)))
+    .slice(0, MAX_UNTRIED)
+  return selected.length === 0 ? undefined : Object.fromEntries(selected)
+}
+
 const describeSkipped = (detail: string): OwnProblem => ({
   kind: 'patch-skipped',
   subject: {},
@@ -285,6 +330,7 @@ function observe({ core, objects }: Pick<Below, 'core' | 'objects'>): Services {
     faulty: installed
       .filter(([, one]) => (isDown(one) && reportsTrouble(one)) || one.crashes !== undefined)
       .map(([name]) => name),
+    versions: Object.fromEntries(installed.map(([name, { version }]) => [name, version])),
     units: Object.fromEntries(
       installed.flatMap(([name]) => {
         const unit = objects.unitOf(name)
@@ -324,7 +370,7 @@ export function publishPatches({ snapshot, core, now, post, objects, annex, prob
     now
   })
   let endPolls: (() => void) | undefined
-  const summary = (): string => JSON.stringify([watch.report, watch.problems])
+  const summary = (): string => JSON.stringify([watch.report, watch.problems, watch.untried])
   const publishNews = (): void => {
     const before = summary()
     watch.poll()
@@ -337,7 +383,7 @@ export function publishPatches({ snapshot, core, now, post, objects, annex, prob
       watch.poll()
       if (existsSync(files.directory)) endPolls = repeat(POLL_MS, publishNews)
     }
-    return { patch: watch.report }
+    return { patch: watch.report, untriedPatches: watch.untried }
   })
   annex.onClose(() => endPolls?.())
 }

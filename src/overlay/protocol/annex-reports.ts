@@ -247,6 +247,14 @@ export const patchReportSchema = z.object({
   run: patchRunSchema.optional()
 })
 
+/** A patch after which an object has not been started, so that its next start may fail. `version` is what it ran at that time. */
+const untriedPatchSchema = z.object({
+  at: unixSecondsSchema,
+  installed: count,
+  packages: patchNamesSchema,
+  version: versionSchema
+})
+
 const hopsSchema = z.array(z.tuple([count, versionSchema]).readonly()).max(MAX_REPORTED_HOPS)
 
 /** The end of an application's `MigrationHistory`, as of the version that the peer runs. */
@@ -254,6 +262,7 @@ export const migrationReportSchema = z.object({ version: versionSchema, changed:
 
 export type MigrationReport = Readonly<z.infer<typeof migrationReportSchema>>
 export type PatchReport = Readonly<z.infer<typeof patchReportSchema>>
+export type UntriedPatch = Readonly<z.infer<typeof untriedPatchSchema>>
 export type PatchSettings = Readonly<z.infer<typeof patchSettingsSchema>>
 export type PatchTimer = Readonly<z.infer<typeof patchTimerSchema>>
 export type PatchRun = Readonly<z.infer<typeof patchRunSchema>>
@@ -301,6 +310,7 @@ export const reportFields = {
   operators: lenient(z.array(operatorTicketSchema).max(MAX_OPERATOR_TICKETS)),
   /** Why the peer's host needs a reboot. */
   rebootNeed: lenient(z.string().max(MAX_FAULT_TEXT)),
+  untriedPatches: lenient(byObjectSchema(untriedPatchSchema)),
   /** For each object whose rehearsal would not fit on the disk, the free space that it needs in MiB. */
   rehearsalNeedsMib: lenient(byObjectSchema(count)),
   /** The first digits of the kernel's boot id. */

@@ -59,7 +59,8 @@ describe('a problem of one host, or of the version', () => {
       const at = Date.parse(status.at) / 1000 - 3600
       const settings = { isSecurity: true, mayReboot: true }
       const last = { at, installed: 3, packages: ['libstart'], restarted: [], rebooted: false, settings }
-      second.patch = { last: { ...last, state: 'patched', ...change } }
+      second.patch = { last: { ...last, state: 'patched' } }
+      second.untriedPatches = { IntSet: { at, installed: 3, packages: ['libstart'], version: 2, ...change } }
     }
     beforeEach(() => {
       change(second, { serving: false, reason: 'it has exited' })
@@ -67,11 +68,11 @@ describe('a problem of one host, or of the version', () => {
       second.turn = { purpose: 'restart', stage: 'recovering', since: Date.parse(status.at) / 1000, hasFailed: true }
     })
 
-    it('C65: a recent patch is the first suspect, unless the service has started since', () => {
+    it('C65: a recent patch is the first suspect, unless the version was installed after it', () => {
       lastPatch()
       assert.match(concerns()[0]!.cause!, /its host was patched 60m ago \(libstart and 2 other packages\)/)
       assert.match(fixes(), /^if that patch is at fault[^;]*upstart host patch db-2 --security/)
-      for (const other of [{ at: 0 }, { rebooted: true }, { restarted: ['upstart-peer.service'] }, { installed: 0 }]) {
+      for (const other of [{ at: 0 }, { version: 1 }]) {
         lastPatch(other)
         assert.doesNotMatch(`${concerns()[0]!.cause} ${fixes()}`, /patch/)
       }

@@ -20,7 +20,7 @@ const SUNDAY = Date.parse('2030-01-06T03:00Z')
 const TIMER = { every: 'Sun 03:00', withinMs: 120 * MINUTE_MS, isSecurity: true, mayReboot: true, since: SUNDAY - 1 }
 /** The id belongs to a later process, as it may after a reboot. */
 const DEAD = { pid: process.pid, started: 'earlier' }
-const CALM: Services = { turn: 'none', down: [], faulty: [], units: { IntSet: 'db.service' } }
+const CALM: Services = { turn: 'none', down: [], faulty: [], units: { IntSet: 'db.service' }, versions: { IntSet: 1 } }
 const CRASHING: Services = { ...CALM, turn: 'stalled', down: ['IntSet'], faulty: ['IntSet'] }
 
 describe('the result of a patch', () => {
@@ -79,6 +79,7 @@ describe('the result of a patch', () => {
     for (const { objects } of status.peers) Object.assign(objects['IntSet']!, { target: 0, phase: 'idle', reason: '' })
     status.peers[0]!.name = 'db-1'
     status.peers[0]!.patch = watch.report
+    if (watch.untried !== undefined) status.peers[0]!.untriedPatches = watch.untried
     status.peers[1]!.patch = ofOtherHost
     if (isCrashing) status.peers[0]!.objects['IntSet']!.crashes = 3
     return assess(
@@ -186,6 +187,54 @@ describe('the result of a patch', () => {
     assert.deepEqual([stateWith(CRASHING), ...repaired], ['patched'])
     record({ id: 'corrected' })
     assert.deepEqual([stateWith(CRASHING), stateWith(CRASHING), ...repaired], ['working', 'patched', 'IntSet'])
+  })
+
+  describe('that has not restarted a service', () => {
+    const SUSPECTED = /its host was patched \S+ ago \(libssl3, tzdata\)/
+    const describeCrash = (): string => JSON.stringify(listProblems(true))
+
+    beforeEach(() => {
+      record({ restarted: [] })
+      assert.equal(stateWith(), 'patched')
+    })
+
+    it('C65: it remains the suspect through repairs, until the service serves after a restart', () => {
+      stateWith(CRASHING)
+      assert.match(describeCrash(), SUSPECTED)
+      const unrelated = [{ name: 'less', from: '1', to: '2' }]
+      const attempts = [{ updates: [], restarted: [] }, { updates: unrelated }, { stage: 'rebooting' as const }]
+      for (const [index, attempt] of attempts.entries()) {
+        now += MINUTE_MS
+        record({ id: `repair ${index}`, ...attempt })
+        stateWith(CRASHING)
+        assert.equal(stateWith(CRASHING), 'patched')
+        assert.equal(watch.untried!['IntSet']!.at, SUNDAY / 1000)
+        assert.match(describeCrash(), SUSPECTED)
+      }
+      startPeer()
+      stateWith(CRASHING)
+      assert.match(describeCrash(), SUSPECTED)
+      stateWith()
+      stateWith(CRASHING)
+      assert.doesNotMatch(describeCrash(), /patch/)
+    })
+
+    it('C65: it is not blamed for a version that was installed after it', () => {
+      stateWith({ ...CRASHING, versions: { IntSet: 2 } })
+      assert.equal(watch.untried, undefined)
+    })
+
+    it('C65: only a patch that installs something takes its place, and one that restarts the service clears it', () => {
+      record({ id: 'empty', updates: [], restarted: [] })
+      stateWith()
+      assert.equal(watch.untried!['IntSet']!.installed, 2)
+      record({ id: 'later', updates: [{ name: 'less', from: '1', to: '2' }], restarted: ['upstart-peer.service'] })
+      stateWith()
+      assert.deepEqual(watch.untried!['IntSet']!.packages, ['less'])
+      record({ id: 'restarting' })
+      stateWith()
+      assert.equal(watch.untried, undefined)
+    })
   })
 
   it('C65: a repair has the settings of the failed patch, and other advice those of the timers', () => {

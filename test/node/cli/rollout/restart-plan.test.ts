@@ -211,8 +211,9 @@ describe('the plan of a restart (SPEC X22)', () => {
     const plan = new RestartPlan(group.status, WISH)
     group.respond(group.step(plan).orders[0]!, 'failed')
     const at = Date.UTC(2027, 0) / 1000 - 7200
-    const last = { at, state: 'patched', installed: 1, packages: ['libstart'], restarted: [], rebooted: false }
-    Object.assign(group.peers[0]!, { patch: { last } })
+    const { version } = group.peers[0]!.objects[WISH.name]!
+    const untriedPatches = { [WISH.name]: { at, installed: 1, packages: ['libstart'], version } }
+    Object.assign(group.peers[0]!, { untriedPatches })
     assert.doesNotMatch(group.step(plan).end!.reason, /patch/, 'only a hook has failed')
     Object.assign(group.peers[0]!, { turn: { purpose: 'restart', stage: 'recovering', hasFailed: true } })
     const { reason, remedy } = group.step(plan).end!
