@@ -59,3 +59,7 @@ const PATTERNS = {
  */
 export const findPhrase = (message: string, fact: keyof typeof PATTERNS): string | undefined =>
   PATTERNS[fact].exec(message)?.[0]
+
+/** Removes the phrase that states whether a call was executed, which the released format of errors puts into the message. */
+export const withoutOutcome = (message: string): string =>
+  message.replace(/; (it was )?not executed\b|; it may have been executed$/g, '')

@@ -461,15 +461,6 @@ export const REFUSALS: Readonly<Record<RefusalName, ErrorMeaning>> = {
   }
 }
 
-/**
- * Splits a reason into the problem and the fix, at the first "; ". It only lays out a string whose format has no second field:
- * a record, an error on the wire or in `--json`, or a message of zod. No decision may depend on the result.
- */
-export function splitReason(text: string): { problem: string; fix: string | undefined } {
-  const end = text.indexOf('; ')
-  return end < 0 ? { problem: text, fix: undefined } : { problem: text.slice(0, end), fix: text.slice(end + 2) }
-}
-
 /** An error for rejected input. Its message contains both the problem and the fix. */
 export class Refusal extends Error {
   readonly code: RefusalName
@@ -550,9 +541,24 @@ export function partsOf(error: unknown): ErrorParts {
   return { problem, fix }
 }
 
-/** Reconstructs a refusal from a protocol that earlier releases speak too, and that carries only the name and the message. */
+/**
+ * Splits at the first "; ", for the three formats below, which have no field for a fix. The result only lays out a message, so no
+ * decision may depend on it. Everything else carries `ErrorParts`.
+ */
+function splitMessage(text: string): ErrorParts {
+  const end = text.indexOf('; ')
+  return end < 0 ? { problem: text } : { problem: text.slice(0, end), fix: text.slice(end + 2) }
+}
+
+/** Decodes the reason in an object's record. Earlier releases send only the sentence, and reject a record with a further field. */
+export const partsOfRecord = ({ reason }: { reason: string }): ErrorParts => splitMessage(reason)
+
+/** Decodes an issue of zod, which keeps only one string of what a schema says about a value. */
+export const partsOfIssue = ({ message }: { message: string }): ErrorParts => splitMessage(message)
+
+/** Reconstructs a refusal from the wire or from `--json`, where earlier releases send only the name and the message. */
 export function receivedRefusal(name: string, message: string): Refusal {
-  const { problem, fix } = splitReason(message)
+  const { problem, fix } = splitMessage(message)
   return new Refusal(name as RefusalName, problem, { fix })
 }
 

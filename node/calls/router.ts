@@ -6,7 +6,7 @@
 import { createHash, randomUUID } from 'node:crypto'
 import { setTimeout as delay } from 'node:timers/promises'
 import { didYouMean } from '../../src/did-you-mean.ts'
-import { PHRASES } from '../../src/earlier-releases.ts'
+import { PHRASES, withoutOutcome } from '../../src/earlier-releases.ts'
 import { CallError, notExecuted } from '../../src/errors.ts'
 import { hash53 } from '../../src/overlay/protocol/record-signing.ts'
 import { formatOption, option, step, upstart } from '../../src/remedy.ts'
@@ -445,18 +445,14 @@ function expired({ call, to, unknown, refusal, hasMember }: Attempts): CallError
  */
 function finalError({ unknown, refusal }: Attempts, error: CallError): CallError {
   if (unknown !== undefined) {
-    const later = `a later attempt: ${error.name}: ${reasonOf(error)}`
+    const later = `a later attempt: ${error.name}: ${withoutOutcome(error.message)}`
     return new CallError('OutcomeUnknown', `${unknown.message}; ${later}; ${PHRASES.maybeExecuted}`, { cause: error })
   }
   if (error.name !== 'DeadlineExceeded' || refusal === undefined) return error
   const outcome = error.executed === 'no' ? PHRASES.notExecuted : PHRASES.maybeExecuted
-  const text = `${reasonOf(error)}; an earlier attempt: ${reasonOf(refusal)}; ${outcome}`
+  const text = `${withoutOutcome(error.message)}; an earlier attempt: ${withoutOutcome(refusal.message)}; ${outcome}`
   return new CallError('DeadlineExceeded', text, { executed: error.executed, cause: error })
 }
-
-/** Returns an attempt's error message without the phrase that states whether it was executed. */
-const reasonOf = ({ message }: CallError): string =>
-  message.replace(/; (it was )?not executed\b|; it may have been executed$/g, '')
 
 function compare(one: number[], other: number[]): number {
   for (const [index, value] of one.entries()) if (value !== other[index]) return value - other[index]!

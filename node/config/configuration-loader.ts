@@ -5,7 +5,7 @@
 import { parseArgs } from 'node:util'
 import type { z } from 'zod'
 import { didYouMean, nearest } from '../../src/did-you-mean.ts'
-import { Refusal, splitReason } from '../../src/errors.ts'
+import { partsOfIssue, Refusal } from '../../src/errors.ts'
 import type { ConfigurationFile } from './configuration-file.ts'
 import { plainVariables, withoutQuotes } from './environment.ts'
 import { type Configuration, configurationSchema, FIELDS, type Field, type Sources, TASKS } from './settings.ts'
@@ -197,8 +197,7 @@ function buildRefusal(
   const isOfFile = file !== null && source === file.placeOf([String(name)])
   const where = isOfFile ? `${file.placeOf(issue.path)}: ${issue.path.join('.')}` : (source ?? `--${field?.flag}`)
   const shown = field?.isSecret === true ? '' : valueAt(given.get(String(name))?.value, issue.path.slice(1))
-  // Zod has only one message per issue, so the problem and the fix are split apart here.
-  const { problem, fix } = splitReason(issue.message)
+  const { problem, fix } = partsOfIssue(issue)
   const help = 'see upstart-peer --help'
   return new Refusal('Usage', `${where}: ${shown}${problem}`, { fix: fix === undefined ? help : `${fix}; ${help}` })
 }

@@ -27,6 +27,14 @@ export const LOG_ARGUMENTS = '--log-arguments'
  */
 export class NotStarted extends Error {
   override readonly name = 'NotStarted'
+  /** The two parts of the message. IPC carries only the whole message, which then counts as the problem. */
+  readonly problem: string
+  readonly fix: string | undefined
+  constructor(problem: string, options: { fix?: string | undefined; cause?: unknown } = {}) {
+    super(options.fix === undefined ? problem : `${problem}; ${options.fix}`, options)
+    this.problem = problem
+    this.fix = options.fix
+  }
 }
 
 export interface LinkPlan {

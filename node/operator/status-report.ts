@@ -154,7 +154,7 @@ function plainStatus(init: StatusInit): Status {
       className,
       entrance: accessPathOf(peer, name, record.version, [...(init.proxies ?? []), ...(init.gateways ?? [])]),
       futures,
-      futureReason: object.futureSos.reason,
+      futureReason: object.futureSos.reason ?? '',
       progress,
       ...init.unavailable(name)
     }

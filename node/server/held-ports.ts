@@ -10,6 +10,7 @@
 import { createServer, type Server, type Socket } from 'node:net'
 import { CallError } from '../../src/errors.ts'
 import { ABANDONED_CONNECTION } from '../calls/call-counter.ts'
+import { NotStarted } from '../host-protocol/host.ts'
 import { CLIENT_DESCRIPTORS, type ClientSlot } from '../os/descriptor-budget.ts'
 import { holdersOf, isPortTaken } from '../os/listening-ports.ts'
 import { isDualStack, listeningAddresses } from '../os/port-addresses.ts'
@@ -85,7 +86,7 @@ export class HeldPorts {
    * @param ownPids lists the processes of the old version, whose ports will become free. It is undefined for a systemd unit,
    * whose processes the peer cannot examine. The server's own ports are then not checked.
    */
-  async check(pairs: PortPairs, ownPids: (() => Promise<number[]>) | undefined): Promise<string | undefined> {
+  async check(pairs: PortPairs, ownPids: (() => Promise<number[]>) | undefined): Promise<NotStarted | undefined> {
     const isOwn = async (port: number): Promise<boolean> => {
       const [holders, own] = [holdersOf(port), (await ownPids?.()) ?? []]
       return holders.length > 0 && holders.every(({ pid }) => own.includes(pid))
@@ -96,7 +97,9 @@ export class HeldPorts {
     const known = new Set([...held, ...(this.#isHolding ? [] : this.#wanted.values())])
     for (const [outer, inner] of pairs) {
       if (ownPids !== undefined && !known.has(inner) && (await isPortTaken(inner)) && !(await isOwn(inner)))
-        return `port ${inner}, which the server needs, is in use${describeHolder(inner)}; free up that port`
+        return new NotStarted(`port ${inner}, which the server needs, is in use${describeHolder(inner)}`, {
+          fix: FREE_PORT
+        })
       for (const address of held.has(outer) ? [] : this.#addresses) {
         const server = createServer()
         const error = await this.#listen(server, address, outer)
@@ -148,7 +151,7 @@ export class HeldPorts {
         const error = await this.#listen(server, address, port)
         if (error === undefined) continue
         this.#listeners.delete(key)
-        return describeFailure(error, address, port)
+        return describeFailure(error, address, port).message
       }
     return undefined
   }
@@ -323,16 +326,20 @@ export class HeldPorts {
   }
 }
 
+const FREE_PORT = 'free up that port'
+
 function describeHolder(port: number): string {
   const [holder] = holdersOf(port)
   return holder === undefined ? '' : ` by ${holder.name} (process ${holder.pid})`
 }
 
-function describeFailure(error: NodeJS.ErrnoException, address: string, port: number): string {
+function describeFailure(error: NodeJS.ErrnoException, address: string, port: number): NotStarted {
   const problem = `the peer cannot listen on port ${port} of ${address}`
   if (error.code === 'EADDRINUSE')
-    return `${problem}, because the port is in use${describeHolder(port)}; free up that port`
+    return new NotStarted(`${problem}, because the port is in use${describeHolder(port)}`, { fix: FREE_PORT })
   if (error.code === 'EACCES')
-    return `${problem}; to allow that port, run "sysctl -w net.ipv4.ip_unprivileged_port_start=${port}"`
-  return `${problem}: ${obstacle(error)}; correct the peer's --ports-address`
+    return new NotStarted(problem, {
+      fix: `to allow that port, run "sysctl -w net.ipv4.ip_unprivileged_port_start=${port}"`
+    })
+  return new NotStarted(`${problem}: ${obstacle(error)}`, { fix: "correct the peer's --ports-address" })
 }

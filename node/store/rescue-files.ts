@@ -95,4 +95,7 @@ export interface RescueResponse extends RescueFindings {
   copiedAt?: number | undefined
 }
 
+/** Whether the object serves after `rescued` or `discarded`. The released format has no field for that, but gives a reason otherwise. */
+export const isServingAgain = ({ reason }: RescueResponse): boolean => reason === ''
+
 export const [REQUEST, RESPONSE] = ['.request', '.response']

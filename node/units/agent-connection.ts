@@ -37,7 +37,7 @@ function parseFailure(
 ): Error {
   if (isUnusable === true) return new Error(String(error))
   const { data } = missingSchema.safeParse(missing)
-  if (data !== undefined) return new NotStarted(`${problem}; ${formatRemedy(adviseGrant(unit, data))}`)
+  if (data !== undefined) return new NotStarted(String(problem), { fix: formatRemedy(adviseGrant(unit, data)) })
   return isTemporary === true ? new HostBusy(String(error)) : new NotStarted(String(error))
 }
 
@@ -64,13 +64,12 @@ export class AgentConnection {
       if (failure['error'] === undefined) pending?.resolve(result)
       else pending?.reject(parseFailure(unit, failure))
     })
-    stream.on('error', ({ code, message }: NodeJS.ErrnoException) =>
-      this.#lose(
-        code === 'ENOENT' || code === 'ECONNREFUSED' || code === 'EACCES'
-          ? `the peer cannot reach the agent that manages ${unit} (${code}); ${formatRemedy(advise('repair', 'enable it', upstart`host add DESTINATION --manage ${unit}`))}`
-          : `the connection to the agent was lost: ${message}`
-      )
-    )
+    stream.on('error', ({ code, message }: NodeJS.ErrnoException) => {
+      const isAbsent = code === 'ENOENT' || code === 'ECONNREFUSED' || code === 'EACCES'
+      if (!isAbsent) return this.#lose(`the connection to the agent was lost: ${message}`)
+      const fix = formatRemedy(advise('repair', 'enable it', upstart`host add DESTINATION --manage ${unit}`))
+      this.#lose(`the peer cannot reach the agent that manages ${unit} (${code})`, fix)
+    })
     for (const event of ['end', 'close']) stream.on(event, () => this.#lose('the connection to the agent was lost'))
   }
 
@@ -93,8 +92,8 @@ export class AgentConnection {
     this.#lose('the peer has closed its connection to the agent')
   }
 
-  #lose(reason: string): void {
-    this.#lost ??= new AgentLost(reason)
+  #lose(problem: string, fix?: string): void {
+    this.#lost ??= new AgentLost(problem, { fix })
     this.#stream.destroy()
     for (const { reject } of this.#pending.values()) reject(this.#lost)
     this.#pending.clear()

@@ -112,7 +112,7 @@ export class UnitRunner implements ServerRunner {
     const record = await readRecord(attemptDirectory)
     const state = await unit.inspect()
     if (state.LoadState !== 'loaded')
-      throw new NotStarted(`${describeDown(unit.name, state)}; install or unmask the unit`)
+      throw new NotStarted(describeDown(unit.name, state), { fix: 'install or unmask the unit' })
     if (record?.isStoppedByPeer === false && this.#mustStayStopped(state)) throw this.#leftStopped(state)
     if (record === undefined && (!isAtRest(state) || hasSurvivors(state))) await this.#checkFirstInstallation()
     await this.#provideDirectory()
@@ -122,7 +122,8 @@ export class UnitRunner implements ServerRunner {
       if (error instanceof AgentLost || error instanceof HostBusy || !(error instanceof NotStarted)) throw error
       const abort = step('withdraw the version', upstart`abort ${this.#version.version}`)
       const hint = formatRemedy([option('abort', 'if the recipe is wrong', abort)])
-      throw new NotStarted(`${error.message}; ${hint}`, { cause: error })
+      const fix = error.fix === undefined ? hint : `${error.fix}; ${hint}`
+      throw new NotStarted(error.problem, { fix, cause: error })
     })
     if (record !== undefined) await this.#prepareRollback(record)
     await unit.openHooks()
@@ -138,7 +139,7 @@ export class UnitRunner implements ServerRunner {
   #leftStopped(state: UnitState): NotStarted {
     const { name } = this.#unit
     const problem = isStopping(state) ? `${name} is stopping, and the peer did not stop it` : describeDown(name, state)
-    return new NotStarted(`${problem}; ${formatRemedy(advise('repair', 'start it', system`systemctl start ${name}`))}`)
+    return new NotStarted(problem, { fix: formatRemedy(advise('repair', 'start it', system`systemctl start ${name}`)) })
   }
 
   /** All members install their first version at once and without a permit, so that installation must not stop a server. */
@@ -146,7 +147,8 @@ export class UnitRunner implements ServerRunner {
     const differences = await this.#compare()
     if (differences.length === 0) return
     throw new NotStarted(
-      `${differences.join(', and ')}, but the first version on a host never stops a running server; install that version yourself, or stop ${this.#unit.name} so that the peer installs it`
+      `${differences.join(', and ')}, but the first version on a host never stops a running server`,
+      { fix: `install that version yourself, or stop ${this.#unit.name} so that the peer installs it` }
     )
   }
 

@@ -8,7 +8,7 @@ import { basename, dirname, isAbsolute, join, normalize, resolve } from 'node:pa
 import { isScalar, isSeq, visit } from 'yaml'
 import { z } from 'zod'
 import { didYouMean } from '../../../src/did-you-mean.ts'
-import { attempt, Refusal, splitReason } from '../../../src/errors.ts'
+import { attempt, partsOfIssue, Refusal } from '../../../src/errors.ts'
 import { deepest, describeIssue, show } from '../../../src/field-issues.ts'
 import { nameSchema } from '../../../src/names.ts'
 import { DURATION_FORM, parseDuration } from '../../../src/schedule/duration.ts'
@@ -379,8 +379,8 @@ export function parseServiceFile(path: string, bytes: Buffer): ServiceFile {
   const parsed = serviceSchema.safeParse(Object.fromEntries(given), { error: describeIssue })
   if (parsed.success)
     return { path, directory: resolve(dirname(path)), settings: parsed.data, placeOf: (key) => read.placeOf([key]) }
-  const { path: keys, message } = deepest(parsed.error.issues)
-  const { problem, fix } = splitReason(message)
+  const { path: keys, ...issue } = deepest(parsed.error.issues)
+  const { problem, fix } = partsOfIssue(issue)
   const name = keys.filter((key) => typeof key === 'string').join('.')
   // A missing key has no line, so it is reported at the start of the file.
   const place = read.document.has(keys[0]) ? read.placeOf(keys) : `${path}:1:1`

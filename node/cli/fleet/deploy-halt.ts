@@ -22,8 +22,8 @@ const SEARCHED_LINES = 20_000
 const SHORTEST_QUOTE = 8
 
 interface Output {
-  /** The error with which a step of a rehearsal has failed, after a label that says whose error it is. */
-  error?: string | undefined
+  /** The error with which a step of a rehearsal has failed, and a label that says whose error it is. */
+  error?: { label: string; reason: string } | undefined
   lines: string[]
   /** Whether the version has served requests, and is halted because of its responses. @default false */
   isAboutRequests?: boolean
@@ -56,8 +56,8 @@ export async function describeHalt(steps: Steps, status: Status, waited: WaitRes
   const output = peer === undefined || !isFault ? { lines: [] } : await read(peer).catch(toRefusal)
   const { error, lines: printed, isAboutRequests }: Output = output instanceof Refusal ? { lines: [] } : output
   // A finding about stray files already quotes its error.
-  const isNews = error !== undefined && !causes.includes(error.replace(/^error:/, 'cause:'))
-  const stated = isNews ? causes.toSpliced(-1, 0, `  ${error}`) : causes
+  const isNews = error !== undefined && !causes.includes(`cause: ${error.reason}`)
+  const stated = isNews ? causes.toSpliced(-1, 0, `  ${error.label}: ${error.reason}`) : causes
   const lines = omitQuoted(excerptCause(printed, SHOWN_LINES), stated)
   const isSilent = isAboutRequests === true && !hasError(printed)
   if (output instanceof Refusal) steps.detail(`the program's output could not be read: ${output.problem}`)
@@ -122,9 +122,10 @@ export function explainRehearsal({ findings, failures, output }: RehearsalDetail
   const blamesVersion = ranks.has('failures')
   if (!blamesVersion && !ranks.has('unknown')) return { lines: [] }
   for (const [part, label] of Object.entries(LABELS)) {
+    // The released format of the details names the part only at the start of `step`.
     const failure = failures.find(({ step }) => step.startsWith(part))
     if (failure === undefined || (part === 'the old version' && blamesVersion)) continue
-    return { error: `${label}: ${failure.reason}`, lines: failure.output }
+    return { error: { label, reason: failure.reason }, lines: failure.output }
   }
   return { lines: output ?? [], isAboutRequests: output !== undefined }
 }

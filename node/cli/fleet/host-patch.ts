@@ -4,7 +4,7 @@
  */
 
 import { randomUUID } from 'node:crypto'
-import { Refusal, splitReason, toRefusal } from '../../../src/errors.ts'
+import { Refusal, receivedRefusal, toRefusal } from '../../../src/errors.ts'
 import { option, step, upstart } from '../../../src/remedy.ts'
 import { exactDuration } from '../../../src/schedule/duration.ts'
 import { type FleetHost, peerOfHost } from '../../fleet/context-file.ts'
@@ -232,7 +232,8 @@ class HostRun {
 
   /** An update is never worth the quorum, so `--force` is not suggested. */
   async #refuseTurn({ error, reason }: TurnResult): Promise<Refusal> {
-    const cause = error === undefined ? `its turn did not come: ${reason}` : splitReason(error.message).problem
+    const cause =
+      error === undefined ? `its turn did not come: ${reason}` : receivedRefusal(error.name, error.message).problem
     const { remedy = [] } = (await findWait(this.#setup, this.host)) ?? {}
     const search = option('repair', null, step('find the cause', upstart`status`), step('run this command again'))
     return new Refusal('StillNeeded', `${this.host.name} was not stopped, because ${cause}`, {

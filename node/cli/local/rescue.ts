@@ -9,6 +9,7 @@ import { askAboutFiles } from '../../relocation/backup/whole-state.ts'
 import { checkPeerExists } from '../../store/data-directory.ts'
 import {
   type DatabaseCheck,
+  isServingAgain,
   isUnusedStore,
   lacksData,
   listStatePaths,
@@ -104,7 +105,7 @@ function describe(object: string, data: string, response: RescueResponse): Answe
   const late = `time is over: ${object} is not serving yet (${reason})`
   if (outcome === 'rescued') return describeRescue(object, data, response, { json, code, next, text: late })
   const done = `given up: ${listStatePaths(paths)}`
-  return reason === ''
+  return isServingAgain(response)
     ? { json, text: `${done}\n${object} has restarted and is serving` }
     : { json, code, next, text: `${done}\n${late}` }
 }
@@ -127,10 +128,12 @@ function describeRescue(object: string, data: string, response: RescueResponse, 
   const ending = (last: string): string => [...lines, last].join('\n')
   const isVerified = unchecked.length === 0 && databases.every(({ verdict }) => verdict === 'sound')
   const restarted = `${object} has restarted${isVerified ? ' and is serving' : '; check that it has its data'}`
-  let answer: Answer = reason === '' ? { json, text: ending(restarted) } : { ...late, json, text: ending(late.text) }
+  let answer: Answer = isServingAgain(response)
+    ? { json, text: ending(restarted) }
+    : { ...late, json, text: ending(late.text) }
   if (lacksData(response, paths)) {
     const remedy = [returnToBackup(object, data)]
-    const state = reason === '' ? 'has restarted, but may lack data' : `is not serving (${reason})`
+    const state = isServingAgain(response) ? 'has restarted, but may lack data' : `is not serving (${reason})`
     const text = ending(`incomplete: ${object} ${state}; ${formatRemedy(remedy)}`)
     answer = { json: { ...json, outcome: 'incomplete', remedy }, text, failed: true }
   }

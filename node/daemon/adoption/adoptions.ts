@@ -334,7 +334,7 @@ export class AdoptionRequests {
       if (!isOpen && !(await areTaken())) {
         await listeners.keepOpen(name)
         // Another program may have taken the port first.
-        if (listeners.proxiesOf(name).some(({ obstacle }) => obstacle !== '')) await listeners.release(name)
+        if (listeners.proxiesOf(name).some(({ obstacle }) => obstacle !== undefined)) await listeners.release(name)
       }
       await delay(isOpen ? COMMAND_POLL_MS : PORT_POLL_MS, undefined, { ref: false })
     }

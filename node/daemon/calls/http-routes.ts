@@ -204,8 +204,8 @@ export class HttpRoutes {
     const versions = this.#init.core.log.schema.versions(object)
     const missing = versions.filter((one) => one.version > hosted.record().highest && one.version <= version)
     const text = `${object} runs version ${running} here and does not serve ${version} yet`
-    const canStart = missing.every(({ upgrade }) => upgrade.future !== null) && hosted.futureSos.reason === ''
-    const reason = hosted.futureSos.reason || hosted.reason
+    const canStart = missing.every(({ upgrade }) => upgrade.future !== null) && hosted.futureSos.reason === undefined
+    const reason = hosted.futureSos.reason ?? hosted.reason
     return canStart ? waiting(text, SIMULATE_MS) : unavailable(reason === '' ? text : `${text}: ${reason}`)
   }
 

@@ -18,8 +18,8 @@ export interface ProxyState {
   /** The value of the `--proxy` flag. */
   value: string
   place: Place
-  /** The reason why the listener is closed, or an empty string if it is open. */
-  obstacle: string
+  /** The reason why the listener is closed, or undefined if it is open. */
+  obstacle: string | undefined
 }
 
 export class LocalListeners {
@@ -178,7 +178,7 @@ export class LocalListeners {
       .map(({ value, place }) => ({
         value,
         place,
-        obstacle: waiting.get(value) ?? (allowed.has(value) ? '' : 'the service is waiting for its data')
+        obstacle: waiting.get(value) ?? (allowed.has(value) ? undefined : 'the service is waiting for its data')
       }))
   }
 

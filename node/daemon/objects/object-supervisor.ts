@@ -6,6 +6,7 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
+import { partsOf } from '../../../src/errors.ts'
 import type { ForcedStop } from '../../../src/overlay/protocol/annex-reports.ts'
 import { type Event, type HookCommand, type HostCommand, isHook } from '../../../src/overlay/protocol/events.ts'
 import { exactDuration } from '../../../src/schedule/duration.ts'
@@ -223,6 +224,7 @@ export class ObjectSupervisor {
       again: isTransient(failure, command.command === 'transform'),
       interrupted: failure instanceof Interrupted,
       reason: failure?.message ?? '',
+      ...(failure && { parts: partsOf(failure) }),
       ...(result instanceof Error || failure ? {} : result)
     })
   }

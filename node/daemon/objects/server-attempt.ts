@@ -7,7 +7,7 @@
  */
 import { findDowngrade } from '../../../src/upgrade/server.ts'
 import type { HookName } from '../../../src/upgrade/server-recipe.ts'
-import { NotStarted, type ObjectProcess } from '../../host-protocol/host.ts'
+import type { NotStarted, ObjectProcess } from '../../host-protocol/host.ts'
 import type { Log } from '../../host-protocol/log-throttle.ts'
 import type { HookFacts } from '../../runtime/server/hook.ts'
 import type { StagedFiles } from '../../runtime/server/server-files.ts'
@@ -25,7 +25,7 @@ export interface ServerAttemptInit {
   /** Either an ordinary attempt that builds the new state, or the number of the earlier attempt whose directory is reused. */
   state: { migration: UpgradeAttempt } | { inPlace: number; warm(): Promise<ServerProcess> }
   /** Returns the reason why the new version's ports cannot be used, or undefined if they can. */
-  checkPorts(old: Running): Promise<string | undefined>
+  checkPorts(old: Running): Promise<NotStarted | undefined>
   /** Whether the version has a `leader` or a `beforeStop` hook. */
   hasStopHooks: boolean
   /** Starts a process in which the hooks of a version talk to the running server. */
@@ -84,7 +84,7 @@ export class ServerAttempt implements Attempt {
   async #prepare(old: Running | undefined): Promise<void> {
     const obstacle = old === undefined ? undefined : await this.#init.checkPorts(old)
     // The host is at fault, not the version, so the core tries again later.
-    if (obstacle !== undefined) throw new NotStarted(obstacle)
+    if (obstacle !== undefined) throw obstacle
     if (old !== undefined && this.#migration !== undefined) await checkRestart(old.process)
     const staged = await this.#stageInPlace()
     if (old !== undefined && this.#init.hasStopHooks) await this.#openHooks(old, staged)

@@ -1,7 +1,6 @@
 /** Connects the sources of problems and reports that need the higher layers of the daemon, so that every peer can show them (SPEC C50). */
 
 import { errorMessage } from '../../../src/error-codes.ts'
-import { splitReason } from '../../../src/errors.ts'
 import { findUnready, listShared } from '../../../src/overlay/bundles/needed-bundles.ts'
 import type { LostPeer } from '../../../src/overlay/protocol/annex.ts'
 import { MAX_FAULT_TEXT } from '../../../src/overlay/protocol/annex.ts'
@@ -209,7 +208,7 @@ export const findPostponed = (core: Below['core']): OwnProblem[] =>
     const isWaiting = state.phase.name === 'waiting' || state.phase.name === 'warming'
     const obstacle = isWaiting ? decision.findPostponement(core.now) : undefined
     if (obstacle === undefined) return []
-    const { problem: detail, fix } = splitReason(obstacle)
+    const { problem: detail, fix } = obstacle
     const subject = { object, version: targetOf(state.phase) }
     return [
       {

@@ -3,7 +3,7 @@
  * directory. The problems are the same as in `upstart status`.
  */
 
-import { splitReason } from '../../../src/errors.ts'
+import { partsOfRecord } from '../../../src/errors.ts'
 import { reportsTrouble } from '../../../src/overlay/protocol/recorded-kill.ts'
 import { advise, ITS_HOST, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { remedyOf } from '../earlier-releases.ts'
@@ -61,7 +61,7 @@ function checkPermission(
   name: string,
   object: ExaminedObject
 ): Finding[] {
-  const { problem, fix } = splitReason(object.reason)
+  const { problem, fix } = partsOfRecord(object)
   if (object.why?.kind !== 'allow' || fix === undefined) return []
   const held = fleetProblems.filter(
     ({ kind, subject }) => kind === 'held' && subject.peer === peer && subject.name === name

@@ -1,6 +1,6 @@
 /** The kinds of problems of upgrades that continue only when an operator acts: approvals, holds, pauses, aborts and hooks. */
 
-import { splitReason } from '../../../src/errors.ts'
+import { partsOfRecord } from '../../../src/errors.ts'
 import { formatCount } from '../../../src/format.ts'
 import type { ObjectRecord } from '../../../src/overlay/protocol/record.ts'
 import { advise, formatCommand, ITS_HOST, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
@@ -156,7 +156,7 @@ export const DECISION_KINDS = {
           subject: { peer, version: target, name: object },
           severity: 'asks',
           facts: { wait: kind, group: group ?? undefined },
-          detail: splitReason(reason).problem
+          detail: partsOfRecord({ reason }).problem
         })),
     groupBy: ({ subject, detail }) => `${subject.version} ${detail}`,
     text: ({ subject, facts }, { status, peers }) =>

@@ -604,7 +604,7 @@ export class ServiceAdoption {
     if (port === null || !(await isPortTaken(port))) return undefined
     if (this.#isPortAwaited) {
       const { listeners } = await this.#ask('look')
-      if (listeners.some(({ value, obstacle }) => obstacle === '' && portOf(value) === port)) return undefined
+      if (listeners.some(({ value, obstacle }) => obstacle === undefined && portOf(value) === port)) return undefined
     }
     const [holder] = holdersOf(port)
     return `port ${port} is still in use${holder === undefined ? '' : ` by process ${holder.pid} (${holder.name})`}`
@@ -624,7 +624,7 @@ export class ServiceAdoption {
   /** Waits until the object is serving. @throws Refusal if it is not serving within the timeout */
   async #untilServing(): Promise<void> {
     const findObstacle = ({ serves, reason, listeners }: View): string | undefined => {
-      const closed = listeners.find(({ obstacle }) => obstacle !== '')
+      const closed = listeners.find(({ obstacle }) => obstacle !== undefined)
       return serves ? closed && `--proxy ${closed.value}: ${closed.obstacle}` : reason
     }
     const cause = findObstacle(await this.#askUntil('look', (view) => findObstacle(view) === undefined, SERVICE_MS))

@@ -91,9 +91,9 @@ export interface View {
   others: string[]
   /**
    * The `--proxy` listeners of the class. `value` is the flag's value, and `obstacle` says why the listener is closed, or is
-   * empty if it is open.
+   * undefined if it is open.
    */
-  listeners: { value: string; obstacle: string }[]
+  listeners: { value: string; obstacle: string | undefined }[]
   /**
    * The last trial start, or null if there has been none since the peer started. Undefined for earlier releases, which do not
    * support trials.
@@ -111,7 +111,20 @@ export interface View {
   server?: ServerView | undefined
 }
 
-type Answer = { id: string } & ({ view: View } | { refusal: string })
+/** The command and the peer may be of different releases, and the released format has an empty `obstacle` for an open listener. */
+type SentView = Omit<View, 'listeners'> & { listeners: { value: string; obstacle: string }[] }
+
+const encodeView = (view: View): SentView => ({
+  ...view,
+  listeners: view.listeners.map(({ value, obstacle = '' }) => ({ value, obstacle }))
+})
+
+const decodeView = (sent: SentView): View => ({
+  ...sent,
+  listeners: sent.listeners.map(({ value, obstacle }) => ({ value, obstacle: obstacle || undefined }))
+})
+
+type Answer = { id: string } & ({ view: SentView } | { refusal: string })
 
 /** The polling interval for responses, and for requests while a command is active. It is short because clients wait in the meantime. */
 export const POLL_MS = 10
@@ -161,7 +174,7 @@ export async function askPeer(
     const answer = asPeer(data, (at) => received<Answer>(answerFile(at, name)))
     if (answer?.id === id) {
       if ('refusal' in answer) throw receivedRefusal('Usage', answer.refusal)
-      return answer.view
+      return decodeView(answer.view)
     }
     if (waitedMs >= answerMs) break
     const polledAt = performance.now()
@@ -187,7 +200,7 @@ export async function answerRequest(
   if (request === undefined || received<Answer>(answerFile(data, name))?.id === request.id) return false
   const { id } = request
   const answered: Answer = await answer(request).then(
-    (view) => ({ id, view }),
+    (view) => ({ id, view: encodeView(view) }),
     (error: unknown) => {
       // A peer that is stopping fails with `Unreachable`, which says nothing about the request.
       if (error instanceof Refusal && !hasCode(error, 'Unreachable')) return { id, refusal: error.message }

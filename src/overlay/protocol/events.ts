@@ -11,7 +11,7 @@
  *   event, unless the process dies.
  */
 
-import type { RefusalName } from '../../errors.ts'
+import type { ErrorParts, RefusalName } from '../../errors.ts'
 import type { ScheduleFacts } from '../../schedule/custom-api.ts'
 import type { Reason } from '../../schedule/verdict.ts'
 import type { Directive, Statement } from '../../statements/statement.ts'
@@ -305,6 +305,8 @@ export type Event =
       /** After a hook, for how long its recipe lets it respond with "not yet". It is absent if the recipe does not say. */
       drainMs?: number
       reason: string
+      /** After a failure, the problem and the fix that `reason` consists of. */
+      parts?: ErrorParts
       /** After `start`, the versions whose future SO has missed calls and still has state. */
       stale?: number[]
       /** After `drain`, present if a server had to be killed. The value says why. */

@@ -11,7 +11,6 @@ import { chmod, cp, mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/prom
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { createClient } from '../../../node/client.ts'
-import { splitReason } from '../../../src/errors.ts'
 import { until } from '../../harness/fleet.ts'
 import { COLOR_SET, INT_SET, type Sources, writeSources } from '../authoring/pack/sets.ts'
 import { type Ended, inProcess } from './in-process.ts'
@@ -170,7 +169,7 @@ describe('the error messages of both programs @long', function () {
 
   /** A message has a fix if a clause follows the cause, or if it mentions an option or a command. */
   const hasFix = (text: string): boolean =>
-    splitReason(text).fix !== undefined ||
+    text.includes('; ') ||
     /--[a-z]|\bupstart\b.* |UPSTART_|[Dd]id you mean|: give /.test(text.slice(text.indexOf(': ')))
 
   for (const one of CASES) {

@@ -87,7 +87,7 @@ describe('Z3: how a peer answers adoption requests', () => {
 
   it('the check of a listener on localhost leaves its port free for both IP versions', async () => {
     const port = await freePort()
-    const proxies = [{ value: '', place: { host: 'localhost', port }, obstacle: '' }]
+    const proxies = [{ value: '', place: { host: 'localhost', port }, obstacle: undefined }]
     start({ listeners: { isChanging: false, proxiesOf: () => proxies } })
     boot()
     await askPeer(data, 'Notes', { order: 'check' })

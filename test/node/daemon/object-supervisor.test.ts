@@ -432,6 +432,7 @@ describe('the object supervisor', () => {
     stage.replaced = 'the files were replaced'
     const [done] = await stage.run(warm)
     assert.partialDeepStrictEqual(done, { ok: false, again: true, reason: 'the files were replaced' })
+    assert.partialDeepStrictEqual(done, { parts: { problem: 'the files were replaced' } })
     assert.deepEqual([stage.processes.length, stage.ends], [1, []])
   })
 

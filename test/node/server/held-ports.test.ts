@@ -323,7 +323,7 @@ describe('the ports of a server (SPEC X10)', () => {
 
   it('a port that another program has is found before the stop, unless the old version has it', async () => {
     ports = new HeldPorts({ addresses: [], waitMs: 1 })
-    const check = (own: number[]) => ports.check([[outer, inner]], async () => own)
+    const check = async (own: number[]) => (await ports.check([[outer, inner]], async () => own))?.message
     assert.equal(await check([]), undefined)
     for (const port of [outer, inner]) {
       const other = await listen(port)

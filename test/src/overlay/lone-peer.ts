@@ -3,6 +3,7 @@
  * all events. `peer-network.ts` connects several of these drivers.
  */
 
+import type { ErrorParts } from '../../../src/errors.ts'
 import { Peer } from '../../../src/overlay/peer.ts'
 import type {
   Authority,
@@ -157,6 +158,7 @@ export class LonePeer {
       again?: boolean
       interrupted?: boolean
       reason: string
+      parts?: ErrorParts
       stale?: number[]
       killed?: string
       declined?: boolean

@@ -30,14 +30,14 @@ export interface FutureSosOwner {
   updateState(state: ObjectState, durable: boolean): void
   run(command: HostCommand): void
   /** The reason why the object is waiting, or its last failure. */
-  reason: string
+  reason: string | undefined
 }
 
 export class FutureSos {
   readonly #owner: FutureSosOwner
   readonly #schedule: FutureSoSchedule
   /** The reason why the next scheduled simulation object has not started yet. */
-  reason = ''
+  reason: string | undefined
   /** The highest version that has been requested by a call or a schedule, and is not served yet. */
   #wanted = 0
   /** The version whose simulation object is starting, or 0 if there is none. */
@@ -112,7 +112,7 @@ export class FutureSos {
   /** Takes the next step that is possible now. Returns the time of the next run. */
   advance(now: number): number {
     const { current, phase } = this.#owner.state
-    this.reason = ''
+    this.reason = undefined
     const never = Number.POSITIVE_INFINITY
     if (current === null || !this.#owner.isServing || this.obstacle !== undefined) return never
     if (phase.name !== 'idle' && phase.name !== 'fetching' && phase.name !== 'waiting') return never
@@ -135,7 +135,7 @@ export class FutureSos {
         this.want(one.version)
         continue
       }
-      if (this.reason === '') this.reason = `the adapter for version ${one.version}: ${verdict.reason.sentence}`
+      this.reason ??= `the adapter for version ${one.version}: ${verdict.reason.sentence}`
       next = Math.min(next, now + (verdict.inMs ?? Number.POSITIVE_INFINITY))
     }
     return next
@@ -282,7 +282,7 @@ export class FutureSos {
     // Simulation objects that were quarantined after the operator's retry stay withheld, and need another retry.
     this.#without(discarded, true)
     for (const version of discarded) this.#unsimulable.delete(version)
-    this.#owner.reason = ''
+    this.#owner.reason = undefined
   }
 
   #keepWithheld(versions: readonly number[]): void {

@@ -28,7 +28,7 @@ interface RecordOwner {
  */
 export function recordOf(
   owner: RecordOwner,
-  said: string | Reason,
+  said: string | Reason | undefined,
   serving: boolean,
   highest: number,
   crashes: number
@@ -40,9 +40,10 @@ export function recordOf(
     ? owner.state.failures.filter(({ entry }) => entry !== phase.entry)
     : owner.state.failures
   const version = current?.version ?? 0
-  const reason = typeof said === 'string' ? said : said.sentence
+  const stated = typeof said === 'object' ? said.sentence : said
   const crashing = findCrashingWorkers(owner.state)
   const workers = crashing?.isExcused === true ? undefined : crashing
+  const reason = stated ?? (owner.isServing ? (owner.traffic?.failures ?? workers?.reason) : undefined)
   const record: ObjectRecord = {
     version,
     entry: current === null ? '' : shortHash(current.entry),
@@ -51,17 +52,14 @@ export function recordOf(
     phase: phase.name,
     target: targetOf(phase),
     serving,
-    reason: (reason === '' && owner.isServing ? owner.traffic?.failures || (workers?.reason ?? '') : reason).slice(
-      0,
-      300
-    ),
+    reason: reason?.slice(0, 300) ?? '',
     since: 0,
     failed:
       failures.length === 0
         ? NO_FAILURES
         : failures.map(({ version, reason }) => ({ version, reason: `${object}: ${reason}`.slice(0, 300) }))
   }
-  if (typeof said !== 'string') {
+  if (typeof said === 'object') {
     const { kind, peers, statement } = said
     record.why = { kind, peers: peers === undefined ? NO_PEERS : [...peers] }
     if (statement !== undefined) record.why.statement = statement
@@ -79,7 +77,7 @@ const toSeconds = (ms: number): number => Math.ceil(ms / 1000)
 
 interface WaitOwner {
   readonly state: ObjectState
-  readonly publishedReason: string | Reason
+  readonly publishedReason: string | Reason | undefined
   readonly why: Reason | undefined
   readonly decision: { readonly awaitedMembers: AwaitedMembers | undefined }
 }
@@ -88,7 +86,7 @@ interface WaitOwner {
 export function withWaits(annex: AnnexFields, objects: readonly WaitOwner[]): AnnexFields {
   let waits: Record<string, ReportedWait> | undefined
   for (const { state, publishedReason, why, decision } of objects) {
-    const isHidden = typeof publishedReason === 'string'
+    const isHidden = typeof publishedReason !== 'object'
     const reason = isHidden ? why : publishedReason
     if (reason === undefined) continue
     const { kind, until, deadline, isLaunching, hasFailed } = reason

@@ -59,7 +59,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   traffic: ObjectTraffic | undefined
   #preparation = UNPREPARED
   /** This is a `Reason` if it comes from a schedule, and a plain sentence otherwise. */
-  #reason: string | Reason = ''
+  #reason: string | Reason | undefined
   /** The past versions hosted by the most recently warmed process, even if they have since been retired. */
   #warmPast = NO_VERSIONS
   /** The claim for which the next upgrade needs the permit. */
@@ -80,11 +80,11 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   get service(): Service {
     return this.#current.service
   }
-  /** A sentence that says why the object is waiting, or what went wrong. */
+  /** A sentence that says why the object is waiting, or what went wrong. It is for display, and may be empty. */
   get reason(): string {
-    return typeof this.#reason === 'string' ? this.#reason : this.#reason.sentence
+    return typeof this.#reason === 'string' ? this.#reason : (this.#reason?.sentence ?? '')
   }
-  set reason(sentence: string) {
+  set reason(sentence: string | undefined) {
     this.#reason = sentence
   }
   get why(): Reason | undefined {
@@ -262,7 +262,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   }
 
   /** The reason that the record states, unless the object is absent for a planned stop. */
-  get publishedReason(): string | Reason {
+  get publishedReason(): string | Reason | undefined {
     const handOver = this.#preparation.name === 'handing over' ? this.host.outage.reason : undefined
     return handOver ?? this.server?.overrule(this.#reason) ?? this.#reason
   }
@@ -331,7 +331,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
       this.#reason = waits.reason
       return now + (earlier(waits.inMs, verdict.go ? undefined : verdict.inMs) ?? Number.POSITIVE_INFINITY)
     }
-    this.reason = ''
+    this.reason = undefined
     if (keepsProcess(this, target)) return beginTrial(this, target)
     const copy = this.#copy ?? (this.state.current === null ? undefined : this.#newCopy(target))
     const attempt = copy?.attempt ?? this.state.attempts + 1
@@ -395,7 +395,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     if (event.ok) this.#preparation = { ...preparation, name: 'copied' }
     else if (event.interrupted === true) this.#abandon(event.attempt)
     else if (event.again === true) {
-      this.#postpone(event.reason, now)
+      this.#postpone(event, now)
       this.#abandon(event.attempt)
     } else this.#fail(event.reason, event.attempt)
   }
@@ -541,7 +541,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
       return isAllowed
     }
     this.#preparation = UNPREPARED
-    this.reason = ''
+    this.reason = undefined
     if (isAllowed) this.#transform()
     else if (lacksPermit) this.#rollBack('its peer restarted, and its unit may be running again')
     else this.#rollBack('members of its group did not confirm the permit that it held before it restarted')
@@ -595,13 +595,13 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     this.persistState(
       warming ? enter(this.state, { name: 'waiting', target, entry }) : beginRollback(this.state, event.reason)
     )
-    this.#postpone(event.reason, now)
+    this.#postpone(event, now)
     this.#abandon(attempt)
   }
-  #postpone(reason: string, now: number): void {
-    this.decision.postpone(reason, now)
-    this.reason = reason
-    this.host.outbox.alarm('UpgradePostponed', `${this.state.object}: ${reason}`)
+  #postpone(failure: Done, now: number): void {
+    this.decision.postpone(failure, now)
+    this.reason = failure.reason
+    this.host.outbox.alarm('UpgradePostponed', `${this.state.object}: ${failure.reason}`)
   }
 
   /** Repeats an interrupted step in a new attempt, a limited number of times (L20). */
@@ -679,11 +679,11 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     if ('attempt' in this.state.phase && this.state.phase.name !== 'returning') this.#rollBack(reason)
   }
   stop(): void {
-    this.suspend(this.host.adopted.obstacle(this.state.object) ?? '')
+    this.suspend(this.host.adopted.obstacle(this.state.object))
     this.#drain()
   }
   /** Marks the object as stopped. The caller ends its process, if it has one. */
-  suspend(reason: string): void {
+  suspend(reason: string | undefined): void {
     this.#current.stop()
     this.reason = reason
   }
@@ -740,7 +740,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
   #serving(now: number): void {
     this.#current.onServing(now)
     const { name } = this.state.phase
-    if (name === 'idle' || name === 'activating') this.reason = ''
+    if (name === 'idle' || name === 'activating') this.reason = undefined
     if (name === 'activating' || name === 'returning') this.#endSwitch()
   }
 

@@ -24,7 +24,7 @@ import { findOtherPlace } from '../scheduling/placement.ts'
 import { type AdoptedClasses, adoptedVersion } from './adoptions.ts'
 
 /** `inMs` is the delay after which another version may become the right choice, even if nothing else changes. */
-export type Choice = { target: LineageVersion; inMs?: number } | { target: undefined; reason: string }
+export type Choice = { target: LineageVersion; inMs?: number } | { target: undefined; reason: string | undefined }
 
 /**
  * The minimum delay before the choice is made again. Time conditions restart at 0 for each choice, so without a minimum a short
@@ -140,14 +140,14 @@ function adoptionTarget({ object }: ObjectState, knowledge: Knowledge): Choice {
 /** Chooses the newest version that its schedule allows now, or else the newest version that is not aborted or failed (L1, S10). */
 function firstTarget(state: ObjectState, knowledge: ScheduleContext, now: number): Choice {
   const { schema } = knowledge.log
-  let reason = ''
+  let reason: string | undefined
   let newest: LineageVersion | undefined
   let inMs = Number.POSITIVE_INFINITY
   for (const one of schema.versions(state.object).toReversed()) {
     if (schema.replaced.has(one.entry.hash)) continue
     const obstacle = obstacleTo(one, state, knowledge)
     if (obstacle !== undefined) {
-      if (reason === '') reason = obstacle
+      reason ??= obstacle
       continue
     }
     const waitMs = waitFor(one, state.object, knowledge, now)
@@ -229,14 +229,14 @@ export function listNextStops(
 
 function nextTarget(state: ObjectState, held: HeldVersion, knowledge: ScheduleContext, now: number): Choice {
   const step = knowledge.log.schema.stepFrom(state.object, held)
-  if (step === undefined) return { target: undefined, reason: '' }
+  if (step === undefined) return { target: undefined, reason: undefined }
   const { target, way } = step
   if (way === undefined) {
     // The object runs an abandoned or disputed branch of a fork (T6). The entry that resolved the fork may have no upgrade path
     // from that branch.
     const isOnChain = knowledge.log.at(held.version)?.hash === held.entry
     const reason = `version ${target.version} has no upgrade path from version ${held.version} (${held.entry.slice(0, 12)}), which runs here; replace version ${target.version} with a version that has such a path`
-    return { target: undefined, reason: isOnChain || knowledge.log.fork.length === 0 ? reason : '' }
+    return { target: undefined, reason: isOnChain || knowledge.log.fork.length === 0 ? reason : undefined }
   }
   const { self: peer, labels } = knowledge
   const isAborted = (version: number): boolean => {

@@ -4,6 +4,7 @@
  * reason.
  */
 
+import type { ErrorParts } from '../../../errors.ts'
 import { evaluate } from '../../../schedule/conditions.ts'
 import { evaluateConstraints } from '../../../schedule/constraints.ts'
 import { restartSpreadingTimers } from '../../../schedule/spreading-timers.ts'
@@ -15,6 +16,7 @@ import { findRestore } from '../../../upgrade/restore.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import { shortened } from '../../../waiting-times.ts'
 import { describeDuplicates } from '../../membership/duplicate-election.ts'
+import type { Done } from '../../protocol/events.ts'
 import { type AwaitedMembers, NO_AWAITED_MEMBERS } from '../../protocol/turn.ts'
 import type { FutureSosOwner } from '../objects/future-sos.ts'
 import { chooseData, UNCOVERED } from '../objects/restores.ts'
@@ -45,7 +47,7 @@ export class Decision {
   readonly #owner: DecisionOwner
   readonly #timer = new SoakTimer()
   /** After a failure that was not the version's fault, the earliest time of the next attempt and the reason for the delay. */
-  #postponement: { obstacle: string; notBefore: number } | undefined
+  #postponement: { obstacle: string; parts: ErrorParts; notBefore: number } | undefined
   /** Whether the last verdict was a wait with an end time. Records have no field for that, because earlier releases would reject it. */
   isWaitTimed = false
   /** Whether only the outage of this peer was in the way at the last verdict. */
@@ -71,10 +73,10 @@ export class Decision {
   }
 
   /** Delays the next attempt after a failure that was not the version's fault. */
-  postpone(obstacle: string, now: number): void {
+  postpone({ reason, parts = { problem: reason } }: Done, now: number): void {
     // The driver decides how long a process that it has found after the stop holds the next attempt back (Y41).
     if (this.#dataUse?.kind === 'database') return
-    this.#postponement = { obstacle, notBefore: now + shortened(TRY_AGAIN_MS) }
+    this.#postponement = { obstacle: reason, parts, notBefore: now + shortened(TRY_AGAIN_MS) }
   }
 
   endPostponement(): void {
@@ -91,9 +93,9 @@ export class Decision {
   }
 
   /** Returns why the last attempt was postponed, until the next attempt has had its chance. */
-  findPostponement(now: number): string | undefined {
+  findPostponement(now: number): ErrorParts | undefined {
     const last = this.#postponement
-    return last !== undefined && now < last.notBefore + shortened(TRY_AGAIN_MS) ? last.obstacle : undefined
+    return last !== undefined && now < last.notBefore + shortened(TRY_AGAIN_MS) ? last.parts : undefined
   }
 
   /** Returns what the upgrade asks of the outage, or undefined for a first installation, which stops nothing. */

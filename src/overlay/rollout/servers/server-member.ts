@@ -155,10 +155,10 @@ export class ServerMember {
   }
 
   /** If a server is not ready or holds up its roll-out, that takes priority as the reason, unless its next upgrade is waiting for an operator. */
-  overrule(reason: string | Reason): string | Reason | undefined {
+  overrule(reason: string | Reason | undefined): string | Reason | undefined {
     if (this.#owner.busy || this.#owner.service === 'stopped') return undefined
-    if (this.#owner.isUp) return this.hold ?? (reason === '' ? this.finish?.reason : undefined)
-    const isHeld = typeof reason !== 'string' && (reason.kind === 'downgrade' || reason.kind === 'pause')
+    if (this.#owner.isUp) return this.hold ?? (reason === undefined ? this.finish?.reason : undefined)
+    const isHeld = typeof reason === 'object' && (reason.kind === 'downgrade' || reason.kind === 'pause')
     if (isHeld) return undefined
     return this.readiness?.last?.ready === true && this.#hasExitedSinceReplaced
       ? 'its server keeps crashing'

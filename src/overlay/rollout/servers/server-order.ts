@@ -33,7 +33,7 @@ export class ServerOrder {
    * The last result of the `leader` hook. If the hook fails, the member is assumed to be the leader, which at worst delays its
    * own upgrade.
    */
-  #leads: { is: boolean; at: number; failure: string } | undefined
+  #leads: { is: boolean; at: number; failure: string | undefined } | undefined
   /** The attempt in which the `leader` hook is running. */
   #asking: number | undefined
   #deferringSince: number | undefined
@@ -58,7 +58,7 @@ export class ServerOrder {
     if (dueMs <= 0) this.askLeader(attempt)
     if (leads === undefined) return wait('turn', {}, 'runs the "leader" hook to find out whether it is the leader')
     this.#deferringSince ??= now
-    const role = leads.failure === '' ? 'is the leader' : `may be the leader (${leads.failure})`
+    const role = leads.failure === undefined ? 'is the leader' : `may be the leader (${leads.failure})`
     const sentence = `${role}, so it upgrades after ${peersInReason(...peers)}`
     const patienceMs = this.#deferringSince + shortened(PATIENCE_MS) - now
     const inMs = earlier(dueMs > 0 ? dueMs : undefined, patienceMs > 0 ? patienceMs : undefined)
@@ -102,7 +102,7 @@ export class ServerOrder {
   onLeaderHook({ attempt, ok, declined, reason }: Done, now: number): void {
     if (this.#asking !== attempt) return
     this.#asking = undefined
-    this.#leads = { is: declined !== true, at: now, failure: ok || declined === true ? '' : reason }
+    this.#leads = { is: declined !== true, at: now, failure: ok || declined === true ? undefined : reason }
   }
 
   askLeader(attempt: number): void {

@@ -284,12 +284,12 @@ export class ObjectTraffic {
     return { now: pickCounts(recent), before: pickCounts(baseline) }
   }
 
-  /** A description of the failures if many calls fail, or if more fail than before the upgrade. Otherwise it is an empty string. */
-  get failures(): string {
+  /** A description of the failures if many calls fail, or if more fail than before the upgrade. */
+  get failures(): string | undefined {
     const { recent, baseline } = this.#published ?? {}
-    if (recent === undefined || this.#history.fault === '') return ''
+    if (recent === undefined || this.#history.fault === undefined) return undefined
     const isBad = manyFail(recent) || (baseline !== undefined && failsMore(recent, baseline))
-    return isBad ? `calls fail: ${this.#history.fault}` : ''
+    return isBad ? `calls fail: ${this.#history.fault}` : undefined
   }
 
   /** Publishes the figures if that is due. Returns the time of the next run. */
@@ -375,7 +375,7 @@ export class ObjectTraffic {
   #store(now: number): void {
     if (this.#history.served === this.#stored.served) return
     this.#stored = { served: this.#history.served, at: now }
-    this.#context.outbox.persist(TRAFFIC_KEYS + this.#owner.state.object, this.#history)
+    this.#context.outbox.persist(TRAFFIC_KEYS + this.#owner.state.object, encodeHistory(this.#history))
   }
 
   #publish(report: TrafficReport | undefined, isUrgent: boolean): void {
@@ -394,11 +394,17 @@ export class ObjectTraffic {
   }
 }
 
+/** In the stored format, which earlier releases read too, an empty `fault` means that no call has failed. */
+type StoredHistory = TrafficHistory & { readonly fault: string }
+
+const encodeHistory = (history: TrafficHistory): StoredHistory => ({ ...history, fault: history.fault ?? '' })
+const decodeHistory = (stored: StoredHistory): TrafficHistory => ({ ...stored, fault: stored.fault || undefined })
+
 /** Returns the stored histories by object, or undefined if there are none, as on most simulated peers. */
 export function storedHistories(snapshot: ReadonlyMap<string, unknown>): Map<string, TrafficHistory> | undefined {
   const entries = entriesUnder(snapshot, TRAFFIC_KEYS)
   if (entries.length === 0) return undefined
-  return new Map(entries.map(([key, value]) => [key.slice(TRAFFIC_KEYS.length), value as TrafficHistory]))
+  return new Map(entries.map(([key, value]) => [key.slice(TRAFFIC_KEYS.length), decodeHistory(value as StoredHistory)]))
 }
 
 const pickCounts = ({ calls, failed }: Figures) => ({ calls, failed })

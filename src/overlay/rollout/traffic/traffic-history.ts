@@ -52,7 +52,7 @@ export interface TrafficHistory {
   readonly probes?: number
   readonly clientErrors?: ClientErrors
   /** A description of the last failure. */
-  readonly fault: string
+  readonly fault: string | undefined
   /** The newest calls, which none of the other periods contains yet. */
   readonly chunk: Period
   /** The calls since the last change. */
@@ -74,7 +74,7 @@ const NONE: Period = { ...NO_CALLS, ms: 0 }
 export const emptyHistory = (entry: string): TrafficHistory => ({
   entry,
   served: 0,
-  fault: '',
+  fault: undefined,
   chunk: NONE,
   level: NONE,
   isMixed: false,

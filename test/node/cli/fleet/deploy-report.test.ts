@@ -73,9 +73,9 @@ describe('the output of deploy', () => {
       'the upgrade, migration',
       'the rollback, start'
     ] as const
-    assert.equal(explain('failures', old, upgrade, rollback).error, `error: ${upgrade}`)
-    assert.equal(explain('failures', old, rollback).error, `error of the rollback: ${rollback}`)
-    assert.equal(explain('unknown', old).error, `error of the old version: ${old}`)
+    assert.deepEqual(explain('failures', old, upgrade, rollback).error, { label: 'error', reason: upgrade })
+    assert.deepEqual(explain('failures', old, rollback).error, { label: 'error of the rollback', reason: rollback })
+    assert.deepEqual(explain('unknown', old).error, { label: 'error of the old version', reason: old })
     assert.deepEqual(explain('failures', old), { lines: ['of its requests'], isAboutRequests: true })
     assert.deepEqual(explain('data', old, upgrade), { lines: [] })
   })

@@ -132,7 +132,7 @@ describe('Z6: the journal of an adoption', () => {
         enterStep(volume, 'Notes', plan, 'copying')
         assert.equal(readJournal(volume, 'Notes')?.journal.step, 'copying')
         const asked = askPeer(volume, 'Notes', { order: 'look' })
-        const view = { step: 'awaited' } as View
+        const view = { step: 'awaited', listeners: [] as object[] } as View
         await until('the peer is asked', () => answerRequest(volume, 'Notes', async () => view))
         assert.deepEqual(await asked, view)
         const names = readdirSync(directoryOf(volume, 'Notes')).filter((name) => name !== 'answer.json')

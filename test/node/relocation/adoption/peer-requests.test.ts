@@ -1,6 +1,6 @@
 /** SPEC Z3: requests of `upstart adopt` to a peer that may be killed at any moment. */
 import assert from 'node:assert/strict'
-import { mkdirSync, mkdtempSync, rmSync } from 'node:fs'
+import { mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -21,7 +21,7 @@ describe('Z3: requests to a peer', () => {
     mkdirSync(directoryOf(data, 'Notes'), { recursive: true })
   })
   afterEach(() => rmSync(data, { recursive: true, force: true }))
-  const view = (reason: string): View => ({ reason }) as View
+  const view = (reason: string): View => ({ reason, listeners: [] as object[] }) as View
 
   it('each request is answered once, by the next process if the peer dies first', async () => {
     const orders: Request['order'][] = []
@@ -43,6 +43,18 @@ describe('Z3: requests to a peer', () => {
     await answered()
     assert.equal((await next).reason, '2')
     assert.deepEqual(orders, ['release', 'look'])
+  })
+
+  it('an open listener has an empty obstacle only in the file, where earlier releases expect it', async () => {
+    const listeners = [
+      { value: 'open', obstacle: undefined },
+      { value: 'closed', obstacle: 'its port is taken' }
+    ]
+    const asked = askPeer(data, 'Notes', { order: 'look' })
+    await answerRequest(data, 'Notes', async () => ({ ...view(''), listeners }))
+    assert.deepEqual((await asked).listeners, listeners)
+    const sent = JSON.parse(readFileSync(join(directoryOf(data, 'Notes'), 'answer.json'), 'utf8'))
+    assert.deepEqual(sent.view.listeners, [{ value: 'open', obstacle: '' }, listeners[1]])
   })
 
   it('a peer that is stopping leaves the request to its next process', async () => {

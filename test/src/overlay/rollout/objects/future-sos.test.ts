@@ -117,7 +117,7 @@ describe('future SOs of one object (SPEC L8, L14, L15)', () => {
     peer.passes(1)
     assert.equal(command(peer, 'simulate').version, 2)
     peer.answer('simulate')
-    assert.deepEqual([object(peer).version, object(peer).highest, why()], [1, 2, ''])
+    assert.deepEqual([object(peer).version, object(peer).highest, why()], [1, 2, undefined])
   })
 
   it('the condition respects pauses, aborts and failures, but a caller is served regardless', () => {
@@ -127,7 +127,7 @@ describe('future SOs of one object (SPEC L8, L14, L15)', () => {
     peer.state({ what: 'pause', target: null })
     peer.inject(NEVER)
     assert.deepEqual(peer.commands, [])
-    assert.match(peer.peer.objects.get(OBJECT)!.futureSos.reason, /version 2: paused/)
+    assert.match(peer.peer.objects.get(OBJECT)!.futureSos.reason!, /version 2: paused/)
     peer.step({ type: 'wanted', object: OBJECT, version: 2 })
     peer.answer('simulate', { ok: false, reason: 'it threw' })
     peer.passes(60_000)

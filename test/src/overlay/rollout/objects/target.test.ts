@@ -65,7 +65,7 @@ function fleetAt(versions: number, when = immediately()) {
       adopted: { all: new Map() }
     }
     const choice = chooseTarget(object, sight, 0)
-    return choice.target?.version ?? ('reason' in choice ? choice.reason : '')
+    return choice.target === undefined ? choice.reason : choice.target.version
   }
   return { entries, state, choose, log }
 }
@@ -79,7 +79,7 @@ describe('which version is next (SPEC L1, L5, L11)', () => {
   it('L1: an installed object takes the next version, and a new object takes the newest', () => {
     const { choose } = fleetAt(3)
     assert.equal(choose(at(1)), 2)
-    assert.equal(choose(at(3)), '')
+    assert.equal(choose(at(3)), undefined)
     assert.equal(choose(emptyObject('IntSet')), 3)
   })
 

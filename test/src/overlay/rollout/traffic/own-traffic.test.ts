@@ -52,6 +52,16 @@ class Served extends LonePeer {
   }
 }
 
+describe('the stored history of an object', () => {
+  it('its empty fault does not become the reason of the record after a restart', () => {
+    const peer = new Served()
+    peer.answers(16, 25, 25)
+    peer.restarts()
+    peer.answers(16, 25, 25)
+    assert.deepEqual([failureRate(peer.report.recent!), peer.object.record().reason], [1, ''])
+  })
+})
+
 describe('the baseline of an object', () => {
   it('it survives a restart of the peer before the upgrade', () => {
     const peer = new Served()
