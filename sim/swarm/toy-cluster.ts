@@ -136,6 +136,8 @@ export class ToyCluster {
     const member = this.members[node]!
     if (!this.haveSameProgram(member.version, version))
       this.#journal.report('law 3', `${peerName(node)} shows version ${version}, but runs another program`)
+    // No process of the new version has exited yet, just as after a start.
+    member.ownExits = 0
     member.version = version
     this.progressMs = this.#now()
     this.#journal.note(`${peerName(node)} keeps its process (version ${version})`)
