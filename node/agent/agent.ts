@@ -8,6 +8,7 @@
 import { createInterface } from 'node:readline'
 import type { Duplex, Readable } from 'node:stream'
 import { Apt } from './apt.ts'
+import { Correctable } from './correctable.ts'
 import { directoryOf, touch, Upload } from './directories.ts'
 import { findSharingUnits, GRANTS_FILE, type Grant, MissingGrant, readGrant } from './grants.ts'
 import { withInstallationLock } from './installation-lock.ts'
@@ -92,8 +93,10 @@ export async function serve(connection: Duplex, system: System): Promise<void> {
 function describeFailure(error: Error): object {
   const problem = error.message
   if (error instanceof UnusableCommand) return { error: problem, isUnusable: true }
-  if (!(error instanceof MissingGrant)) return { error: problem, isTemporary: error instanceof PackagesLocked }
-  return { error: `${problem}; correct ${GRANTS_FILE} on the host`, problem, missing: error.missing }
+  if (error instanceof MissingGrant)
+    return { error: `${problem}; correct ${GRANTS_FILE} on the host`, problem, missing: error.missing }
+  const parts = error instanceof Correctable ? { problem: error.problem, fix: error.fix } : {}
+  return { error: problem, ...parts, isTemporary: error instanceof PackagesLocked }
 }
 
 /** The result of a request to which another program responds. */
@@ -207,8 +210,9 @@ class Session {
       if (installation.command !== null) throw new Error('a command cannot be combined with packages')
       const other = findSharingUnits(this.#system, unit, grant).find((one) => readDropIn(this.#system, one) !== '')
       if (other !== undefined)
-        throw new Error(
-          `${other} runs a program from a bundle, and shares packages with ${unit}; list the packages for only one of them`
+        throw new Correctable(
+          `${other} runs a program from a bundle, and shares packages with ${unit}`,
+          'list the packages for only one of them'
         )
     }
     const words = resolveCommand(this.#system, unit, installation)

@@ -6,6 +6,7 @@
  * In a request, a name stands for every installed architecture of its package. Internally, a package of a foreign architecture is
  * called NAME:ARCHITECTURE, as in apt's output.
  */
+
 import {
   copyFileSync,
   existsSync,
@@ -20,6 +21,7 @@ import {
   writeFileSync
 } from 'node:fs'
 import { dirname, join } from 'node:path'
+import { Correctable } from './correctable.ts'
 import { makeDraft, prune, sync, touch } from './directories.ts'
 import { GRANTS_FILE, MissingGrant } from './grants.ts'
 import { awaitPackageLock } from './package-lock.ts'
@@ -88,7 +90,7 @@ export class Apt {
     const format = formatOf('binary:Package', 'Version', 'db:Status-Status', 'db:Status-Eflag')
     const { code, stdout, stderr } = await this.#system.run(['dpkg-query', '--show', format, '--', ...names])
     if (code === NOT_FOUND)
-      throw new Error('"packages" needs apt and dpkg, which this host does not have; use "directory" instead')
+      throw new Correctable('"packages" needs apt and dpkg, which this host does not have', 'use "directory" instead')
     // The exit code is 1 if a package is unknown.
     if (code > 1) throw new Error(`dpkg-query exited with code ${code}: ${stderr.trim()}`)
     const rows = stdout.split('\n').map((line) => line.split(' '))
@@ -165,7 +167,10 @@ export class Apt {
     const all = await output(this.#system, ['dpkg-query', '--show', formatOf('Package', 'Version', 'db:Status-Status')])
     const unfinished = [...all.matchAll(/^(\S+) \S* (?:half-|unpacked)/gm)].map(([, name]) => name!)
     if (unfinished.length > 0 && !unfinished.some((name) => listed.includes(name)))
-      throw new Error(`dpkg has not finished installing ${unfinished.join(', ')}; complete that installation first`)
+      throw new Correctable(
+        `dpkg has not finished installing ${unfinished.join(', ')}`,
+        'complete that installation first'
+      )
   }
 
   /** Returns every package that the installation changes, once the files of those packages are kept. */
@@ -265,7 +270,7 @@ export class Apt {
     const names = (some: typeof steps): string => some.map(({ name }) => name).join(', ')
     const removed = steps.filter(({ isRemoval }) => isRemoval)
     if (removed.length > 0)
-      throw new Error(`the installation would remove ${names(removed)}; name matching versions in "packages"`)
+      throw new Correctable(`the installation would remove ${names(removed)}`, 'name matching versions in "packages"')
     const unlisted = steps.filter(({ name, isNew }) => !isNew && !listed.includes(withoutArchitecture(name)))
     if (unlisted.length > 0)
       throw new MissingGrant(`the installation would change ${names(unlisted)}, which ${GRANTS_FILE} does not list`, {
@@ -273,7 +278,7 @@ export class Apt {
       })
     const moved = steps.filter(({ name, version }) => Object.hasOwn(packages, name) && packages[name] !== version)
     if (moved.length > 0)
-      throw new Error(`the other packages need different versions of ${names(moved)}; correct "packages"`)
+      throw new Correctable(`the other packages need different versions of ${names(moved)}`, 'correct "packages"')
     return steps
   }
 }

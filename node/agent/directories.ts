@@ -7,6 +7,7 @@
  * - Root owns all entries, and the agent chooses their modes. Nothing becomes setuid, and the service cannot change its files.
  * - A directory gets its final name only when it is complete and on the disk.
  */
+
 import {
   appendFileSync,
   chmodSync,
@@ -27,6 +28,7 @@ import {
   writeFileSync
 } from 'node:fs'
 import { dirname, join } from 'node:path'
+import { Correctable } from './correctable.ts'
 import type { System } from './system.ts'
 
 /** The directory is not below /opt/upstart-peer, because a server must survive the removal of its peer. */
@@ -147,6 +149,6 @@ export class Upload {
 
   #checkSpace(): void {
     const { bavail, bsize } = statfsSync(this.#draft)
-    if (bavail * bsize < RESERVE_BYTES) throw new Error(`the disk of ${DIRECTORIES} is full; free up space`)
+    if (bavail * bsize < RESERVE_BYTES) throw new Correctable(`the disk of ${DIRECTORIES} is full`, 'free up space')
   }
 }

@@ -2,6 +2,7 @@
 import { readdirSync, readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
+import { Correctable } from './correctable.ts'
 import type { System } from './system.ts'
 
 export const LOCKS = ['var/lib/dpkg/lock-frontend', 'var/lib/dpkg/lock', 'var/cache/apt/archives/lock']
@@ -41,7 +42,7 @@ export function mayBeLocked(system: System): boolean {
 }
 
 /** Another program is installing packages. Neither the host nor the version is at fault. */
-export class PackagesLocked extends Error {}
+export class PackagesLocked extends Correctable {}
 
 /** @throws PackagesLocked if the lock is still held after a short wait */
 export async function awaitPackageLock(system: System, paths = LOCKS): Promise<void> {
@@ -49,6 +50,6 @@ export async function awaitPackageLock(system: System, paths = LOCKS): Promise<v
     const holder = findLockHolder(system, paths)
     if (holder === undefined) return
     if (performance.now() >= bound)
-      throw new PackagesLocked(`${holder} holds the lock of dpkg; wait until that program has finished`)
+      throw new PackagesLocked(`${holder} holds the lock of dpkg`, 'wait until that program has finished')
   }
 }

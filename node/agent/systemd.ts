@@ -1,4 +1,5 @@
 /** Inspects a unit, decides which accounts are unprivileged, and writes the unit's drop-in (SPEC X32). */
+
 import {
   existsSync,
   lstatSync,
@@ -10,6 +11,7 @@ import {
   writeFileSync
 } from 'node:fs'
 import { dirname, join } from 'node:path'
+import { Correctable } from './correctable.ts'
 import { DIRECTORIES, directoryOf, sync } from './directories.ts'
 import { type Grant, MissingGrant } from './grants.ts'
 import type { Installation } from './requests.ts'
@@ -95,7 +97,7 @@ export async function findHookAccount(system: System, unit: string, grant: Grant
   const { User, DynamicUser, LoadState } = await show(system, unit, ['User', 'DynamicUser', 'LoadState'])
   // A masked unit has no settings, even while it is still running.
   if (grant.hookUser === undefined && LoadState !== 'loaded')
-    throw new Error(`systemd reports ${unit} as ${LoadState}; install or unmask the unit`)
+    throw new Correctable(`systemd reports ${unit} as ${LoadState}`, 'install or unmask the unit')
   const user = grant.hookUser ?? User!
   const refuse = (why: string): never => {
     throw new MissingGrant(`the hooks of ${unit} ${why}`, { hookUser: true })
@@ -113,7 +115,7 @@ export async function checkUnprivileged(system: System, unit: string): Promise<v
   const identity = ['User', 'DynamicUser', 'Group', 'SupplementaryGroups', 'AmbientCapabilities']
   const values = await show(system, unit, [...identity, ...STEPS])
   const refuse = (why: string): never => {
-    throw new Error(`"directory" is refused, because ${unit} ${why}; ship the server as a package instead`)
+    throw new Correctable(`"directory" is refused, because ${unit} ${why}`, 'ship the server as a package instead')
   }
   const user = values['User']!
   // systemd allocates a dynamic user only if no account of that name exists.

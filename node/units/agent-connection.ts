@@ -30,15 +30,16 @@ function adviseGrant(unit: string, { packages, hookUser }: z.infer<typeof missin
   return advise('repair', 'allow it', upstart`host add DESTINATION --manage ${unit} ${options}`)
 }
 
-/** The agent of release 0.3.0 sends only `error`, which includes its advice. */
+/** The agents of earlier releases may send only `error`, which includes their advice. */
 function parseFailure(
   unit: string,
-  { error, problem, missing, isTemporary, isUnusable }: Record<string, unknown>
+  { error, problem = error, fix, missing, isTemporary, isUnusable }: Record<string, unknown>
 ): Error {
   if (isUnusable === true) return new Error(String(error))
   const { data } = missingSchema.safeParse(missing)
   if (data !== undefined) return new NotStarted(String(problem), { fix: formatRemedy(adviseGrant(unit, data)) })
-  return isTemporary === true ? new HostBusy(String(error)) : new NotStarted(String(error))
+  const Failure = isTemporary === true ? HostBusy : NotStarted
+  return new Failure(String(problem), { fix: typeof fix === 'string' ? fix : undefined })
 }
 
 interface Pending {

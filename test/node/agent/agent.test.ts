@@ -398,6 +398,15 @@ describe('the agent', () => {
   })
 
   describe('X33: packages', () => {
+    it('are refused with a cause and a fix, which the peer gets separately', async () => {
+      host.plan = 'Remv db-sentinel [1]'
+      const parts = {
+        problem: 'the installation would remove db-sentinel',
+        fix: 'name matching versions in "packages"'
+      }
+      await assert.rejects(withPackages('prepare', { db: '2' }), parts)
+    })
+
     for (const [plan, message] of [
       [
         'Inst libc6 [2.36] (2.37 Debian [amd64])\nInst libssl3 [3.0] (3.1 Debian [amd64])',
