@@ -1,13 +1,10 @@
 /** Finds the patch that may have broken a service, and the command that corrects it (SPEC C65). */
 import { formatCount } from '../../src/format.ts'
-import type { PatchSettings } from '../../src/overlay/protocol/annex-reports.ts'
+import { type PatchSettings, SUSPECTED_MS } from '../../src/overlay/protocol/annex-reports.ts'
 import { option, type RemedyCommand, type RemedyOption, step } from '../../src/remedy.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
 import { findPatchSettings, patchCommand } from './peer-remedies.ts'
 import type { PeerStatus, Status } from './status.ts'
-
-/** An older patch is no likelier a cause than anything else on the host. */
-const RECENT_MS = 7 * 86_400_000
 
 /** A repair has the settings of the patch that it corrects, which may have installed more than a timer would. */
 export const findRepairSettings = (status: Pick<Status, 'peers'>, host: PeerStatus | undefined): PatchSettings =>
@@ -28,7 +25,7 @@ export function suspectPatch(
   if (untried === undefined || untried.version !== host.objects[object]?.version) return undefined
   const { at, installed, packages } = untried
   const ageMs = Date.parse(status.at) - 1000 * at
-  if (ageMs > RECENT_MS) return undefined
+  if (ageMs > SUSPECTED_MS) return undefined
   const age = formatDuration(Math.max(1000, ageMs))
   const others = installed > packages.length ? ` and ${formatCount(installed - packages.length, 'other package')}` : ''
   const command = patchHost(host, findRepairSettings(status, host))

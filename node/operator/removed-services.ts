@@ -12,7 +12,7 @@ import type { DirectiveStatus, PeerStatus, Status } from './status.ts'
 const BY_OBJECT = [
   ...(['objects', 'waits', 'health', 'conditions', 'unreadiness', 'probeTimeouts'] as const),
   ...(['voting', 'finish', 'rehearsals', 'rehearsalNeedsMib', 'traffic', 'forcedStops', 'oldCodeFailures'] as const),
-  ...(['workers', 'workerKills'] as const)
+  ...(['workers', 'workerKills', 'untriedPatches'] as const)
 ] satisfies (keyof PeerStatus)[]
 
 export function withoutRemoved(status: Status, { removed, log }: Peer): Status {

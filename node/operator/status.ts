@@ -210,7 +210,7 @@ export interface PeerStatus {
   rebootNeed?: string
   /** The last patch of the peer's host, and its timer. Releases up to 0.4.0 omit this field. */
   patch?: PatchReport
-  /** For a few objects, the patch after which they have not been started. Releases up to 0.5.0 omit this field. */
+  /** For a few objects, the recent patch that has not restarted them. Releases up to 0.5.0 omit this field. */
   untriedPatches?: Readonly<Record<string, UntriedPatch>>
   /** The states from before hand-written migrations that the peer still keeps. Omitted if there are none. */
   previousStates?: ReportedPreviousState[]

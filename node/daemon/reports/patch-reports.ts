@@ -15,6 +15,7 @@ import {
   MAX_PATCH_NAMES,
   type PatchReport,
   type PatchRun,
+  SUSPECTED_MS,
   type UntriedPatch
 } from '../../../src/overlay/protocol/annex-reports.ts'
 import { reportsTrouble } from '../../../src/overlay/protocol/recorded-kill.ts'
@@ -127,7 +128,7 @@ export class PatchWatch {
     const [check, timer] = [files.read('check'), files.read('timer')]
     const known = record instanceof Error ? undefined : record
     if (known !== undefined && ending?.state === 'patched') this.#forgetTried(known, services)
-    this.untried = selectUntried(this.#verdict, services)
+    this.untried = selectUntried(this.#verdict, services, this.#init.now())
     const { currentAt = 0, failure } = check instanceof Error ? {} : (check ?? {})
     const patchedAt = Math.max(this.#verdict.patchedAt ?? 0, isFine ? currentAt : 0)
     const usable = timer instanceof Error ? undefined : timer
@@ -206,8 +207,9 @@ export class PatchWatch {
 
   /** A restart clears the suspicion only once the object serves, because systemd also starts a unit that then crashes. */
   #forgetTried({ stage, restarted }: PatchRecord, { down, faulty, units, versions }: Services): void {
+    // An object that had a fault before the patch has been started on it, whoever started it.
     const isRestarted = (object: string): boolean =>
-      stage === 'rebooting' || restarted.includes(units[object] ?? PEER_UNIT)
+      stage === 'rebooting' || restarted.includes(units[object] ?? PEER_UNIT) || this.#verdict.excused.includes(object)
     const isWell = (object: string): boolean => object in versions && ![...down, ...faulty].includes(object)
     const all = Object.entries(this.#verdict.untried ?? {})
     const left = all.filter(([object]) => !(isRestarted(object) && isWell(object)))
@@ -282,9 +284,13 @@ export class PatchWatch {
 }
 
 /** Returns the suspects that are published. Those of objects that have a fault come first. */
-function selectUntried({ untried = {} }: PatchVerdict, { faulty, versions }: Services): PatchWatch['untried'] {
+function selectUntried(
+  { untried = {} }: PatchVerdict,
+  { faulty, versions }: Services,
+  now: number
+): PatchWatch['untried'] {
   const selected = Object.entries(untried)
-    .filter(([object, { version }]) => version === versions[object])
+    .filter(([object, { version, at }]) => version === versions[object] && now - 1000 * at <= SUSPECTED_MS)
     .toSorted(([a], [b]) => Number(faulty.includes(b)) - Number(faulty.includes(a)))
     .slice(0, MAX_UNTRIED)
   return selected.length === 0 ? undefined : Object.fromEntries(selected)

@@ -247,7 +247,10 @@ export const patchReportSchema = z.object({
   run: patchRunSchema.optional()
 })
 
-/** A patch after which an object has not been started, so that its next start may fail. `version` is what it ran at that time. */
+/** An older patch is no likelier a cause of a failure than anything else on the host. */
+export const SUSPECTED_MS = 7 * 86_400_000
+
+/** A recent patch that has not restarted an object, so that its next start may fail. `version` is what it ran at that time. */
 const untriedPatchSchema = z.object({
   at: unixSecondsSchema,
   installed: count,

@@ -219,6 +219,24 @@ describe('the result of a patch', () => {
       assert.doesNotMatch(describeCrash(), /patch/)
     })
 
+    it('C65: it is cleared if the service recovers by itself after a repair', () => {
+      stateWith(CRASHING)
+      record({ id: 'repair', restarted: [] })
+      stateWith(CRASHING)
+      assert.match(describeCrash(), SUSPECTED)
+      stateWith()
+      assert.equal(watch.untried, undefined)
+    })
+
+    it('C65: it is published for a week', () => {
+      now += 7 * 24 * 60 * MINUTE_MS
+      stateWith()
+      assert.equal(watch.untried!['IntSet']!.installed, 2)
+      now += MINUTE_MS
+      stateWith()
+      assert.equal(watch.untried, undefined)
+    })
+
     it('C65: it is not blamed for a version that was installed after it', () => {
       stateWith({ ...CRASHING, versions: { IntSet: 2 } })
       assert.equal(watch.untried, undefined)
