@@ -4,7 +4,7 @@ import type { PatchTimer } from '../../src/overlay/protocol/annex-reports.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
 import { isGone, nameOf } from './peer-status.ts'
 import type { ObjectTally } from './rollout-timeline.ts'
-import type { Concern, PeerStatus, RolloutStep, Status } from './status.ts'
+import type { Concern, LoggedUpgrade, PeerStatus, RolloutStep, Status } from './status.ts'
 import type { Figures, VersionTraffic } from './traffic-status.ts'
 
 /** Sorts objects for display: first by the severity of their concerns, then upgrading objects, then the most recently upgraded. */
@@ -60,6 +60,13 @@ export function lacksRollback({ log }: Pick<Status, 'log'>): boolean {
   const newest = log.at(-1)
   const earlier = new Set(log.slice(0, -1).flatMap(({ classes }) => classes.map(({ object }) => object)))
   return newest?.rollback === false && newest.classes.some(({ object, removed }) => earlier.has(object) && !removed)
+}
+
+/** Follows a rollback to the release whose code it has. The restored version may be a rollback too. */
+export function findRestored({ log }: Pick<Status, 'log'>, { restores }: LoggedUpgrade): LoggedUpgrade | undefined {
+  let restored = log.find(({ version }) => version === restores)
+  for (const one of log.toReversed()) if (one.version === restored?.restores) restored = one
+  return restored
 }
 
 /** Returns words such as "every Sun 03:00 UTC within 2h". */

@@ -12,7 +12,7 @@ import { describeProgress, findUnlisted, verdictOf } from '../../operator/headli
 import { describeWorker, isGone, listWorkers, nameOf, namesIn } from '../../operator/peer-status.ts'
 import { remedyForPause } from '../../operator/remedies.ts'
 import { Activities, compareNames, figureOf } from '../../operator/rollout-activity.ts'
-import { describePatches, lacksRollback } from '../../operator/service-summary.ts'
+import { describePatches, findRestored, lacksRollback } from '../../operator/service-summary.ts'
 import type { Concern, LoggedUpgrade, PeerStatus, Status } from '../../operator/status.ts'
 import { describeRebootNeeds, describeTurns } from '../../operator/turns.ts'
 import { unobservedIn } from '../../operator/unobserved.ts'
@@ -42,13 +42,6 @@ function verdictLine(status: Status): string {
   // A problem may stall the roll-out, so there is then no estimate.
   if (status.concerns?.length || findUnlisted(status)) return `${verdictOf(status)} (${text})`
   return `${verdictOf(status)}: ${text}${leftMs === null ? '' : `; about ${formatDuration(leftMs)} left at this pace`}`
-}
-
-/** Follows a rollback to the release whose code it has. The restored version may be a rollback too. */
-function findRestored({ log }: Status, { restores }: LoggedUpgrade): LoggedUpgrade | undefined {
-  let restored = log.find(({ version }) => version === restores)
-  for (const one of log.toReversed()) if (one.version === restored?.restores) restored = one
-  return restored
 }
 
 function remarkOnRollback(status: Status, newest: LoggedUpgrade): string {

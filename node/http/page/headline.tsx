@@ -6,7 +6,7 @@ import { describePauseScope } from '../../../src/statements/describe.ts'
 import { findUnlisted, verdictOf } from '../../operator/headline.ts'
 import { remedyForPause } from '../../operator/remedies.ts'
 import type { ObjectTally } from '../../operator/rollout-timeline.ts'
-import { byUrgency, describePatches, lacksRollback } from '../../operator/service-summary.ts'
+import { byUrgency, describePatches, findRestored, lacksRollback } from '../../operator/service-summary.ts'
 import type { Alarm, Concern, Status } from '../../operator/status.ts'
 import { findNewestInUse } from '../../operator/upgrade-end.ts'
 import { colourOf } from './colours.ts'
@@ -23,6 +23,7 @@ export function Headline({ status }: { status: Status }) {
   const { tally, log, concerns = [] } = status
   const { state, text, cause, remedy = [], leftMs } = headlineOf(status)
   const newest = findNewestInUse({ log })
+  const restored = newest && findRestored(status, newest)
   const [worst] = concerns
   // The list of pauses has the details of a pause, and the steps and the peers show what a healthy roll-out is waiting for.
   const isShownBelow = state === 'waiting' || state === 'moving' || worst?.kind === 'pause'
@@ -49,7 +50,8 @@ export function Headline({ status }: { status: Status }) {
       {newest !== undefined && (
         <p class="quiet">
           Version {newest.version}: {newest.description.split('\n')[0]}
-          {lacksRollback(status) && ' · this version has no rollback'}
+          {restored !== undefined && ` · it restores ${restored.description.split('\n')[0]}`}
+          {restored === undefined && lacksRollback(status) && ' · this version has no rollback'}
           {tally.by === 'census' && ` · counts are estimates for the whole fleet, ± 5 %`}
           {tally.by === 'sample' && ` · counts cover only the ${peers(tally.known)} known here`}
         </p>

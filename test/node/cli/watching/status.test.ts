@@ -11,6 +11,7 @@ import { readSigner } from '../../../../node/keys/operator-keys.ts'
 import { healthOf } from '../../../../node/operator/fleet-health.ts'
 import type { PeerStatus, Status, VersionUsage } from '../../../../node/operator/status.ts'
 import { openTrust } from '../../../../src/trust/trust.ts'
+import { loadPageText } from '../../http/page-text.ts'
 import { ADDRESS, FakeFleet, MEMBERS } from '../fake-fleet.ts'
 import { runUpstart } from '../run-upstart.ts'
 
@@ -259,11 +260,12 @@ describe('status and explain', () => {
     assert.match(text, /^IntSet +1 +5\/s +1% +2 ms +8 ms\nIntSet +2 +5\/s +100% +900 ms +2.4 s +errors 1%, p99 8 ms$/m)
   })
 
-  it('names the commit that the rollback of an application restores, also through an earlier rollback', () => {
+  it('names the commit that the rollback of an application restores, also through an earlier rollback', async () => {
     const first = { ...fleet.status.log[0]!, description: '1a2b3c4 Add notes' }
     const back = { ...first, description: 'back', rollback: false }
     fleet.status.log = [first, { ...back, version: 3, restores: 1 }, { ...back, version: 5, restores: 3 }]
     assert.match(verboseText(fleet.status), /^version 5: back \(\w+\); it restores 1a2b3c4 Add notes$/m)
+    assert.match((await loadPageText())(fleet.status), /Version 5: back · it restores 1a2b3c4 Add notes/)
   })
 
   it('U14: shows that a version which changes a class has no rollback', () => {
