@@ -38,7 +38,9 @@ function describeAcceptance(findings: readonly RankedFinding[]): string {
   const kinds = [...new Set(findings.flatMap(({ rank }) => (rank === 'unknown' ? [] : CONSEQUENCES[rank])))]
   const unknown = findings.some(({ rank }) => rank === 'unknown') ? ['to upgrade without the comparison'] : []
   const intended = kinds.length === 0 ? [] : [`if you intend ${new Intl.ListFormat('en-GB').format(kinds)}`]
-  return [...intended, ...unknown].join(', and ')
+  const condition = [...intended, ...unknown].join(', and ')
+  // Nobody intends a failed start, but a program may need something that a rehearsal withholds.
+  return findings.every(({ rank }) => rank === 'failures') ? `${condition}, or if only a rehearsal has them` : condition
 }
 
 /**

@@ -58,6 +58,17 @@ describe('the advice after a finding', () => {
     assert.deepEqual(commands(), [all])
   })
 
+  it('L24: says when failures that nobody intends may be accepted', () => {
+    const conditionFor = (...ranks: ('failures' | 'data')[]) =>
+      acceptFindings(
+        2,
+        ranks.map((rank) => ({ id: rank, rank })),
+        true
+      )[0]!.when
+    assert.equal(conditionFor('failures'), 'if you intend the failures, or if only a rehearsal has them')
+    assert.equal(conditionFor('failures', 'data'), 'if you intend the failures and the change of the data')
+  })
+
   it('L24: keeps the commands in one option if the ids need several acceptances', () => {
     const findings = Array.from({ length: 100 }, (_, at) => ({ id: `${'x'.repeat(70)}:${at}`, rank: 'data' as const }))
     const [{ steps }, ...others] = acceptFindings(2, findings, true) as [RemedyOption]
