@@ -6,7 +6,7 @@
 import { hash } from 'node:crypto'
 import { canonicalize } from '@tufjs/canonical-json'
 import type { z } from 'zod'
-import { Refusal } from './errors.ts'
+import { PlacedRefusal } from './errors.ts'
 
 /** A verified document that is sent in annexes. */
 export interface AnnexDocument<Body> {
@@ -86,7 +86,7 @@ export function mistakenFor(bytes: Uint8Array): { problem: string; fix: string }
 /** @throws Refusal Oversize if there are more than `limit` bytes */
 export function checkSize({ byteLength }: Uint8Array, limit: number, what: string): void {
   if (byteLength > limit)
-    throw new Refusal('Oversize', `${what}: it has ${byteLength} bytes, but the limit is ${limit}`)
+    throw new PlacedRefusal('Oversize', what, `it has ${byteLength} bytes, but the limit is ${limit}`)
 }
 
 /** Decodes JSON of at most `limit` bytes. The size is checked before parsing. */
@@ -99,14 +99,14 @@ export function decode(bytes: Uint8Array, limit: number, what: string): unknown 
       problem: 'it is not valid UTF-8 JSON, and may be truncated',
       fix: 'download or create the file again'
     }
-    throw new Refusal('Malformed', `${what}: ${problem}`, { fix, cause })
+    throw new PlacedRefusal('Malformed', what, problem, { fix, cause })
   }
 }
 
 /** Validates a decoded document. @throws Refusal Malformed, with a message that lists the first invalid fields */
 export function parseAs<T>(schema: z.ZodType<T>, value: unknown, what: string): T {
   const parsed = schema.safeParse(value)
-  if (!parsed.success) throw new Refusal('Malformed', `${what}: ${explain(parsed.error)}`)
+  if (!parsed.success) throw new PlacedRefusal('Malformed', what, explain(parsed.error))
   return parsed.data
 }
 

@@ -487,9 +487,9 @@ export class Refusal extends Error {
   }
 }
 
-/** A refusal of one file or setting. A report that shows the place in a column of its own reads the two parts from here. */
+/** A refusal of one file, document or setting. A report that shows the place in a column of its own reads the two parts from here. */
 export class PlacedRefusal extends Refusal {
-  /** A path, or a flag with its value. */
+  /** A path, the name of a document, or a flag with its value. */
   readonly place: string
   readonly detail: string
   constructor(name: RefusalName, place: string, detail: string, options?: ConstructorParameters<typeof Refusal>[2]) {
@@ -514,6 +514,7 @@ export const USAGE_KINDS = {
   SecretsDiffer: 'The hosts do not all have the same file of secrets.',
   WrongPlatform: 'The native code or the command does not fit the system of a host.',
   CodeUnavailable: 'The code of an earlier version is needed, but is not at hand.',
+  NoRollback: 'The version cannot be undone, so only a corrected version can replace it.',
   WrongBackup: 'The backup belongs to another peer, or lacks the data of the service.',
   NotConfirmed: 'The command needs a confirmation that was not given. Nothing was changed.'
 } as const

@@ -12,7 +12,7 @@ import { buffer as readToBuffer } from 'node:stream/consumers'
 import { pipeline } from 'node:stream/promises'
 import { mistakenFor } from '../../src/canonical-json.ts'
 import { isSystemError } from '../../src/error-codes.ts'
-import { Refusal, UsageRefusal } from '../../src/errors.ts'
+import { PlacedRefusal, Refusal, UsageRefusal } from '../../src/errors.ts'
 import { advise, upstart } from '../../src/remedy.ts'
 import { type Envelope, parseEntry } from '../../src/trust/signed-metadata.ts'
 import { MAX_BUNDLE_BYTES, MAX_ENTRY_BYTES, type Manifest } from '../../src/upgrade/manifest.ts'
@@ -90,7 +90,7 @@ async function layout(handle: Source, fileLength: number): Promise<Layout> {
     if (type !== 'file' || name !== (entry === null ? 'entry.json' : 'bundle.tar')) break
     if (entry !== null) return { entry, bundleLength: size }
     if (size > MAX_ENTRY_BYTES)
-      throw new Refusal('Oversize', `entry: it is ${size} bytes long, but the limit is ${MAX_ENTRY_BYTES}`)
+      throw new PlacedRefusal('Oversize', 'entry', `it is ${size} bytes long, but the limit is ${MAX_ENTRY_BYTES}`)
     entry = await readAll(part.contents)
   }
   throw new Refusal('Malformed', 'upgrade file: it must contain entry.json followed by bundle.tar', {

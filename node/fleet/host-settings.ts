@@ -122,7 +122,7 @@ export class RequestedSettings {
       if (fixed !== undefined && value !== (present?.[name] ?? fixed.usual))
         throw new Refusal('Usage', `--set ${flag}: this path cannot be changed on ${host}`, { fix: fixed.fix })
       if (present !== undefined && !(name in present) && value !== undefined)
-        throw new Refusal('Usage', `--set ${flag}: the release on ${host} does not have this setting`, {
+        throw new UsageRefusal('PeerTooOld', `--set ${flag}: the release on ${host} does not have this setting`, {
           fix: advise('repair', 'update the host first', upstart`host update ${host}`)
         })
       changes[name] = this.#additions.has(name) ? merge(present?.[name], value) : value

@@ -2,7 +2,7 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import { errorMessage } from '../../src/error-codes.ts'
-import { Refusal } from '../../src/errors.ts'
+import { Refusal, UsageRefusal } from '../../src/errors.ts'
 import { advise, option, step, system, upstart } from '../../src/remedy.ts'
 import { type Grant, parseEntries, parseGrant } from '../agent/grants.ts'
 import { ACCOUNT_NAME, PACKAGE_NAME, UNIT_NAME } from '../agent/requests.ts'
@@ -113,7 +113,7 @@ function describeUnfitAccount(
 export async function writeGrants(remote: RemoteHost, host: string, added: ReadonlyMap<string, Grant>): Promise<void> {
   const facts = await remote.inspectAgent()
   if (!facts.hasAgent)
-    throw new Refusal('Usage', `the release of upstart-peer on ${host} cannot manage units`, {
+    throw new UsageRefusal('PeerTooOld', `the release of upstart-peer on ${host} cannot manage units`, {
       fix: [
         option('repair', null, step('update the host', upstart`host update ${host}`), step('run this command again'))
       ]

@@ -104,14 +104,16 @@ export function unwritable(path: string): (cause: unknown) => never {
   }
 }
 
+/** A refusal that names only the kind of its document gets the path instead. */
+const DOCUMENTS: ReadonlySet<string> = new Set(['root.json', 'entry', 'statement'])
+
 /** Runs `read`, and adds the file's path to any Refusal that it throws. */
 export function ofFile<Result>(path: string, read: () => Result): Result {
   try {
     return read()
   } catch (error) {
     if (!(error instanceof Refusal)) throw error
-    // If the message starts with the kind of document, replace that prefix with the path.
-    const problem = error.problem.replace(/^(root\.json|entry|statement): /, '')
+    const problem = error instanceof PlacedRefusal && DOCUMENTS.has(error.place) ? error.detail : error.problem
     throw new PlacedRefusal(error.code, path, problem, { fix: error.remedy ?? error.fix, cause: error })
   }
 }

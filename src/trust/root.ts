@@ -10,7 +10,7 @@ import { Metadata, MetadataKind, type Root } from '@tufjs/models'
 import { z } from 'zod'
 import { memoize } from '../caches.ts'
 import { canonicalHash, decode, encode, parseAs } from '../canonical-json.ts'
-import { Refusal } from '../errors.ts'
+import { PlacedRefusal, Refusal } from '../errors.ts'
 import { hashSchema } from '../names.ts'
 import { advise, option, step, upstart } from '../remedy.ts'
 import { keyIdOf, type PublicKey, publicKeyFromRaw, type Signer, verifyEd25519 } from './keys.ts'
@@ -169,16 +169,16 @@ export function checkSignatures(
     if (key === undefined) {
       const isKnown = roots.some(({ metadata: { signed } }) => Object.hasOwn(signed.keys, keyid))
       const newer = isKnown ? [] : [option('repair', 'if the fleet has newer roots', ...EXPORT_ROOTS)]
-      const text = `${what}: key ${short} does not have the role "${role}" in ${formatRoots(roots)}`
-      throw new Refusal(isKnown ? 'WrongSignature' : 'UnknownKey', text, {
+      const text = `key ${short} does not have the role "${role}" in ${formatRoots(roots)}`
+      throw new PlacedRefusal(isKnown ? 'WrongSignature' : 'UnknownKey', what, text, {
         fix: [...advise('repair', 'sign with a key that has this role'), ...newer]
       })
     }
     try {
       key.verifySignature(metadata)
     } catch (cause) {
-      const text = `${what}: the signature of key ${short} does not verify, since the content was changed after signing`
-      throw new Refusal('WrongSignature', text, { fix: 'sign it again', cause })
+      const text = `the signature of key ${short} does not verify, since the content was changed after signing`
+      throw new PlacedRefusal('WrongSignature', what, text, { fix: 'sign it again', cause })
     }
   }
 }
@@ -208,7 +208,7 @@ export function checkThreshold(root: ParsedRoot, role: RoleName, metadata: Verif
   const found = Object.keys(metadata.signatures).length
   const { threshold } = countSignatures(root, role, metadata)
   if (found === 0)
-    throw new Refusal('Unsigned', `${what}: it has no signatures, but needs ${threshold}`, {
+    throw new PlacedRefusal('Unsigned', what, `it has no signatures, but needs ${threshold}`, {
       fix: advise('repair', 'sign it', SIGN)
     })
   try {
@@ -232,8 +232,8 @@ export function acceptsSignatures(root: ParsedRoot, role: RoleName, { signatures
 
 function underThreshold(root: ParsedRoot, role: RoleName, metadata: Verifiable, what: string, cause: unknown): Refusal {
   const { present, threshold } = countSignatures(root, role, metadata)
-  const text = `${what}: it has ${present} of the ${threshold} signatures that the role "${role}" requires in root ${root.version}`
-  return new Refusal('UnderThreshold', text, {
+  const text = `it has ${present} of the ${threshold} signatures that the role "${role}" requires in root ${root.version}`
+  return new PlacedRefusal('UnderThreshold', what, text, {
     fix: advise('repair', 'have the other key holders sign it', SIGN),
     cause
   })
@@ -243,8 +243,8 @@ function underThreshold(root: ParsedRoot, role: RoleName, metadata: Verifiable, 
 export function openRoot(bytes: Uint8Array): ParsedRoot {
   const root = parseRoot(bytes)
   if (root.version !== 1) {
-    const text = `root.json: this is root ${root.version}, but the chain of trust must begin with root 1`
-    throw new Refusal('StaleParent', text, {
+    const text = `this is root ${root.version}, but the chain of trust must begin with root 1`
+    throw new PlacedRefusal('StaleParent', 'root.json', text, {
       fix: `provide the fleet's first root.json, or the file with all roots that "upstart root show --out" writes`
     })
   }
@@ -256,14 +256,15 @@ export function openRoot(bytes: Uint8Array): ParsedRoot {
 export function checkNext(before: ParsedRoot, next: ParsedRoot): void {
   const what = `root ${next.version}`
   if (next.rotation?.parent !== before.hash || next.version !== before.version + 1) {
-    const text = `${what}: its parent is ${next.rotation?.parent.slice(0, 12)}, but the known root ${before.version} is ${before.hash.slice(0, 12)}`
-    throw new Refusal('StaleParent', text, { fix: 'create it again from the root that this peer has' })
+    const text = `its parent is ${next.rotation?.parent.slice(0, 12)}, but the known root ${before.version} is ${before.hash.slice(0, 12)}`
+    throw new PlacedRefusal('StaleParent', what, text, { fix: 'create it again from the root that this peer has' })
   }
   const { metadata } = next
   if (Object.keys(metadata.signatures).length === 0)
-    throw new Refusal(
+    throw new PlacedRefusal(
       'Unsigned',
-      `${what}: it has no signature, and must be signed with both its own root keys and the root keys of root ${before.version}`,
+      what,
+      `it has no signature, and must be signed with both its own root keys and the root keys of root ${before.version}`,
       { fix: advise('repair', 'sign it', SIGN) }
     )
   checkSignatures([before, next], 'root', metadata, what)

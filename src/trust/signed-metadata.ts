@@ -10,7 +10,7 @@ import { Metadata, MetadataKind, type Root, type Targets } from '@tufjs/models'
 import { z } from 'zod'
 import { getOrInsert } from '../caches.ts'
 import { checkSize, decode, encode, hashedText, parseAs, sha256, signedText } from '../canonical-json.ts'
-import { attempt, Refusal } from '../errors.ts'
+import { attempt, PlacedRefusal, Refusal } from '../errors.ts'
 import { hashSchema } from '../names.ts'
 import {
   DIRECTIVE_KINDS,
@@ -126,11 +126,11 @@ function envelope<Content>(shape: Shape, content: Content, limit: number, what: 
   const text = hashedText(signed)
   // All lone surrogates encode to the same UTF-8 bytes, so two different documents could get the same hash.
   if (!text.isWellFormed())
-    throw new Refusal('Malformed', `${what}: it contains a string that is not well-formed Unicode`)
+    throw new PlacedRefusal('Malformed', what, 'it contains a string that is not well-formed Unicode')
   const signatures = shape.signatures.toSorted(byKeyId)
   const bytes = encode({ signatures, signed })
   if (bytes.byteLength > limit) {
-    throw new Refusal('Oversize', `${what}: it has ${bytes.byteLength} bytes, but the limit is ${limit}`, {
+    throw new PlacedRefusal('Oversize', what, `it has ${bytes.byteLength} bytes, but the limit is ${limit}`, {
       fix: 'shorten its strings, or split it'
     })
   }

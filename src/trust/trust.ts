@@ -10,7 +10,7 @@
 import { setBounded } from '../caches.ts'
 import type { AnnexDocument } from '../canonical-json.ts'
 import { decode, encode, sha256 } from '../canonical-json.ts'
-import { attempt, Refusal } from '../errors.ts'
+import { attempt, PlacedRefusal, Refusal } from '../errors.ts'
 import type { Directive, Statement, StatementBody } from '../statements/statement.ts'
 import type { Entry } from '../upgrade/manifest.ts'
 import type { Acceptance } from '../upgrade/peer-rehearsal.ts'
@@ -250,8 +250,8 @@ class RootChain implements Trust {
   #checkFleet(found: string, what: string): void {
     const { fleet } = this
     if (found === fleet) return
-    const text = `${what}: it is for fleet ${found.slice(0, 16)}…, but this is fleet ${fleet.slice(0, 16)}…`
-    throw new Refusal('WrongFleet', text, { fix: "create it again with this fleet's root.json" })
+    const text = `it is for fleet ${found.slice(0, 16)}…, but this is fleet ${fleet.slice(0, 16)}…`
+    throw new PlacedRefusal('WrongFleet', what, text, { fix: "create it again with this fleet's root.json" })
   }
 
   #entry(bytes: Uint8Array): Entry {

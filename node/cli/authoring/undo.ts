@@ -99,7 +99,8 @@ export function findNewestVersion(status: Status, name: string | undefined): Log
       `two conflicting upgrades claim version ${fork.version}, so no peer starts either of them`,
       { fix: [replaceVersion(status, fork.version, null)] }
     )
-  if (status.log.length === 0) throw new Refusal('Usage', 'the fleet has no upgrade yet, so there is nothing to undo')
+  if (status.log.length === 0)
+    throw new UsageRefusal('NoRollback', 'the fleet has no upgrade yet, so there is nothing to undo')
   const undone = name === undefined ? status.log.at(-1)! : findVersionOf(status, name)
   const { version } = undone
   if (isRemoved(undone) || findRemovedName(status, name === undefined ? [] : [name]))
@@ -107,7 +108,7 @@ export function findNewestVersion(status: Status, name: string | undefined): Log
       fix: advise('roll-back', 'to roll back another service, name it', upstart`undo SERVICE`)
     })
   if (version === 1)
-    throw new Refusal('Usage', 'version 1 cannot be rolled back, because there is no earlier version', {
+    throw new UsageRefusal('NoRollback', 'version 1 cannot be rolled back, because there is no earlier version', {
       fix: [replaceVersion(status, 1, 'if it is faulty')]
     })
   return undone
@@ -137,7 +138,7 @@ function checkReversible(status: Status, undone: LoggedUpgrade): void {
   if (forbidden === undefined) return
   const migrated = findIrreversible(status, undone)
   const kept = migrated === undefined ? '' : `; ${describeKeptState(status, migrated, corrects)}`
-  throw new Refusal('Usage', `version ${version} cannot be undone: ${forbidden}${kept}`, {
+  throw new UsageRefusal('NoRollback', `version ${version} cannot be undone: ${forbidden}${kept}`, {
     fix: [
       replaceVersion(status, version, 'to keep the current data'),
       ...(migrated === undefined
@@ -331,7 +332,9 @@ function refuseRepetition(status: Status, rollback: LoggedUpgrade, faulty: numbe
       ]
   const isOfRelease = status.log[faulty - 1]?.fromServiceFile === true
   if (isOfRelease) fix.push(...offerRestore(status, rollback, 'if the old code needs the old data'))
-  return new Refusal('Usage', `version ${version} is itself a rollback, so it has no rollback of its own`, { fix })
+  return new UsageRefusal('NoRollback', `version ${version} is itself a rollback, so it has no rollback of its own`, {
+    fix
+  })
 }
 
 function refuseWithoutRollback(status: Status, undone: LoggedUpgrade, { classes }: Manifest): Refusal {
@@ -340,13 +343,13 @@ function refuseWithoutRollback(status: Status, undone: LoggedUpgrade, { classes 
   const hasOwnCode = classes.every((one) => one.from !== null && decodeVersion(one).repeats === undefined)
   const isLast = undone === status.log.at(-1) && listAbortsOf(status, undone).every((one) => one === undone)
   if (!isLast || !hasOwnCode || replaces.length > 0 || servers.length > 0)
-    return new Refusal('Usage', problem, { fix: [replaceVersion(status, version, 'if it is faulty')] })
+    return new UsageRefusal('NoRollback', problem, { fix: [replaceVersion(status, version, 'if it is faulty')] })
   const steps = [
     ...(aborted ? [] : [step(`stop version ${version}`, upstart`abort ${version}`)]),
     step('generate a rollback', upstart`init --running --undo`),
     stepToDeploy(status, undone, 'complete it and deploy it')
   ]
-  return new Refusal('Usage', `${problem}, so its state cannot be converted back to the previous version`, {
+  return new UsageRefusal('NoRollback', `${problem}, so its state cannot be converted back to the previous version`, {
     fix: [option('roll-back', null, ...steps)]
   })
 }

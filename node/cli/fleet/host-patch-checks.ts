@@ -36,9 +36,13 @@ export async function checkPatchable(
   const state = await setup.inspectListed(host)
   if (reboot) checkEnabled(host, state)
   if (!job.hasPatcher || (!job.hasRecord && (security === true || every !== undefined)))
-    throw new Refusal('Usage', `${host.name} has an earlier release of upstart-peer, so no host was changed`, {
-      fix: advise('repair', 'update the hosts first', upstart`host update`)
-    })
+    throw new UsageRefusal(
+      'PeerTooOld',
+      `${host.name} has an earlier release of upstart-peer, so no host was changed`,
+      {
+        fix: advise('repair', 'update the hosts first', upstart`host update`)
+      }
+    )
   return { job, state }
 }
 

@@ -9,7 +9,7 @@
 
 import { spawn } from 'node:child_process'
 import { isIP } from 'node:net'
-import { Refusal, toRefusal } from '../../../src/errors.ts'
+import { Refusal, toRefusal, UsageRefusal } from '../../../src/errors.ts'
 import { advise, formatCommand, option, step, upstart } from '../../../src/remedy.ts'
 import { placeOf } from '../../config/http-address.ts'
 import { type Configuration, FIELDS } from '../../config/settings.ts'
@@ -187,7 +187,7 @@ async function restore(setup: HostSetup, old: FleetHost, target: SshHost, backup
   const source = backup === undefined ? remoteOf(old).sendBackup() : openBackup(backup)
   const { peer, configuration } = await target.remote.receiveBackup(source)
   if (peer !== id)
-    throw new Refusal('Usage', `${backup} is a backup of peer ${peer}, not of ${old.name}`, {
+    throw new UsageRefusal('WrongBackup', `${backup} is a backup of peer ${peer}, not of ${old.name}`, {
       fix: `use a backup of peer ${id}`
     })
   // If the host has merely lost its disk, systemd is still trying to start the peer there.

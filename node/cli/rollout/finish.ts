@@ -3,7 +3,7 @@
  * `finish` hook.
  */
 
-import { Refusal } from '../../../src/errors.ts'
+import { Refusal, UsageRefusal } from '../../../src/errors.ts'
 import { formatCount, formatSome } from '../../../src/format.ts'
 import { advise, formatRemedy, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { finishTarget } from '../../../src/upgrade/server.ts'
@@ -48,9 +48,13 @@ async function chooseUpgrade(name: string | undefined, ask: AskStatus): Promise<
   const status = await ask()
   const { log } = status
   if (log.some(({ servers }) => servers === undefined))
-    throw new Refusal('Usage', `${nameOf(status)} runs release ${status.release}, which does not support servers`, {
-      fix: 'use --peer to connect to a member of the cluster'
-    })
+    throw new UsageRefusal(
+      'PeerTooOld',
+      `${nameOf(status)} runs release ${status.release}, which does not support servers`,
+      {
+        fix: 'use --peer to connect to a member of the cluster'
+      }
+    )
   if (name !== undefined) {
     const hash = await findEntryHash(name, ask)
     const named = log.find((one) => one.hash === hash)

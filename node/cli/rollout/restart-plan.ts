@@ -7,7 +7,7 @@
  * concerns only the reachable members that are not ready, and orders all of them at once.
  */
 
-import { Refusal } from '../../../src/errors.ts'
+import { Refusal, UsageRefusal } from '../../../src/errors.ts'
 import type { WorkerReport } from '../../../src/overlay/protocol/annex-reports.ts'
 import { hasBegun, type OrderMark, type RestartResult } from '../../../src/overlay/protocol/turn.ts'
 import { advise, type Remedy, upstart } from '../../../src/remedy.ts'
@@ -454,7 +454,7 @@ function selectForced(
   if (isReload) throw new Refusal('Usage', 'a reload cannot be forced', { fix: 'omit --reload or --force' })
   const reachable = members.filter(({ peer, missed }) => !missed && peer === (only ?? peer))
   if (only !== undefined && reachable.length === 0)
-    throw new Refusal('Usage', `${nameIn(status, only)} cannot be reached, or does not run ${object}`, {
+    throw new UsageRefusal('NoHost', `${nameIn(status, only)} cannot be reached, or does not run ${object}`, {
       fix: advise('inspect', 'see the members', upstart`status`)
     })
   const unready = reachable.filter((one) => {
@@ -481,7 +481,7 @@ function selectForced(
 function checkMembers(status: Status, object: string, members: readonly PeerStatus[], isReload: boolean): void {
   if (members.length === 0) {
     const known = new Set(status.peers.flatMap(({ objects }) => Object.keys(objects)))
-    throw new Refusal('Usage', `no known peer runs ${object}`, {
+    throw new UsageRefusal('NoHost', `no known peer runs ${object}`, {
       fix: `the fleet has these services: ${[...known].join(', ') || 'none'}`
     })
   }
