@@ -247,7 +247,7 @@ export class SimulatedHost {
     const { cancelled, killed, course } = inFlight
     const failure = cancelled ? 'abandoned' : killed ? 'killed' : fails ? 'failed at random' : course?.reason
     const reason = failure ?? this.#end(hosted, command)
-    if (reason !== '') this.#undo(hosted, command)
+    if (reason !== undefined) this.#undo(hosted, command)
     this.#done(command, reason, killed && !cancelled, course)
     this.#objects.share(command.object)
   }
@@ -259,22 +259,22 @@ export class SimulatedHost {
     this.#context.onEvent({ type: 'done', ...hook, ...outcome, ok: outcome.reason === '' })
   }
 
-  #done(command: HostCommand, reason: string, interrupted: boolean, course?: Course): void {
+  #done(command: HostCommand, reason: string | undefined, interrupted: boolean, course?: Course): void {
     const { command: name, object } = command
     const attempt = attemptOf(command)
     const version = versionOf(command)
     if (version > 0 && interrupted) this.#context.onInterrupted(version)
-    else if (version > 0 && reason !== '') this.#context.onFailed(version)
+    else if (version > 0 && reason !== undefined) this.#context.onFailed(version)
     const done: Done = {
       type: 'done',
       command: name,
       object,
       attempt,
       version,
-      ok: reason === '',
+      ok: reason === undefined,
       interrupted,
-      reason,
-      ...(name === 'start' && reason === '' ? { stale: this.#stale(this.#objects.edit(object)) } : {})
+      reason: reason ?? '',
+      ...(name === 'start' && reason === undefined ? { stale: this.#stale(this.#objects.edit(object)) } : {})
     }
     if (course?.again === true) done.again = true
     if (course?.killed !== undefined) done.killed = course.killed
@@ -528,39 +528,39 @@ export class SimulatedHost {
   }
 
   /** Applies the final effect of a command. Returns the reason if it failed, or an empty string. */
-  #end(hosted: SimulatedObject, command: HostCommand): string {
+  #end(hosted: SimulatedObject, command: HostCommand): string | undefined {
     switch (command.command) {
       case 'start':
       case 'serve':
-        if ('keepsProcess' in command) return ''
+        if ('keepsProcess' in command) return undefined
         if (hosted.open === null || !this.#isOpenFor(hosted, command)) return 'its process exited'
         hosted.open.state = 'serving'
         this.#checkWrites(hosted, command.object)
         if (this.#context.clusters?.recipeOf(command.version)) this.#launch(hosted, command.object, hosted.open)
         this.#context.clusters?.onLaunched(this.#context.index, command.object, command.version)
         this.#context.onServing(command.object, command.version)
-        return ''
+        return undefined
       case 'drain':
         hosted.open = null
-        return ''
+        return undefined
       case 'transform': {
-        if (isInPlace(command)) return ''
+        if (isInPlace(command)) return undefined
         const made = hosted.attempts.get(command.attempt)
         if (made === undefined) return 'its directory is gone'
         made.complete = true
-        if (command.from === null) return ''
+        if (command.from === null) return undefined
         const { attempt, version, future } = command.from
         made.contents = hosted.attempts.get(attempt)?.contents.transformed(version, future) ?? made.contents
-        return ''
+        return undefined
       }
       case 'prove':
         if (hosted.open?.attempt !== command.attempt) return 'its process exited'
         hosted.open.state = 'proven'
-        return ''
+        return undefined
       case 'simulate':
         if (hosted.open?.state !== 'serving') return 'the object has stopped'
         hosted.open.future = [...new Set([...hosted.open.future, command.version])]
-        return ''
+        return undefined
       case 'remove':
         if (hosted.open?.state !== 'serving') return 'the object has stopped'
         return this.#remove(hosted, hosted.open, command)
@@ -580,7 +580,7 @@ export class SimulatedHost {
       case 'abandon':
       case 'clean':
       case 'end':
-        return ''
+        return undefined
     }
   }
 
@@ -598,7 +598,7 @@ export class SimulatedHost {
     hosted: SimulatedObject,
     open: ServedVersions,
     { object, versions }: Extract<HostCommand, { command: 'remove' }>
-  ): string {
+  ): undefined {
     const isOut = (version: number) => !versions.includes(version)
     const given = versions.filter(
       (version) => version > open.version && (hosted.acknowledged.own.get(version) ?? 0) > 0
@@ -612,7 +612,7 @@ export class SimulatedHost {
     open.future = open.future.filter(isOut).slice()
     for (const { contents } of [...hosted.attempts.values()]) contents.forget(versions)
     hosted.acknowledged.forget(versions)
-    return ''
+    return undefined
   }
 
   /** Returns the future simulation objects that have state of their own but were not started with the object (L14). */

@@ -144,7 +144,7 @@ export class AdoptionRequests {
       const cause = '"upstart adopt" was interrupted: the original service and its replacement may both be down'
       return { grade: 'bad', cause, ...adopt() }
     }
-    const last = failure === undefined ? '' : `; the last attempt failed: ${failure.replaceAll('; ', ', ')}`
+    const last = failure === undefined ? '' : `; the last attempt failed: ${failure}`
     return {
       grade: 'poor',
       cause: `it is waiting for the data of the original service on this host${last}`,

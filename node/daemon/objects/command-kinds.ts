@@ -32,5 +32,7 @@ export type CommandOf<N extends HostCommand['command']> = Extract<HostCommand, {
 
 /** The fields that a command adds to its `done` event if it does not throw. */
 export type Outcome = Partial<
-  Started & Assessment & Pick<Done, 'ok' | 'declined' | 'interrupted' | 'reason' | 'killed' | 'drainMs' | 'overlaps'>
+  Started &
+    Assessment &
+    Pick<Done, 'ok' | 'declined' | 'interrupted' | 'reason' | 'killed' | 'drainMs' | 'overlaps' | 'longPause'>
 >

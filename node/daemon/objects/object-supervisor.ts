@@ -505,9 +505,9 @@ export class ObjectSupervisor {
     if (overlaps) return { overlaps }
     if (leftMs < NOTABLE_MS) return assessment
     const left = exactDuration(1000 * Math.round(leftMs / 1000))
-    const reason = `the state changes as fast as it can be copied, so the object will stop for about ${left}`
-    this.#init.outward(hosted.name).log(reason, {})
-    return { ...assessment, reason }
+    const longPause = `the state changes as fast as it can be copied, so the object will stop for about ${left}`
+    this.#init.outward(hosted.name).log(longPause, {})
+    return { ...assessment, longPause }
   }
 
   async #overlap(hosted: Hosted, command: CommandOf<'overlap'>): Promise<Outcome> {

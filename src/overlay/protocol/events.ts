@@ -315,6 +315,8 @@ export type Event =
       keepsProcess?: true
       /** After `warm`, present if `overlap` may follow. After `start` or `serve`, present if a restart may use that command. */
       overlaps?: true
+      /** After `warm`, present if the host expects a long pause. The value says why, and for how long. */
+      longPause?: string
       /** The `ready` hook differs from the running one, and has had no trial or has passed it only when it was repeated. */
       isReadyUnproven?: true
       hookFailure?: HookFailure

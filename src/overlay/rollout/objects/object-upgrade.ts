@@ -436,8 +436,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     if (this.server?.assessment.skipsTurn(event.attempt, claim, now)) return this.#commit({ keepsProcess: true })
     // The permit may have been released while the new code was imported (S5).
     if (typeof (outage.findObstacle(claim, now) ?? outage.admit(claim, now)) !== 'string') return this.#waitAgain()
-    // If the host expects a long pause, its reason says how long.
-    if (event.reason !== '' && this.isServing) this.reason = event.reason
+    if (event.longPause !== undefined && this.isServing) this.reason = event.longPause
     this.#preparation = { name: 'handing over', copy: this.#copy }
     const work = this.#workOf(target, claim, now)
     if (event.command === 'overlap') work.start = () => this.#commit(this.#current.handOver(), event.attempt)
