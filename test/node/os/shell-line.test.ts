@@ -9,8 +9,9 @@ import { toCommandWords } from '../../../node/os/shell-line.ts'
 import { removeDirectory } from '../../harness/removal.ts'
 import { Repository } from '../../harness/repository.ts'
 
+/** The last line goes to stderr, because the signal also stops the other programs of a pipeline. */
 const SERVER = `#!/bin/sh
-trap 'echo stopped; exit' TERM
+trap 'echo stopped >&2; exit' TERM
 echo "ready $$ $NAME"
 for i in $(seq 600); do sleep 0.1; done
 `

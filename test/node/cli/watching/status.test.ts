@@ -9,6 +9,7 @@ import { frameOf } from '../../../../node/cli/watching/status.ts'
 import { statusText } from '../../../../node/cli/watching/status-text.ts'
 import { readSigner } from '../../../../node/keys/operator-keys.ts'
 import { healthOf } from '../../../../node/operator/fleet-health.ts'
+import { headlineOf } from '../../../../node/operator/headline.ts'
 import type { PeerStatus, Status, VersionUsage } from '../../../../node/operator/status.ts'
 import { openTrust } from '../../../../src/trust/trust.ts'
 import { loadPageText } from '../../http/page-text.ts'
@@ -265,7 +266,10 @@ describe('status and explain', () => {
     const back = { ...first, description: 'back', rollback: false }
     fleet.status.log = [first, { ...back, version: 3, restores: 1 }, { ...back, version: 5, restores: 3 }]
     assert.match(verboseText(fleet.status), /^version 5: back \(\w+\); it restores 1a2b3c4 Add notes$/m)
-    assert.match((await loadPageText())(fleet.status), /Version 5: back · it restores 1a2b3c4 Add notes/)
+    assert.match(
+      (await loadPageText())({ ...fleet.status, headline: headlineOf(fleet.status) }),
+      /Version 5: back · it restores 1a2b3c4 Add notes/
+    )
   })
 
   it('U14: shows that a version which changes a class has no rollback', () => {
