@@ -237,7 +237,7 @@ function judgeRest(status: Status, upgrade: LoggedUpgrade, behind: readonly Host
     const turns = status.peers.filter(isAwaited).map((one) => findTurnDeadline(one, status.at))
     const ends = waits.map((one) => one.until ?? one.deadline)
     const upgrading = behind.filter((one) => !isRestarting(status, one, upgrade.version))
-    if (upgrading.length === 0) return describeRestart(status, behind)
+    if (upgrading.length === 0) return { ...describeRestart(status, behind), until: earliest(turns) }
     return { ...describeWork(status, upgrading, upgrade.version), until: earliest([...ends, ...turns]) }
   }
   const isInstalled = ({ peer, object }: Hosted): boolean => (peer.objects[object]?.version ?? 0) >= upgrade.version

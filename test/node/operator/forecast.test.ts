@@ -12,6 +12,7 @@ import { LONGEST_TURN_MS, turnSchema } from '../../../src/overlay/protocol/turn.
 import { advise, formatCommand, option, step, upstart, usualOptions } from '../../../src/remedy.ts'
 import type { Schedule } from '../../../src/schedule/schedule.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
+import { shortened } from '../../../src/waiting-times.ts'
 import { FakeFleet, MEMBERS } from '../cli/fake-fleet.ts'
 import { loadPageText } from '../http/page-text.ts'
 import { assertOneVerdict, assertWordingIsIgnored } from './one-verdict.ts'
@@ -111,6 +112,17 @@ describe('C51: the forecast', () => {
       await assertOneVerdict(status, page)
       assertWordingIsIgnored(status)
     })
+
+  it('a host that is down for maintenance is awaited until its turn is overdue', async () => {
+    const told = fleetOf([DONE, { ...DONE, missed: true }])
+    const since = Math.floor(Date.parse(told.at) / 1000) - 60
+    told.peers[1]!.objects['IntSet']!.serving = false
+    told.peers[1]!.turn = { purpose: 'maintenance', stage: 'working', since, basis: 'alone' }
+    const status = withRemedies(told)
+    const { state, until } = status.forecast!
+    assert.deepEqual([state, Date.parse(until!)], ['waiting', 1000 * since + shortened(LONGEST_TURN_MS)])
+    await assertOneVerdict(status, page)
+  })
 
   describe('S53: among independent hosts', () => {
     const independent = (...states: State[]): Status => {
