@@ -93,6 +93,9 @@ export function findRepairObstacle(status: Fleet, member: PeerStatus, object: st
       if (isSwitching(record)) continue
       if (skipsPermit(status, other, name) && record.why?.kind !== 'ready')
         return `${nameOf(other)} is not ready, and runs an earlier release`
+      // An outage without a permit shows its healthy objects as down too, and its repair needs the permit that this member keeps.
+      const isHeldDown = condition === undefined && !record.serving && other.turn?.hasFailed === true
+      if (isHeldDown && own === 'stalled' && member.holdsPermit === true) return `${nameOf(other)} has not recovered`
       // The other member's own repair comes first, unless each of the two is in the other's way.
       const holdsItUp = record.serving || (hasFailed(member, object) && !hasFailed(other, name))
       const isInItsWay = own === 'stalled' || (condition === 'stalled' && holdsItUp)

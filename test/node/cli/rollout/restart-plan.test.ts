@@ -248,6 +248,17 @@ describe('the plan of a restart (SPEC X22)', () => {
     assert.deepEqual(orderedBy(group, plan), ['c'])
   })
 
+  it('X23: two failed outages block each other if the one without the permit also holds a healthy service', () => {
+    const group = degraded('failed', 'lapsed', 'failed')
+    const [holder, , forced] = group.peers as [PeerStatus, PeerStatus, PeerStatus]
+    const turn = { purpose: 'maintenance', stage: 'recovering', since: 1, hasFailed: true }
+    for (const one of [holder, forced]) Object.assign(one, { conditions: { Db: 'stalled' }, turn })
+    holder.holdsPermit = true
+    assert.equal(findRepairObstacle(group.status, holder, 'Db'), undefined)
+    Object.assign(forced.objects, { Side: { ...forced.objects['Db']!, serving: false } })
+    assert.match(findRepairObstacle(group.status, holder, 'Db')!, /^c .* has not recovered/)
+  })
+
   it('X5: the member that has failed also goes first if the queried peer runs release 0.4.0', () => {
     const group = degraded('lapsed', 'lapsed', 'failed')
     for (const peer of group.peers) delete peer.unreadiness
