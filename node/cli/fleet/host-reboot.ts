@@ -1,6 +1,6 @@
 /** Implements `host reboot`, which reboots one host at a time, each in its group's turn, and stops at the first failure. */
 
-import { Refusal, toRefusal } from '../../../src/errors.ts'
+import { Refusal, toRefusal, UsageRefusal } from '../../../src/errors.ts'
 import { option, step, upstart } from '../../../src/remedy.ts'
 import { type FleetHost, peerOfHost } from '../../fleet/context-file.ts'
 import type { HostState } from '../../fleet/remote-host.ts'
@@ -22,8 +22,8 @@ export async function rebootHosts(
   for (const host of hosts) {
     const state = await setup.inspectListed(host)
     if (!isForced && !(await takesTurns(setup, host, state)))
-      throw new Refusal(
-        'Usage',
+      throw new UsageRefusal(
+        'PeerTooOld',
         `${host.name} runs an earlier release that cannot take turns, so no host was rebooted`,
         {
           fix: [

@@ -494,8 +494,8 @@ function checkMembers(status: Status, object: string, members: readonly PeerStat
       status,
       earlier.map(({ peer }) => peer)
     )
-    throw new Refusal(
-      'Usage',
+    throw new UsageRefusal(
+      'PeerTooOld',
       `nothing was stopped, because an earlier release that cannot restart a service runs on ${names}`,
       {
         fix: advise('repair', 'install this release of upstart-peer there first', upstart`host update`)
