@@ -237,7 +237,7 @@ function judgeRest(status: Status, upgrade: LoggedUpgrade, behind: readonly Host
     const turns = status.peers.filter(isAwaited).map((one) => findTurnDeadline(one, status.at))
     const ends = waits.map((one) => one.until ?? one.deadline)
     const upgrading = behind.filter((one) => !isRestarting(status, one, upgrade.version))
-    if (upgrading.length === 0) return { ...describeRestart(status, behind), until: earliest(turns) }
+    if (upgrading.length === 0) return describeRestart(status, behind, earliest(turns))
     return { ...describeWork(status, upgrading, upgrade.version), until: earliest([...ends, ...turns]) }
   }
   const isInstalled = ({ peer, object }: Hosted): boolean => (peer.objects[object]?.version ?? 0) >= upgrade.version
@@ -316,11 +316,13 @@ function isRestarting(status: Status, { peer, object }: Hosted, version: number)
   return !runsServer(status, peer, object) || status.peers.some(isStoppedMember)
 }
 
-function describeRestart(status: Status, restarting: readonly Hosted[]): Verdict {
+function describeRestart(status: Status, restarting: readonly Hosted[], until: string | null): Verdict {
   const { peer, object } = restarting.find((one) => hasBegun(one.peer.turn)) ?? restarting[0]!
   const doing = hasBegun(peer.turn) ? `is in a planned ${peer.turn!.purpose}` : 'is not ready yet'
   const cause = peer.missed ? null : peer.objects[object]!.reason || null
-  return { state: 'waiting', text: `${object} on ${nameIn(status, peer.peer)} ${doing}`, cause, peers: [peer.peer] }
+  // The time is when the wait ends at the latest, and must not read like the planned end of the work.
+  const text = `${object} on ${nameIn(status, peer.peer)} ${doing}${until === null ? '' : ', and is awaited'}`
+  return { state: 'waiting', text, cause, peers: [peer.peer], until }
 }
 
 /** Names the peer that is at work, or else one that waits. */

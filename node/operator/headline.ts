@@ -8,7 +8,12 @@ import type { ObjectTally } from './rollout-timeline.ts'
 import { byUrgency } from './service-summary.ts'
 import type { Forecast, Headline, Status } from './status.ts'
 import { unobservedIn } from './unobserved.ts'
-import { describeUnreadyGroup, describeUnservedClients, findUnreadyGroups } from './unready-groups.ts'
+import {
+  describeDrainedGroup,
+  describeUnreadyGroup,
+  describeUnservedClients,
+  findUnreadyGroups
+} from './unready-groups.ts'
 import { isRemoved } from './upgrade-end.ts'
 
 /** Returns the forecast if it needs the operator for something that is not among the problems, such as a later approval. */
@@ -41,7 +46,7 @@ export function verdictOf(status: Status): string {
   const needs = count === 1 ? '1 thing needs you' : `${count} things need you`
   if (count > 0) return outage === undefined ? needs : `${needs}, and ${outage}`
   const calm = unobservedIn(status).length === 0 ? 'nothing needs you' : 'no problem is known'
-  return outage ?? describeUnservedClients(status) ?? calm
+  return outage ?? describeDrainedGroup(status) ?? describeUnservedClients(status) ?? calm
 }
 
 /** A count of zero alone would read like an outage, so the text then says which version the peers still run. */

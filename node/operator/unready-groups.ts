@@ -23,20 +23,40 @@ function isReachable(peers: readonly PeerStatus[], { missed, connected, group }:
   return !missed && (connected || group === null || !peers.some((one) => one.self && one.group === group))
 }
 
-export function findUnreadyGroups(status: Pick<Status, 'peers' | 'log' | 'at'>): UnreadyGroup[] {
+/** Returns the reachable members of each service in each group. */
+function listGroups(status: Pick<Status, 'peers'>): Omit<UnreadyGroup, 'isLasting'>[] {
   const present = status.peers.filter((peer) => !isGone(peer) && isReachable(status.peers, peer))
   return [...Map.groupBy(present, ({ group }) => group)].flatMap(([group, peers]) =>
     [...new Set(peers.flatMap(({ objects }) => Object.keys(objects)))].flatMap((object) => {
       const members = peers.filter(({ objects }) => (objects[object]?.version ?? 0) > 0)
-      const records = members.map(({ objects }) => objects[object]!)
-      if (members.length === 0 || records.some(({ serving }) => serving)) return []
-      const sinceMs = 1000 * Math.max(...records.map(({ since = 0 }) => since))
-      const isLasting = Date.parse(status.at) - sinceMs >= shortened(LASTING_MS)
-      const isServer = status.log.some(({ servers = [] }) => servers.some((one) => one.object === object))
-      const isStopped = members.every(({ turn }) => turn !== undefined && turn.stage !== 'waiting')
-      return isLasting || isServer || isStopped ? [{ object, group, members, isLasting }] : []
+      return members.length === 0 ? [] : [{ object, group, members }]
     })
   )
+}
+
+const isServer = ({ log }: Pick<Status, 'log'>, object: string): boolean =>
+  log.some(({ servers = [] }) => servers.some((one) => one.object === object))
+
+const isInStop = ({ turn }: PeerStatus): boolean => turn !== undefined && turn.stage !== 'waiting'
+
+export function findUnreadyGroups(status: Pick<Status, 'peers' | 'log' | 'at'>): UnreadyGroup[] {
+  return listGroups(status).flatMap(({ object, group, members }) => {
+    const records = members.map(({ objects }) => objects[object]!)
+    if (records.some(({ serving }) => serving)) return []
+    const sinceMs = 1000 * Math.max(...records.map(({ since = 0 }) => since))
+    const isLasting = Date.parse(status.at) - sinceMs >= shortened(LASTING_MS)
+    const isReported = isLasting || isServer(status, object) || members.every(isInStop)
+    return isReported ? [{ object, group, members, isLasting }] : []
+  })
+}
+
+/** A drained server may pass its `ready` hook, so a member in a planned stop does not show that clients are served. */
+export function describeDrainedGroup(status: Pick<Status, 'peers' | 'log'>): string | undefined {
+  const found = listGroups(status).find(({ object, members }) => {
+    const ready = members.filter(({ objects }) => objects[object]!.serving)
+    return isServer(status, object) && ready.length < members.length && ready.every(isInStop)
+  })
+  return found && `${describeUnreadyGroup(status, found.object, found.group)} outside of a planned stop`
 }
 
 /**

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict'
 import { summarizeForecast } from '../../../node/cli/fleet/deploy-summary.ts'
 import { forecastDeployment } from '../../../node/cli/rollout/obstacles.ts'
 import { statusText } from '../../../node/cli/watching/status-text.ts'
+import { formatForecast } from '../../../node/operator/headline.ts'
 import { waitOf } from '../../../node/operator/peer-status.ts'
 import { withRemedies } from '../../../node/operator/problems/earlier-releases.ts'
 import type { Status } from '../../../node/operator/status.ts'
@@ -121,7 +122,18 @@ describe('C51: the forecast', () => {
     const status = withRemedies(told)
     const { state, until } = status.forecast!
     assert.deepEqual([state, Date.parse(until!)], ['waiting', 1000 * since + shortened(LONGEST_TURN_MS)])
+    assert.match(formatForecast(status.forecast!), /planned maintenance, and is awaited until 2030/)
     await assertOneVerdict(status, page)
+  })
+
+  it('X4: a server that is ready only in a planned stop does not make the status calm', () => {
+    const told = fleetOf([DONE, { ...DONE, serving: false, ...waits('ready') }])
+    const since = Math.floor(Date.parse(told.at) / 1000)
+    told.peers[1]!.objects['IntSet']!.since = since
+    Object.assign(told.log.at(-1)!, { servers: [{ object: 'IntSet' }] })
+    assert.doesNotMatch(statusText(withRemedies(told)), /^no member/)
+    told.peers[0]!.turn = { purpose: 'maintenance', stage: 'working', since, basis: 'permit' }
+    assert.match(statusText(withRemedies(told)), /^no member of IntSet is ready outside of a planned stop/)
   })
 
   describe('S53: among independent hosts', () => {
