@@ -77,6 +77,15 @@ export function awaitsRepair(status: Fleet, peer: PeerStatus, object: string): b
   return awaitsReplacement(status, peer, object) || (stage === 'waiting' && isRestart)
 }
 
+/** A failed outage without a permit also shows the healthy objects of its host as down, and no repair may ignore those (X21). */
+function holdsHealthyObject(peer: PeerStatus): boolean {
+  if (peer.turn?.hasFailed !== true) return false
+  return Object.entries(peer.objects).some(([name, record]) => {
+    const isExplained = peer.conditions?.[name] !== undefined || readUnreadiness(peer, name) !== undefined
+    return record.version > 0 && !record.serving && !isSwitching(record) && !isExplained
+  })
+}
+
 /** Returns a clause that says why a member's repair will not get the permit, or undefined if it may. */
 export function findRepairObstacle(status: Fleet, member: PeerStatus, object: string): string | undefined {
   const own = conditionOf(status, member, object)
@@ -85,17 +94,17 @@ export function findRepairObstacle(status: Fleet, member: PeerStatus, object: st
   const [unseen] = listAbsentVoters(status, member)
   if (unseen !== undefined) return `${nameOf({ peer: unseen })} cannot be reached`
   const isServing = member.objects[object]!.serving
+  const blocksOthers = (own === 'stalled' && member.holdsPermit === true) || holdsHealthyObject(member)
   for (const other of status.peers) {
     if (other.peer === member.peer || other.group !== member.group || isGone(other)) continue
     if (other.missed && other.turn?.stage !== 'working') return `${nameOf(other)} cannot be reached`
+    const goesFirst = !blocksOthers && Object.keys(other.objects).some((name) => awaitsRepair(status, other, name))
+    if (holdsHealthyObject(other) && !goesFirst) return `${nameOf(other)} has not recovered`
     for (const [name, record] of Object.entries(other.objects)) {
       const condition = conditionOf(status, other, name)
       if (isSwitching(record)) continue
       if (skipsPermit(status, other, name) && record.why?.kind !== 'ready')
         return `${nameOf(other)} is not ready, and runs an earlier release`
-      // An outage without a permit shows its healthy objects as down too, and its repair needs the permit that this member keeps.
-      const isHeldDown = condition === undefined && !record.serving && other.turn?.hasFailed === true
-      if (isHeldDown && own === 'stalled' && member.holdsPermit === true) return `${nameOf(other)} has not recovered`
       // The other member's own repair comes first, unless each of the two is in the other's way.
       const holdsItUp = record.serving || (hasFailed(member, object) && !hasFailed(other, name))
       const isInItsWay = own === 'stalled' || (condition === 'stalled' && holdsItUp)
