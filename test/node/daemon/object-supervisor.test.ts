@@ -329,7 +329,7 @@ describe('the object supervisor', () => {
     const [long] = await stage.run(warm).finally(() => {
       performance.now = now
     })
-    assert.match(long!.type === 'done' ? long!.reason : '', /about \d+ ?s$/)
+    assert.match((long!.type === 'done' && long!.longPause) || '', /about \d+ ?s$/)
   })
 
   it('an object that dies just before it is drained counts as drained', async () => {

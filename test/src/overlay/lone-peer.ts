@@ -163,6 +163,7 @@ export class LonePeer {
       killed?: string
       declined?: boolean
       overlaps?: true
+      longPause?: string
     } = {
       ok: true,
       reason: ''

@@ -257,7 +257,7 @@ describe('the plan of a restart (SPEC X22)', () => {
     assert.equal(findRepairObstacle(group.status, holder, 'Db'), undefined)
     Object.assign(forced.objects, { Side: { ...forced.objects['Db']!, serving: false } })
     assert.match(findRepairObstacle(group.status, holder, 'Db')!, /^c .* has not recovered/)
-    holder.holdsPermit = false
+    delete holder.holdsPermit
     assert.match(findRepairObstacle(group.status, holder, 'Db')!, /^c .* has not recovered/)
     forced.objects['Side']!.version = 0
     assert.equal(findRepairObstacle(group.status, holder, 'Db'), undefined, 'the service does not run there')

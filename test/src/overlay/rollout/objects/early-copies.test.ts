@@ -113,7 +113,7 @@ describe('copying the state before requesting a permit', () => {
     const alone = new LonePeer()
     alone.installed()
     alone.inject(rolling)
-    alone.answer('warm', { ok: true, reason: 'it stops for about 12s' })
+    alone.answer('warm', { ok: true, reason: '', longPause: 'it stops for about 12s' })
     alone.answerAll('drain', 'transform')
     assert.equal(object(alone).record().reason, 'it stops for about 12s')
     alone.answerAll('prove', 'serve')
