@@ -320,7 +320,7 @@ function describeRestart(status: Status, restarting: readonly Hosted[], until: s
   const { peer, object } = restarting.find((one) => hasBegun(one.peer.turn)) ?? restarting[0]!
   const doing = hasBegun(peer.turn) ? `is in a planned ${peer.turn!.purpose}` : 'is not ready yet'
   const cause = peer.missed ? null : peer.objects[object]!.reason || null
-  // The time is when the wait ends at the latest, and must not read like the planned end of the work.
+  // `until` is the next deadline of a turn in the group. The text must not present it as the planned end of the work.
   const text = `${object} on ${nameIn(status, peer.peer)} ${doing}${until === null ? '' : ', and is awaited'}`
   return { state: 'waiting', text, cause, peers: [peer.peer], until }
 }

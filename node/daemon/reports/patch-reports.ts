@@ -207,7 +207,7 @@ export class PatchWatch {
 
   /** A restart clears the suspicion only once the object serves, because systemd also starts a unit that then crashes. */
   #forgetTried({ stage, restarted }: PatchRecord, { down, faulty, units, versions }: Services): void {
-    // An object that had a fault before the patch has been started on it, whoever started it.
+    // If an object had a fault before the patch and has recovered since, the peer or systemd has presumably restarted it.
     const isRestarted = (object: string): boolean =>
       stage === 'rebooting' || restarted.includes(units[object] ?? PEER_UNIT) || this.#verdict.excused.includes(object)
     const isWell = (object: string): boolean => object in versions && ![...down, ...faulty].includes(object)
